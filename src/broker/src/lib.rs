@@ -1,27 +1,76 @@
 //! Replication, failover and moves for a message broker. You write the protocol and, optionally, the storage.
+//! A *group* is a topic, and a *shard* is one of its partitions.
+//!
+//! # A complete program
+//!
+//! This broker creates a topic, writes a record, reads it back, and runs until Ctrl-C. It needs a center, such as that
+//! of `placement-ctl local start`, and the crate `tokio` with the feature `full`.
 //!
 //! ```no_run
-//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! use placement_broker::client::{Client, broker::Registration, cluster::cluster};
-//! use placement_broker::{Broker, FileLog, Options};
+//! use std::time::Duration;
 //!
-//! let center = Client::new(["127.0.0.1:8871"])?;
-//! let registration = Registration::new(cluster("log", "main"), 1)?.address("10.0.0.1:9092");
-//! let options = Options::new(registration, "/var/lib/broker").replication("10.0.0.1:9093");
-//! let (broker, running) = Broker::start(center, options, FileLog::open).await?;
-//! tokio::spawn(async move {
-//!     // Your protocol's handlers:
-//!     let shard = broker.shard_of("orders", b"customer-7")?;
-//!     let offset = broker.append(shard, vec!["a record".into()]).await?;
-//!     broker.read(shard, offset, 1 << 20).await
-//! });
-//! running.until_signal().await?.finish()?;
-//! # Ok(())
-//! # }
+//! use placement_broker::client::Client;
+//! use placement_broker::client::broker::Registration;
+//! use placement_broker::client::cluster::{NewGroup, Policy, cluster};
+//! use placement_broker::{Broker, Bytes, Error, FileLog, Options};
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let center = Client::new(["127.0.0.1:8871"])?;
+//!     // Broker 1 of the cluster `log:main`, with the address for its clients.
+//!     let registration = Registration::new(cluster("log", "main"), 1)?.address("127.0.0.1:9301");
+//!     let options = Options::new(registration, "data1").replication("127.0.0.1:9311");
+//!     let (broker, running) = Broker::start(center, options, FileLog::open).await?;
+//!
+//!     // The default policy has three replicas, and so needs three brokers.
+//!     let policy = || Policy { replicas: 1, ..Policy::default() };
+//!     retry(|| broker.create_group(NewGroup::new("orders", 4).policy(policy()))).await?;
+//!
+//!     // The handlers of your protocol make these calls, each with a clone of `broker`.
+//!     let shard = broker.shard_of("orders", "customer-7")?;
+//!     let offset = retry(|| broker.append(shard, vec![Bytes::from("first order")])).await?;
+//!     let batch = retry(|| broker.read(shard, offset, 1 << 20)).await?;
+//!     println!("orders/{} has {:?} at {offset}", shard.number, batch.records[0].value);
+//!
+//!     Ok(running.until_signal().await?.finish()?)
+//! }
+//!
+//! /// Repeats a call that was not applied and may succeed later. In a real broker, the clients do that.
+//! async fn retry<T, F>(call: impl Fn() -> F) -> Result<T, Error>
+//! where
+//!     F: Future<Output = Result<T, Error>>,
+//! {
+//!     loop {
+//!         match call().await {
+//!             Err(error) if error.may_retry() => eprintln!("{error}"),
+//!             result => return result,
+//!         }
+//!         tokio::time::sleep(Duration::from_millis(200)).await;
+//!     }
+//! }
 //! ```
 //!
-//! A *group* is a topic, and a *shard* one of its partitions. [`Log`] is the storage, [`Producer`] helps your clients,
-//! and [`core`] has the rules without the runtime. `docs/guides/build-a-broker.md` walks through a complete broker.
+//! To serve clients, take their connections from [`Broker::accept`], and pass your server to [`Running::with_server`].
+//! `docs/guides/build-a-broker.md` in the repository does that, and `example/tiny_broker.rs` is a broker behind HTTP.
+//!
+//! # Order, failure and cancellation
+//!
+//! Only a shard's leader appends and reads. Any other broker returns [`Error::NotLeader`]. To *cancel* a call is to
+//! drop its future, and a call is *cancel-safe* if that changes and loses nothing.
+//!
+//! | Call | Order | After [`Error::OutcomeUnknown`] or a cancellation |
+//! |---|---|---|
+//! | [`Broker::append`] | None among concurrent calls | Some or all may be committed. A retry can duplicate them. |
+//! | [`Broker::append_batch`] | That of its [`Sequence`], if any | All or nothing is committed. Repeat the sequence. |
+//! | [`Broker::propose`] | As for a batch | As for a batch. |
+//! | [`Appender::append`] | That of the calls | As for a batch. Later ones are committed only if this one is. |
+//! | [`Producer::send`] | By key, that of the first polls | The record may be committed, at most once. |
+//! | [`Broker::read`], [`Broker::query`] | After all acknowledged writes | Nothing has changed. |
+//!
+//! [`Error::outcome`] says whether a write may have taken effect, and [`Error::may_retry`] whether to send it again.
+//!
+//! [`Log`] is the storage, [`StateMachine`] derives a state from a shard, [`Producer`] helps your clients, and [`core`]
+//! has the rules without the runtime.
 
 mod batch;
 mod clock;

@@ -296,6 +296,9 @@ pub struct Directory {
 
 impl Directory {
     /// Opens a directory, and creates it if necessary. [`Broker::start`](crate::Broker::start) does that itself.
+    ///
+    /// # Errors
+    /// If it cannot be created or read, or if another process has locked it.
     pub fn open(path: impl Into<PathBuf>) -> io::Result<Directory> {
         let path = std::path::absolute(path.into())?;
         let missing = path
@@ -318,6 +321,9 @@ impl Directory {
 
     /// Records that synced changes may be missing, so that no replica leads before it has caught up. Call it while you
     /// open a log whose files are absent or corrupt, before you create or repair them.
+    ///
+    /// # Errors
+    /// If the loss cannot be recorded. Do not open the log then.
     pub fn report_loss(&self) -> io::Result<()> {
         self.identity.mark_incomplete().map_err(io::Error::other)?;
         self.set_clean_shutdown(0)

@@ -5,6 +5,10 @@
 //! the messages of the [ready links](Core::ready_links), and runs a [sync](Core::start_sync) if none is running.
 //! Messages may be lost, late or duplicated. The driver must make sure of their sender.
 //!
+//! Calls take effect in the order in which they are made, and there is nothing to cancel. A request that returns an
+//! error was not applied. An append that returns a ticket gets its result in an [`Event`]. The errors are those of the
+//! [`Broker`](crate::Broker)'s call of the same name, except that [`Error::NotLeader`] has no address.
+//!
 //! A follower tells its leader where its synced log ends. The leader has it truncate until that log is a prefix of its
 //! own, and from then on pushes new records. Two brokers whose shards are all idle exchange one probe a second.
 

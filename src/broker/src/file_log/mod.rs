@@ -83,6 +83,11 @@ pub struct FileLog {
 
 impl FileLog {
     /// Opens or creates the log in the subdirectory `logs`.
+    ///
+    /// It blocks while it replays the write-ahead log. It [reports](Directory::report_loss) a loss itself.
+    ///
+    /// # Errors
+    /// If its files cannot be read or written, or if an existing log has no intact manifest.
     pub fn open(directory: &Directory) -> io::Result<FileLog> {
         recovery::open(directory)
     }

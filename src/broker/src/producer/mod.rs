@@ -137,6 +137,14 @@ impl Producer {
     ///
     /// Through splits and merges too, the records of a key keep the order in which their futures were first polled,
     /// except for those with an unknown outcome.
+    ///
+    /// Dropping the future abandons the reply: a record that was queued is still sent. Dropping the last clone of the
+    /// producer ends all sending, and leaves the outcome of its records unknown.
+    ///
+    /// # Errors
+    /// [`Error::NotFound`] at once if the table of leaders lacks the group. [`Error::OutcomeUnknown`] if an attempt
+    /// may have been committed, so that sending the record again can duplicate it. Otherwise the last attempt's
+    /// error: at once if a retry cannot help, or else when the record's time is up.
     pub async fn send(
         &self,
         key: impl AsRef<[u8]>,
@@ -151,7 +159,12 @@ impl Producer {
         self.enqueue(queue, Some(hash), value.into()).await
     }
 
-    /// Like [`Producer::send`], to the shard with this number. It fails if that is sealed.
+    /// Like [`Producer::send`], to the shard with this number. Its records keep the order in which their futures were
+    /// first polled, and it cancels in the same way.
+    ///
+    /// # Errors
+    /// Those of [`Producer::send`]. [`Error::NotFound`] if there is no such open shard, and [`Error::Sealed`] if it
+    /// is sealed while the record waits.
     pub async fn send_to(&self, shard: u32, value: impl Into<Bytes>) -> Result<Written, Error> {
         let queue = self.queue(|leaders| {
             let range = leaders

@@ -107,11 +107,24 @@ impl Broker {
         self.with_leader(shard, result).await
     }
 
-    /// Appends records, and returns the offset of the first one once all in-sync replicas have synced them. Concurrent
-    /// calls share messages and syncs. Dropping the future abandons the reply, not the records.
+    /// Appends records at consecutive offsets, and returns the first offset once all in-sync replicas have synced
+    /// them. Concurrent calls share messages and syncs.
     ///
-    /// While the replicas are behind, it waits for about two seconds, and is then [`Error::Unavailable`]. Concurrent
-    /// calls have no order, and one can succeed after an earlier one has failed; see [`Broker::appender`].
+    /// A call that begins after another has succeeded gets higher offsets. Concurrent calls have no order, and one
+    /// can succeed after an earlier one has failed; see [`Broker::appender`].
+    ///
+    /// Dropping the future abandons the reply, not the records, so their outcome is unknown.
+    ///
+    /// # Errors
+    /// Nothing was appended, except after the last of these:
+    ///
+    /// * [`Error::NotLeader`] on any broker but the shard's leader, or [`Error::NotFound`] if the shard is gone.
+    /// * [`Error::Unavailable`] without a lease, below the minimum ISR, or if the log refuses the records. While the
+    ///   replicas are behind, the call first waits for about two seconds.
+    /// * [`Error::Sealed`] if an elastic shard is being replaced, or has been.
+    /// * [`Error::Invalid`] without a record, or above [`APPEND_BYTES_MAX`].
+    /// * [`Error::OutcomeUnknown`] if a fault or a timeout came between the write and its commit. Some or all of the
+    ///   records may be committed, now or later.
     pub async fn append(&self, shard: ShardId, values: Vec<Bytes>) -> Result<u64, Error> {
         let submitted = self.submit(shard, Payload::Values(values), None).await;
         Ok(self.outcome(submitted).await?.offset)
@@ -122,6 +135,13 @@ impl Broker {
     ///
     /// With a [sequence](NewBatch::sequence), a repeat returns the first result, also from a sealed shard.
     /// [`Error::Sealed`] then says that no attempt is or will be committed there.
+    ///
+    /// Sequences also order the batches of a producer. Without them, concurrent calls have no order. A cancelled call
+    /// has an unknown outcome, which a repeat of its sequence resolves.
+    ///
+    /// # Errors
+    /// Those of [`Broker::append`]. With a sequence, also [`Error::OutOfSequence`] while an earlier batch is missing,
+    /// and [`Error::Forgotten`] if the batch or its producer is too old to check.
     pub async fn append_batch(&self, shard: ShardId, batch: NewBatch) -> Result<Appended, Error> {
         let submitted = self
             .submit(shard, Payload::Batch(batch.into(), None), None)
@@ -130,6 +150,8 @@ impl Broker {
     }
 
     /// An appender for a client that sends further batches before it has the response to the first.
+    ///
+    /// It checks nothing yet, and has no order with other appenders or calls.
     pub fn appender(&self, shard: ShardId) -> Appender {
         Appender {
             broker: self.clone(),
@@ -147,8 +169,11 @@ pub struct Appender {
 }
 
 impl Appender {
-    /// Queues a batch, and returns the future of its [result](Broker::append_batch). That one may be dropped, while
-    /// cancelling this call fails the batch.
+    /// Queues a batch behind the earlier ones, and returns the future of its result. Dropping that future abandons only
+    /// the reply, while cancelling this call fails the batch.
+    ///
+    /// The result has the errors of [`Broker::append_batch`]. Once a batch [has failed](Appender::has_failed), the
+    /// later ones are refused too.
     pub async fn append(
         &mut self,
         batch: NewBatch,

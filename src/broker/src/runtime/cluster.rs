@@ -32,8 +32,11 @@ impl Broker {
             .is_some_and(|session| session.lease().holds())
     }
 
-    /// Like [`Broker::view`], with the leaders and replicas of all shards. The first call begins to watch them, and is
-    /// [`Error::Unavailable`] without the center. Cancel-safe.
+    /// Like [`Broker::view`], with the leaders and replicas of all shards. The first call begins to watch them. The
+    /// two views advance independently, so either can be ahead. Cancel-safe.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] if the center has not sent the first state within five seconds.
     pub async fn cluster_view(&self) -> Result<ClusterView, Error> {
         let handle = &self.0;
         let mut view = handle
@@ -53,7 +56,12 @@ impl Broker {
     /// Creates a group unless one has its name, and returns once this broker's views show it. The result says whether
     /// this call has created it. It is safe to cancel and to repeat.
     ///
-    /// With logins, the broker's user needs the role `create-groups`, or else this is [`Error::Invalid`].
+    /// Of concurrent calls with one name, at most one returns `true`. An existing group keeps its shards and policy.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for a malformed group, or if the center has logins and the broker's user lacks the role
+    /// `create-groups`. [`Error::Unavailable`] for other refusals, such as too few brokers. After that error or
+    /// [`Error::OutcomeUnknown`], the group may exist all the same, so repeat the call.
     pub async fn create_group(&self, group: NewGroup) -> Result<bool, Error> {
         let handle = &self.0;
         let name = group.name().to_owned();
@@ -101,6 +109,11 @@ impl Broker {
     ///
     /// It retries [what was not applied](Error::may_retry) for `time`, except in a sealed shard. An attempt that takes
     /// as long has an unknown outcome, and so has a cancelled call.
+    ///
+    /// The attempts of one call run one after another, and concurrent calls have no order.
+    ///
+    /// # Errors
+    /// That of the last attempt. [`Error::NotFound`] from this broker is returned at once.
     pub async fn at_leader<T, F>(
         &self,
         time: Duration,

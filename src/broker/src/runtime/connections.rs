@@ -94,6 +94,9 @@ impl Broker {
     }
 
     /// Takes a connection of another broker; see [`Options::shared_port`](super::Options::shared_port).
+    ///
+    /// It does not wait. If descriptors are short or too many connections are queued, it closes this one, and the
+    /// other broker connects again.
     pub fn serve_peer(&self, connection: TcpStream) {
         if descriptors_above(&connection) <= RESERVED.min(connection.as_raw_fd() as u64 / 2) {
             return self.note_refusal();

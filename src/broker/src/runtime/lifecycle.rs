@@ -31,6 +31,13 @@ impl Broker {
     /// the broker's last run still has its lease, and says so through the crate `log`.
     ///
     /// If `center` uses TLS, so does the replication, and only the brokers of this cluster can connect.
+    ///
+    /// It returns once the broker's view has the groups that existed when it registered. Cancelling it abandons the
+    /// start. The broker may have registered by then, so that the next start waits for its lease.
+    ///
+    /// # Errors
+    /// [`Error::Fatal`] if the options have both or neither of `replication` and `shared_port`, if the port, the
+    /// directory or the log cannot be opened, or if the center refuses the broker for good.
     pub async fn start<L: Log>(
         center: Client,
         options: Options,

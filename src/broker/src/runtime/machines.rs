@@ -242,6 +242,11 @@ fn take_turn(mut applier: Box<Applier>, records: Vec<Record>) -> io::Result<Box<
 impl Broker {
     /// Appends a command for the shard's [`StateMachine`], and returns what `apply` has returned. With a `sequence`, a
     /// repeat is not applied again and returns the same. It orders, fails and cancels like [`Broker::append_batch`].
+    ///
+    /// # Errors
+    /// Besides those of a batch: [`Error::Invalid`] if the group has no state machine, and [`Error::Unavailable`]
+    /// while that is failing or far behind. [`Error::OutcomeUnknown`] if the command is committed but has no result
+    /// after ten seconds, and [`Error::Forgotten`] if the result of a repeat is no longer kept.
     pub async fn propose(
         &self,
         shard: ShardId,
@@ -270,6 +275,13 @@ impl Broker {
 
     /// Reads the state of a shard that this broker leads, with every command that was acknowledged before the call. The
     /// shard's commands wait for `read`. Cancel-safe.
+    ///
+    /// # Errors
+    /// Those of [`Broker::committed`]. [`Error::Invalid`] if the group has no state machine of the type `M`, and
+    /// [`Error::Unavailable`] if that is failing, is far behind, or has not caught up within ten seconds.
+    ///
+    /// # Panics
+    /// If `read` panics. The state machine goes on.
     pub async fn query<M: StateMachine, T: Send + 'static>(
         &self,
         shard: ShardId,

@@ -147,6 +147,8 @@ fn write_core(page: &mut Page, core: &Snapshot) {
 impl Broker {
     /// The metrics in Prometheus's text format. Serve them as `text/plain`. While the log blocks, those about it are
     /// absent.
+    ///
+    /// It waits for the log for at most a second, and does not fail. Cancel-safe.
     pub async fn metrics(&self) -> String {
         let handle = &self.0;
         let snapshot = handle.control.ask(|state| state.core.snapshot());

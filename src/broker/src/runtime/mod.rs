@@ -69,12 +69,17 @@ struct Handle {
 }
 
 impl Broker {
-    /// The shard of a group with this number.
+    /// The shard of a group with this number, from this broker's view. It does not wait for the center.
+    ///
+    /// # Errors
+    /// [`Error::NotFound`] if the view lacks the group or the number, and [`Error::Invalid`] for an assignment group.
+    /// The number of an elastic shard is checked only when it is used.
     pub fn shard(&self, group: &str, number: u32) -> Result<ShardId, Error> {
         self.find(group, |_| number)
     }
 
-    /// The shard of a group that has this key.
+    /// The shard of a group that has this key. It fails like [`Broker::shard`]. The result changes when the group
+    /// gains shards, or when an elastic shard is replaced.
     pub fn shard_of(&self, group: &str, key: impl AsRef<[u8]>) -> Result<ShardId, Error> {
         self.find(group, |layout| {
             layout
@@ -104,6 +109,13 @@ impl Broker {
 
     /// The offsets of the committed records. They include every record that was acknowledged before the call, and
     /// [`Log::commit`](crate::Log::commit) has seen them, so a state of your own can be read linearizably afterwards.
+    ///
+    /// Cancel-safe.
+    ///
+    /// # Errors
+    /// [`Error::NotLeader`] on any broker but the shard's leader, or [`Error::NotFound`] if the center says that the
+    /// shard is gone. [`Error::Unavailable`] without a lease, after the broker has stopped, and until a new leader
+    /// knows what is committed.
     pub async fn committed(&self, shard: ShardId) -> Result<Range<u64>, Error> {
         let offsets = self
             .0
@@ -115,6 +127,9 @@ impl Broker {
 
     /// Waits while a [`read`](Broker::read) at `offset` would return no records and no error, unless the shard is
     /// sealed. Use a timeout for a long poll.
+    ///
+    /// It does not fail: if the broker stops or no longer leads the shard, it returns, and the next read has the
+    /// error. Cancel-safe.
     pub async fn wait_for(&self, shard: ShardId, offset: u64) {
         let subscribe = move |state: &mut driver::State| {
             let is_at_end = state
@@ -130,12 +145,20 @@ impl Broker {
     }
 
     /// The brokers, the groups with their settings, and the shards that have a replica here.
+    ///
+    /// The view follows the center, and can be stale; see [`Broker::has_lease`].
     pub fn view(&self) -> ClusterView {
         self.0.view.clone()
     }
 
     /// Writes keys in the center only while this broker leads the shard, such as its consumers' offsets. Take a new one
     /// for each write.
+    ///
+    /// Concurrent writes have no order, and dropping the future of one abandons the reply, not the write.
+    ///
+    /// # Errors
+    /// [`Error::NotLeader`], without an address, if this broker's view does not name it as the leader.
+    /// [`Error::Unavailable`] after the broker has stopped. The center checks the leadership again for each write.
     pub fn writer(&self, shard: ShardId) -> Result<ShardWriter, Error> {
         let (session, group, epoch) = self.leadership(shard)?;
         Ok(session.shard_writer(&group, shard.number, epoch))
@@ -143,6 +166,13 @@ impl Broker {
 
     /// Seals an elastic shard that this broker leads, so that its keys go on in an empty one. Returns that one's
     /// number, or `None` if the shard is still sealing after a second.
+    ///
+    /// A concurrent append is committed before the seal, or is refused. A cancelled call may still seal the shard.
+    ///
+    /// # Errors
+    /// [`Error::NotLeader`] on any other broker. A refusal of the center is [`Error::Invalid`] or
+    /// [`Error::Unavailable`], with its reason. After [`Error::OutcomeUnknown`], [`Broker::view`] will show whether
+    /// the shard was replaced.
     pub async fn roll(&self, shard: ShardId) -> Result<Option<u32>, Error> {
         let (session, _, epoch) = self.with_leader(shard, self.leadership(shard)).await?;
         session
@@ -152,6 +182,9 @@ impl Broker {
     }
 
     /// Deletes a sealed shard that this broker leads, on all its replicas.
+    ///
+    /// It returns when the center has removed the shard, and the replicas delete their records afterwards. It fails
+    /// like [`Broker::roll`], and a cancelled call may still delete the shard.
     pub async fn delete(&self, shard: ShardId) -> Result<(), Error> {
         let (session, _, epoch) = self.with_leader(shard, self.leadership(shard)).await?;
         session

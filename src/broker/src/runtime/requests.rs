@@ -127,12 +127,20 @@ impl Requests {
 impl Broker {
     /// Reads up to about `bytes` of committed records, one for each offset, and at least one unless `offset` is their
     /// end. It stops before an opaque batch, and is [`Error::Invalid`] within one. Only the leader reads. Cancel-safe.
+    ///
+    /// The records come in the order of their offsets, and any record that was acknowledged before the call can be
+    /// read. It does not wait for new ones; see [`Broker::wait_for`].
+    ///
+    /// # Errors
+    /// Those of [`Broker::committed`]. [`Error::OutOfRange`] if `offset` has expired or lies beyond the end, and
+    /// [`Error::Unavailable`] while the log cannot read the records.
     pub async fn read(&self, shard: ShardId, offset: u64, bytes: usize) -> Result<Batch, Error> {
         let read = self.0.requests.read(shard, offset, bytes).await;
         self.with_leader(shard, read).await?.unpack(offset, bytes)
     }
 
-    /// Like [`Broker::read`], in whole batches. The first one may begin before `offset`.
+    /// Like [`Broker::read`], in whole batches, also opaque ones. The first one may begin before `offset`. It has the
+    /// same order and the same errors. Cancel-safe.
     pub async fn read_batches(
         &self,
         shard: ShardId,
@@ -145,6 +153,7 @@ impl Broker {
 
     /// The offset of the first committed record or batch with at least this Unix time, or else their end. A batch's
     /// [timestamp](crate::NewBatch::timestamp) counts in place of the leader's time. It fails like a read.
+    /// Cancel-safe.
     pub async fn offset_at(&self, shard: ShardId, time_ms: u64) -> Result<u64, Error> {
         let found = self.0.requests.offset_at(shard, time_ms).await;
         self.with_leader(shard, found).await

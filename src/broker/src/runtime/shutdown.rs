@@ -36,6 +36,9 @@ pub enum Exit {
 
 impl Exit {
     /// For a restart, replaces this process with a new one of the same command line, so that a new binary takes effect.
+    ///
+    /// # Errors
+    /// [`Error::Fatal`] if the new process cannot be executed.
     pub fn finish(self) -> Result<(), Error> {
         if self == Exit::Stop {
             return Ok(());
@@ -68,6 +71,9 @@ pub struct Running {
 impl Broker {
     /// Ends when the leaderships have moved in a shutdown. Your [server](Running::with_server) should then accept no
     /// more requests, and answer those in flight.
+    ///
+    /// It also ends if the broker fails or [`Running`] is dropped, and at once if it has already stopped.
+    /// Cancel-safe.
     pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut serving = self.0.serving.clone();
         async move { _ = serving.changed().await }
@@ -102,6 +108,15 @@ impl Running {
 
     /// Runs until SIGTERM, Ctrl-C or a rolling restart, then moves the leaderships away and closes the log. Go on
     /// serving your protocol meanwhile. After an error, such as a second signal, the process should exit.
+    ///
+    /// After the leaderships have moved, the appends in flight get five seconds, and then your
+    /// [servers](Running::with_server) get five. Cancelling the call drops `self`, which stops the broker without a
+    /// handover.
+    ///
+    /// # Errors
+    /// [`Error::Fatal`] if the registration has ended, a server has panicked, a task of the broker has ended, a
+    /// second signal interrupts the handover, or the log cannot be closed within 30 seconds. A handover that times
+    /// out is only logged.
     pub async fn until_signal(self) -> Result<Exit, Error> {
         let listen = |kind| {
             let mut signals = signal(kind).map_err(Error::cannot("listen for signals"))?;
@@ -114,7 +129,7 @@ impl Running {
         .await
     }
 
-    /// Like [`Running::until_signal`], with `stop` in place of the signals.
+    /// Like [`Running::until_signal`], with `stop` in place of the signals. It fails and cancels in the same way.
     pub async fn until(self, stop: impl Future<Output = ()>) -> Result<Exit, Error> {
         self.run(std::pin::pin!(stream::once(stop).chain(stream::pending())))
             .await
@@ -122,6 +137,8 @@ impl Running {
 
     /// Like [`Running::until_signal`], for a program that listens for the signals itself, as it must to handle one during
     /// [`Broker::start`]. `signal` waits for the next one. A new listener would miss a signal that has come already.
+    ///
+    /// It fails and cancels like [`Running::until_signal`].
     pub async fn until_each(self, signal: impl AsyncFnMut()) -> Result<Exit, Error> {
         let signals = stream::unfold(signal, |mut signal| async {
             signal().await;
