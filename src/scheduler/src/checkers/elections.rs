@@ -35,7 +35,9 @@ pub(super) fn propose_failovers(
         }));
         return;
     }
+    // A consumer's shards move only within its consumer group, once its lease has expired.
     let leaving = state.nodes.iter();
+    let leaving = leaving.filter(|(key, _)| key.cluster != ClusterId::CONSUMERS);
     let leaving = leaving.filter(|(_, it)| it.node_load.leaders > 0 && !it.node.keeps_leaders());
     let mut leaving: Vec<NodeKey> = leaving.map(|(key, _)| *key).collect();
     // The batches would take the heavy shards too, so they wait until none is left.
