@@ -89,7 +89,7 @@ impl Edit<'_> {
 
     fn create_consumer_group(&mut self, topic: GroupId, name: &str) -> Result<GroupId, Rejection> {
         self.group(topic)?;
-        let count = self.state.consumer_groups_of(topic).len();
+        let count = self.state.reader_count(topic);
         if count >= GROUPS_MAX.min(CONSUMED_SHARDS_MAX / self.state.shards(topic).len().max(1)) {
             return Err(Rejection::Limit(format!(
                 "{count} consumer groups for a group of this size"

@@ -102,11 +102,14 @@ impl State {
             .collect()
     }
 
+    pub(crate) fn reader_count(&self, topic: GroupId) -> usize {
+        self.groups.get(&topic).map_or(0, |entry| entry.readers)
+    }
+
     /// Refuses new shards of a topic if its consumer groups would have too many together.
     pub(crate) fn check_consumed(&self, topic: GroupId, added: usize) -> Result<(), Rejection> {
         if added > 0
-            && (self.shards(topic).len() + added) * self.consumer_groups_of(topic).len()
-                > CONSUMED_SHARDS_MAX
+            && (self.shards(topic).len() + added) * self.reader_count(topic) > CONSUMED_SHARDS_MAX
         {
             return Err(Rejection::Limit(format!(
                 "{CONSUMED_SHARDS_MAX} offsets in the consumer groups of a group; delete consumer groups"

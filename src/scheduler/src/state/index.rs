@@ -25,15 +25,19 @@ impl State {
             .insert((group.cluster, group.name.clone()), group.id);
         self.order
             .insert((group.cluster, Reverse(group.policy.priority), group.id));
-        let (shards, readings) = Default::default();
-        self.groups.insert(
-            group.id,
-            GroupEntry {
-                group,
-                shards,
-                readings,
-            },
-        );
+        let (id, (shards, readings, readers)) = (group.id, Default::default());
+        let entry = GroupEntry {
+            group,
+            shards,
+            readings,
+            readers,
+        };
+        self.groups.insert(id, entry);
+        if let Some(topic) = self.topic_of(id) {
+            self.groups
+                .entry(topic)
+                .and_modify(|entry| entry.readers += 1);
+        }
     }
 
     /// Replaces a group's policy.
@@ -53,6 +57,11 @@ impl State {
 
     /// Removes a group and its shards.
     pub(crate) fn remove_group(&mut self, id: GroupId) {
+        if let Some(topic) = self.topic_of(id) {
+            self.groups
+                .entry(topic)
+                .and_modify(|entry| entry.readers -= 1);
+        }
         let Some(entry) = self.groups.remove(&id) else {
             return;
         };
@@ -83,6 +92,7 @@ impl State {
             group,
             shards,
             readings,
+            ..
         }) = self.groups.get_mut(&id.group)
         else {
             return;

@@ -81,6 +81,8 @@ pub(crate) struct GroupEntry {
     shards: shard_list::ShardList,
     /// Derived, for a consumer group.
     pub(crate) readings: readings::Readings,
+    /// Derived, for a topic: the number of its consumer groups.
+    readers: usize,
 }
 
 impl State {
