@@ -133,7 +133,7 @@ fn hung_consumer_is_evicted_by_command_or_after_the_poll_limit() -> Result<()> {
     })
 }
 
-/// With the calls of version 0.5.0.
+/// With one call for each topic, as `consume` makes them.
 #[test]
 fn three_programs_share_six_topics() -> Result<()> {
     Rig::run("--shards 1", async |rig| {
@@ -153,6 +153,7 @@ fn three_programs_share_six_topics() -> Result<()> {
                     incarnation: vec![program + 1; 16].into(),
                 }),
                 alias: program.to_string(),
+                poll_age_ms: Some(0),
                 ..Default::default()
             }));
         }

@@ -5,9 +5,9 @@ use super::Controller;
 use data_path::members::features::RETRY_INTERVAL;
 use data_path::members::features::{Feature, Gate};
 use data_path::raft::Deadline;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join};
 use scheduler::Command;
-use scheduler::controller::Host;
+use scheduler::controller::{Host, LAG_INTERVAL_MS};
 use scheduler::entity::ClusterId;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -30,7 +30,7 @@ const SAMPLE_PAUSE_FACTOR: u64 = 4;
 /// How many plans of each cluster have failed to start since the last one did.
 type Outdated = BTreeMap<ClusterId, u32>;
 
-/// Balances the counts of replicas and leaders until `stop` is cancelled.
+/// Balances the counts of replicas and leaders, and samples the lag of consumer groups, until `stop` is cancelled.
 pub fn run_balancer(
     controller: Arc<Controller>,
     gate: Arc<Gate>,
@@ -45,7 +45,13 @@ pub fn run_balancer(
                 sleep(CHECK_INTERVAL.max(started.elapsed() * CHECK_PAUSE_FACTOR)).await;
             }
         };
-        stop.run_until_cancelled(running).await;
+        let sampling = async {
+            loop {
+                sleep(Duration::from_millis(LAG_INTERVAL_MS)).await;
+                controller.blocking(|core| core.sample_lags().ok()).await;
+            }
+        };
+        stop.run_until_cancelled(join(running, sampling)).await;
         Ok(())
     })
 }

@@ -5,11 +5,13 @@ use super::{Core, Host, NotLeader};
 use crate::entity::*;
 use crate::mutation::mutant;
 use crate::{Command, ConsumerGroup, Session, State};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const CHECK_INTERVAL_MS: Millis = 1_000;
 /// A program joins the consumer groups of its topics within this time of each other.
 const JOIN_TIME_MS: Millis = 1_000;
+/// A heartbeat that takes longer has timed out, so a time of a poll is wrong by at most this.
+const POLL_ERROR_MS: Millis = 2_000;
 /// Before an expiry, this leader has itself seen no member for so long, in case the time of the log has jumped.
 const WITNESS_MS: Millis = 3_600_000;
 /// An eviction counts for this many of the next holder's poll limits, and as many leases.
@@ -40,6 +42,10 @@ pub(super) struct Consumers {
 struct Poll {
     age: Millis,
     reported: Millis,
+    /// The time of the first poll that this leader has heard of. A join counts as one.
+    first: Millis,
+    /// It is of a subscription, which polls several topics at once.
+    is_shared: bool,
 }
 
 /// Of the holders of one shard, at one offset.
@@ -55,6 +61,7 @@ impl Consumers {
         &mut self,
         state: &State,
         extents: &ExtentReports,
+        silent: &BTreeSet<NodeKey>,
         lease: Millis,
         now: Millis,
         log_time: Millis,
@@ -72,7 +79,7 @@ impl Consumers {
         let mut namesakes: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for group in state.consumer_groups() {
             if state.consumers(group.id).next().is_some() {
-                commands.extend(self.evict(state, extents, group, lease, now));
+                commands.extend(self.evict(state, extents, silent, group, lease, now));
                 if self.balanced != state.revision() {
                     namesakes
                         .entry((group.topic.cluster, group.name))
@@ -95,18 +102,45 @@ impl Consumers {
             let is_settled = members.all(|member| {
                 log_time.abs_diff(member.since) >= JOIN_TIME_MS && !member.is_evicted()
             });
+            let share_min = u32::from(self.may_block(state, groups));
             let transfers = if is_settled {
-                balance(state, groups)
+                balance(state, groups, share_min)
             } else {
                 Vec::new()
             };
-            is_balanced &= is_settled && transfers.is_empty();
+            is_balanced &= is_settled && share_min == 0 && transfers.is_empty();
             commands.extend(transfers);
         }
         if is_balanced {
             self.balanced = state.revision();
         }
         commands
+    }
+
+    /// Whether a program that polls its topics in turn could wait for good if it lost its last shard of one to a member
+    /// that has none. A program that goes on polling past such a topic proves otherwise, also for its copies.
+    fn may_block(&self, state: &State, groups: &[GroupId]) -> bool {
+        let members = || groups.iter().flat_map(|group| state.consumers(*group));
+        let is_idle =
+            |member: &Node| state.node_load(Session::of_consumer(member).node).leaders == 0;
+        let has_polled = |member: &Node| {
+            let poll = self.polls.get(&member.id);
+            poll.is_some_and(|poll| {
+                poll.reported.saturating_sub(poll.age) > poll.first + POLL_ERROR_MS
+            })
+        };
+        let mut programs: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for member in members().filter(|member| {
+            self.polls
+                .get(&member.id)
+                .is_none_or(|poll| !poll.is_shared)
+        }) {
+            programs.entry(&member.alias).or_default().push(member);
+        }
+        programs.retain(|_, members| members.len() > 1);
+        let separate = || programs.values().flatten().copied();
+        let is_proven = separate().all(has_polled) && separate().any(is_idle);
+        !programs.is_empty() && !is_proven && members().any(is_idle)
     }
 
     fn update_awaited(&mut self, state: &State, now: Millis) {
@@ -149,14 +183,16 @@ impl Consumers {
         &mut self,
         state: &State,
         extents: &ExtentReports,
+        silent: &BTreeSet<NodeKey>,
         group: ConsumerGroup<'_>,
         lease: Millis,
         now: Millis,
     ) -> Vec<Command> {
         let limit = group.consumption.poll_limit;
-        let members = state
-            .consumers(group.id)
-            .filter(|member| !member.is_evicted());
+        // A silent member may have died, so it neither takes over nor needs an eviction.
+        let members = state.consumers(group.id).filter(|member| {
+            !member.is_evicted() && !silent.contains(&Session::of_consumer(member).node)
+        });
         let (overdue, others): (Vec<_>, Vec<_>) =
             members.partition(|member| self.silence(member.id, now) > limit);
         let mut commands = Vec::new();
@@ -209,8 +245,9 @@ impl Consumers {
 }
 
 /// Moves the odd shards of consumer groups with one name from the busiest programs to the idlest. Members with the same
-/// alias are one program, and the shares within a topic still differ by at most one.
-fn balance(state: &State, groups: &[GroupId]) -> Vec<Command> {
+/// alias are one program, and the shares within a topic still differ by at most one. A member keeps at least
+/// `share_min` shards.
+fn balance(state: &State, groups: &[GroupId], share_min: u32) -> Vec<Command> {
     struct Share<'a> {
         member: NodeId,
         /// The alias, and the rank among the topic's members that have it.
@@ -247,7 +284,8 @@ fn balance(state: &State, groups: &[GroupId]) -> Vec<Command> {
                 .into_iter()
                 .partition(|share| Some(share.shards) == fewest);
             for (giver, taker) in givers.into_iter().rev().zip(takers) {
-                if totals[&giver.program] > kept.max(totals[&taker.program] + 1)
+                if giver.shards > share_min
+                    && totals[&giver.program] > kept.max(totals[&taker.program] + 1)
                     && let Some((id, shard)) = state
                         .claimed_shards(*group, giver.member)
                         .find(|(_, shard)| shard.handover.is_none())
@@ -266,13 +304,20 @@ fn balance(state: &State, groups: &[GroupId]) -> Vec<Command> {
 }
 
 impl<H: Host> Core<H> {
-    /// Takes the time since each member's last poll.
+    /// Takes the time since the last poll of each member of one request.
     pub fn record_polls(&self, polls: &[(NodeId, Millis)]) {
         let reported = self.host.now_ms();
-        let polls = polls
-            .iter()
-            .map(|&(member, age)| (member, Poll { age, reported }));
-        self.consumers.lock().polls.extend(polls);
+        let known = &mut self.consumers.lock().polls;
+        for &(member, age) in polls {
+            let first = known.get(&member).map(|poll| poll.first);
+            let poll = Poll {
+                age,
+                reported,
+                first: first.unwrap_or(reported.saturating_sub(age)),
+                is_shared: polls.len() > 1,
+            };
+            known.insert(member, poll);
+        }
     }
 
     /// The polls and the recent lag of some consumer groups.

@@ -15,6 +15,7 @@ const LEAD_FACTOR: u64 = 8;
 /// Between two samples of a consumer group's lag.
 pub const LAG_INTERVAL_MS: Millis = 5_000;
 const LAG_SAMPLES: usize = 180;
+const SHARDS_PER_LOCK: usize = 1_000;
 const LOOKUPS_MAX: usize = 10_000;
 /// The time whose offset is the end of a shard.
 pub const LATEST: Millis = Millis::MAX;
@@ -98,7 +99,6 @@ pub(super) struct ExtentReports {
     ahead: BTreeMap<(ShardId, u64), Millis>,
     lags: BTreeMap<GroupId, Vec<Option<u64>>>,
     lookups: BTreeMap<TimeQuery, Lookup>,
-    next_scan: Millis,
 }
 
 #[derive(Debug, Default)]
@@ -132,51 +132,69 @@ impl ExtentReports {
     pub(super) fn lags(&self, group: GroupId) -> Vec<Option<u64>> {
         self.lags.get(&group).cloned().unwrap_or_default()
     }
-
-    /// Samples the lag of each consumer group, if that is due.
-    pub(super) fn scan(&mut self, state: &State, now: Millis) {
-        if now < self.next_scan {
-            return;
-        }
-        self.next_scan = now + LAG_INTERVAL_MS;
-        self.brokers
-            .retain(|_, (received, _)| now < *received + STALE_AFTER_MS);
-        self.lookups
-            .retain(|_, lookup| now < lookup.asked + STALE_AFTER_MS);
-        self.lags.retain(|group, _| state.group(*group).is_some());
-        let mut ahead = BTreeMap::new();
-        for group in state.consumer_groups() {
-            let mut sum = Some(0_u64);
-            for number in state.remaining_shards(group.id) {
-                let [own, log] = [group.id, group.topic.id].map(|group| ShardId { group, number });
-                if state.reading(own, state.lineage(log)) == Reading::Finished {
-                    continue;
-                }
-                let offset = state.offset(own);
-                let extent = self.recent(state, log, now);
-                sum = sum.and_then(|sum| Some(sum.saturating_add(extent?.lag(offset)?)));
-                if let Some((offset, extent)) = offset.zip(extent)
-                    && offset > extent.end
-                {
-                    // An offset that goes on rising stays beyond an earlier one.
-                    let earlier = self
-                        .ahead
-                        .range((log, extent.end + 1)..=(log, offset))
-                        .next();
-                    ahead.extend([
-                        earlier.map_or(((log, offset), now), |(key, since)| (*key, *since))
-                    ]);
-                }
-            }
-            let lags = self.lags.entry(group.id).or_default();
-            lags.drain(..lags.len().saturating_sub(LAG_SAMPLES - 1));
-            lags.push(sum);
-        }
-        self.ahead = ahead;
-    }
 }
 
 impl<H: Host> Core<H> {
+    /// Samples the lag of each consumer group; call it every [`LAG_INTERVAL_MS`]. It locks the state for only a few
+    /// shards at a time, so it delays neither commands nor passes.
+    pub fn sample_lags(&self) -> Result<(), NotLeader> {
+        self.term().ok_or(NotLeader)?;
+        let now = self.host.now_ms();
+        let groups = self.host.read(|state| {
+            let mut reports = self.extents.lock();
+            reports
+                .brokers
+                .retain(|_, (received, _)| now < *received + STALE_AFTER_MS);
+            reports
+                .lookups
+                .retain(|_, lookup| now < lookup.asked + STALE_AFTER_MS);
+            reports
+                .lags
+                .retain(|group, _| state.group(*group).is_some());
+            Vec::from_iter(
+                state
+                    .consumer_groups()
+                    .map(|group| [group.id, group.topic.id]),
+            )
+        });
+        let mut ahead = BTreeMap::new();
+        for ids @ [group, _] in groups {
+            let mut sum = Some(0_u64);
+            let numbers = self.host.read(|state| state.remaining_shards(group));
+            for numbers in numbers.chunks(SHARDS_PER_LOCK) {
+                self.host.read(|state| {
+                    let reports = self.extents.lock();
+                    for &number in numbers {
+                        let [own, log] = ids.map(|group| ShardId { group, number });
+                        if state.reading(own, state.lineage(log)) == Reading::Finished {
+                            continue;
+                        }
+                        let offset = state.offset(own);
+                        let extent = reports.recent(state, log, now);
+                        sum = sum.and_then(|sum| Some(sum.saturating_add(extent?.lag(offset)?)));
+                        if let Some((offset, extent)) = offset.zip(extent)
+                            && offset > extent.end
+                        {
+                            // An offset that goes on rising stays beyond an earlier one.
+                            let mut earlier =
+                                reports.ahead.range((log, extent.end + 1)..=(log, offset));
+                            let (key, since) = earlier
+                                .next()
+                                .map_or(((log, offset), now), |(key, since)| (*key, *since));
+                            ahead.insert(key, since);
+                        }
+                    }
+                });
+            }
+            let mut reports = self.extents.lock();
+            let lags = reports.lags.entry(group).or_default();
+            lags.drain(..lags.len().saturating_sub(LAG_SAMPLES - 1));
+            lags.push(sum);
+        }
+        self.extents.lock().ahead = ahead;
+        Ok(())
+    }
+
     /// Replaces a broker's report, unless its registration has ended. Returns what it is to look up.
     pub fn record_extents(
         &self,

@@ -151,11 +151,10 @@ impl<H: Host> Core<H> {
         self.removals
             .lock()
             .restrain(state, &reports, now, &mut commands);
-        let mut extents = self.extents.lock();
-        extents.scan(state, now);
         commands.extend(self.consumers.lock().decide(
             state,
-            &extents,
+            &self.extents.lock(),
+            &observed.silent,
             self.settings.liveness.lease_ms,
             now,
             log_time,

@@ -1,6 +1,7 @@
 //! Random histories of one consumer group.
 
 use super::fleet::{CLUSTER, Fleet};
+use crate::controller::liveness::Heartbeat;
 use crate::entity::*;
 use crate::{
     Command, ConsumptionChange, GroupChange, NewConsumer, OffsetCommit, Reply, Session, State,
@@ -97,6 +98,139 @@ impl Rig {
             offset,
         })
     }
+}
+
+/// The members release their lost shards at once.
+fn renew(fleet: &Fleet, members: &[Session]) {
+    let heartbeats = members.iter().map(|&session| Heartbeat {
+        session,
+        applied_revision: fleet.state.revision(),
+        config_version: 0,
+        load: Default::default(),
+    });
+    fleet
+        .core
+        .record_heartbeats(&Vec::from_iter(heartbeats))
+        .unwrap();
+}
+
+fn join(fleet: &mut Fleet, topic: GroupId, name: &str, program: u128) -> Session {
+    fleet.apply(Command::JoinConsumers(NewConsumer {
+        topic,
+        name: name.to_owned(),
+        incarnation: program,
+        alias: program.to_string(),
+        offsets: BTreeMap::new(),
+    }));
+    let group = fleet.state.consumer_group(topic, name).unwrap();
+    Session::of_consumer(fleet.state.consumers(group.id).last().unwrap())
+}
+
+#[test]
+fn evicted_member_keeps_its_shards_until_its_lease_has_expired() {
+    let mut rig = Rig::new(0);
+    let foreign = join(&mut rig.fleet, rig.topic, "audit", 1);
+    let before = rig.owners();
+    let node = rig.members()[0].node;
+    rig.fleet.apply(Command::Drain { node, on: true });
+    renew(&rig.fleet, &[foreign]);
+    rig.fleet.run(1);
+    assert_eq!(rig.owners(), before);
+}
+
+#[test]
+fn hung_member_is_not_evicted_for_a_silent_one() {
+    let mut rig = Rig::new(0);
+    rig.join(1);
+    let hung = rig.members()[0];
+    for age in [0, 0, 0, 400_000, 400_000, 400_000] {
+        renew(&rig.fleet, &[hung]);
+        rig.fleet.core.record_polls(&[(hung.node.node, age)]);
+        rig.fleet.run(1);
+    }
+    assert_eq!(rig.members(), [hung]);
+    assert!(!rig.fleet.state.node(hung.node).unwrap().is_evicted());
+}
+
+/// How a program polls its topics.
+#[derive(Clone, Copy, Debug)]
+enum Polling {
+    /// With a client of version 0.5.0.
+    Unreported,
+    /// It waits in the first topic of which it has no shard.
+    InTurn,
+    Threads,
+    Subscription,
+}
+
+/// The shards of each program after it has read six topics for a while.
+fn shares(programs: [Polling; 3], shards: usize) -> [u32; 3] {
+    let mut fleet = Fleet::new(0);
+    (0..3).for_each(|_| _ = fleet.add_broker(Resources::ZERO, 100));
+    let loads = vec![ShardLoad::default(); shards];
+    let topics = [(); 6].map(|()| fleet.add_group(GroupOptions::default(), &loads));
+    let members =
+        [0, 1, 2].map(|program| topics.map(|topic| join(&mut fleet, topic, "billing", program)));
+    let held = |fleet: &Fleet, member: &Session| fleet.state.node_load(member.node).leaders;
+    for second in 0..20 {
+        for (polling, members) in programs.iter().zip(&members) {
+            renew(&fleet, members);
+            let awaited = members.iter().find(|member| held(&fleet, member) == 0);
+            let polls = members.map(|member| match polling {
+                Polling::InTurn if awaited.is_some_and(|awaited| *awaited != member) => {
+                    (member.node.node, second * 1_000)
+                }
+                _ => (member.node.node, 0),
+            });
+            match polling {
+                Polling::Unreported => {}
+                Polling::Subscription => fleet.core.record_polls(&polls),
+                _ => polls
+                    .chunks(1)
+                    .for_each(|poll| fleet.core.record_polls(poll)),
+            }
+        }
+        fleet.run(1);
+    }
+    members.map(|members| members.iter().map(|member| held(&fleet, member)).sum())
+}
+
+#[test]
+fn last_shard_of_a_topic_moves_only_if_no_program_would_wait_for_it() {
+    use Polling::*;
+    for (programs, shards, expected) in [
+        ([Subscription; 3], 1, [2, 2, 2]),
+        ([Threads; 3], 1, [2, 2, 2]),
+        ([Subscription, Threads, Threads], 1, [2, 2, 2]),
+        ([Unreported; 3], 4, [8, 8, 8]),
+        ([InTurn; 3], 4, [8, 8, 8]),
+        ([Unreported; 3], 1, [6, 0, 0]),
+        ([InTurn; 3], 1, [6, 0, 0]),
+        ([InTurn; 3], 2, [6, 6, 0]),
+        ([InTurn, Subscription, Subscription], 1, [6, 0, 0]),
+        ([Subscription, Unreported, Subscription], 1, [6, 0, 0]),
+    ] {
+        assert_eq!(shares(programs, shards), expected, "{programs:?}");
+    }
+}
+
+#[test]
+fn lag_is_sampled_outside_the_pass() {
+    let mut rig = Rig::new(0);
+    rig.fleet.run(10);
+    rig.fleet.core.sample_lags().unwrap();
+    let activity = rig.fleet.core.consumer_activity(&[rig.group]).unwrap();
+    assert_eq!(activity.lags[&rig.group], [None]);
+}
+
+#[test]
+fn count_of_a_topics_consumer_groups_follows_their_creation_and_deletion() {
+    let mut rig = Rig::new(0);
+    join(&mut rig.fleet, rig.topic, "audit", 1);
+    assert_eq!(rig.fleet.state.reader_count(rig.topic), 2);
+    rig.fleet.apply(Command::FenceNode(rig.members()[0]));
+    rig.fleet.apply(Command::DeleteGroup { group: rig.group });
+    assert_eq!(rig.fleet.state.reader_count(rig.topic), 1);
 }
 
 #[test]
@@ -232,13 +366,7 @@ fn offsets_outlast_the_members_and_go_with_the_topic() {
 fn topic_cannot_outgrow_the_limit_of_its_consumer_groups() {
     let mut rig = Rig::new(0);
     for name in 1..20 {
-        rig.fleet.apply(Command::JoinConsumers(NewConsumer {
-            topic: rig.topic,
-            name: name.to_string(),
-            incarnation: 1,
-            alias: String::new(),
-            offsets: BTreeMap::new(),
-        }));
+        join(&mut rig.fleet, rig.topic, &name.to_string(), 1);
     }
     let grow = |shards| {
         Command::UpdateGroup(GroupChange {
