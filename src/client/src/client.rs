@@ -61,6 +61,8 @@ pub(crate) struct CallOptions {
     time: Option<Duration>,
     /// Makes one attempt on this member, outside the rotation.
     only: Option<MemberCursor>,
+    /// Goes on to the next member if one is too old to have the call.
+    skips_older: bool,
 }
 
 impl CallOptions {
@@ -72,6 +74,7 @@ impl CallOptions {
         min_revision: 0,
         time: None,
         only: None,
+        skips_older: false,
     };
     /// A call that must take effect at most once.
     pub(crate) const AT_MOST_ONCE: CallOptions = CallOptions {
@@ -103,6 +106,14 @@ impl CallOptions {
         CallOptions {
             only: Some(member),
             waits: true,
+            ..self
+        }
+    }
+
+    /// Is refused as unimplemented only once no member that responds has the call.
+    pub(crate) fn skipping_older(self) -> CallOptions {
+        CallOptions {
+            skips_older: true,
             ..self
         }
     }
@@ -266,6 +277,11 @@ impl Client {
         let members = &self.shared.members;
         let mut backoff = Backoff::new(members.len());
         let mut errors = AttemptErrors::default();
+        let mut skips = if options.skips_older {
+            members.len() - 1
+        } else {
+            0
+        };
         loop {
             let (cursor, member) = options
                 .only
@@ -284,6 +300,9 @@ impl Client {
             errors.add(member.address.url(), &status);
             let decision = classify(&status);
             match decision {
+                RetryDecision::Refused if status.code() == Code::Unimplemented && skips > 0 => {
+                    skips -= 1
+                }
                 RetryDecision::Refused => return Err(Failed::Fatal(refused(&status))),
                 RetryDecision::LogInAgain => return Err(Failed::LogInAgain(status)),
                 RetryDecision::NotApplied | RetryDecision::Unknown => {}

@@ -116,7 +116,8 @@ def needing_new_calls() -> Iterator[None]:
     except RefusedError as error:
         if error.code != "UNIMPLEMENTED":
             raise
-        raise RefusedError("this call of a consumer needs version 0.6.0 on every member", error.code) from None
+        message = "this call of a consumer needs version 0.6.0 of the center, which no reachable member has"
+        raise RefusedError(message, error.code) from None
 
 
 @contextlib.contextmanager

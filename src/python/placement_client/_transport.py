@@ -62,7 +62,7 @@ class Transport:
         """
         end = now() + (self.timeout if timeout is None else timeout)
         causes: dict[str, str] = {}
-        failures = logins = 0
+        failures = logins = older = 0
         while True:
             self.check_open()
             member, is_sent, token = only or self.current, False, self._token
@@ -82,6 +82,9 @@ class Transport:
                     self._honors_fences = True
                 return response.FromString(encoded)
             except AttemptError as error:
+                # During an upgrade, another member may have the call.
+                if error.code == "UNIMPLEMENTED" and not only and (older := older + 1) < len(self.members):
+                    error.decision = Decision.NOT_APPLIED
                 if self.recover(error, member, token, logins):
                     logins += 1
                     continue

@@ -18,7 +18,7 @@ use crate::cluster::ClusterName;
 use crate::{Client, Code, Error};
 use membership::{Holding, Memberships};
 pub use session::Seek;
-use session::{Calls, Session, needs};
+use session::{Calls, Session};
 pub use subscription::{StartAt, Subscription};
 
 /// A member of a consumer group. It sends heartbeats in the background, and leaves when it is dropped.
@@ -103,16 +103,12 @@ impl Client {
         listener: &str,
     ) -> Result<Consumer, Error> {
         let subscription = Subscription::new(cluster, [group], name).listener(listener);
-        self.join_consumers(subscription, Calls::Single)
-            .await
-            .map_err(|error| needs("0.5.0", error))
+        self.join_consumers(subscription, Calls::Single).await
     }
 
     /// Like [`Client::consume`], for several groups and with options. Needs version 0.6.0 of the center.
     pub async fn subscribe(&self, subscription: Subscription) -> Result<Consumer, Error> {
-        self.join_consumers(subscription, Calls::Batched)
-            .await
-            .map_err(|error| needs("0.6.0", error))
+        self.join_consumers(subscription, Calls::Batched).await
     }
 
     async fn join_consumers(

@@ -44,7 +44,11 @@ pub(super) struct Session {
 macro_rules! call {
     ($session:expr, $options:expr, $method:ident, $request:expr) => {{
         let call = |channel, request| async move { service(channel).$method(request).await };
-        $session.client.call($options, $request, call).await
+        let result = $session
+            .client
+            .call($options.skipping_older(), $request, call)
+            .await;
+        result.map_err(|error| explain(stringify!($method), error))
     }};
 }
 
@@ -58,11 +62,17 @@ fn error_of(failure: ConsumerFailure) -> Error {
     }
 }
 
-pub(super) fn needs(version: &str, error: Error) -> Error {
+fn explain(method: &str, error: Error) -> Error {
+    let version = match method {
+        "consume" | "commit_offset" | "leave_consumer_group" => "0.5.0",
+        _ => "0.6.0",
+    };
     match error.code() {
         Some(code @ Code::Unimplemented) => Error::Refused {
             code,
-            message: format!("a consumer group needs version {version} on every member"),
+            message: format!(
+                "this call of a consumer needs version {version} of the center, which no reachable member has"
+            ),
         },
         _ => error,
     }
@@ -240,7 +250,7 @@ impl Session {
 fn as_write(error: Error) -> Error {
     match error {
         Error::Unavailable { message, leader } => Error::OutcomeUnknown { message, leader },
-        error => needs("0.6.0", error),
+        error => error,
     }
 }
 
