@@ -44,6 +44,7 @@ def settings() -> Iterator[str]:
 
 def commands(*command: str) -> Iterator[str]:
     text = help_of(CTL, *command)
+    listed = text.partition("\nCommands:\n")[2].partition("\n\n")[0]
     if command:
         yield f"\n#{'#' * len(command)} {' '.join(command)}"
         text = re.sub(r"(?m)^Global options:\n(?: .*\n|\n)*|^ +-h, --help\s+Print help.*\n", "", text)
@@ -53,8 +54,10 @@ def commands(*command: str) -> Iterator[str]:
     summary, _, usage = re.sub(r"\n{3,}", "\n\n", text).strip().partition("\n\n")
     wrapper = textwrap.TextWrapper(88, subsequent_indent=" " * 10, break_on_hyphens=False, break_long_words=False)
     usage = re.sub(r"(?m)^ {10}.*", lambda line: wrapper.fill(line[0]), usage.replace("\n\n ", "\n "))
-    yield f"\n{summary}.\n\n```text\n{usage}\n```"
-    listed = text.partition("\nCommands:\n")[2].partition("\n\n")[0]
+    yield f"\n{summary}."
+    # The help of a noun only repeats the summaries and examples of its verbs, which follow.
+    if not (command and listed) or "\nOptions:" in usage:
+        yield f"\n```text\n{usage}\n```"
     for name in re.findall(r"(?m)^  (\S+)", listed):
         if name != "help":
             yield from commands(*command, name)
