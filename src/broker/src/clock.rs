@@ -2,6 +2,11 @@
 //!
 //! Either this machine's wall clock or the center's may be wrong. A record is stamped with the later of the two and
 //! expires by the earlier, so one wrong clock deletes nothing early.
+//!
+//! A clock that is ahead of the center's and of all followers' does not count, if the broker has at least two. A
+//! leader also needs the agreement of one follower's clock, since it may share a machine with the center. Without
+//! live followers, or under a center of 0.5.0, its only protection there is that a jump while it runs counts only
+//! after a minute.
 
 use std::ops::RangeInclusive;
 use std::time::{Duration, UNIX_EPOCH};

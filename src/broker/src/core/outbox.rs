@@ -1,4 +1,8 @@
 //! What waits to be sent on each link, and in which order it fills a message.
+//!
+//! Batches from 512 KiB on, and those of a follower that is behind, share a second connection, so small records of
+//! other shards pass them. While a batch of 3 MiB or more is on its way, the smaller ones for in-sync followers use
+//! the first connection.
 
 use std::collections::BTreeSet;
 

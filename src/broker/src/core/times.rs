@@ -3,6 +3,9 @@
 //! Times never decrease, so one that lies in the future would stick to a shard. But one that lies in the past has its
 //! record expire early. A batch therefore has a bounded time for its readers, and a cautious one for retention. A plain
 //! record has only the cautious one.
+//!
+//! If the leader's clock is over ten seconds from the center's and from all followers', a batch gets the nearest of
+//! those instead. A cautious time that lies over an hour in the future does not hold up later records.
 
 use std::ops::{Range, RangeInclusive};
 
