@@ -139,13 +139,16 @@ async fn split(center: &Cluster, client: &Client) -> Result<()> {
     Ok(())
 }
 
-async fn consumers(center: &Cluster, client: &Client, count: u32) -> Result<()> {
+async fn consumers(center: &Cluster, count: u32) -> Result<()> {
     let _brokers = start_brokers(center, 8)?;
+    // A follower would do a part of the work, and a client picks its member at random.
+    let leader = center.leader(DEADLINE)?;
+    let client = Client::new([center.url(leader)?])?;
     let mut members = Vec::new();
     for number in 0..count {
         members.push(client.consume(name(), GROUP, &number.to_string()).await?);
     }
-    let leader = center.member(center.leader(DEADLINE)?)?.pid();
+    let leader = center.member(leader)?.pid();
     for (commits, what) in [(0, "idle"), (1, "that commit once a second")] {
         let before = Usage::of(leader)?.cpu;
         let work = (0..).zip(&mut members).map(async |(number, member)| {
@@ -164,7 +167,7 @@ async fn consumers(center: &Cluster, client: &Client, count: u32) -> Result<()> 
             .transpose()?;
         let percent = (Usage::of(leader)?.cpu - before).div_duration_f64(CPU_TIME) * 100.0;
         println!(
-            "| the center's leader with {count} consumer groups, {what} | {percent:.0} % of a core |"
+            "| the center's leader with {count} consumer groups, {what} | {percent:.1} % of a core |"
         );
     }
     Ok(())
@@ -282,7 +285,7 @@ async fn main() -> Result<()> {
         let client = Client::new(center.urls())?;
         match part.as_str() {
             "split" => split(&center, &client).await?,
-            "consumers" => consumers(&center, &client, flags.consumers).await?,
+            "consumers" => consumers(&center, flags.consumers).await?,
             _ => failover(&center, &client, flags.sealed).await?,
         }
     }
