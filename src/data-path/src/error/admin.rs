@@ -9,7 +9,7 @@ pub enum AdminError {
     /// No member has this id or alias.
     #[error("there is no member {0}")]
     NotFound(MemberRef),
-    /// Rejected for the given reason; retrying will not help.
+    /// Rejected for the given reason.
     #[error("{0}")]
     Refused(String),
     /// The peer address is invalid.

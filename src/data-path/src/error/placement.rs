@@ -2,10 +2,14 @@
 
 use super::{ErrorInfo, HINT_FIX, row};
 use http::StatusCode;
-use scheduler::Rejection;
+use scheduler::{Constraint, Rejection};
 use tonic::Code;
 
 pub(super) const HINT_READ_AGAIN: &str = "read the current state, then retry if still needed";
+
+pub(super) const HINT_LIMIT: &str = "ask for less, or try again when less is in use";
+
+pub(super) const HINT_ENDED: &str = "check the id; what has ended cannot be changed";
 
 pub(super) const HINT_HIDDEN: &str = "register without `hidden` to take part";
 
@@ -61,20 +65,58 @@ pub(super) fn refused(refusal: &Rejection) -> ErrorInfo {
             blocked("wait, and try again")
         }
         Rejection::Automatic => blocked("set the balance mode to manual first"),
-        Rejection::NotEmpty { .. } => blocked("drain the node first, or force it"),
+        Rejection::NotEmpty { .. } => blocked("drain the broker first, or force it"),
         Rejection::TooFewNodes { .. }
         | Rejection::TooFewDomains { .. }
         | Rejection::CapsReached(_) => blocked("add brokers, or request fewer replicas or shards"),
-        Rejection::Node { .. }
-        | Rejection::Limit(_)
-        | Rejection::Ended
-        | Rejection::MaintenanceTaken(_)
-        | Rejection::TooFewInSync { .. }
-        | Rejection::NotLost
-        | Rejection::UncleanForbidden(_)
-        | Rejection::ReportMissing(_) => blocked("resolve the conflict named in the message"),
+        Rejection::Node { constraint, .. } => blocked(constraint_hint(*constraint)),
+        Rejection::Limit(_) => blocked(HINT_LIMIT),
+        Rejection::Ended => blocked(HINT_ENDED),
+        Rejection::MaintenanceTaken(_) => {
+            blocked("end that maintenance first, or wait for its end")
+        }
+        Rejection::TooFewInSync { .. } => {
+            blocked("try again when more replicas are in sync, or lower the group's min ISR")
+        }
+        Rejection::NotLost => {
+            blocked("start the eligible replica's broker if the shard has no leader")
+        }
+        Rejection::UncleanForbidden(_) => {
+            blocked("start a broker that has the shard's records, or change that policy")
+        }
+        Rejection::ReportMissing(_) => {
+            blocked("start that broker, or remove it if it will not return")
+        }
     };
-    row(code, refusal.to_string(), status, error_code, hint)
+    let message = match refusal {
+        // The rejection's own text can be replicated state, so it never changes.
+        Rejection::Node {
+            node,
+            constraint: Constraint::Unknown,
+        } => format!("there is no broker {node}"),
+        _ => refusal.to_string(),
+    };
+    row(code, message, status, error_code, hint)
+}
+
+fn constraint_hint(constraint: Constraint) -> &'static str {
+    use Constraint::*;
+    match constraint {
+        Unknown => "check the broker's id and the cluster",
+        NotServing | Stopping | NotInSync | Recovering => {
+            "try again when the broker is serving and in sync, or choose another one"
+        }
+        Draining => "undrain the broker, or choose another one",
+        Cordoned | Suspect => "uncordon the broker, or choose another one",
+        Maintenance => "end the broker's maintenance, or choose another one",
+        ReplicaCap | LeaderCap => "raise the broker's caps, or choose another one",
+        DiskFull => "free disk space on the broker, or choose another one",
+        Domain | Labels | LeaderZone => "choose another broker, or change the group's policy",
+        StaleEpoch | Leads => HINT_READ_AGAIN,
+        HasReplica | NoReplica | LeadsAlready | Hidden | Ephemeral | CannotSeal => {
+            "choose another broker; explaining the shard shows which ones are eligible"
+        }
+    }
 }
 
 pub(super) fn not_found(message: String) -> ErrorInfo {

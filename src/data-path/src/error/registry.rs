@@ -1,6 +1,6 @@
 //! Error mapping for registry rejections.
 
-use super::placement::{HINT_HIDDEN, HINT_READ_AGAIN, blocked, not_found};
+use super::placement::{HINT_ENDED, HINT_HIDDEN, HINT_LIMIT, HINT_READ_AGAIN, blocked, not_found};
 use super::{ErrorInfo, HINT_FIX, row};
 use http::StatusCode;
 use registry::Rejection;
@@ -33,9 +33,8 @@ pub(super) fn refused(refusal: &Rejection) -> ErrorInfo {
             "register an owner of your own, or ask an administrator",
         ),
         Rejection::Waiting(_) | Rejection::Busy(_) => blocked("wait, and try again"),
-        Rejection::Limit(_) | Rejection::Ended => {
-            blocked("resolve the conflict named in the message")
-        }
+        Rejection::Limit(_) => blocked(HINT_LIMIT),
+        Rejection::Ended => blocked(HINT_ENDED),
     };
     row(code, refusal.to_string(), status, error_code, hint)
 }

@@ -127,6 +127,7 @@ impl IntoResponse for ApiError {
 impl From<AdminError> for ApiError {
     fn from(error: AdminError) -> ApiError {
         let message = error.to_string();
+        let refused = |hint| (StatusCode::CONFLICT, "refused", hint, Outcome::NotApplied);
         let (status, code, hint, outcome) = match error {
             AdminError::NotFound(_) => (
                 StatusCode::NOT_FOUND,
@@ -134,18 +135,20 @@ impl From<AdminError> for ApiError {
                 "list the members: GET /v1/members",
                 Outcome::NotApplied,
             ),
-            AdminError::Refused(_)
-            | AdminError::BadAddress(_)
-            | AdminError::AddressTaken { .. }
-            | AdminError::NotLearner(_)
-            | AdminError::Behind(_)
-            | AdminError::QuorumAtRisk(_)
-            | AdminError::CannotLead(_) => (
-                StatusCode::CONFLICT,
-                "refused",
-                "see the message; retrying the same request will not help",
-                Outcome::NotApplied,
-            ),
+            AdminError::Refused(_) => refused("retry only when the cause has changed"),
+            AdminError::BadAddress(_) | AdminError::AddressTaken { .. } => {
+                refused("give the member a peer address of its own, as host:port")
+            }
+            AdminError::NotLearner(_) => {
+                refused("nothing is left to do: GET /v1/members shows the roles")
+            }
+            AdminError::Behind(_) => refused("retry when the member has caught up"),
+            AdminError::QuorumAtRisk(_) => {
+                refused("retry when enough other voters run and respond")
+            }
+            AdminError::CannotLead(_) => {
+                refused("choose a voter, or retry when this one runs and has caught up")
+            }
             AdminError::Busy => (
                 StatusCode::CONFLICT,
                 "change_pending",

@@ -3,7 +3,23 @@
 
 use super::Entry;
 use scheduler::entity::*;
+use scheduler::{COPY_RATE, MOVES_PAUSED, UNLIMITED};
 use scheduler::{Command, GroupChange, NewPlan, NodeLoad, Origin, Outcome, Reply, State, counted};
+
+/// Most settings that one entry names.
+const SETTINGS_NAMED_MAX: usize = 5;
+
+/// The values of the brokers' own settings are left out, because they can be long or secret.
+fn setting_change(name: &str, value: Option<&str>) -> String {
+    match (name, value) {
+        (MOVES_PAUSED, Some("true")) => "moves were paused".to_owned(),
+        (MOVES_PAUSED, _) => "moves were resumed".to_owned(),
+        (COPY_RATE, Some(UNLIMITED) | None) => "the copy rate was lifted".to_owned(),
+        (COPY_RATE, Some(rate)) => format!("the copy rate was set to {rate} bytes per second"),
+        (_, Some(_)) => format!("the setting {name} was changed"),
+        (_, None) => format!("the setting {name} was removed"),
+    }
+}
 
 /// An entry whose command has not been applied yet.
 #[derive(Debug)]
@@ -101,10 +117,13 @@ impl Draft {
             SetConfig(change) => {
                 let scope = change.scope.node.map(|node| format!("broker {node}"));
                 let scope = scope.unwrap_or_else(|| "all brokers".to_owned());
-                let text = match change.values.len() {
-                    1 => format!("{scope}: a setting was changed"),
-                    count => format!("{scope}: {count} settings were changed"),
-                };
+                let changes = change.values.iter().take(SETTINGS_NAMED_MAX);
+                let changes = changes.map(|(name, value)| setting_change(name, value.as_deref()));
+                let mut text = format!("{scope}: {}", Vec::from_iter(changes).join(", "));
+                if change.values.len() > SETTINGS_NAMED_MAX {
+                    let more = change.values.len() - SETTINGS_NAMED_MAX;
+                    text += &format!(", and {}", counted(more, "more change"));
+                }
                 Some(draft(change.scope.cluster, "settings", text))
             }
             SetWatermark(node, Watermark::None) => {
@@ -431,4 +450,29 @@ fn shard_names(state: &State, sibling: ShardId, numbers: impl Iterator<Item = u3
     let names =
         numbers.filter_map(|number| Some(shard_name(state, ShardId { number, ..sibling })?.1));
     Vec::from_iter(names).join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_names_its_setting_and_hides_the_values_of_brokers() {
+        for (name, value, expected) in [
+            (MOVES_PAUSED, Some("true"), "moves were paused"),
+            (MOVES_PAUSED, None, "moves were resumed"),
+            (
+                COPY_RATE,
+                Some("9"),
+                "the copy rate was set to 9 bytes per second",
+            ),
+            (
+                "password",
+                Some("secret"),
+                "the setting password was changed",
+            ),
+        ] {
+            assert_eq!(setting_change(name, value), expected);
+        }
+    }
 }

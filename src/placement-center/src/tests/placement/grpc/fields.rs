@@ -80,7 +80,7 @@ async fn an_adoption_is_one_change_and_a_refused_one_raises_no_format() {
         ..new_group()
     };
     let (_, text, _) = error_of(client.create_group(from(7)).await);
-    assert!(text.contains("broker 7: unknown"), "{text}");
+    assert!(text.contains("there is no broker 7"), "{text}");
     assert_eq!(rig.fixture.raft.state.format().unwrap(), 1);
     let revision = client
         .create_group(from(1))

@@ -32,7 +32,7 @@ async fn replica_move_starts_unless_a_constraint_forbids_it() {
             other,
             format!("broker {other}: already has a replica"),
         ),
-        (from, 9, "broker 9: unknown".to_owned()),
+        (from, 9, "there is no broker 9".to_owned()),
     ] {
         let refused = error_of(client.move_replica(request(from, to)).await);
         assert_eq!(refused, not_applied(Code::FailedPrecondition, &reason));
