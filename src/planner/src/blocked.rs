@@ -15,6 +15,8 @@ use crate::{counted, counted_as};
 pub struct Blocked {
     /// The constraint.
     pub constraint: Shortage,
+    /// Whether the shards have a leader and all their replicas, and lack only a better spread.
+    pub is_replicated: bool,
     /// Number of blocked shards.
     pub shards: u64,
     /// The first of them.
@@ -70,7 +72,7 @@ impl fmt::Display for Shortage {
             Shortage::Closed => {
                 write!(
                     f,
-                    "all brokers that could take a replica are down or cordoned"
+                    "all brokers that could take a replica are down, cordoned, suspect or short of disk space"
                 )
             }
         }
@@ -79,13 +81,18 @@ impl fmt::Display for Shortage {
 
 /// Collects the shards that still need repair after planning.
 pub(super) fn blocked(run: &Planning<'_>) -> Vec<Blocked> {
-    let mut found: BTreeMap<Shortage, Blocked> = BTreeMap::new();
+    let mut found: BTreeMap<(bool, Shortage), Blocked> = BTreeMap::new();
     for shard in run.to_repair.iter().copied() {
+        let is_replicated = is_replicated(run, shard);
+        if is_replicated && run.assignment.crowded(shard) == 0 {
+            continue;
+        }
         let Some(constraint) = constraint(run, shard) else {
             continue;
         };
-        let entry = found.entry(constraint).or_insert(Blocked {
+        let entry = found.entry((is_replicated, constraint)).or_insert(Blocked {
             constraint,
+            is_replicated,
             shards: 0,
             example: shard as u32,
         });
@@ -94,18 +101,19 @@ pub(super) fn blocked(run: &Planning<'_>) -> Vec<Blocked> {
     found.into_values().collect()
 }
 
-fn constraint(run: &Planning<'_>, shard: usize) -> Option<Shortage> {
+fn is_replicated(run: &Planning<'_>, shard: usize) -> bool {
     let assignment = &run.assignment;
     let leader = assignment.leader(shard);
-    let unled = leader == NONE || !assignment.node(leader).live;
+    let is_led = leader != NONE && assignment.node(leader).live;
     let staying = assignment
         .holders(shard)
         .filter(|it| !assignment.node(*it).leaves);
+    is_led && staying.count() as u32 >= assignment.wanted(shard)
+}
+
+fn constraint(run: &Planning<'_>, shard: usize) -> Option<Shortage> {
+    let assignment = &run.assignment;
     let wanted = assignment.wanted(shard);
-    let complete = staying.count() as u32 >= wanted;
-    if complete && !unled && assignment.crowded(shard) == 0 {
-        return None;
-    }
     if assignment.holders(shard).next().is_some()
         && assignment.leader_candidates(shard).next().is_none()
     {

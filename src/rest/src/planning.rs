@@ -140,6 +140,9 @@ pub struct PlacementQuality {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct Blocked {
     pub reason: String,
+    /// The shards have a leader and all their replicas, and lack only a better spread.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replicated: bool,
     /// Number of affected shards.
     pub shards: u64,
     /// One affected shard.

@@ -122,6 +122,7 @@ fn outcome(
         let example = example.and_then(|at| outline.shards.get(at));
         Blocked {
             reason: blocked.constraint.to_string(),
+            replicated: blocked.is_replicated,
             shards: blocked.shards,
             example: example.map(|id| shard_name(state, *id)),
         }

@@ -209,6 +209,10 @@ pub(super) fn obstacles(outcome: &Outcome) -> impl Iterator<Item = String> {
         let shards = counted(blocked.shards, "shard");
         let example = cell(&blocked.example);
         let reason = cell(&blocked.reason);
-        format!("{shards} cannot be repaired, such as {example}: {reason}")
+        if blocked.replicated {
+            format!("no replica is missing, but {shards} cannot be spread better, such as {example}: {reason}")
+        } else {
+            format!("{shards} cannot be repaired, such as {example}: {reason}")
+        }
     })
 }

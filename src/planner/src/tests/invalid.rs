@@ -80,6 +80,7 @@ fn too_few_nodes_are_reported_as_blocked() {
         plan.blocked,
         [Blocked {
             constraint,
+            is_replicated: false,
             shards,
             example: 0
         }]
@@ -100,6 +101,27 @@ fn exhausted_caps_are_reported_as_blocked() {
     assert_eq!(plan.blocked.len(), 1);
     assert_eq!(plan.blocked[0].constraint, Shortage::Full);
     assert!(plan.after.missing > 0);
+}
+
+#[test]
+fn shards_that_lack_only_spread_need_no_repair() {
+    let mut problem = cluster(2, 2, 8, 2);
+    // Shards that lie on brokers 0 and 1 now share a rack, and the other rack takes nothing.
+    problem.nodes[1].rack = 0;
+    problem.nodes[3].accepts = false;
+    let (plan, _) = settled(&problem);
+    assert_eq!(plan.after.missing, 0);
+    assert!(
+        matches!(
+            plan.blocked[..],
+            [Blocked {
+                is_replicated: true,
+                ..
+            }]
+        ),
+        "{:?}",
+        plan.blocked
+    );
 }
 
 #[test]
