@@ -16,8 +16,8 @@ pub struct Progress {
     /// `None` if stderr is not a terminal.
     bar: Option<ProgressBar>,
     last_line: Instant,
-    /// Set once it counts bytes that are copied elsewhere.
-    detail: Option<String>,
+    /// What follows the percentage.
+    detail: String,
 }
 
 impl Progress {
@@ -51,12 +51,12 @@ impl Progress {
             total,
             bar,
             last_line: Instant::now(),
-            detail: None,
+            detail: String::new(),
         }
     }
 
-    /// Sets the bytes of work whose total changes, and a text about them. Steps are ignored from then on.
-    pub fn copied(&mut self, done: u64, total: u64, detail: String) {
+    /// Sets the amount completed of a total that can change, and a text about the rest.
+    pub fn described(&mut self, done: u64, total: u64, detail: String) {
         if let (Some(bar), Ok(style)) = (
             &self.bar,
             ProgressStyle::with_template("{msg} [{bar:40}]\n{prefix}"),
@@ -66,18 +66,12 @@ impl Progress {
             bar.set_prefix(detail.clone());
         }
         self.total = total;
-        self.detail = Some(format!(", {detail}"));
-        self.show(done);
+        self.detail = format!(", {detail}");
+        self.reached(done);
     }
 
     /// Sets the amount completed.
     pub fn reached(&mut self, done: u64) {
-        if self.detail.is_none() {
-            self.show(done);
-        }
-    }
-
-    fn show(&mut self, done: u64) {
         if let Some(bar) = &self.bar {
             bar.set_position(done);
             return;
@@ -88,9 +82,9 @@ impl Progress {
             // Nothing can be done if stderr is closed.
             let _ = writeln!(
                 io::stderr(),
-                "{}: {percent} %{}",
+                "{}: {percent} % done{}",
                 self.what,
-                self.detail.as_deref().unwrap_or_default()
+                self.detail
             );
         }
     }

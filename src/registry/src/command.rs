@@ -122,7 +122,7 @@ pub enum Command {
         nodes: Vec<NodeId>,
         /// Time allowed per broker.
         timeout: Millis,
-        /// See [`crate::entity::Restart::is_forced`].
+        /// See [`crate::entity::RestartMode::Forced`].
         is_forced: bool,
     },
     /// Like `Proceed`, after the current broker was forgotten and another worker has taken its place. Data format 3.
@@ -133,6 +133,17 @@ pub enum Command {
         restart: u64,
         /// The broker that was replaced.
         node: NodeId,
+    },
+    /// Like `QueueRestart`, with a soak time of its own. Data format 5.
+    QueueRestartWithSoak {
+        /// The cluster.
+        cluster: ClusterId,
+        /// As in `StartRestart`.
+        nodes: Vec<NodeId>,
+        /// Time allowed per broker.
+        timeout: Millis,
+        /// How long each broker is watched.
+        soak: Millis,
     },
 }
 
@@ -215,6 +226,7 @@ impl Command {
             | Command::Acknowledge { cluster, .. }
             | Command::StartRestart { cluster, .. }
             | Command::QueueRestart { cluster, .. }
+            | Command::QueueRestartWithSoak { cluster, .. }
             | Command::Proceed { cluster, .. }
             | Command::ProceedReplaced { cluster, .. }
             | Command::StopRestart { cluster, .. } => *cluster,

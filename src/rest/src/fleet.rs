@@ -87,6 +87,9 @@ pub struct Start {
     /// Stop each broker even if shards then refuse writes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
+    /// How long each broker is watched; by default the cluster's `placement.restart_soak_ms`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub soak_ms: Option<u64>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]

@@ -1,7 +1,7 @@
 //! Whether a shard accepts writes. The replicated state alone does not say: a broker whose lease has expired stays
 //! `Serving` until it is fenced.
 
-use crate::controller::readiness::Readiness;
+use crate::controller::health::Readiness;
 use crate::entity::*;
 use crate::freeze::Freeze;
 use crate::state::State;

@@ -54,18 +54,28 @@ fn example_brokers_take_part_in_broadcasts_and_rolling_restarts() -> Result<()> 
     rig.printed(1, "\"reload\" \"certificates\"")?;
 
     let (load, before) = (rig.load(GROUP)?, rig.get("/nodes")?);
-    rig.ctl()
-        .run("broker config placement.restart_soak_ms=1000")?;
-    rig.expect("restart start --wait", 0, &["\ndone"])?;
+    rig.expect("restart start --soak 6m --broker-timeout 10m", 1, &[])?;
+    rig.expect("restart start --soak 1h", 0, &["progressing"])?;
+    rig.until(
+        "cluster health",
+        &["3 brokers to restart: watching broker 1 for another 35"],
+    )?;
+    let id = rig.get("/restarts")?["restarts"][0]["id"].clone();
+    rig.ctl().run(&format!("restart stop {id}"))?;
+    rig.expect(
+        "restart start --soak 1s --broker-timeout 1m --wait",
+        0,
+        &["\ndone"],
+    )?;
     rig.recovered(&before)?;
     load.finish()?;
 
     rig.ctl().run("group update orders --replicas 4")?;
     rig.expect(
-        "restart start --wait",
+        "restart start --soak 1s --wait",
         1,
         &[
-            "blocked, 3 brokers left",
+            "blocked, 3 brokers to restart",
             "not every shard is fully replicated",
         ],
     )

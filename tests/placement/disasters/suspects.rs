@@ -134,7 +134,7 @@ fn planned_work_waits_while_a_broker_is_down() -> Result<()> {
     rig.expect(
         "restart start --wait",
         1,
-        &["blocked, 2 brokers left", reason, "--force"],
+        &["blocked, 2 brokers to restart", reason, "--force"],
     )?;
     wait::until("writes to every shard", DEADLINE, || {
         rig.brokers

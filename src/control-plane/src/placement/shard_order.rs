@@ -9,7 +9,7 @@ use fleet::service::brokers::BrokerInfo;
 use fleet::service::names::ClusterName;
 use fleet::service::shards::Selection;
 use rest::shards::WorstProblem;
-use scheduler::controller::readiness::{Readiness, ShardState};
+use scheduler::controller::health::{Readiness, ShardState};
 use scheduler::entity::{GroupId, Shard, ShardId};
 use scheduler::{Availability, DownNodes, State};
 use std::collections::{BTreeMap, BTreeSet};

@@ -22,7 +22,7 @@ use http::Uri;
 use rest::elastic::{LineageView, Resharded, Resharding};
 use rest::shards::ExplanationView;
 use rest::shards::{ShardView, Shards, Transfer, Transferred};
-use scheduler::controller::readiness::{Readiness, ShardState};
+use scheduler::controller::health::{Readiness, ShardState};
 use scheduler::entity::{NodeId, Shard, ShardId};
 
 const HINT_TRANSFER: &str = "send {\"to\": 3}, or no body for the preferred leader; \"expected_shard_epoch\" is an optional precondition";

@@ -225,11 +225,18 @@ async fn restarts(
                 crate::tables::facts(&shown)
             },
         ),
-        RestartCommand::Start { nodes, force, wait } => {
+        RestartCommand::Start {
+            nodes,
+            force,
+            soak,
+            broker_timeout,
+            wait,
+        } => {
             let body = Start {
                 nodes: nodes.clone(),
                 force: *force,
-                ..Start::default()
+                soak_ms: *soak,
+                node_timeout_ms: broker_timeout.unwrap_or_default(),
             };
             let restart: Response<Started> = cluster_api.post("/restarts", &body)?;
             let accepted = format!("restart {} started", restart.id);

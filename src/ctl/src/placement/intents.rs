@@ -85,8 +85,10 @@ impl ClusterApi<'_> {
     async fn follow(&self, key: IntentKey) -> Result<Listed, Error> {
         let mut polled = self.intent(key);
         let total = polled.iter().flatten().map(|intent| intent.remaining).sum();
-        let mut progress = Progress::of_steps(&cell(&key.0), total);
+        let title = polled.iter().flatten().map(|intent| cell(&intent.title));
+        let mut progress = Progress::of_steps(&String::from_iter(title), total);
         let mut progressed = Instant::now();
+        let mut has_copied = false;
         loop {
             match polled {
                 Ok(Some(intent)) if intent.state == IntentState::Progressing => {
@@ -97,12 +99,19 @@ impl ClusterApi<'_> {
                                 remaining_bytes: Some(remaining),
                                 ..
                             },
-                        ) => progress.copied(
-                            *copied,
-                            copied.saturating_add(*remaining),
-                            bytes(copy).join(", "),
-                        ),
-                        _ => progress.reached(total.saturating_sub(intent.remaining)),
+                        ) => {
+                            has_copied = true;
+                            let total = copied.saturating_add(*remaining);
+                            progress.described(*copied, total, bytes(copy).join(", "));
+                        }
+                        // Between two copies, the bar keeps showing bytes.
+                        _ if has_copied => {}
+                        _ => {
+                            let parts = remainder(&intent).into_iter();
+                            let parts = parts.chain(intent.reason.as_ref().map(cell));
+                            let done = total.saturating_sub(intent.remaining);
+                            progress.described(done, total, Vec::from_iter(parts).join(": "));
+                        }
                     }
                     progressed = Instant::now();
                 }
@@ -121,25 +130,29 @@ impl ClusterApi<'_> {
 
 /// Formats an intent's status, with the constraint and the remedy if it is blocked.
 pub fn status(intent: &IntentView) -> String {
-    let left = counted(
-        cell(&intent.remaining),
-        cell(&intent.unit).trim_end_matches('s'),
-    ) + " left";
-    let left = intent
-        .copy
-        .iter()
-        .flat_map(bytes)
-        .fold(left, |text, part| format!("{text}, {part}"));
+    let parts = [cell(&intent.state)].into_iter().chain(remainder(intent));
+    let text = Vec::from_iter(parts.chain(intent.copy.iter().flat_map(bytes))).join(", ");
+    let reason = cell(&intent.reason);
     match intent.state.known() {
         Some(IntentState::Done) => "done".to_owned(),
-        Some(IntentState::Blocked) => format!(
-            "blocked, {left}: {}\n  remedy: {}",
-            cell(&intent.reason),
-            cell(&intent.remedy)
-        ),
-        Some(IntentState::Cancelled) => format!("cancelled, {left}: {}", cell(&intent.reason)),
-        _ => format!("{}, {left}", cell(&intent.state)),
+        Some(IntentState::Blocked) => {
+            format!("{text}: {reason}\n  remedy: {}", cell(&intent.remedy))
+        }
+        _ if intent.reason.is_some() => format!("{text}: {reason}"),
+        _ => text,
     }
+}
+
+/// The work that remains. "1 broker left" would read as a broker that has gone.
+fn remainder(intent: &IntentView) -> Option<String> {
+    let count = counted(intent.remaining, cell(&intent.unit).trim_end_matches('s'));
+    let verb = match intent.kind.known() {
+        Some(IntentKind::RollingRestart) => "to restart",
+        Some(IntentKind::Disk | IntentKind::Memory) => "to relieve",
+        _ if intent.unit == "brokers" => "to fill",
+        _ => "left",
+    };
+    (intent.remaining > 0).then(|| format!("{count} {verb}"))
 }
 
 fn bytes(copy: &CopyStatus) -> Vec<String> {

@@ -139,7 +139,7 @@ fn cap(text: &str) -> Result<Cap, &'static str> {
     number.map_err(|_| "expected a number, or none")
 }
 
-fn millis(text: &str) -> Result<u64, &'static str> {
+pub(super) fn millis(text: &str) -> Result<u64, &'static str> {
     let time = humantime::parse_duration(text)
         .ok()
         // A bare 0 is easily meant as "never".

@@ -84,6 +84,10 @@ impl Controller {
                 Request::NewerBytes(cluster, id) => {
                     Response::NewerBytes(core.newer_bytes(*cluster, *id)?)
                 }
+                &Request::Awaited(broker) => {
+                    core.term().ok_or(NotLeader)?;
+                    Response::Awaited(core.awaited(broker))
+                }
                 Request::TakesUpdates => Response::TakesUpdates,
                 Request::Update(update, signature) => {
                     Response::Updated(encode_reply(self.update(update, signature).await).into())

@@ -30,7 +30,7 @@ use config::PlacementConfig;
 use consensus::{Handle, PendingReply, ReadError, Role};
 use parking_lot::Mutex;
 use proof::Proof;
-use registry::entity::RestartState;
+use registry::entity::{RestartMode, RestartState};
 use scheduler::Session;
 use scheduler::controller::Turn;
 use scheduler::controller::liveness::{Heartbeat, HeartbeatAck, LivenessConfig};
@@ -102,7 +102,11 @@ impl Host for Member {
                     broker: Session { node, epoch },
                     since,
                     timeout: restart.timeout,
-                    is_forced: restart.is_forced,
+                    soak_ms: match restart.mode {
+                        RestartMode::Watched => None,
+                        RestartMode::Forced => Some(0),
+                        RestartMode::Soak(soak) => Some(soak),
+                    },
                     is_last: restart.waiting.is_empty(),
                 })
             });

@@ -5,8 +5,8 @@ use crate::service::{Result, Services};
 use config::check_reachable;
 use data_path::error::ServiceError;
 use scheduler::NewAddress;
-use scheduler::controller::readiness::CopyProgress;
-use scheduler::controller::readiness::{ShardReport, ShardState, ShardStatus};
+use scheduler::controller::health::CopyProgress;
+use scheduler::controller::health::{ShardReport, ShardState, ShardStatus};
 use scheduler::entity::ShardId;
 
 const DETAIL_BYTES_MAX: usize = 1_024;

@@ -16,7 +16,7 @@ use data_path::raft::last_known;
 use futures::future::BoxFuture;
 use rest::brokers::BrokerStatus;
 use rest::health::{Report, WorstLoss};
-use scheduler::controller::readiness::ShardState;
+use scheduler::controller::health::ShardState;
 use scheduler::entity::{ClusterId, GroupId, Node, NodeId, NodeKey, Shard, ShardId};
 use scheduler::planner::FailoverSimulator;
 use scheduler::{Intent, IntentState, ShardCounts};

@@ -10,8 +10,8 @@ use data_path::raft::reply::{FromReply, replies, typed};
 use data_path::raft::write::{is_between_leaders, permitted};
 use data_path::raft::{Deadline, Raft, last_known, not_applied};
 use scheduler::controller::Host;
+use scheduler::controller::health::Readiness;
 use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
-use scheduler::controller::readiness::Readiness;
 use scheduler::controller::{Extents, Offsets};
 use scheduler::entity::{ClusterId, Liveness, Node, NodeEpoch, NodeId, ShardId};
 use scheduler::{DownNodes, Freeze, LogReport, PartialUpdate, Rejection, State};
@@ -32,6 +32,7 @@ replies! { BrokerResponse, Placement:
     Extents { BrokerResponse::Extents(extents) => extents }
     Offsets { BrokerResponse::Offsets(offsets) => offsets }
     Option<String> { BrokerResponse::ScalingVerdict(text) => text }
+    String { BrokerResponse::Awaited(text) => text }
     u64 { BrokerResponse::NewerBytes(bytes) => bytes }
     Readiness { BrokerResponse::Readiness(readiness) => readiness }
     bool { BrokerResponse::ShardsReported(is_recorded) => is_recorded? }

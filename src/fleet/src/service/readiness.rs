@@ -7,7 +7,7 @@ use super::store::Store;
 use crate::controller::BrokerRequest;
 use data_path::members::features::Feature;
 use scheduler::controller::Offsets;
-use scheduler::controller::readiness::{Readiness, ShardReport};
+use scheduler::controller::health::{Readiness, ShardReport};
 use scheduler::entity::ShardId;
 use scheduler::{BATCH_MAX, Command, NewAddress, Rejection, Session, State};
 use std::time::Duration;

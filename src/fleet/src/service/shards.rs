@@ -8,7 +8,7 @@ use super::store::Store;
 use super::{Page, Result, Versioned};
 use data_path::audit::audit_change;
 use data_path::members::features::Feature;
-use scheduler::controller::readiness::Readiness;
+use scheduler::controller::health::Readiness;
 use scheduler::entity::{ClusterId, GroupId, Move, NodeId, Shard, ShardId};
 use scheduler::load::LoadExplanation;
 use scheduler::{Command, Explanation, LogReport, Missing, NewPlan, Rejection, Session, State};

@@ -222,7 +222,7 @@ impl<'a> Store<'a> {
     }
 
     /// See [`Gate::require`].
-    pub(super) async fn require(self, feature: Feature) -> Result<()> {
+    pub async fn require(self, feature: Feature) -> Result<()> {
         self.gate.require(feature, self.deadline).await
     }
 

@@ -192,7 +192,20 @@ impl Edit<'_> {
                 nodes,
                 timeout,
                 is_forced,
-            } => self.queue_restart(cluster, nodes, timeout, is_forced),
+            } => {
+                let mode = if is_forced {
+                    RestartMode::Forced
+                } else {
+                    RestartMode::Watched
+                };
+                self.queue_restart(cluster, nodes, timeout, mode)
+            }
+            Command::QueueRestartWithSoak {
+                cluster,
+                nodes,
+                timeout,
+                soak,
+            } => self.queue_restart(cluster, nodes, timeout, RestartMode::Soak(soak)),
             Command::Proceed {
                 cluster,
                 restart,

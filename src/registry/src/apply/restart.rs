@@ -28,16 +28,10 @@ impl Edit<'_> {
         cluster: ClusterId,
         nodes: Vec<NodeId>,
         timeout: Millis,
-        is_forced: bool,
+        mode: RestartMode,
     ) -> ApplyResult {
         let (entry_key, restart) = self.new_restart(cluster, nodes, timeout)?;
-        self.put(
-            &entry_key,
-            Entry::Restart(Restart {
-                is_forced,
-                ..restart
-            }),
-        );
+        self.put(&entry_key, Entry::Restart(Restart { mode, ..restart }));
         Ok(self.restart_created(cluster))
     }
 
@@ -75,7 +69,7 @@ impl Edit<'_> {
             done: Vec::new(),
             waiting,
             timeout,
-            is_forced: false,
+            mode: RestartMode::Watched,
         };
         let key = Key::Restart(self.revision);
         Ok((EntryKey { cluster, key }, restart))

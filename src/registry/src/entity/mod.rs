@@ -11,7 +11,7 @@ mod service;
 pub use broadcast::{Ack, Broadcast, Receipt};
 pub use claim::{Claim, Holder, Waiter};
 pub use identity::Identity;
-pub use restart::{Restart, RestartState};
+pub use restart::{Restart, RestartMode, RestartState};
 pub use scheduler::entity::{ClusterId, Incarnation, Millis, NodeEpoch, NodeId};
 pub use service::{Check, Health, Instance, Probe, Process, Service};
 

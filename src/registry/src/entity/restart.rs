@@ -15,13 +15,25 @@ pub struct Restart {
     pub waiting: Vec<NodeId>,
     /// Time allowed per broker.
     pub timeout: Millis,
-    /// Whether it stops brokers even if shards then refuse writes. Data format 3.
+    /// How it treats the brokers.
     #[serde(
         default,
         deserialize_with = "trailing_optional",
         skip_serializing_if = "is_default"
     )]
-    pub is_forced: bool,
+    pub mode: RestartMode,
+}
+
+/// How a rolling restart treats the brokers. Data format 3 has a boolean here, which the first two variants encode as.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RestartMode {
+    /// It watches each for the soak time of the cluster.
+    #[default]
+    Watched,
+    /// It watches none, and stops them even if shards then refuse writes. Data format 3.
+    Forced,
+    /// It watches each for this time. Data format 5.
+    Soak(Millis),
 }
 
 /// The progress of a rolling restart.
@@ -54,6 +66,11 @@ impl Restart {
             RestartState::Running { since, .. } => Some(since.saturating_add(self.timeout)),
             _ => None,
         }
+    }
+
+    /// See [`RestartMode::Forced`].
+    pub fn is_forced(&self) -> bool {
+        self.mode == RestartMode::Forced
     }
 
     /// Whether it has not ended.

@@ -71,8 +71,8 @@ impl<H: Host> Core<H> {
         let known = known.filter(|known| Arc::ptr_eq(&known.balancer, &shared))?;
         let previous = known.latest.replace(Arc::clone(&sample));
         drop((loads, previous));
-        let wandering = self.failures.lock().wandering.clone();
-        let mut commands = balancer.decide(&sample.snapshot.without(&wandering));
+        let (_, chronic) = self.unplannable(cluster);
+        let mut commands = balancer.decide(&sample.snapshot.without(&chronic));
         commands.retain_mut(|command| {
             let Command::StoreLoadPlan(new) = command else {
                 return true;
@@ -140,14 +140,11 @@ impl<H: Host> Core<H> {
             let brokers: Vec<NodeId> = state.nodes(cluster).map(|broker| broker.id).collect();
             Some((Layout::of(state, cluster, now)?, brokers))
         })?;
-        layout.leave_out(&self.failures.lock().blamed(cluster));
-        // They look idle. Dropping the moves to them afterwards would leave the rest of a plan without its purpose.
-        layout.leave_out(&self.failures.lock().troubled(cluster));
-        layout.restarted = self
-            .shard_reports
-            .lock()
-            .lapses
-            .just_restarted(self.host.now_ms());
+        // Dropping the moves to them afterwards would leave the rest of a plan without its purpose.
+        layout.leave_out(&self.unplannable(cluster).0);
+        layout.restarted = self.with_health(cluster, |health, _| {
+            health.shards.select(|shard| !shard.is_trusted())
+        });
         let mut loads = self.loads.lock();
         let known = loads.entry(cluster).or_default();
         (known.reports).retain(|broker| brokers.binary_search(&broker).is_ok());

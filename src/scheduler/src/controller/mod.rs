@@ -9,18 +9,16 @@ mod consumers;
 mod copies;
 mod elastic;
 mod extents;
+mod failover;
 mod failsafe;
-mod failures;
-mod lapses;
+pub mod health;
 pub mod liveness;
 mod load;
 mod log_ends;
 mod pass;
-pub mod readiness;
-mod soak;
+mod restart;
 mod succession;
 mod surplus;
-mod suspects;
 
 pub use consumers::ConsumerActivity;
 pub use extents::{
@@ -30,7 +28,7 @@ pub use failsafe::{FAILSAFE_LABEL, check_cancellation};
 pub use load::Sample;
 pub use log_ends::LogEnd;
 pub use pass::Pass;
-pub use soak::{Turn, Verdict};
+pub use restart::{Phase, Turn};
 
 use crate::command::{MOVES_MAX, NewPlan};
 use crate::constraints::{Obstacle, Targets};
@@ -44,6 +42,7 @@ use crate::{
 use liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, LivenessConfig, Sessions};
 use log_ends::LogEnds;
 use parking_lot::{Mutex, MutexGuard};
+use restart::Restart;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most attempts at a plan by counts, each with fewer copies to the brokers that could not take those of the one
@@ -122,10 +121,9 @@ pub struct Core<H> {
     pub host: H,
     sessions: Mutex<Sessions>,
     log_ends: Mutex<LogEnds>,
-    /// Locked after the state, and before `failures` and `log_ends`.
-    shard_reports: Mutex<readiness::ShardReports>,
-    failures: Mutex<failures::Failures>,
-    soaks: Mutex<soak::Soaks>,
+    /// Locked after the state, and before `log_ends` and `restarts`.
+    health: Mutex<health::Health>,
+    restarts: Mutex<BTreeMap<ClusterId, Restart>>,
     extents: Mutex<extents::ExtentReports>,
     consumers: Mutex<consumers::Consumers>,
     copies: Mutex<copies::Copies>,
@@ -139,7 +137,6 @@ pub struct Core<H> {
     successions: Mutex<succession::Successions>,
     failsafe: Mutex<failsafe::Failsafe>,
     removals: Mutex<surplus::Removals>,
-    suspects: Mutex<suspects::Suspects>,
     /// Its timeouts and limits.
     pub settings: Settings,
 }
@@ -151,13 +148,12 @@ impl<H: Host> Core<H> {
             host,
             sessions: Mutex::new(Sessions::new(settings.liveness.clone())),
             log_ends: Mutex::default(),
-            shard_reports: Mutex::default(),
-            failures: Mutex::default(),
+            health: Mutex::default(),
             consumers: Mutex::default(),
             copies: Mutex::default(),
             scalers: Mutex::default(),
             extents: Mutex::default(),
-            soaks: Mutex::default(),
+            restarts: Mutex::default(),
             loads: Mutex::default(),
             fingerprints: Mutex::default(),
             churn: Mutex::default(),
@@ -165,7 +161,6 @@ impl<H: Host> Core<H> {
             successions: Mutex::default(),
             failsafe: Mutex::default(),
             removals: Mutex::default(),
-            suspects: Mutex::default(),
             settings,
         }
     }
@@ -196,13 +191,13 @@ impl<H: Host> Core<H> {
     pub fn demote(&self) {
         self.sessions.lock().demote();
         *self.log_ends.lock() = LogEnds::default();
-        *self.shard_reports.lock() = readiness::ShardReports::new(self.host.now_ms());
-        *self.failures.lock() = failures::Failures::default();
+        let mut health = health::Health::default();
+        health.reports.since = self.host.now_ms();
+        *self.health.lock() = health;
         *self.successions.lock() = succession::Successions::default();
         *self.failsafe.lock() = failsafe::Failsafe::default();
-        *self.suspects.lock() = suspects::Suspects::default();
         *self.copies.lock() = copies::Copies::default();
-        *self.soaks.lock() = soak::Soaks::default();
+        self.restarts.lock().clear();
         self.loads.lock().clear();
         self.scalers.lock().clear();
         *self.extents.lock() = extents::ExtentReports::default();
@@ -263,9 +258,12 @@ impl<H: Host> Core<H> {
     /// See [`Sessions::probed`].
     pub fn probed(&self, session: Session, accepts: bool) {
         self.sessions.lock().probed(session, accepts);
-        self.suspects
-            .lock()
-            .probed(session, accepts, self.host.now_ms());
+        let NodeKey { cluster, node } = session.node;
+        if let Some(health) = self.health.lock().clusters.get_mut(&cluster)
+            && let Some(broker) = health.brokers.records.get_mut(&node)
+        {
+            broker.probe = Some((self.host.now_ms(), accepts));
+        }
     }
 
     /// See [`Sessions::contacts`].
@@ -300,16 +298,13 @@ impl<H: Host> Core<H> {
             sessions.any(|it| (it.node.node, it.epoch) == (broker.id, broker.epoch))
         };
         let (now, figures) = (self.host.log_time_ms(), self.figures(cluster));
+        let failed = self.with_health(cluster, |health, _| health.replicas.failed.clone());
         Ok(self.host.read(|state| {
             let down = DownNodes::of(state, cluster, is_expired).frozen_by(
                 self.settings.freeze,
                 state,
                 cluster,
             );
-            let failed = self
-                .shard_reports
-                .lock()
-                .failed_replicas(state, self.host.now_ms());
             let mut intents = state.intents(cluster, &down, &figures, &failed, now);
             self.copies
                 .lock()
@@ -338,8 +333,7 @@ impl<H: Host> Core<H> {
         let known = self.fingerprints.lock().get(&cluster).cloned();
         let (now, figures) = (self.host.log_time_ms(), self.figures(cluster));
         let unstable = self.unstable_for_long(cluster)?;
-        let avoided = self.failures.lock().blamed(cluster);
-        let wandering = self.failures.lock().wandering.clone();
+        let (avoided, chronic) = self.unplannable(cluster);
         let left_out = &unstable | &avoided;
         let (fingerprint, inputs) = self.host.read(|state| {
             let has_unstable_replicas = unstable.iter().any(|node| {
@@ -352,7 +346,7 @@ impl<H: Host> Core<H> {
             });
             let only = has_unstable_replicas.then_some(GroupMode::Assignment);
             let mut fingerprint = state.stable_fingerprint(cluster, &figures, &left_out, now)?;
-            fingerprint.omitted = wandering.len();
+            fingerprint.omitted = chronic.len();
             let has_changed = known.as_ref() != Some(&fingerprint);
             has_changed.then(|| (fingerprint, state.planner_inputs_of(cluster, only, now)))
         })?;
@@ -361,7 +355,7 @@ impl<H: Host> Core<H> {
         // With an avoided broker among the unstable ones, the fingerprint does not show when it has become stable.
         let mut is_restricted = !unstable.is_disjoint(&avoided);
         let plans = inputs.into_iter().filter_map(|mut input| {
-            input.omit(&wandering);
+            input.omit(&chronic);
             input.leave_out(&left_out);
             for attempt in 0..REPLANS_MAX {
                 let mut plan = input.rebalance()?;
@@ -408,16 +402,36 @@ impl<H: Host> Core<H> {
         plan.map(Command::Rebalance)
     }
 
+    /// The brokers that plans give nothing, and the shards that they ignore because those keep moving by themselves.
+    /// A broker that a failing shard has left is not really idler, nor is the one that it visits busier.
+    fn unplannable(&self, cluster: ClusterId) -> (BTreeSet<NodeId>, BTreeSet<ShardId>) {
+        self.with_health(cluster, |health, evidence| {
+            let (shards, now) = (&health.shards, evidence.now);
+            let mut brokers = BTreeSet::from_iter(shards.blame.keys().copied());
+            for shard in shards.records.values() {
+                if shard.origin.is_some() && !shard.is_chronic(now) {
+                    brokers.extend(shard.failures.keys());
+                }
+            }
+            let mut chronic = shards.select(|shard| shard.is_chronic(now));
+            chronic.retain(|id| evidence.is_job(*id));
+            (brokers, chronic)
+        })
+    }
+
     /// Drops the moves of a plan that failures or a rolling restart rule out. Returns whether there were any.
     fn restrict(&self, plan: &mut NewPlan) -> bool {
         let before = plan.moves.len();
-        self.failures.lock().restrict(plan);
-        if self.soaks.lock().holds_jobs(plan.cluster) {
-            self.host.read(|state| {
-                plan.moves
-                    .retain(|step| !state.options(step.shard().group).is_assignment())
+        let holds_jobs = (self.restarts.lock().get(&plan.cluster)).is_some_and(Restart::holds_jobs);
+        let (avoided, _) = self.unplannable(plan.cluster);
+        self.with_health(plan.cluster, |health, evidence| {
+            let failing = health.shards.select(|shard| shard.origin.is_some());
+            plan.moves.retain(|step| match *step {
+                _ if holds_jobs && evidence.is_job(step.shard()) => false,
+                Move::Leader { shard, to } => !failing.contains(&shard) && !avoided.contains(&to),
+                Move::Replica { .. } => true,
             });
-        }
+        });
         plan.moves.len() < before
     }
 

@@ -1,12 +1,14 @@
 //! One pass of the controller: from what it has observed to the commands that are due.
 
+use super::health::Health;
 use super::liveness::{BrokerSnapshot, LivenessReport};
-use super::soak::{self, Turn};
-use super::{Core, Host, failsafe, succession, suspects};
-use crate::entity::{Liveness, Millis};
+use super::restart::{Restart, Turn};
+use super::{Core, Host, failover, failsafe, succession};
+use crate::entity::{Liveness, Millis, NodeKey};
 use crate::load::Figures;
 use crate::mutation::mutant;
-use crate::{BATCH_MAX, Command, Observations, Session, State};
+use crate::{BATCH_MAX, Command, LeaderChoice, Observations, Session, State};
+use std::collections::BTreeSet;
 
 /// The result of [`Core::pass`].
 #[derive(Debug)]
@@ -17,6 +19,18 @@ pub struct Pass {
     pub fault_age_ms: Option<Millis>,
     /// Brokers to probe, each with its addresses. [`Core::probed`] takes the results.
     pub probes: Vec<(Session, Vec<String>)>,
+}
+
+/// What follows from the health of all clusters.
+#[derive(Default)]
+struct Findings {
+    verdicts: Vec<Command>,
+    /// When the evidence for the newest verdict began; `None` if the faults may be older than this term.
+    onset: Option<Millis>,
+    takeovers: Vec<LeaderChoice>,
+    /// Of failing shards, and of canaries.
+    transfers: Vec<Command>,
+    probes: Vec<NodeKey>,
 }
 
 impl<H: Host> Core<H> {
@@ -74,17 +88,18 @@ impl<H: Host> Core<H> {
 
     fn decide(&self, state: &State, mut observed: Observations, turns: &[Turn]) -> Pass {
         let now = self.host.now_ms();
-        let mut reports = self.shard_reports.lock();
-        let mut failures = self.failures.lock();
-        for broker in self.host.take_uncordoned() {
-            failures.pardon(broker);
+        let mut health = self.health.lock();
+        health.prune(state, self.host.take_uncordoned());
+        let mut dismissals = Vec::new();
+        for cluster in state.clusters() {
+            let (health, evidence) = health.of(state, cluster.id, now);
+            for (id, deposed) in health.update_shards(evidence, &mut observed) {
+                dismissals.extend(failover::dismiss(evidence, id, deposed));
+            }
         }
         let log_time = self.host.log_time_ms();
         let mut log_ends = self.log_ends.lock();
-        observed.copying = reports.update(state, now);
         self.copies.lock().update(state, &observed, now);
-        observed.failed_replicas = reports.failed_replicas(state, now);
-        observed.refusals = reports.refusals.keys().copied().collect();
         let wait_ms = self.settings.position_wait_ms;
         let mut failsafe = self.failsafe.lock();
         let inputs = succession::Inputs {
@@ -92,21 +107,14 @@ impl<H: Host> Core<H> {
             state,
             observed: &observed,
             log_ends: &log_ends,
-            reports: &reports,
+            reports: &health.reports,
             now,
             wait_ms,
             log_time,
         };
         let successions = self.successions.lock().decide(&inputs);
         observed.compared = successions.compared;
-        let findings = self.suspects.lock().decide(&suspects::Evidence {
-            state,
-            observed: &observed,
-            reports: &reports,
-            failed_shards: &failures.failed_shards,
-            slow: &successions.slow,
-            now,
-        });
+        let findings = self.judge(state, &mut health, &mut observed, &successions.slow, turns);
         // The verdicts come first, so that no election repeats a choice that has just failed.
         let mut commands = findings.verdicts;
         let choices = [successions.choices, findings.takeovers].concat();
@@ -115,29 +123,14 @@ impl<H: Host> Core<H> {
                 .chunks(BATCH_MAX)
                 .map(|batch| Command::ChooseLeaders(batch.to_vec())),
         );
-        let rescues = failures.decide(state, &reports, &mut observed, now);
-        let mut soaks = self.soaks.lock();
-        observed.stranded.retain(|id, _| {
-            state
-                .group(id.group)
-                .is_some_and(|group| !soaks.holds_jobs(group.cluster))
-        });
         let checked = crate::checkers(state, &observed, log_time);
         commands.extend(
             checked
                 .into_iter()
                 .filter(|command| !succession::deposes(state, command, &successions.resting)),
         );
-        commands.extend(rescues);
-        let inputs = soak::Inputs {
-            state,
-            observed: &observed,
-            reports: &reports,
-            failures: &failures,
-            now,
-            log_time,
-        };
-        commands.extend(soaks.decide(turns, &inputs));
+        commands.extend(dismissals);
+        commands.extend(findings.transfers);
         let unclean = log_ends.decide(state, now, self.settings.unclean_wait_ms);
         commands.extend(unclean.into_iter().map(Command::ApproveUnclean));
         let inputs = failsafe::Inputs {
@@ -150,7 +143,7 @@ impl<H: Host> Core<H> {
         failsafe.restrain(&inputs, &mut commands);
         self.removals
             .lock()
-            .restrain(state, &reports, now, &mut commands);
+            .restrain(state, &health.reports, now, &mut commands);
         commands.extend(self.consumers.lock().decide(
             state,
             &self.extents.lock(),
@@ -178,6 +171,47 @@ impl<H: Host> Core<H> {
                 .filter(|_| self.settings.liveness.probe_ms > 0)
                 .collect(),
         }
+    }
+
+    /// Judges the brokers, fails shards over, and advances the rolling restarts.
+    fn judge(
+        &self,
+        state: &State,
+        health: &mut Health,
+        observed: &mut Observations,
+        slow: &BTreeSet<NodeKey>,
+        turns: &[Turn],
+    ) -> Findings {
+        let mut findings = Findings::default();
+        let mut restarts = self.restarts.lock();
+        restarts.retain(|_, restart| turns.iter().any(|turn| turn.restart == restart.id));
+        for cluster in state.clusters().map(|cluster| cluster.id) {
+            let (health, evidence) = health.of(state, cluster, self.host.now_ms());
+            let found = health.update_brokers(evidence, observed, slow);
+            let takeovers = failover::take_over(evidence, &mut health.brokers, &found.stranded);
+            findings.takeovers.extend(takeovers);
+            let probes = found.probes.into_iter().map(|node| evidence.key(node));
+            findings.probes.extend(probes);
+            let onset = health.brokers.verdicts(evidence, &mut findings.verdicts);
+            findings.onset = findings.onset.max(onset);
+            let rescues = failover::rescue(evidence, &health.shards, observed);
+            findings.transfers.extend(rescues);
+            let Some(turn) = turns
+                .iter()
+                .find(|turn| turn.broker.node.cluster == cluster)
+            else {
+                continue;
+            };
+            let restart = restarts.entry(cluster);
+            let restart = restart.or_insert_with(|| Restart::new(turn.restart, health, evidence));
+            let log_time = self.host.log_time_ms();
+            let canaries = restart.advance(turn, (health, evidence), observed, log_time);
+            findings.transfers.extend(canaries);
+            if restart.holds_jobs() {
+                observed.stranded.retain(|id, _| !evidence.contains(*id));
+            }
+        }
+        findings
     }
 
     /// Checks broker liveness against the current `state`. With an older state, a broker that was just removed would

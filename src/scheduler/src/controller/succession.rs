@@ -6,8 +6,8 @@
 //!   leader resumes.
 //! * Otherwise the most advanced replica starts, once all have reported or the time is up.
 
+use super::health::Reports;
 use super::log_ends::{LogEnds, Position};
-use super::readiness::ShardReports;
 use crate::constraints::{Candidate, Duty};
 use crate::entity::*;
 use crate::mutation::mutant;
@@ -42,7 +42,7 @@ pub(super) struct Inputs<'a> {
     pub(super) state: &'a State,
     pub(super) observed: &'a Observations,
     pub(super) log_ends: &'a LogEnds,
-    pub(super) reports: &'a ShardReports,
+    pub(super) reports: &'a Reports,
     /// See `failsafe`. They get a leader only by a comparison.
     pub(super) vacant: &'a BTreeSet<ShardId>,
     pub(super) now: Millis,
@@ -314,11 +314,8 @@ impl Contest<'_> {
         if old.symptom() == Some(Symptom::Unreachable) {
             return self.best(self.candidates());
         }
-        if self
-            .inputs
-            .reports
-            .needs_administrator(self.inputs.state, self.id, old.id)
-        {
+        let status = self.inputs.reports.status(self.key(old.id), self.id);
+        if status.is_some_and(|status| status.needs_administrator) {
             decisions.resumed.insert((self.key(old.id), old.epoch));
         } else {
             decisions.slow.insert(self.key(successor));

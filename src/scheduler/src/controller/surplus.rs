@@ -3,7 +3,7 @@
 //!
 //! A deposed leader of the library keeps its replica and its place in the ISR while it commits its last appends.
 
-use super::readiness::{ShardReports, ShardState};
+use super::health::{Reports, ShardState};
 use crate::entity::*;
 use crate::{Command, Session, State};
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ impl Removals {
     pub(super) fn restrain(
         &mut self,
         state: &State,
-        reports: &ShardReports,
+        reports: &Reports,
         now: Millis,
         commands: &mut Vec<Command>,
     ) {
@@ -41,13 +41,14 @@ impl Removals {
                 .copied()
                 .unwrap_or(state.revision());
             self.0.insert(operator.id, revision);
-            let Some(seen) = reports.revision(leader) else {
+            let Some(reported) = reports.brokers.get(&leader) else {
                 // Reports are optional, so a leader may never send one.
                 return now >= reports.since + FIRST_REPORT_MS;
             };
-            seen >= revision
-                && reports.state(state, operator.shard, leader.node) == Some(ShardState::Ready)
-                && reports.detail(state, operator.shard, leader.node) != VERIFYING
+            let status = reported.shards.get(&operator.shard);
+            reported.revision >= revision
+                && reports.state(state, leader, operator.shard) == Some(ShardState::Ready)
+                && status.is_some_and(|status| status.detail != VERIFYING)
         });
     }
 }

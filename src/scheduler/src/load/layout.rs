@@ -37,7 +37,7 @@ pub struct Layout {
     pub(super) is_repairing: bool,
     /// See [`Cluster::enforces_caps`].
     pub(super) enforces_caps: bool,
-    /// The shards that are down, or have just started again after a failure.
+    /// The shards that are down, or are not trusted yet after a failure.
     pub(crate) restarted: BTreeSet<ShardId>,
 }
 

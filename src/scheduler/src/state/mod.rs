@@ -146,6 +146,11 @@ impl State {
         self.groups.get(&id).map(|entry| &entry.group)
     }
 
+    /// The cluster of a shard's group.
+    pub(crate) fn cluster_of(&self, id: ShardId) -> Option<ClusterId> {
+        Some(self.group(id.group)?.cluster)
+    }
+
     /// The group of this name.
     pub fn group_named(&self, cluster: ClusterId, name: &str) -> Option<&Group> {
         self.group(*self.names.get(&(cluster, name.to_owned()))?)

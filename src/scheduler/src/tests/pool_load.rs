@@ -1,7 +1,7 @@
 //! Balancing of workers that are saturated, new or in a crash loop.
 
 use super::fleet::{Fleet, Process, Random};
-use crate::controller::readiness::{ShardReport, ShardState, ShardStatus};
+use crate::controller::health::{ShardReport, ShardState, ShardStatus};
 use crate::entity::*;
 use crate::*;
 

@@ -22,9 +22,10 @@ pub fn encode_raise_format(format: u8) -> Bytes {
 }
 
 /// Variants of the placement and of the registry command in format 1. Later placement commands are of format 2,
-/// unless they name a later format themselves. Later registry commands are of format 3.
+/// unless they name a later format themselves. Later registry commands are of format 3, and then of format 5.
 const PLACEMENT_VARIANTS_V1: u8 = 49;
 const REGISTRY_VARIANTS_V1: u8 = 13;
+const REGISTRY_VARIANTS_V3: u8 = 15;
 
 /// The format that a command needs because of its kind or, for placement, its fields. Any other new field or meaning
 /// needs [`with_format`].
@@ -40,7 +41,8 @@ pub(super) fn of_kind(command: &command::Command) -> u8 {
         Placement(encoded) if encoded.first() >= Some(&TAGGED_FORMAT) => return encoded[0],
         Placement(encoded) => is_known(encoded, PLACEMENT_VARIANTS_V1),
         Registry(encoded) if is_known(encoded, REGISTRY_VARIANTS_V1) => true,
-        Registry(_) => return TAGGED_FORMAT,
+        Registry(encoded) if is_known(encoded, REGISTRY_VARIANTS_V3) => return TAGGED_FORMAT,
+        Registry(_) => return 5,
     };
     if is_v1 { FORMAT_MIN } else { 2 }
 }
@@ -65,7 +67,6 @@ mod tests {
 
     #[test]
     fn released_formats_get_no_further_registry_commands() {
-        const REGISTRY_VARIANTS_V3: u8 = 15;
         let count = variants::<registry::Command>().unwrap();
         assert!(count >= REGISTRY_VARIANTS_V3);
         for index in REGISTRY_VARIANTS_V1..count {

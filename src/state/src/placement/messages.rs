@@ -4,8 +4,8 @@
 #[cfg(doc)]
 use scheduler::controller::Core;
 use scheduler::controller::LogEnd;
+use scheduler::controller::health::{Readiness, ShardReport};
 use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
-use scheduler::controller::readiness::{Readiness, ShardReport};
 use scheduler::controller::{ConsumerActivity, Extents, Lookups, Offsets, TimeQuery};
 use scheduler::entity::{ClusterId, Domain, LoadEffect, ShardId};
 use scheduler::entity::{GroupId, Millis, NodeId};
@@ -54,6 +54,8 @@ pub enum BrokerRequest {
     ScalingVerdict(ShardId),
     /// See [`Core::newer_bytes`].
     NewerBytes(ClusterId, ShardId),
+    /// See [`Core::awaited`]. Version 0.5.0 sends an empty response.
+    Awaited(Session),
     /// Asks whether the leader takes the next request. Version 0.3.0 sends an empty response.
     TakesUpdates,
     /// Proposes a partial update, with the bytes that sign its command.
@@ -78,6 +80,7 @@ pub enum BrokerResponse {
     ConsumerActivity(ConsumerActivity),
     ScalingVerdict(Option<String>),
     NewerBytes(u64),
+    Awaited(String),
     TakesUpdates,
     /// See [`crate::machine::encode_reply`].
     Updated(Vec<u8>),

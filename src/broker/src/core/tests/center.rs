@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use placement_client::cluster::{self as view, IsrMember, Layout};
+use scheduler::controller::health::{ShardReport, ShardState, ShardStatus};
 use scheduler::controller::liveness::Heartbeat;
-use scheduler::controller::readiness::{ShardReport, ShardState, ShardStatus};
 use scheduler::controller::{Core as Controller, Host, Settings};
 use scheduler::entity::*;
 use scheduler::{Command, IsrReport, Registration, ReplicaReport, Reply, Session, State};
@@ -154,7 +154,7 @@ impl Center {
         let copies = status.copies.iter().map(|copy| {
             (
                 shard_id(copy.shard.number),
-                scheduler::controller::readiness::CopyProgress {
+                scheduler::controller::health::CopyProgress {
                     copied_bytes: copy.copied_bytes,
                     total_bytes: copy.total_bytes,
                     write_rate: copy.write_bytes_per_second,

@@ -5,7 +5,7 @@ use fleet::service::leader::ExpiredLeases;
 use registry::Command;
 use registry::entity::{ClusterId, Restart, RestartState};
 use scheduler::Session;
-use scheduler::controller::Verdict;
+use scheduler::controller::Phase;
 use scheduler::entity::{Liveness, NodeKey};
 
 /// A restart that has failed is stopped this long before its timeout, which would not record the cause.
@@ -32,12 +32,12 @@ impl RegistryController {
         let returned = restart.turn().map(|(node, _)| node);
         let next = restart.waiting.first().copied();
         if let RestartState::Running { node, epoch, since } = restart.state {
-            match core.verdict(Session {
+            match core.phase(Session {
                 node: key(node),
                 epoch,
             }) {
-                Verdict::Passed => {}
-                Verdict::Failed(mut reason)
+                Phase::Passed => {}
+                Phase::Failed(mut reason)
                     if self.handle.time_ms() + BEFORE_TIMEOUT_MS >= since + restart.timeout =>
                 {
                     reason.truncate(reason.floor_char_boundary(Restart::REASON_MAX));
@@ -81,7 +81,7 @@ impl RegistryController {
                 .may_restart(
                     cluster,
                     (returned, next),
-                    restart.is_forced,
+                    restart.is_forced(),
                     &expired.down(state),
                 )
                 .then_some(command)
@@ -89,6 +89,6 @@ impl RegistryController {
         // Read last, so that it covers every handover that has finished by now.
         let readiness = core.readiness(cluster).ok()?;
         let unready = returned.and_then(|broker| readiness.unready_after_restart(broker));
-        (restart.is_forced || unready.is_none()).then_some(command)
+        (restart.is_forced() || unready.is_none()).then_some(command)
     }
 }

@@ -6,6 +6,7 @@ use crate::registry::service::{Registry, discovery};
 use data_path::error::ServiceError;
 use fleet::grpc::translate::{cluster_from, limit_from, session_from};
 use fleet::service::{Result, Services};
+use registry::entity::RestartMode;
 use registry::entity::{Ack, Process};
 use wire::*;
 
@@ -172,12 +173,13 @@ pub(super) async fn start_restart(
         Registry::for_programs(services),
         cluster_from(request.cluster)?,
     );
-    let starting = (registry.fleet()).start_restart(
-        &cluster,
-        &request.nodes,
-        request.node_timeout_ms,
-        request.force,
-    );
+    let mode = if request.force {
+        RestartMode::Forced
+    } else {
+        RestartMode::Watched
+    };
+    let starting =
+        (registry.fleet()).start_restart(&cluster, &request.nodes, request.node_timeout_ms, mode);
     let (id, revision) = starting.await?;
     Ok(StartRestartResponse { id, revision })
 }

@@ -3,6 +3,7 @@
 use super::registry;
 use crate::placement::Shared;
 use crate::placement::names::{Named, cluster, in_cluster};
+use ::registry::entity::RestartMode;
 use axum::Json;
 use axum::extract::{Request, State};
 use data_path::server::http::ApiError;
@@ -81,11 +82,23 @@ async fn start(
 ) -> Result<(StatusCode, Json<Started>), ApiError> {
     let cluster = cluster(name)?;
     let body: Start = shared.optional_body(request, HINT_START).await?;
+    let mode = match (body.force, body.soak_ms) {
+        (false, None) => RestartMode::Watched,
+        (true, None) => RestartMode::Forced,
+        (false, Some(soak)) => RestartMode::Soak(soak),
+        (true, Some(_)) => {
+            let message = "a forced restart watches no broker";
+            return Err(ApiError::bad_request(
+                message,
+                "send either force or soak_ms",
+            ));
+        }
+    };
     let starting = (registry(&shared).fleet()).start_restart(
         &cluster,
         &body.nodes,
         body.node_timeout_ms,
-        body.force,
+        mode,
     );
     let (id, revision) = starting.await?;
     Ok((StatusCode::CREATED, Json(Started { id, revision })))

@@ -6,7 +6,7 @@ use data_path::members::features::Feature;
 use fleet::service::names::{ClusterName, SessionName, broker_id};
 use fleet::service::{Result, Versioned};
 use registry::Command;
-use registry::entity::{Ack, Millis};
+use registry::entity::{Ack, Millis, RestartMode};
 use scheduler::entity::{ClusterId, Liveness, NodeId, NodeKey};
 
 /// Default time for brokers to acknowledge a broadcast.
@@ -79,23 +79,27 @@ impl Fleet<'_> {
     }
 
     /// Starts a rolling restart of `brokers`, or of all if that is empty, and returns its id. A `timeout` of 0 selects
-    /// the default. Unless it `is_forced`, it waits while shards need its first broker.
+    /// the default. Unless it is forced, it waits while shards need its first broker.
     pub async fn start_restart(
         self,
         cluster: &ClusterName,
         brokers: &[u32],
         timeout: Millis,
-        is_forced: bool,
+        mode: RestartMode,
     ) -> Result<Versioned<u64>> {
+        let is_forced = mode == RestartMode::Forced;
         let manner = if is_forced { ", by force" } else { "" };
         let what = format!(
             "restart {} of {cluster}, one after the other{manner}",
             wording::nodes(brokers)
         );
         let nodes = (brokers.iter().copied().map(broker_id)).collect::<Result<Vec<_>>>()?;
-        let timeout = or_default(timeout, RESTART_MS);
         let starting = async {
             let cluster = self.registry.store.cluster(cluster).await?;
+            if let RestartMode::Soak(soak) = mode {
+                return self.queue_with_soak(cluster, nodes, timeout, soak).await;
+            }
+            let timeout = or_default(timeout, RESTART_MS);
             let reason = if is_forced {
                 Some("the restart is forced".to_owned())
             } else {
@@ -123,6 +127,32 @@ impl Fleet<'_> {
             self.registry.propose(command).await
         };
         audit_change(&what, starting).await
+    }
+
+    async fn queue_with_soak(
+        &self,
+        cluster: ClusterId,
+        nodes: Vec<NodeId>,
+        timeout: Millis,
+        soak: Millis,
+    ) -> Result<Versioned<u64>> {
+        // The broker needs the rest to stop and to return.
+        let needed = soak.saturating_mul(2);
+        let timeout = or_default(timeout, RESTART_MS.max(needed));
+        if timeout < needed {
+            return Err(scheduler::Rejection::Invalid(format!(
+                "a soak time of {soak} ms needs a broker timeout of at least {needed} ms"
+            ))
+            .into());
+        }
+        self.registry.store.require(Feature::RESTART_SOAKS).await?;
+        let command = Command::QueueRestartWithSoak {
+            cluster,
+            nodes,
+            timeout,
+            soak,
+        };
+        self.registry.propose(command).await
     }
 
     /// Why a broker, by default the first that serves, must not be stopped now.

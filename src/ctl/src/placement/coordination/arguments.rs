@@ -1,5 +1,6 @@
 //! Arguments of the coordination commands.
 
+use crate::placement::settings::millis;
 use clap::{Args, Subcommand};
 
 use super::super::intents::Wait;
@@ -182,6 +183,12 @@ pub enum BroadcastCommand {
     },
 }
 
+/// The API takes 0 for the default.
+fn positive_millis(text: &str) -> Result<u64, &'static str> {
+    let time = Some(millis(text)?).filter(|time| *time > 0);
+    time.ok_or("expected a time above 0")
+}
+
 /// `restart`
 #[derive(Debug, Args)]
 pub struct Restart {
@@ -204,7 +211,7 @@ pub enum RestartCommand {
     },
     /// Restart brokers one at a time; stops automatically if another broker fails
     #[command(
-        after_help = "Examples:\n  placement-ctl restart start\n  placement-ctl restart start 3 1"
+        after_help = "Examples:\n  placement-ctl restart start\n  placement-ctl restart start 3 1 --soak 5s --wait"
     )]
     Start {
         /// Broker ids in restart order [default: all serving brokers]
@@ -213,6 +220,13 @@ pub enum RestartCommand {
         /// Stop each broker even if shards then refuse writes, and do not watch the new version for failures
         #[arg(long)]
         force: bool,
+        /// How long each restarted broker must work before the next one stops; 0s does not watch it [default: the
+        /// setting placement.restart_soak_ms, or 30s]
+        #[arg(long, value_name = "TIME", value_parser = millis, conflicts_with = "force")]
+        soak: Option<u64>,
+        /// End the restart if one broker takes longer to stop, return and soak [default: 10m, or twice the soak time]
+        #[arg(long, value_name = "TIME", value_parser = positive_millis)]
+        broker_timeout: Option<u64>,
         #[command(flatten)]
         wait: Wait,
     },

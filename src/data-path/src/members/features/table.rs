@@ -87,6 +87,8 @@ features! {
     CLUSTER_ACCESS: Format(3), ALWAYS;
     /// A rolling restart that is forced, or must wait before its first broker. Without it: The request is refused.
     QUEUED_RESTARTS: Format(3), ALWAYS;
+    /// A rolling restart with a soak time of its own. Without it: The request is refused.
+    RESTART_SOAKS: Format(5), ALWAYS;
     /// Changing a group's rules together with its policy, its shard count or a precondition. Without it: The request is
     /// refused. Change the rules separately.
     COMBINED_GROUP_CHANGES: Format(3), ALWAYS;

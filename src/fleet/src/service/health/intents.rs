@@ -1,15 +1,17 @@
 //! The status of long-running work: the scheduler's intents and the registry's rolling restart.
 
 use super::problems::describe;
+use crate::controller::BrokerRequest;
 use crate::service::Result;
 use crate::service::leader::ExpiredLeases;
 use crate::service::load::Load;
 use crate::service::names::shard_name;
 use registry::entity::{Entry, Key, Restart, RestartState};
-use scheduler::controller::readiness::{Readiness, ShardState, Unready};
+use scheduler::controller::health::{Readiness, ShardState, Unready};
 use scheduler::entity::{ClusterId, Liveness, Millis, NodeKey, ShardId};
 use scheduler::load::Figures;
-use scheduler::{Intent, IntentKind, IntentState};
+use scheduler::{Intent, IntentKind, IntentState, Session};
+
 use std::ops::Bound;
 
 /// How long a broker may take to begin its shutdown, and to return, before its restart counts as blocked.
@@ -36,7 +38,14 @@ pub(super) async fn of(
     });
     let is_forced = newest
         .as_ref()
-        .is_some_and(|(_, restart)| restart.is_forced);
+        .is_some_and(|(_, restart)| restart.is_forced());
+    let turn = newest.as_ref().and_then(|(_, restart)| {
+        // A queued restart is about to stop its first broker.
+        let first = restart.waiting.first().filter(|_| restart.is_active());
+        let (node, epoch) = restart.turn().or(first.map(|node| (*node, 0)))?;
+        let node = NodeKey { cluster, node };
+        Some(Session { node, epoch })
+    });
     let mut intents = store.local().read(|state| {
         let by_counts = || {
             state.intents(
@@ -70,6 +79,12 @@ pub(super) async fn of(
             .filter(|intent| !(is_forced && intent.kind == IntentKind::RollingRestart))
             .for_each(|it| add_readiness(state, it, &readiness))
     });
+    if let (Some(broker), Some(restart)) = (turn, intents.last_mut())
+        && restart.state == IntentState::Progressing
+    {
+        let request = BrokerRequest::Awaited(broker);
+        restart.reason = load.leader.ask_if_supported(cluster, request).await?;
+    }
     Ok(intents)
 }
 
@@ -103,7 +118,7 @@ fn add_readiness(state: &scheduler::State, intent: &mut Intent, readiness: &Read
         };
         (
             format!("{} has no leader", shard_name(state, *id)),
-            format!("{first_step}, or put this one back into service"),
+            format!("{first_step}, or put this broker back into service"),
         )
     });
     let mut awaited: Vec<&Unready> = handed_over
@@ -181,7 +196,7 @@ fn next_blocker(
     let node = *restart
         .waiting
         .first()
-        .filter(|_| is_back && restart.is_active() && !restart.is_forced)?;
+        .filter(|_| is_back && restart.is_active() && !restart.is_forced())?;
     state.restart_blocker(NodeKey { cluster, node }, &expired.down(state))
 }
 
@@ -215,12 +230,13 @@ fn restart_blocker(
             let reason = format!("broker {node} is not back");
             (
                 reason,
-                "start it, and have a supervisor restart brokers that exit; if it has left for \
-                 good, stop the restart and start another"
-                    .to_owned(),
+                format!(
+                    "start broker {node}, and have a supervisor restart brokers that exit; if it has left for \
+                     good, stop the restart and start another"
+                ),
             )
         }),
-        Some(_) if restart.is_forced => None,
+        Some(_) if restart.is_forced() => None,
         // The next broker waits until every shard has all of its replicas in sync.
         Some(_) => others.iter().find_map(|other| {
             let lacks_replicas = match other.kind {

@@ -4,7 +4,7 @@ use super::Outages;
 use crate::service::names::shard_name;
 use rest::health::{Problem, Severity};
 use scheduler::controller::FAILSAFE_LABEL;
-use scheduler::controller::readiness::{Readiness, ShardState, Unready};
+use scheduler::controller::health::{Readiness, ShardState, Unready};
 use scheduler::counted;
 use scheduler::entity::{ClusterId, GroupId, Node, NodeId, NodeKey, Resource, ShardId};
 use scheduler::load::{Freshness, Summary};
@@ -35,13 +35,20 @@ pub(super) fn find(
         .suspects(cluster)
         .any(|(_, suspicion)| suspicion.symptom == scheduler::entity::Symptom::Unreachable);
     let below_min_isr = if state.nodes(cluster).any(|broker| broker.is_asynchronous) {
-        "refuse writes, or take them with too few copies: fewer than min ISR replicas are in sync"
+        "refuse writes, or take them with too few replicas: fewer than min ISR replicas are in sync"
     } else {
         "refuse writes: fewer than min ISR replicas are in sync"
     };
     let may_lead_unseen = state.nodes(cluster).any(|broker| {
         broker.labels.others.contains_key(FAILSAFE_LABEL) && outages.failed.contains(&broker.id)
     });
+    let has_failing_follower = outages.not_serving.is_empty()
+        && (readiness.unready.iter())
+            .any(|report| !report.leads && report.state == ShardState::Failing);
+    let start_failed = match outages.failed[..] {
+        [only] => format!("start broker {only}; if it will not return, drain and remove it"),
+        _ => "start these brokers; drain and remove those that will not return".to_owned(),
+    };
     let found = [
         (
             (Critical, "unavailable"),
@@ -66,7 +73,9 @@ pub(super) fn find(
         (
             (Critical, "under_min_isr"),
             shards(counts.under_min_isr, below_min_isr),
-            if outages.not_serving.is_empty() {
+            if has_failing_follower {
+                "repair the followers that are failing: `placement-ctl shard list --only failing` shows the cause"
+            } else if outages.not_serving.is_empty() {
                 "every broker runs, so followers lag or cannot reach their leader: fix any suspect broker, and see \
                  `placement-ctl shard list --only under-min-isr`"
             } else {
@@ -77,7 +86,7 @@ pub(super) fn find(
             (Critical, "stalled"),
             shards(
                 counts.stalled,
-                "hold writes until a dead replica leaves the in-sync set",
+                "hold writes until a dead replica leaves the ISR",
             ),
             "start the brokers that are down, or wait for the leaders to remove them",
         ),
@@ -92,7 +101,7 @@ pub(super) fn find(
         (
             (Warning, "brokers_down"),
             brokers("no heartbeat and no clean shutdown from", &outages.failed),
-            "start them; drain and remove those that will not return",
+            &start_failed,
         ),
         (
             (Warning, "brokers_unheard"),
@@ -100,7 +109,7 @@ pub(super) fn find(
                 "the center's new leader has yet to hear from",
                 &outages.unheard,
             ),
-            "wait for one lease, after which they count as down",
+            "wait for one lease; a broker that is still silent then counts as down",
         ),
         (
             (Warning, "under_replicated"),
@@ -108,7 +117,7 @@ pub(super) fn find(
                 counts.under_replicated.saturating_sub(waiting),
                 "have fewer in-sync replicas than their policy asks for",
             ),
-            "`placement-ctl shard list --only under-replicated` lists them",
+            "`placement-ctl shard list --only under-replicated` lists the shards, and `shard explain` the cause",
         ),
     ];
     let found = found
@@ -213,7 +222,7 @@ pub(super) fn of_pause(placement: &State, cluster: ClusterId) -> Option<Problem>
         warning(
             "paused",
             message.to_owned(),
-            "`placement-ctl cluster resume-moves`",
+            "run `placement-ctl cluster resume-moves`",
         )
     })
 }
@@ -252,7 +261,7 @@ pub(super) fn of_readiness(
                 .collect(),
         )?;
         let remedy = format!(
-            "`placement-ctl shard list --only {code}` lists them, and the broker's log has more"
+            "`placement-ctl shard list --only {code}` lists the shards; see the log of their broker"
         );
         let mut problem = warning(code, message, &remedy);
         let is_down = |it: &Unready| {
@@ -272,7 +281,9 @@ pub(super) fn of_readiness(
         }
         Some(problem)
     });
-    let warnings = readiness.warnings().take(NAMED_MAX).map(|(broker, text)| {
+    let reports = readiness.unready.iter();
+    let warnings = reports.filter_map(|report| Some((report.node, report.warning()?)));
+    let warnings = warnings.take(NAMED_MAX).map(|(broker, text)| {
         let (finding, remedy) = text
             .split_once("; remedy: ")
             .unwrap_or((text, "see the broker's log"));
@@ -307,14 +318,14 @@ pub(super) fn of_runs(state: &State, cluster: ClusterId, readiness: &Readiness) 
                 .is_some_and(|broker| broker.may_receive() && broker.suspicion.is_none())
     }));
     let avoided = brokers(
-        "shards that work elsewhere have failed on the now empty",
+        "because shards have failed there that work elsewhere, the center gives none to",
         &empty,
     )
     .map(|message| {
         warning(
             "avoided",
             message,
-            "fix the cause, and run `placement-ctl broker uncordon`",
+            "find the cause in the broker's log, fix it, and run `placement-ctl broker uncordon ID`",
         )
     });
     unstable.into_iter().chain(avoided).collect()
@@ -447,12 +458,12 @@ pub(super) fn of_load(
         (
             "overloaded",
             overloaded(true),
-            "shards move away if other brokers have room; otherwise free memory on it, or add brokers",
+            "shards move away if other brokers have room; otherwise free memory on the broker, or add brokers",
         ),
         (
             "too_hot",
             too_hot,
-            "throttle its clients, spread its keys over more shards, or add a larger broker",
+            "throttle the clients, spread the keys over more shards, or add a larger broker",
         ),
         (
             "load_unknown",

@@ -1,7 +1,7 @@
 //! Shards that their brokers report as failing or starting.
 
 use super::*;
-use crate::controller::readiness::ShardState;
+use crate::controller::health::ShardState;
 
 /// Runs the fleet, with a report from every broker in each second.
 fn run(fleet: &mut Fleet, seconds: u64, state: impl Fn(ShardId, NodeId) -> ShardState) {

@@ -1,8 +1,8 @@
 //! What the simulated brokers really have, and what they tell the center.
 
 use super::{CLUSTER, Fleet};
+use scheduler::controller::health::{ShardReport, ShardState, ShardStatus};
 use scheduler::controller::liveness::{Heartbeat, Load};
-use scheduler::controller::readiness::{ShardReport, ShardState, ShardStatus};
 use scheduler::entity::*;
 use scheduler::load::Report;
 use scheduler::*;

@@ -7,7 +7,7 @@ mod world;
 
 use super::closed_loop::seeds;
 use super::fleet::Process;
-use crate::controller::readiness::ShardState;
+use crate::controller::health::ShardState;
 use crate::entity::*;
 use crate::mutation::{Mutation, plant};
 use world::{Fault, World};

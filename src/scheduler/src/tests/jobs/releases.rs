@@ -1,7 +1,7 @@
 //! Rolling restarts that bring in a release. The registry's part is left out: it only hands out the turns.
 
 use super::{Checked, Fault, World};
-use crate::controller::{Turn, Verdict};
+use crate::controller::{Phase, Turn};
 use crate::entity::*;
 use crate::tests::fleet::{CLUSTER, Process};
 use crate::{Command, ConfigChange, RESTART_SOAK};
@@ -18,7 +18,7 @@ impl World {
             broker,
             since: self.fleet.now,
             timeout: TIMEOUT_SECONDS * 1_000,
-            is_forced: false,
+            soak_ms: None,
             is_last: false,
         });
         self.fleet.apply(Command::RequestShutdown(broker));
@@ -28,18 +28,18 @@ impl World {
     }
 
     /// Runs until the turn may end, or for `seconds`.
-    fn watch_turn(&mut self, seconds: u64) -> Result<Verdict, String> {
+    fn watch_turn(&mut self, seconds: u64) -> Result<Phase, String> {
         let broker = self.fleet.turn.expect("a turn").broker;
         for _ in 0..seconds {
             self.run(1)?;
             let readiness = self.fleet.core.readiness(CLUSTER).expect("it leads");
-            if self.fleet.core.verdict(broker) == Verdict::Passed
+            if self.fleet.core.phase(broker) == Phase::Passed
                 && readiness.unready_after_restart(broker.node.node).is_none()
             {
                 break;
             }
         }
-        Ok(self.fleet.core.verdict(broker))
+        Ok(self.fleet.core.phase(broker))
     }
 
     /// A sound release reaches every worker. A bad one, on all disks or only on restarted workers, stops at the `first`
@@ -63,7 +63,7 @@ impl World {
                 .filter(|(shard, owner)| self.fault_of(*shard, *owner).is_some())
                 .count();
             ensure!(
-                matches!(verdict, Verdict::Failed(_)),
+                matches!(verdict, Phase::Failed(_)),
                 "a bad release goes on: {verdict:?}"
             );
             ensure!(
@@ -89,7 +89,7 @@ impl World {
                 self.begin_turn(worker)?;
                 let verdict = self.watch_turn(50)?;
                 ensure!(
-                    verdict == Verdict::Passed,
+                    verdict == Phase::Passed,
                     "a sound release stops: {verdict:?}"
                 );
             }
@@ -131,7 +131,7 @@ fn a_new_leader_of_the_center_finds_a_bad_release_again() -> Checked {
         });
         world.begin_turn(NodeId(1))?;
         for _ in 0..2 {
-            assert!(matches!(world.watch_turn(120)?, Verdict::Failed(_)));
+            assert!(matches!(world.watch_turn(120)?, Phase::Failed(_)));
             world.fleet.elect_new_center_leader();
         }
     }
@@ -169,7 +169,7 @@ fn canaries_cover_each_group_and_a_worker_without_jobs() -> Checked {
             uptime: 5,
         });
         world.begin_turn(worker)?;
-        assert!(matches!(world.watch_turn(300)?, Verdict::Failed(_)));
+        assert!(matches!(world.watch_turn(300)?, Phase::Failed(_)));
     }
     Ok(())
 }
@@ -192,5 +192,25 @@ fn a_job_that_was_failing_before_does_not_hold_up_a_restart() -> Checked {
     let began = world.fleet.now;
     world.watch_turn(100)?;
     assert!(world.fleet.now < began + 50_000);
+    Ok(())
+}
+
+#[test]
+fn a_restart_says_what_it_awaits_and_when_it_proves_nothing() -> Checked {
+    for all_fail in [false, true] {
+        let mut world = pool()?;
+        world.faults.extend(all_fail.then_some(Fault {
+            worker: None,
+            shard: None,
+            uptime: 0,
+        }));
+        world.run(20)?;
+        let broker = world.fleet.session(NodeId(1));
+        world.begin_turn(NodeId(1))?;
+        world.run(15)?;
+        let text = world.fleet.core.awaited(broker);
+        assert!(text.starts_with("watching broker 1 for another"), "{text}");
+        assert_eq!(text.contains("cannot show whether"), all_fail, "{text}");
+    }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use super::Checked;
 use crate::Command;
-use crate::controller::readiness::ShardState;
+use crate::controller::health::ShardState;
 use crate::entity::*;
 use crate::tests::fleet::{CLUSTER, Fleet};
 use std::collections::BTreeMap;

@@ -6,9 +6,9 @@
 use super::macros::{enums, structs};
 use crate::placement::messages::*;
 use scheduler::CopyStatus;
+use scheduler::controller::health::{CopyProgress, Runs};
+use scheduler::controller::health::{Readiness, ShardReport, ShardState, ShardStatus, Unready};
 use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, Load};
-use scheduler::controller::readiness::{CopyProgress, Runs};
-use scheduler::controller::readiness::{Readiness, ShardReport, ShardState, ShardStatus, Unready};
 use scheduler::controller::{ConsumerActivity, Extent, LogEnd, Offsets, TimeQuery};
 use scheduler::entity::*;
 use scheduler::load::{Freshness, HotShard, LoadExplanation, NodeUsage, Summary};
@@ -273,13 +273,14 @@ enums! {
         13 @ 4 ScalingVerdict(id), 14 @ 4 NewerBytes(cluster, id),
         15 @ 5 ReportOffsets(session, offsets), 16 @ 5 Offsets(id), 17 @ 5 Polls(heartbeats, polls),
         18 @ 5 ExtentsOf(shards), 19 @ 5 OffsetsAt(query, waited), 20 @ 5 ConsumerActivity(groups),
+        21 @ 5 Awaited(session),
     }
     BrokerResponse {
         0 Heartbeats(acks), 1 Contacts(heartbeats), 2 Reported, 3 LogEnds(reports), 4 ExpiredLeases(leases),
         5 Load(response), 6 ShardsReported(is_recorded), 7 Readiness(readiness),
         8 @ 3 TakesUpdates, 9 @ 3 Updated(reply), 10 @ 4 Extents(extents),
         11 @ 4 ScalingVerdict(text), 12 @ 4 NewerBytes(bytes), 13 @ 5 Offsets(offsets), 14 @ 5 Lookups(lookups),
-        15 @ 5 OffsetsAt(offsets), 16 @ 5 ConsumerActivity(activity),
+        15 @ 5 OffsetsAt(offsets), 16 @ 5 ConsumerActivity(activity), 17 @ 5 Awaited(text),
     }
     LoadRequest {
         0 Report(session, report), 1 Summary(cluster, limit), 2 Explain(cluster, id), 3 Plan(cluster),
