@@ -69,14 +69,14 @@ fn begins_with(browser: &Browser, keys: &[&str]) -> Result<()> {
 }
 
 fn find_the_cause(browser: &Browser) -> Result<()> {
-    browser.sees(&["20,000", "3 brokers not serving"])?;
+    browser.sees(&["20,000", "are not serving"])?;
     let first = browser.text(".attention > :first-child")?;
     ensure!(
         first.contains("138 shards without a serving leader"),
         "{first}"
     );
     browser.has(".attention:not(:has(> :nth-child(6)))")?;
-    browser.click_near("3 brokers not serving", "View")?;
+    browser.click_near("are not serving", "View")?;
     begins_with(browser, &["17", "150", "283"])?;
 
     browser.go("overview")?;

@@ -62,7 +62,8 @@ export function fold(line, ...content) {
 export function intentNotice({ title, state, remaining, unit, reason, remedy, ...more }) {
     const named = (text) => withNames(text, more.cluster);
     const kind = { blocked: 'warn', cancelled: 'warn', done: 'good' }[state] ?? '';
-    const left = state === 'done' ? '' : `, ${plural(remaining, unit.replace(/s$/, ''))} left`;
+    const verb = unit === 'brokers' ? 'still to do' : 'left';
+    const left = state === 'done' || !remaining ? '' : `, ${plural(remaining, unit.replace(/s$/, ''))} ${verb}`;
     const status = h('p', null, named(`${title}: ${state}${left}${reason ? `: ${reason}` : ''}`));
     const advice = remedy && h('p', null, h('small', null, prose(named(remedy))));
     return notice(kind, h('div', { class: 'intent' }, status, more.copy && copyProgress(more.copy, named), advice));

@@ -68,6 +68,9 @@ pub struct WorstLoss {
     pub permille_of_fair: u64,
     /// Shards that would have no leader.
     pub leaderless: u32,
+    /// Shards that take writes now and would stop, for lack of a leader or of `min_isr`. Absent in a simulation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unwritable: Option<u64>,
 }
 
 impl WorstLoss {
@@ -78,6 +81,7 @@ impl WorstLoss {
             most_leaders: strain.leaders,
             permille_of_fair: strain.thousandths,
             leaderless: strain.leaderless,
+            unwritable: None,
         }
     }
 }
@@ -134,7 +138,7 @@ pub struct IntentView {
     pub remaining: u64,
     /// `replicas`, `leaderships`, `moves`, `shards` or `brokers`.
     pub unit: String,
-    /// The constraint that blocks it, or why it was cancelled.
+    /// The constraint that blocks it, why it was cancelled, or what a rolling restart is waiting for.
     pub reason: Option<String>,
     /// What an administrator can do about that.
     pub remedy: Option<String>,

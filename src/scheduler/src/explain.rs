@@ -120,6 +120,7 @@ impl Explainer<'_> {
             (Some(slot), _) => {
                 let lead = match cannot_lead {
                     Some(Constraint::LeadsAlready) => self.explain_leader(node.id),
+                    Some(Constraint::NotServing) => "is down, so it cannot lead".to_owned(),
                     Some(constraint) => format!("cannot take over the lead: {constraint}"),
                     None => "could take over the lead".to_owned(),
                 };
@@ -156,8 +157,18 @@ impl Explainer<'_> {
 
     fn leader_constraint(&self, node: NodeId) -> Option<Constraint> {
         let cluster = self.group.cluster;
-        self.state
-            .leader_constraint(self.group.id, self.shard, NodeKey { cluster, node })
+        let key = NodeKey { cluster, node };
+        let constraint = self.state.leader_constraint(self.group.id, self.shard, key);
+        // The filters name the effect first, and a broker that is down is always out of sync.
+        match (constraint, self.state.node(key)) {
+            (Some(Constraint::NotInSync), Some(broker)) if broker.liveness != Liveness::Serving => {
+                Some(Constraint::NotServing)
+            }
+            (Some(Constraint::NotInSync), Some(broker)) if broker.stopping => {
+                Some(Constraint::Stopping)
+            }
+            _ => constraint,
+        }
     }
 
     /// Explains a broker's relation to a shard of an assignment group.
@@ -190,6 +201,9 @@ impl Explainer<'_> {
             return "leads as the preferred replica".to_owned();
         }
         match self.leader_constraint(preferred) {
+            Some(Constraint::NotServing) => {
+                format!("leads in place of broker {preferred}, which is down")
+            }
             Some(constraint) => format!("leads in place of broker {preferred}, which {constraint}"),
             None => format!("leads in place of broker {preferred}, which could take over"),
         }

@@ -36,7 +36,7 @@ pub struct Intent {
     pub remaining: u64,
     /// `replicas`, `leaderships`, `moves`, `shards` or `brokers`.
     pub unit: String,
-    /// The constraint that blocks it, or why it was cancelled.
+    /// The constraint that blocks it, why it was cancelled, or what a rolling restart is waiting for.
     pub reason: Option<String>,
     /// What an administrator can do about that.
     pub remedy: Option<String>,
@@ -349,7 +349,7 @@ impl IntentContext<'_> {
         let remaining = (pending + running().count()).max(plan.moves.len().min(1));
         let intent = Intent::new(IntentKind::Rebalance, plan.id.0, title, remaining);
         if plan.state == PlanState::Cancelled {
-            return Some(intent.cancelled("it was cancelled, or a broker changed".to_owned()));
+            return Some(intent.cancelled("an administrator has cancelled the plan, or a change of the brokers has outdated it".to_owned()));
         }
         // A pending move waits for its shard to get a leader, or for the operators that use up the limits.
         let leaders = plan.moves.iter().map(|it| self.leader_blocker(it.shard()));
@@ -357,7 +357,10 @@ impl IntentContext<'_> {
         let held = first_obstacle(self.state, plan, self.targets.clone())
             .filter(|_| running().next().is_none());
         if let Some((node, obstacle)) = held {
-            let remedy = "fix that, or cancel the plan and make another one".to_owned();
+            let remedy = self
+                .remedy(node, obstacle)
+                .map_or(String::new(), |fix| fix + ", or ")
+                + "cancel the plan and make another one";
             return Some(intent.blocked_by(Some((format!("broker {node} {obstacle}"), remedy))));
         }
         let blocker = match plan.moves.is_empty() {
@@ -445,9 +448,11 @@ impl IntentContext<'_> {
         let seconds = end.saturating_sub(self.now).div_ceil(1_000);
         let remedy = match node.liveness {
             Liveness::Fenced => {
-                format!("start it, or replace them now: `placement-ctl broker drain {id}`")
+                format!(
+                    "start broker {id}, or replace its replicas now: `placement-ctl broker drain {id}`"
+                )
             }
-            _ => "it has registered but is not serving yet: check its log".to_owned(),
+            _ => format!("see the log of broker {id}, which has registered but is not serving yet"),
         };
         let reason = format!("broker {id} has {seconds} s left to return (replace_after_ms)");
         (is_waited_for && seconds > 0).then_some((reason, remedy))

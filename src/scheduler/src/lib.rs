@@ -20,6 +20,7 @@ mod constraints;
 mod disruption;
 mod edit;
 mod explain;
+mod exposure;
 mod freeze;
 mod intents;
 mod mutation;
@@ -41,6 +42,7 @@ pub use command::*;
 pub use constraints::{Spread, place, place_by_load};
 pub use edit::{BrokerEdit, LimitsChange, PartialUpdate};
 pub use explain::{Explanation, Reason};
+pub use exposure::{Exposure, Loss};
 pub use freeze::Freeze;
 pub use intents::{CopyStatus, Intent, IntentKind, IntentState};
 #[cfg(test)]

@@ -102,6 +102,8 @@ mod plant {
         TiesGoByOrder,
         /// A broker that sends heartbeats is trusted.
         NeverSuspects,
+        /// The forecast of the next failure asks only whether a shard would get a leader.
+        ForecastIgnoresMinIsr,
         /// `fence_percent` holds back fences, and with them failovers.
         FreezeDelaysFences,
         /// A broker gets leaderships until it is fenced.

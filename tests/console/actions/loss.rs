@@ -22,17 +22,13 @@ pub fn check_loss(browser: &Browser, fixture: &mut Fixture) -> Result<()> {
     fixture.brokers.kill(complete)?;
     fixture.until(&path, |shard| shard["leader"].is_null())?;
     browser.go("overview")?;
-    browser.sees(&[
-        "2 brokers not serving",
-        "2 of 6 down",
-        "without a serving leader",
-    ])?;
+    browser.sees(&["are not serving", "2 of 6 down", "without a serving leader"])?;
     browser.screenshot("trouble")?;
     browser.go("brokers")?;
     browser.sees(&["fenced"])?;
     browser.screenshot("brokers-fenced")?;
     browser.go("map?node=5")?;
-    browser.sees(&["Start it.", "1 of 2 down"])?;
+    browser.sees(&["Start each broker", "1 of 2 down"])?;
     browser.has("[data-key='broker 5'] .replicas .bad")?;
     ensure!(!browser.text(".panel .facts")?.contains("Disk"));
     browser.screenshot("map-fenced")?;

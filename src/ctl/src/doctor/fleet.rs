@@ -58,11 +58,10 @@ fn placement(cluster: &str, health: &Report) -> Vec<Finding> {
     };
     let findings = problems.iter().map(|problem| {
         let what = match problem.code.as_str() {
-            "fencing_frozen" | "brokers_down" | "suspect" | "address_clash" | "broker_warning" => {
-                "brokers"
-            }
+            "fencing_frozen" | "brokers_down" | "brokers_unheard" | "suspect" | "avoided"
+            | "address_clash" | "broker_warning" => "brokers",
             "overloaded" | "too_hot" | "load_unknown" => "load",
-            "blocked" => "moves",
+            "blocked" | "paused" => "moves",
             _ => "shards",
         };
         let outcome = match problem.severity.known() {

@@ -133,7 +133,7 @@ fn reachability(cluster: &Cluster) -> Finding {
         return Finding::good("members", format!("all {} respond", cluster.members.len()));
     }
     Finding::new("members", CheckResult::Bad, unreachable.join("; ")).advise(
-        "start them and check that their peer ports are reachable; to replace a lost member, run \
+        "start each member that is down, and check that its peer port is reachable; to replace a lost member, run \
          `placement-ctl member remove`, then add one with a new id",
     )
 }

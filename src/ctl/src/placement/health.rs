@@ -109,18 +109,26 @@ fn text(health: &Report) -> String {
         );
     }
     text += &intents::lines(&health.intents);
+    forecast(health).map_or(text.clone(), |line| format!("{text}\n{line}"))
+}
+
+/// What the next failure would do; `None` if nothing is left to lose.
+fn forecast(health: &Report) -> Option<String> {
     let next = &health.one_more_lost;
-    match (next.leaderless, next.most_leaders) {
-        (0, 0) => text,
-        (0, most) => format!(
-            "{text}\nif one more broker fails, the others take over, and lead at most {} each",
-            counted(most, "shard")
+    let effect = match (next.unwritable.unwrap_or(0), next.leaderless) {
+        (0, 0) if next.most_leaders == 0 || health.writable == Some(0) => return None,
+        (0, 0) => format!(
+            "the others take over, and lead at most {} each",
+            counted(next.most_leaders, "shard")
         ),
-        (lost, _) => format!(
-            "{text}\nif one more broker fails, up to {} can be without a leader",
-            counted(lost, "shard")
+        (0, lost) => format!("up to {} can be without a leader", counted(lost, "shard")),
+        (stopped, _) => format!(
+            "up to {stopped} of {} can stop taking writes; the worst case is broker {}",
+            counted(health.shards, "shard"),
+            cell(&next.node)
         ),
-    }
+    };
+    Some(format!("if one more broker fails, {effect}"))
 }
 
 fn brokers(ids: &[NodeId]) -> String {

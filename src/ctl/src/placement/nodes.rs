@@ -129,7 +129,19 @@ pub(super) fn resolve_id(cluster_api: &ClusterApi<'_>, node: &NodeName) -> Resul
 }
 
 fn details(broker: &Response<BrokerView>) -> String {
-    facts(&broker.with("intents", None)) + &intents::lines(&broker.intents)
+    let mut shown = broker.with("intents", None);
+    // A heartbeat has zeros for what the broker does not measure.
+    match broker.load {
+        Some(load) if load == Default::default() => shown["load"] = "unknown".into(),
+        Some(load) if load.disk_total_bytes == 0 => {
+            shown["load"]["disk_total_bytes"] = "unknown".into();
+            if load.disk_used_bytes == 0 {
+                shown["load"]["disk_used_bytes"] = "unknown".into();
+            }
+        }
+        _ => {}
+    }
+    facts(&shown) + &intents::lines(&broker.intents)
 }
 
 /// The brokers are listed even if their load cannot be read.

@@ -19,7 +19,7 @@ use rest::health::{Report, WorstLoss};
 use scheduler::controller::health::ShardState;
 use scheduler::entity::{ClusterId, GroupId, Node, NodeId, NodeKey, Shard, ShardId};
 use scheduler::planner::FailoverSimulator;
-use scheduler::{Intent, IntentState, ShardCounts};
+use scheduler::{Exposure, Intent, IntentState, Loss, ShardCounts};
 use state::placement::Scan;
 use std::collections::BTreeMap;
 
@@ -152,6 +152,7 @@ impl<'a> Health<'a> {
         let contacts = self.leader.contacts(cluster).await?;
         let mut scan = Scan::new(cluster, None, None);
         let (mut counts, mut crowded) = (ShardCounts::default(), 0);
+        let mut exposure = Exposure::default();
         let mut broken_spreads = BTreeMap::new();
         let placement = self.store.local();
         let (mut forecast, down, outages) = placement.read(|state| {
@@ -166,6 +167,7 @@ impl<'a> Health<'a> {
             let mut checker = ProblemChecker::new(state, &down, &readiness);
             scan.step(state, SCAN_BATCH, |id, shard| {
                 forecast.count(state, id, shard);
+                exposure.add(state, &down, id, shard);
                 crowded += u64::from(checker.has(id, shard, ShardProblem::Crowded));
                 if let Some(group) = state.group(id.group) {
                     counts.add(&down, id, shard, &group.policy);
@@ -207,13 +209,22 @@ impl<'a> Health<'a> {
         let count =
             |state| (!readiness.reporting.is_empty()).then(|| readiness.shards(state).count());
         let mut one_more_lost = WorstLoss::of(&forecast.losses.worst(), &forecast.nodes);
-        if let Some((largest, waiting)) = placement.read(|state| state.shortage_after_loss(cluster))
-        {
-            one_more_lost.node = Some(largest);
-            one_more_lost.leaderless = one_more_lost
-                .leaderless
-                .max(waiting.try_into().unwrap_or(u32::MAX));
-        }
+        let shortage = placement.read(|state| state.shortage_after_loss(cluster));
+        let shortage = shortage.map(|(largest, waiting)| {
+            let loss = Loss {
+                unwritable: waiting
+                    .saturating_sub(counts.unavailable)
+                    .min(counts.writable),
+                leaderless: waiting,
+            };
+            (largest, loss)
+        });
+        let losses = exposure.worst().into_iter().chain(shortage);
+        let worst = losses.max_by_key(|(_, loss)| *loss);
+        let loss = worst.map(|(_, loss)| loss).unwrap_or_default();
+        one_more_lost.node = worst.map(|(node, _)| node).or(one_more_lost.node);
+        one_more_lost.leaderless = loss.leaderless.try_into().unwrap_or(u32::MAX);
+        one_more_lost.unwritable = Some(loss.unwritable);
         Ok(Report {
             healthy: Some(problems.is_empty()),
             problems: Some(problems),

@@ -88,9 +88,10 @@ function ofBrokers({ cluster, health }) {
     const down = health.nodes_not_serving;
     if (down.length === 0) return [];
     const names = down.map((node) => aliasOf(node, cluster) ?? node);
-    const text = `${cluster}: ${plural(down.length, 'broker')} not serving: ${listed(names)}`;
+    const subject = down.length > 1 ? `brokers ${listed(names)} are` : `broker ${names[0]} is`;
+    const text = `${cluster}: ${subject} not serving`;
     const repairs = health.intents.filter((intent) => followsFromOutage(intent, health));
-    const remedy = `Start ${down.length > 1 ? 'them' : 'it'}. Drain and remove a broker that will not return.`;
+    const remedy = 'Start each broker that is down. Drain and remove one that will not return.';
     const details = [h('p', null, remedy), ...repairs.map((intent) => intentNotice({ ...intent, cluster }))];
     return [{ kind: 'warn', text, href: to('brokers', { cluster }), details }];
 }

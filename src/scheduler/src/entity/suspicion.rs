@@ -72,12 +72,12 @@ impl Suspicion {
         };
         if self.symptom == Symptom::Failing {
             return format!(
-                "check {cause}, and then drain it or run `placement-ctl broker uncordon {broker}`"
+                "check {cause}; then run `placement-ctl broker uncordon {broker}`, or drain the broker"
             );
         }
         let seconds = self.probation / 1_000;
         format!(
-            "check {cause}, or drain it; it is trusted again after {seconds} s without the fault, or after \
+            "check {cause}, or drain the broker; it is trusted again after {seconds} s without the fault, or after \
              `placement-ctl broker uncordon {broker}`"
         )
     }

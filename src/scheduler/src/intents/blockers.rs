@@ -76,32 +76,66 @@ impl IntentContext<'_> {
         }
         let (_, shard) = self.shard(operator.shard)?;
         let is_copying = operator.to.is_some_and(|to| shard.isr().all(|it| it != to));
-        self.leader_blocker(operator.shard).or_else(|| {
-            if shard.compares_logs() {
-                return None;
-            }
-            if self
-                .state
-                .advanced(operator)
-                .is_ok_and(|(_, after)| after.leader != shard.leader)
-            {
-                return self.memory_blocker(operator.shard, |_| true);
-            }
-            let reason = match self
-                .state
-                .advanced(operator)
-                .err()
-                .filter(|_| !is_copying)?
-            {
-                Rejection::Waiting(reason) => reason,
-                rejection => rejection.to_string(),
-            };
-            let remedy = "start the brokers that are down, or lower the group's --min-isr";
-            Some((
-                format!("shard {name}: {reason}"),
-                self.remedy_for(shard, remedy),
-            ))
+        let blocker = self.leader_blocker(operator.shard);
+        blocker
+            .or_else(|| self.catch_up_blocker(operator, shard))
+            .or_else(|| {
+                if shard.compares_logs() {
+                    return None;
+                }
+                if self
+                    .state
+                    .advanced(operator)
+                    .is_ok_and(|(_, after)| after.leader != shard.leader)
+                {
+                    return self.memory_blocker(operator.shard, |_| true);
+                }
+                let reason = match self
+                    .state
+                    .advanced(operator)
+                    .err()
+                    .filter(|_| !is_copying)?
+                {
+                    Rejection::Waiting(reason) => reason,
+                    rejection => rejection.to_string(),
+                };
+                let remedy = "start the brokers that are down, or lower the group's --min-isr";
+                Some((
+                    format!("shard {name}: {reason}"),
+                    self.remedy_for(shard, remedy),
+                ))
+            })
+    }
+
+    /// A new replica that has been copied cannot join the ISR while replication fails on its broker or its leader.
+    fn catch_up_blocker(&self, operator: &Operator, shard: &Shard) -> Option<Blocker> {
+        let slot = shard.slot(operator.to?)?;
+        if slot.role == Role::Learner || slot.sync == InSync::Yes {
+            return None;
+        }
+        let cluster = self.cluster.id;
+        [slot.node, shard.leader?.node].into_iter().find_map(|node| {
+            let suspicion = self.state.node(NodeKey { cluster, node })?.suspicion?;
+            let reason = format!(
+                "the new replica of shard {} does not catch up, and broker {node} is suspect: {}",
+                self.name(operator.shard),
+                suspicion.symptom.reason()
+            );
+            (suspicion.symptom >= Symptom::Isolated).then(|| (reason, suspicion.remedy(node)))
         })
+    }
+
+    /// What removes an obstacle. A broker that was full counts as full until it reports on its usage again.
+    pub(super) fn remedy(&self, node: NodeId, obstacle: Obstacle) -> Option<String> {
+        let lacking = match obstacle {
+            Obstacle::Constraint(Constraint::DiskFull) => Some(Resource::Disk),
+            Obstacle::NoRoom(size) => Some(size),
+            _ => None,
+        };
+        if lacking.is_some_and(|size| self.targets.ledger.excess(node, size).is_none()) {
+            return remedy(node, Obstacle::Unknown(Unknown::Silent));
+        }
+        remedy(node, obstacle)
     }
 
     /// The remedy for a suspect follower of the shard, or else the `usual` one.
@@ -181,7 +215,9 @@ impl IntentContext<'_> {
             }
             return Some((reason, label_remedy(unmet)));
         }
-        let freed = others.iter().find_map(|(node, why)| remedy(*node, *why));
+        let freed = others
+            .iter()
+            .find_map(|(node, why)| self.remedy(*node, *why));
         let add = freed.map_or("add a broker".to_owned(), |it| {
             format!("{it}, add a broker")
         });
@@ -209,7 +245,10 @@ impl IntentContext<'_> {
                     "{add}, or copy without figures: `placement-ctl load settings --enabled false`"
                 )
             }
-            _ if kind == Kind::Disk => format!("{add}, or raise the watermarks"),
+            _ if kind == Kind::Disk => {
+                let full = from.map_or(String::new(), |node| format!(" on broker {node}"));
+                format!("{add}, free disk space{full}, or raise the watermarks")
+            }
             0 => add,
             _ if fewer < usize::from(group.policy.min_isr) => format!("{update} --min-isr {fewer}"),
             _ => update,
@@ -275,7 +314,10 @@ impl IntentContext<'_> {
                     let remedy = if obstacle.passes() {
                         "wait for the next load reports".to_owned()
                     } else {
-                        format!("{}, or raise the watermarks", remedy(broker, obstacle)?)
+                        format!(
+                            "{}, or raise the watermarks",
+                            self.remedy(broker, obstacle)?
+                        )
                     };
                     Some((reason, remedy))
                 }),

@@ -4,8 +4,9 @@ use super::blockers::{Blocker, SHARDS_MAX, first_of_all, label_remedy, space};
 use super::{Intent, IntentContext, IntentKind};
 use crate::checkers::relief::{relief_candidates, relief_kind, relieving_transfer};
 use crate::checkers::rules::Violation;
-use crate::constraints::Targets;
+use crate::constraints::{Obstacle, Targets};
 use crate::entity::*;
+use crate::reply::Constraint;
 
 /// A relief counts as blocked if no replica has started to leave it for this many report intervals.
 const RELIEF_INTERVALS: u64 = 8;
@@ -59,17 +60,32 @@ impl IntentContext<'_> {
             );
             return Some((reason, label_remedy(unmet)));
         }
-        let (reason, remedy) = match options.mode {
-            GroupMode::Assignment => (
-                format!("no broker that matches the rules can own shard {name}"),
-                "start or label a broker, or change the group's rules",
-            ),
-            GroupMode::Replicated => (
-                format!("no in-sync replica in a preferred zone can lead shard {name}"),
-                "start the brokers of that zone, spread the group over zones, or change its rules",
-            ),
-        };
-        Some((reason, remedy.to_owned()))
+        if options.is_assignment() {
+            let reason = format!("no broker that matches the rules can own shard {name}");
+            let remedy = "change the group's rules, or start or label a broker that matches them";
+            return Some((reason, remedy.to_owned()));
+        }
+        let reason = format!("no in-sync replica in a preferred zone can lead shard {name}");
+        let of_replica = shard.replicas().find_map(|node| {
+            let key = NodeKey { cluster, node };
+            let broker = self
+                .state
+                .node(key)
+                .filter(|broker| options.rules.prefers(&broker.labels))?;
+            let constraint = if self.down.contains(node) {
+                Constraint::NotServing
+            } else {
+                self.state.leader_constraint(id.group, shard, key)?
+            };
+            let fix = self.remedy(broker.id, Obstacle::Constraint(constraint));
+            let fix = fix.unwrap_or(format!("see the log of broker {node}"));
+            Some((
+                format!("{reason}: broker {node} {constraint}"),
+                format!("{fix}, or change the group's rules"),
+            ))
+        });
+        let remedy = "change the group's rules, or move a replica to a preferred zone with `placement-ctl shard move`";
+        of_replica.or(Some((reason, remedy.to_owned())))
     }
 
     /// One intent for each disk and each memory above the high watermark.
@@ -119,7 +135,10 @@ impl IntentContext<'_> {
                     format!("broker {node} has no replica left whose move would free space");
                 return Some((
                     reason,
-                    format!("free {}, or raise the watermarks", space(size)),
+                    format!(
+                        "free {} on broker {node}, or raise the watermarks",
+                        space(size)
+                    ),
                 ));
             }
             let shards = shards.take(SHARDS_MAX);
@@ -134,14 +153,15 @@ impl IntentContext<'_> {
         let (reason, remedy) = match excess {
             Some(_) => (
                 "has not freed the space of the replicas that have left",
-                "check its log",
+                format!("see the log of broker {node}"),
             ),
+            None if self.down.contains(node) => ("is down", format!("start broker {node}")),
             None => (
-                "has no fresh load reports with its disk",
-                "start it, or fix its load reports",
+                "sends no load reports with its usage",
+                format!("fix the load reports of broker {node}"),
             ),
         };
         let is_overdue = self.now.saturating_sub(last) > RELIEF_INTERVALS * interval;
-        is_overdue.then(|| (format!("broker {node} {reason}"), remedy.to_owned()))
+        is_overdue.then(|| (format!("broker {node} {reason}"), remedy))
     }
 }

@@ -57,8 +57,15 @@ async fn health_forecasts_one_more_loss() {
     center.done("POST", "/main/groups", created).await;
     let next = center.get("/main/health").await["one_more_lost"].clone();
     // Each broker leads one shard. After a loss, one would lead two, against a fair share of 1.5.
-    let expected =
-        json!({ "node": 1, "most_leaders": 2, "permille_of_fair": 1333, "leaderless": 0 });
+    let expected = json!({ "node": 1, "most_leaders": 2, "permille_of_fair": 1333, "leaderless": 0, "unwritable": 0 });
     assert_eq!(next, expected);
+    // The others would lead, but could commit nothing.
+    let created = r#"{"name":"strict","shards":3,"policy":{"replicas":3,"min_isr":3}}"#;
+    center.done("POST", "/main/groups", created).await;
+    let next = center.get("/main/health").await["one_more_lost"].clone();
+    assert_eq!(
+        (&next["leaderless"], &next["unwritable"]),
+        (&json!(0), &json!(3))
+    );
     center.stop().await;
 }

@@ -69,16 +69,26 @@ pub(super) fn pick<T: Clone>(fleet: &mut Fleet, choices: &[T]) -> T {
 }
 
 fn add_broker(fleet: &mut Fleet) {
-    let (disk, network) = (pick(fleet, &[1, 1, 2, 4]), pick(fleet, &[1, 1, 2, 4]));
+    let sizes = (pick(fleet, &[1, 1, 2, 4]), pick(fleet, &[1, 1, 2, 4]));
+    let tier = pick(fleet, &["ssd", "ssd", "hdd"]);
+    let rack = pick(fleet, &[None, None, None, Some("a"), Some("d")]);
+    add_broker_with(fleet, sizes, tier, rack);
+}
+
+/// Its disk and its network are multiples of the smallest.
+pub(super) fn add_broker_with(
+    fleet: &mut Fleet,
+    (disk, network): (u64, u64),
+    tier: &str,
+    rack: Option<&str>,
+) -> NodeId {
     let capacity = Resources {
         disk: CAPACITY.disk * disk,
-        ..Resources::from_fn(|it| CAPACITY[it] * network)
+        ..Resources::from_fn(|resource| CAPACITY[resource] * network)
     };
-    let tier = pick(fleet, &["ssd", "ssd", "hdd"]).to_owned();
-    let rack = pick(fleet, &[None, None, None, Some("a"), Some("d")]);
     let node = fleet.add_broker_with(capacity, |registration| {
         let labels = &mut registration.labels;
-        labels.others.insert("tier".to_owned(), tier);
+        labels.others.insert("tier".to_owned(), tier.to_owned());
         labels.rack = rack.unwrap_or(&labels.rack).to_owned();
     });
     if fleet.has_memory() {
@@ -86,6 +96,7 @@ fn add_broker(fleet: &mut Fleet) {
     }
     // Reports and samples are not in step.
     fleet.machine(node.node).delay_ms = fleet.random.below(5) * 1_000;
+    node.node
 }
 
 fn draw_rules(fleet: &mut Fleet) -> Rules {

@@ -4,6 +4,7 @@
 mod checks;
 mod events;
 mod memory;
+mod remedies;
 mod search;
 
 use super::fleet::{CLUSTER, Fleet};
@@ -49,7 +50,8 @@ impl Simulation {
         // A cluster that is balanced by counts forgets the watermark of a silent broker after ten minutes.
         let by_load = self.fleet.state.is_balanced_by_load(CLUSTER);
         self.run(SETTLE_SECONDS + if by_load { 0 } else { 600 })?;
-        checks::check_settled(&self.fleet, stopped)
+        checks::check_settled(&self.fleet, stopped)?;
+        remedies::check(&mut self.fleet)
     }
 }
 
@@ -125,6 +127,14 @@ fn a_copy_that_fails_on_its_target_goes_elsewhere_or_is_blocked() {
     for seed in [2_851, 3_433, 4_475] {
         assert_eq!(simulate(seed, events::draw_fleet), Ok(()));
     }
+}
+
+#[test]
+fn remedies_name_missing_reports_and_the_replica_in_the_preferred_zone() {
+    for seed in [21, 95, 121] {
+        assert_eq!(simulate(seed, events::draw_fleet), Ok(()));
+    }
+    assert_eq!(simulate(196, memory::draw_fleet), Ok(()));
 }
 
 #[test]

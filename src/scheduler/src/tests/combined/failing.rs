@@ -150,3 +150,41 @@ fn replicas_on_a_failed_disk_are_replaced_unless_the_shard_fails_everywhere() {
     assert_eq!(hosted, [true, false, false, false]);
     assert_eq!(fleet.copies(), 3);
 }
+
+#[test]
+fn followers_that_cannot_store_records_do_not_make_their_leader_suspect() {
+    let mut fleet = Fleet::new(0);
+    for _ in 0..3 {
+        fleet.add_broker_with(CAPACITY, |registration| {
+            (registration.compares_logs, registration.seals_shards) = (true, true);
+        });
+    }
+    let assignment = vec![Vec::from_iter((1..=3).map(NodeId)); 4];
+    let (policy, options) = (Policy::default(), GroupOptions::default());
+    let created = fleet.create_group(policy, options, Some(assignment), &[requests(1); 4]);
+    created.expect("a group");
+    fleet.change_settings(LoadSettingsChange {
+        enabled: Some(false),
+        ..LoadSettingsChange::default()
+    });
+    fleet.run(5);
+    for id in Vec::from_iter(fleet.loads.keys().copied()) {
+        fleet.broken.extend([(id, NodeId(2)), (id, NodeId(3))]);
+    }
+    fleet.run(60);
+    assert_eq!(fleet.counts(|counts| counts.in_sync), [4, 0, 0]);
+    assert_eq!(fleet.broker(FIRST).symptom(), None);
+    assert_eq!(leaders(&fleet), [4, 0, 0]);
+}
+
+#[test]
+fn a_broker_that_is_down_is_explained_as_down() {
+    let mut fleet = brokers(3);
+    let group = fleet.add_group(GroupOptions::default(), &[requests(1)]);
+    fleet.machine(FIRST).process = Process::Dead;
+    fleet.run(10);
+    let explained = fleet.state.explain(ShardId { group, number: 0 });
+    let reason = explained.expect("a shard").nodes.remove(0);
+    assert_eq!(reason.cannot_lead, Some(Constraint::NotServing));
+    assert!(reason.text.starts_with("is down"), "{reason:?}");
+}

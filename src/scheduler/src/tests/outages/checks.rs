@@ -23,6 +23,7 @@ pub(super) struct Observer {
     pub(super) violations: Vec<String>,
     /// Whether to print every command that changes the state: `SIM_TRACE=1`.
     pub(super) traces: bool,
+    pub(super) progressing: super::statuses::Progressing,
     last_fault: Millis,
     last_election: Option<Millis>,
     /// The shards that take no writes.
@@ -44,6 +45,7 @@ impl Default for Observer {
             outages: Outages::new(),
             violations: Vec::new(),
             traces: std::env::var_os("SIM_TRACE").is_some(),
+            progressing: BTreeMap::new(),
             last_fault: 0,
             last_election: None,
             current: BTreeMap::new(),
@@ -61,6 +63,10 @@ impl World {
         if event == Event::CenterElects {
             self.observer.last_election = Some(now);
         }
+    }
+
+    pub(super) fn takes_writes(&self, id: ShardId) -> bool {
+        !self.observer.current.contains_key(&id)
     }
 
     fn is_sick(&self, node: NodeId) -> bool {

@@ -62,10 +62,11 @@ impl World {
             let pause = self.pick(&[500, 3_000, 15_000, 40_000]);
             self.run(pause)?;
         }
-        self.check_remedies()
+        self.check_remedies()?;
+        self.check_forecast()
     }
 
-    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+    pub(super) fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
         choices[self.random.below(choices.len() as u64) as usize]
     }
 

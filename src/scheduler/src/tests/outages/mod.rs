@@ -4,6 +4,7 @@
 mod checks;
 mod events;
 mod logs;
+mod statuses;
 mod world;
 
 use crate::entity::Millis;
@@ -57,6 +58,11 @@ fn shards_stay_available_in_a_sample_of_seeds() {
 }
 
 #[test]
+fn a_copy_that_never_joins_the_isr_is_blocked() {
+    assert_eq!(simulate(2_347).err(), None);
+}
+
+#[test]
 #[ignore = "takes minutes even when optimized: make test-long"]
 fn shards_stay_available_in_thousands_of_seeds() {
     check_seeds(5_000);
@@ -75,6 +81,7 @@ fn every_fault_that_is_put_back_is_found() {
         (Mutation::NeverSuspects, "flaps, and leads again"),
         (Mutation::NeverSuspects, "lags, and is not named"),
         (Mutation::FreezeDelaysFences, "unavailable for 10"),
+        (Mutation::ForecastIgnoresMinIsr, "a false forecast"),
         (Mutation::ElectsSilent, "has no lease"),
         (
             Mutation::RestartUnchecked,

@@ -201,6 +201,9 @@ impl World {
                 let is_writable = self.replicate(id);
                 self.check_writes(id, is_writable)?;
             }
+            if self.now().is_multiple_of(10_000) {
+                self.check_progress()?;
+            }
             self.observer.violations.pop().map_or(Ok(()), Err)?;
         }
         Ok(())

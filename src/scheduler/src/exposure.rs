@@ -1,0 +1,75 @@
+//! Forecasts what the failure of one more broker would do to the shards, once their failovers have ended.
+
+use crate::availability::{Availability, DownNodes};
+use crate::entity::*;
+use crate::mutation::mutant;
+use crate::state::State;
+use std::collections::BTreeMap;
+
+/// The effect of one broker's failure, before any replica is copied.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Loss {
+    /// The shards that take writes now, and would stop.
+    pub unwritable: u64,
+    /// The shards that it leads, and that no other broker could lead.
+    pub leaderless: u64,
+}
+
+/// The [`Loss`] of each broker of a cluster, summed up shard by shard.
+#[derive(Debug, Default)]
+pub struct Exposure {
+    losses: BTreeMap<NodeId, Loss>,
+    /// For each assignment group, two of the live brokers that may own its shards.
+    owners: BTreeMap<GroupId, Vec<NodeId>>,
+}
+
+impl Exposure {
+    /// Counts one more shard.
+    pub fn add(&mut self, state: &State, down: &DownNodes, id: ShardId, shard: &Shard) {
+        let Some((group, leader)) = state.group(id.group).zip(shard.leader) else {
+            return;
+        };
+        let is_up = |node: &NodeId| !down.contains(*node);
+        let has_successor = if group.options.is_assignment() {
+            let owners = self.owners.entry(id.group).or_insert_with(|| {
+                let brokers = state.nodes(group.cluster);
+                let eligible = brokers.filter(|broker| broker.may_own(&group.options.rules));
+                let live = eligible.map(|broker| broker.id).filter(is_up);
+                live.take(2).collect()
+            });
+            owners.iter().any(|node| *node != leader.node)
+        } else {
+            let mut complete = shard.isr().chain(shard.elr()).filter(is_up);
+            complete.any(|node| node != leader.node)
+        };
+        if !has_successor && is_up(&leader.node) {
+            self.losses.entry(leader.node).or_default().leaderless += 1;
+        }
+        let takes_writes = matches!(
+            down.availability(id, shard, &group.policy),
+            Availability::Writable | Availability::Stalled
+        );
+        let has_spare = if group.options.is_assignment() || mutant!(ForecastIgnoresMinIsr) {
+            has_successor
+        } else {
+            shard.isr().filter(is_up).count() > group.policy.min_isr.into()
+        };
+        if takes_writes && !has_spare {
+            for node in shard.isr().filter(is_up) {
+                self.losses.entry(node).or_default().unwritable += 1;
+            }
+        }
+    }
+
+    /// The effect of losing one broker.
+    pub fn of(&self, node: NodeId) -> Loss {
+        self.losses.get(&node).copied().unwrap_or_default()
+    }
+
+    /// The first of the brokers whose failure would stop the most shards; `None` if no failure would harm any.
+    pub fn worst(&self) -> Option<(NodeId, Loss)> {
+        let losses = self.losses.iter().rev();
+        let (node, loss) = losses.max_by_key(|(_, loss)| **loss)?;
+        Some((*node, *loss))
+    }
+}
