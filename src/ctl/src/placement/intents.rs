@@ -13,7 +13,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::super::Error;
-use super::super::output::printable;
+use super::super::output::{notify, printable};
 use super::super::progress::Progress;
 use super::ClusterApi;
 use crate::http::response::Response;
@@ -85,8 +85,15 @@ impl ClusterApi<'_> {
     async fn follow(&self, key: IntentKey) -> Result<Listed, Error> {
         let mut polled = self.intent(key);
         let total = polled.iter().flatten().map(|intent| intent.remaining).sum();
-        let title = polled.iter().flatten().map(|intent| cell(&intent.title));
-        let mut progress = Progress::of_steps(&String::from_iter(title), total);
+        let title = String::from_iter(polled.iter().flatten().map(|intent| cell(&intent.title)));
+        // Short work may end before its first progress line.
+        if let Ok(Some(intent)) = &polled
+            && intent.state == IntentState::Progressing
+            && intent.reason.is_some()
+        {
+            notify(&format!("{title}: {}", cell(&intent.reason)));
+        }
+        let mut progress = Progress::of_steps(&title, total);
         let mut progressed = Instant::now();
         let mut has_copied = false;
         loop {
