@@ -117,6 +117,9 @@ fn forecast(health: &Report) -> Option<String> {
     let next = &health.one_more_lost;
     let effect = match (next.unwritable.unwrap_or(0), next.leaderless) {
         (0, 0) if next.most_leaders == 0 || health.writable == Some(0) => return None,
+        (0, 0) if health.writable.is_some_and(|count| count < health.shards) => {
+            "the shards that take writes now go on doing so".to_owned()
+        }
         (0, 0) => format!(
             "the others take over, and lead at most {} each",
             counted(next.most_leaders, "shard")
@@ -142,6 +145,29 @@ fn brokers(ids: &[NodeId]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn forecast_promises_a_takeover_only_for_shards_that_take_writes() {
+        for (writable, unwritable, expected) in [
+            (6, 0, "the others take over"),
+            (1, 0, "the shards that take writes now go on"),
+            (
+                6,
+                6,
+                "up to 6 of 6 shards can stop taking writes; the worst case is broker 3",
+            ),
+        ] {
+            let health = json!({
+                "shards": 6, "writable": writable, "unavailable": 0, "under_replicated": 0, "crowded": 0,
+                "nodes_not_serving": [],
+                "one_more_lost": {
+                    "node": 3, "most_leaders": 6, "permille_of_fair": 1000, "leaderless": 0, "unwritable": unwritable,
+                },
+            });
+            let line = forecast(&serde_json::from_value(health).unwrap()).unwrap();
+            assert!(line.contains(expected), "{line}");
+        }
+    }
 
     #[test]
     fn health_of_the_first_release_shows_only_what_it_reports() {

@@ -1,6 +1,7 @@
 //! Cluster health: which shards accept writes, which brokers are down, what is under way, and the remedies.
 
 mod intents;
+mod load;
 mod problems;
 mod retention;
 
@@ -203,7 +204,7 @@ impl<'a> Health<'a> {
             problems.extend(retention::problem(state, cluster));
             problems.extend(problems::of_spread(state, &broken_spreads));
             problems.extend(problems::address_clashes(state, cluster));
-            problems.extend(problems::of_load(state, cluster, summary.as_ref()));
+            problems.extend(load::problems(state, cluster, summary.as_ref()));
         });
         problems.sort_by_key(|problem| problem.severity.known());
         let count =

@@ -220,8 +220,8 @@ pub enum RestartCommand {
         /// Stop each broker even if shards then refuse writes, and do not watch the new version for failures
         #[arg(long)]
         force: bool,
-        /// How long each restarted broker must work before the next one stops; 0s does not watch it [default: the
-        /// setting placement.restart_soak_ms, or 30s]
+        /// How long each restarted broker must work before the next one stops, at most 12h; 0s does not watch it
+        /// [default: the setting placement.restart_soak_ms, or 30s]
         #[arg(long, value_name = "TIME", value_parser = millis, conflicts_with = "force")]
         soak: Option<u64>,
         /// End the restart if one broker takes longer to stop, return and soak [default: 10m, or twice the soak time]
