@@ -349,7 +349,8 @@ impl IntentContext<'_> {
         let remaining = (pending + running().count()).max(plan.moves.len().min(1));
         let intent = Intent::new(IntentKind::Rebalance, plan.id.0, title, remaining);
         if plan.state == PlanState::Cancelled {
-            return Some(intent.cancelled("an administrator has cancelled the plan, or a change of the brokers has outdated it".to_owned()));
+            let reason = "an administrator has cancelled it, or the brokers have changed";
+            return Some(intent.cancelled(reason.to_owned()));
         }
         // A pending move waits for its shard to get a leader, or for the operators that use up the limits.
         let leaders = plan.moves.iter().map(|it| self.leader_blocker(it.shard()));

@@ -133,8 +133,8 @@ fn reachability(cluster: &Cluster) -> Finding {
         return Finding::good("members", format!("all {} respond", cluster.members.len()));
     }
     Finding::new("members", CheckResult::Bad, unreachable.join("; ")).advise(
-        "start each member that is down, and check that its peer port is reachable; to replace a lost member, run \
-         `placement-ctl member remove`, then add one with a new id",
+        "start each member that is down, and check that its peer port is reachable; to replace a \
+         lost member, run `placement-ctl member remove`, then add one with a new id",
     )
 }
 

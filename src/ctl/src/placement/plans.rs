@@ -209,10 +209,11 @@ pub(super) fn obstacles(outcome: &Outcome) -> impl Iterator<Item = String> {
         let shards = counted(blocked.shards, "shard");
         let example = cell(&blocked.example);
         let reason = cell(&blocked.reason);
-        if blocked.replicated {
-            format!("no replica is missing, but {shards} cannot be spread better, such as {example}: {reason}")
+        let problem = if blocked.replicated {
+            format!("no replica is missing, but {shards} cannot be spread better")
         } else {
-            format!("{shards} cannot be repaired, such as {example}: {reason}")
-        }
+            format!("{shards} cannot be repaired")
+        };
+        format!("{problem}, such as {example}: {reason}")
     })
 }

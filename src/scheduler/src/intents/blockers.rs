@@ -114,7 +114,8 @@ impl IntentContext<'_> {
             return None;
         }
         let cluster = self.cluster.id;
-        [slot.node, shard.leader?.node].into_iter().find_map(|node| {
+        let ends = [slot.node, shard.leader?.node];
+        ends.into_iter().find_map(|node| {
             let suspicion = self.state.node(NodeKey { cluster, node })?.suspicion?;
             let reason = format!(
                 "the new replica of shard {} does not catch up, and broker {node} is suspect: {}",

@@ -231,8 +231,8 @@ fn restart_blocker(
             (
                 reason,
                 format!(
-                    "start broker {node}, and have a supervisor restart brokers that exit; if it has left for \
-                     good, stop the restart and start another"
+                    "start broker {node}, and have a supervisor restart brokers that exit; if it \
+                     has left for good, stop the restart and start another"
                 ),
             )
         }),

@@ -324,7 +324,7 @@ pub(super) fn of_runs(state: &State, cluster: ClusterId, readiness: &Readiness) 
         warning(
             "avoided",
             message,
-            "find the cause in the broker's log, fix it, and run `placement-ctl broker uncordon ID`",
+            "see the broker's log, fix the cause, and run `placement-ctl broker uncordon ID`",
         )
     });
     unstable.into_iter().chain(avoided).collect()
