@@ -12,6 +12,8 @@ const CHECK_INTERVAL_MS: Millis = 1_000;
 const JOIN_TIME_MS: Millis = 1_000;
 /// A heartbeat that takes longer has timed out, so a time of a poll is wrong by at most this.
 const POLL_ERROR_MS: Millis = 2_000;
+/// A program that polls only a topic of which it has no shard for this long is waiting there.
+const STALL_MS: Millis = 5_000;
 /// Before an expiry, this leader has itself seen no member for so long, in case the time of the log has jumped.
 const WITNESS_MS: Millis = 3_600_000;
 /// An eviction counts for this many of the next holder's poll limits, and as many leases.
@@ -36,6 +38,17 @@ pub(super) struct Consumers {
     empty_since: BTreeMap<GroupId, Millis>,
     /// The revision at which nothing was left to balance.
     balanced: u64,
+    /// The members whose last shard was taken by balancing.
+    emptied: BTreeMap<NodeId, Emptied>,
+}
+
+#[derive(Debug)]
+struct Emptied {
+    shard: ShardId,
+    /// All members of its program.
+    program: Vec<NodeId>,
+    /// Whether the program has then stalled, so that it got the shard back.
+    has_stalled: bool,
 }
 
 #[derive(Debug)]
@@ -75,6 +88,7 @@ impl Consumers {
         self.evictions
             .retain(|id, past| now < past.forgotten && past.offset == state.offset(*id));
         self.update_awaited(state, now);
+        commands.extend(self.return_last_shards(state));
         let empty_since = std::mem::take(&mut self.empty_since);
         let mut namesakes: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for group in state.consumer_groups() {
@@ -109,6 +123,7 @@ impl Consumers {
                 Vec::new()
             };
             is_balanced &= is_settled && share_min == 0 && transfers.is_empty();
+            self.note_last_shards(state, groups, &transfers);
             commands.extend(transfers);
         }
         if is_balanced {
@@ -121,8 +136,7 @@ impl Consumers {
     /// that has none. A program that goes on polling past such a topic proves otherwise, also for its copies.
     fn may_block(&self, state: &State, groups: &[GroupId]) -> bool {
         let members = || groups.iter().flat_map(|group| state.consumers(*group));
-        let is_idle =
-            |member: &Node| state.node_load(Session::of_consumer(member).node).leaders == 0;
+        let is_idle = |member: &Node| held(state, member.id) == 0;
         let has_polled = |member: &Node| {
             let poll = self.polls.get(&member.id);
             poll.is_some_and(|poll| {
@@ -139,8 +153,54 @@ impl Consumers {
         }
         programs.retain(|_, members| members.len() > 1);
         let separate = || programs.values().flatten().copied();
-        let is_proven = separate().all(has_polled) && separate().any(is_idle);
+        let has_stalled = |member: &Node| {
+            let emptied = self.emptied.get(&member.id);
+            emptied.is_some_and(|emptied| emptied.has_stalled)
+        };
+        let is_proven =
+            separate().all(has_polled) && separate().any(is_idle) && !separate().any(has_stalled);
         !programs.is_empty() && !is_proven && members().any(is_idle)
+    }
+
+    fn note_last_shards(&mut self, state: &State, groups: &[GroupId], transfers: &[Command]) {
+        let members = || groups.iter().flat_map(|group| state.consumers(*group));
+        for transfer in transfers {
+            if let Command::TransferLeader { shard, .. } = *transfer
+                && let Some(Leader { node, .. }) = state.shard(shard).and_then(|shard| shard.leader)
+                && held(state, node) == 1
+                && self.polls.get(&node).is_some_and(|poll| !poll.is_shared)
+                && let Some(giver) = members().find(|member| member.id == node)
+            {
+                let program = members().filter(|member| member.alias == giver.alias);
+                let emptied = Emptied {
+                    shard,
+                    program: program.map(|member| member.id).collect(),
+                    has_stalled: false,
+                };
+                self.emptied.insert(node, emptied);
+            }
+        }
+    }
+
+    /// Undoes the balancing for a program that waits in an empty topic after all, unlike the one that was the proof.
+    fn return_last_shards(&mut self, state: &State) -> Vec<Command> {
+        let polls = &self.polls;
+        self.emptied.retain(|member, _| polls.contains_key(member));
+        let is_polling =
+            |member: &&NodeId| polls.get(member).is_some_and(|poll| poll.age < STALL_MS);
+        let mut commands = Vec::new();
+        for (member, emptied) in &mut self.emptied {
+            let polling = Vec::from_iter(emptied.program.iter().filter(is_polling).take(2));
+            if matches!(polling[..], [only] if held(state, *only) == 0)
+                && emptied.program.iter().any(|other| held(state, *other) > 0)
+                && held(state, *member) == 0
+                && let Some(shard) = state.shard(emptied.shard)
+            {
+                emptied.has_stalled = true;
+                commands.push(Command::transfer(emptied.shard, shard, *member));
+            }
+        }
+        commands
     }
 
     fn update_awaited(&mut self, state: &State, now: Millis) {
@@ -244,6 +304,12 @@ impl Consumers {
     }
 }
 
+/// The number of shards that a member holds.
+fn held(state: &State, node: NodeId) -> u32 {
+    let cluster = ClusterId::CONSUMERS;
+    state.node_load(NodeKey { cluster, node }).leaders
+}
+
 /// Moves the odd shards of consumer groups with one name from the busiest programs to the idlest. Members with the same
 /// alias are one program, and the shares within a topic still differ by at most one. A member keeps at least
 /// `share_min` shards.
@@ -263,7 +329,7 @@ fn balance(state: &State, groups: &[GroupId], share_min: u32) -> Vec<Command> {
                 .and_modify(|rank| *rank += 1)
                 .or_insert(0);
             let program = (member.alias.as_str(), *rank);
-            let shards = state.node_load(Session::of_consumer(member).node).leaders;
+            let shards = held(state, member.id);
             *totals.entry(program).or_insert(0) += shards;
             Share {
                 member: member.id,

@@ -196,6 +196,12 @@ fn shares(programs: [Polling; 3], shards: usize) -> [u32; 3] {
 }
 
 #[test]
+fn program_that_waits_in_an_emptied_topic_gets_its_shards_back() {
+    use Polling::*;
+    assert_eq!(shares([InTurn, Threads, Threads], 1), [6, 0, 0]);
+}
+
+#[test]
 fn last_shard_of_a_topic_moves_only_if_no_program_would_wait_for_it() {
     use Polling::*;
     for (programs, shards, expected) in [
