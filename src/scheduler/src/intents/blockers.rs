@@ -353,6 +353,7 @@ fn remedy(node: NodeId, obstacle: Obstacle) -> Option<String> {
         Obstacle::Unknown(unknown) => {
             let who = match unknown {
                 Unknown::Size => "the shard's brokers".to_owned(),
+                Unknown::Unsized => "the brokers that send none".to_owned(),
                 _ => format!("broker {node}"),
             };
             return Some(format!("fix the load reports of {who}"));

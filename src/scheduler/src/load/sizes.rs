@@ -58,6 +58,9 @@ pub(crate) enum Unknown {
     Awaited,
     #[error("is receiving a replica of unknown size")]
     Incoming,
+    /// The replica is out of sync, so not even the broker's own reports will tell.
+    #[error("has a replica of unknown size, whose in-sync replicas send no load reports")]
+    Unsized,
     #[error("sends no load reports")]
     Silent,
     #[error("reports no {} capacity", .0.name())]
@@ -176,6 +179,11 @@ impl BrokerLoad {
         (self.reports == Freshness::Fresh && self.capacity[size] > 0).then(|| self.space(size))
     }
 
+    /// Whether it sends no reports, although it has served long enough.
+    pub(super) fn is_silent(&self) -> bool {
+        matches!(self.reports, Freshness::Missing | Freshness::Stale) && !self.is_starting
+    }
+
     /// What no replica accounts for.
     pub(super) fn other(&self) -> Resources {
         Resources::from_fn(|resource| self.space(resource).other)
@@ -229,7 +237,7 @@ impl Snapshot {
                 measured.size = measured.size.or(last).or(largest);
             }
         }
-        let mut receives_unknown = vec![false; self.brokers.len()];
+        let mut unknowns = vec![None; self.brokers.len()];
         let mut cursors = ReportCursors::new(&self.layout, reports, now);
         for ((shard, measured), last) in self
             .layout
@@ -254,8 +262,15 @@ impl Snapshot {
                 let size = measured
                     .size
                     .unwrap_or_else(|| reported.disk.max(last.leader.disk));
-                receives_unknown[*node as usize] |=
-                    measured.size.is_none() && shard.leader.is_some();
+                let unknown = &mut unknowns[*node as usize];
+                if measured.size.is_none() && shard.leader.is_some() {
+                    let is_silent = |broker| self.brokers[broker as usize].is_silent();
+                    if shard.is_steady && shard.isr().all(is_silent) {
+                        unknown.get_or_insert(Unknown::Unsized);
+                    } else {
+                        *unknown = Some(Unknown::Incoming);
+                    }
+                }
                 let spaces = &mut self.brokers[*node as usize].spaces;
                 spaces[Resource::Disk as usize].assign(size, reported.disk);
                 if self.capacity.memory > 0 {
@@ -264,9 +279,9 @@ impl Snapshot {
                 }
             }
         }
-        for (at, receives_unknown) in receives_unknown.into_iter().enumerate() {
+        for (at, unknown) in unknowns.into_iter().enumerate() {
             self.brokers[at].spaces[Resource::Disk as usize].room =
-                self.disk_room(&self.brokers[at], receives_unknown, is_awaited);
+                self.disk_room(&self.brokers[at], unknown, is_awaited);
             self.brokers[at].spaces[Resource::Memory as usize].room = self.memory_room(at);
         }
     }
@@ -293,7 +308,8 @@ impl Snapshot {
         }
     }
 
-    fn disk_room(&self, broker: &BrokerLoad, receives_unknown: bool, is_awaited: bool) -> Room {
+    /// `unknown` says why the size of one of its replicas is not known.
+    fn disk_room(&self, broker: &BrokerLoad, unknown: Option<Unknown>, is_awaited: bool) -> Room {
         let by_load = self.layout.load.by_load;
         Room::Unknown(match broker.reports {
             Freshness::Missing | Freshness::Stale if mutant!(UnknownIsEmpty) => {
@@ -302,8 +318,10 @@ impl Snapshot {
             Freshness::Missing | Freshness::Stale if broker.is_starting => Unknown::Awaited,
             Freshness::Missing if !by_load => return Room::Unlimited,
             Freshness::Missing | Freshness::Stale if by_load => Unknown::Silent,
-            _ if broker.capacity.disk > 0 && receives_unknown => Unknown::Incoming,
-            _ if broker.capacity.disk > 0 => return self.known_room(broker, Resource::Disk),
+            _ if broker.capacity.disk > 0 => match unknown {
+                Some(unknown) => unknown,
+                None => return self.known_room(broker, Resource::Disk),
+            },
             _ if by_load && self.capacity.disk > 0 => Unknown::NoCapacity(Resource::Disk),
             // The others may turn out to measure their disks.
             _ if by_load && is_awaited => Unknown::Awaited,

@@ -4,9 +4,8 @@
 use super::{Booked, Figures, Ledger};
 use crate::constraints::Obstacle;
 use crate::entity::*;
-use crate::load::reports::Freshness;
 use crate::load::sizes::{Room, SIZES, Unknown};
-use crate::load::snapshot::Snapshot;
+use crate::load::snapshot::{BrokerLoad, Snapshot};
 use crate::mutation::mutant;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -157,9 +156,7 @@ impl Ledger<'_> {
             let at = snapshot.layout.broker(node)?;
             (Some(snapshot.layout.nodes[at].since) == since).then(|| &snapshot.brokers[at])
         });
-        sampled.is_some_and(|broker| {
-            matches!(broker.reports, Freshness::Missing | Freshness::Stale) && !broker.is_starting
-        })
+        sampled.is_some_and(BrokerLoad::is_silent)
     }
 
     /// What is above the high watermark: the broker, the size, and the time at which it crossed.

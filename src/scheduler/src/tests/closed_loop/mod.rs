@@ -138,6 +138,13 @@ fn remedies_name_missing_reports_and_the_replica_in_the_preferred_zone() {
 }
 
 #[test]
+fn no_move_waits_for_the_size_of_a_failed_replica_among_silent_brokers() {
+    for seed in [420, 2_180] {
+        assert_eq!(simulate(seed, events::draw_fleet), Ok(()));
+    }
+}
+
+#[test]
 fn a_late_report_does_not_shrink_a_shard() {
     assert_eq!(simulate(1_275, events::draw_fleet), Ok(()));
 }

@@ -64,7 +64,7 @@ fn carry_out(fleet: &mut Fleet, intent: &Intent) -> Result<(), String> {
                 machine.process = Process::Starting;
             }
         }
-    } else if says("fix the load reports of the shard's brokers") {
+    } else if says("fix the load reports of the") {
         for machine in fleet.machines.values_mut() {
             (machine.sends_reports, machine.unmeasured) = (true, None);
         }
