@@ -52,6 +52,18 @@ impl Explanation {
 }
 
 impl State {
+    /// The filters name the effect first, and a broker that is down is always out of sync.
+    pub(crate) fn root_cause(&self, key: NodeKey, constraint: Constraint) -> Constraint {
+        match self
+            .node(key)
+            .filter(|_| constraint == Constraint::NotInSync)
+        {
+            Some(broker) if broker.liveness != Liveness::Serving => Constraint::NotServing,
+            Some(broker) if broker.stopping => Constraint::Stopping,
+            _ => constraint,
+        }
+    }
+
     /// Explains a shard; `None` if it does not exist.
     pub fn explain(&self, id: ShardId) -> Option<Explanation> {
         let (group, shard) = self.group(id.group).zip(self.shard(id))?;
@@ -159,16 +171,7 @@ impl Explainer<'_> {
         let cluster = self.group.cluster;
         let key = NodeKey { cluster, node };
         let constraint = self.state.leader_constraint(self.group.id, self.shard, key);
-        // The filters name the effect first, and a broker that is down is always out of sync.
-        match (constraint, self.state.node(key)) {
-            (Some(Constraint::NotInSync), Some(broker)) if broker.liveness != Liveness::Serving => {
-                Some(Constraint::NotServing)
-            }
-            (Some(Constraint::NotInSync), Some(broker)) if broker.stopping => {
-                Some(Constraint::Stopping)
-            }
-            _ => constraint,
-        }
+        constraint.map(|constraint| self.state.root_cause(key, constraint))
     }
 
     /// Explains a broker's relation to a shard of an assignment group.
