@@ -17,7 +17,7 @@ mod state;
 mod tests;
 pub mod trailing;
 
-pub use apply::CommandContext;
+pub use apply::{CommandContext, TIMEOUT_MAX};
 pub use command::*;
 #[cfg(any(test, feature = "mutants"))]
 pub use mutation::{Mutation, plant};

@@ -54,7 +54,12 @@ fn example_brokers_take_part_in_broadcasts_and_rolling_restarts() -> Result<()> 
     rig.printed(1, "\"reload\" \"certificates\"")?;
 
     let (load, before) = (rig.load(GROUP)?, rig.get("/nodes")?);
-    rig.expect("restart start --soak 6m --broker-timeout 10m", 1, &[])?;
+    rig.expect(
+        "restart start --soak 6m --broker-timeout 10m",
+        1,
+        &["at least 12m"],
+    )?;
+    rig.expect("restart start --soak 13h", 1, &["at most 12h"])?;
     rig.expect("restart start --soak 1h", 0, &["progressing"])?;
     rig.until(
         "cluster health",

@@ -16,7 +16,7 @@ const RESULTS_MAX: usize = 128 * 1024;
 /// Broadcasts retained per cluster.
 const RETAINED: usize = 100;
 /// Maximum timeout of a broadcast or of a restart step.
-pub(super) const TIMEOUT_MAX: Millis = 24 * 60 * 60 * 1000;
+pub const TIMEOUT_MAX: Millis = 24 * 60 * 60 * 1000;
 
 impl Edit<'_> {
     pub(super) fn publish(

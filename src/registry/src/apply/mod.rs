@@ -7,6 +7,7 @@ mod owner;
 mod restart;
 mod service;
 
+pub use broadcast::TIMEOUT_MAX;
 pub(crate) use service::FLAPS_MAX;
 
 use crate::command::Command;

@@ -5,9 +5,10 @@ use data_path::audit::{audit_change, wording};
 use data_path::members::features::Feature;
 use fleet::service::names::{ClusterName, SessionName, broker_id};
 use fleet::service::{Result, Versioned};
-use registry::Command;
 use registry::entity::{Ack, Millis, RestartMode};
+use registry::{Command, TIMEOUT_MAX};
 use scheduler::entity::{ClusterId, Liveness, NodeId, NodeKey};
+use std::time::Duration;
 
 /// Default time for brokers to acknowledge a broadcast.
 const BROADCAST_MS: Millis = 30_000;
@@ -139,11 +140,19 @@ impl Fleet<'_> {
         // The broker needs the rest to stop and to return.
         let needed = soak.saturating_mul(2);
         let timeout = or_default(timeout, RESTART_MS.max(needed));
+        let time = |ms| humantime::format_duration(Duration::from_millis(ms));
+        let invalid = |message| Err(scheduler::Rejection::Invalid(message).into());
+        if needed > TIMEOUT_MAX {
+            return invalid(format!(
+                "a soak time can be at most {}",
+                time(TIMEOUT_MAX / 2)
+            ));
+        }
         if timeout < needed {
-            return Err(scheduler::Rejection::Invalid(format!(
-                "a soak time of {soak} ms needs a broker timeout of at least {needed} ms"
-            ))
-            .into());
+            let (soak, needed) = (time(soak), time(needed));
+            return invalid(format!(
+                "a soak time of {soak} needs a broker timeout of at least {needed}"
+            ));
         }
         self.registry.store.require(Feature::RESTART_SOAKS).await?;
         let command = Command::QueueRestartWithSoak {
