@@ -51,7 +51,7 @@ pub enum ConsumerCommand {
         #[command(flatten)]
         name: Name,
         /// Evict a member that does not poll for this long, if another can take over
-        #[arg(long, value_name = "TIME", value_parser = parse_ms, required_unless_present = "expiry")]
+        #[arg(long, value_name = "TIME", value_parser = parse_poll_limit, required_unless_present = "expiry")]
         poll_limit: Option<u64>,
         /// Delete the consumer group after this long without members, or `never`
         #[arg(long, value_name = "TIME", value_parser = parse_expiry)]
@@ -85,6 +85,13 @@ fn parse_ms(text: &str) -> Result<u64, humantime::DurationError> {
         .as_millis()
         .try_into()
         .unwrap_or(u64::MAX))
+}
+
+fn parse_poll_limit(text: &str) -> Result<u64, String> {
+    if text == "never" {
+        return Err("a poll limit cannot be turned off; give a long one, such as 24h".to_owned());
+    }
+    parse_ms(text).map_err(|error| error.to_string())
 }
 
 fn parse_expiry(text: &str) -> Result<u64, humantime::DurationError> {
@@ -208,8 +215,10 @@ impl ConsumerCommand {
 }
 
 fn overview(all: &ConsumerGroups) -> String {
+    let mut sorted = Vec::from_iter(&all.consumers);
+    sorted.sort_by_key(|view| (&view.group, &view.name));
     listed_with(
-        &all.consumers,
+        &sorted,
         &[
             ("GROUP", |view| cell(&view.group)),
             ("CONSUMER GROUP", |view| cell(&view.name)),
