@@ -6,6 +6,7 @@ It puts a tab behind each opening parenthesis, formats the result, and looks for
 import re
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 WIDTH = 100
@@ -33,8 +34,7 @@ def marked(source: str) -> str:
 
 
 def unformatted_lines(source: str) -> list[int]:
-    is_narrow = all(len(line) <= WIDTH or line.lstrip().startswith("//") for line in source.splitlines())
-    if is_narrow or "rustfmt::skip" in source:
+    if "rustfmt::skip" in source:
         return []
     command = ["rustfmt", "--edition", "2024"]
     # It fails for a tab at the end of a line, but prints the result.
@@ -48,7 +48,9 @@ def main() -> None:
     if not unformatted_lines(f'fn main() {{ first.second(third("{"x" * WIDTH}")).last(); }}'):
         sys.exit("the check does not find its own sample")
     paths = sorted(path for folder in ("benches", "example", "src", "tests") for path in Path(folder).rglob("*.rs"))
-    findings = [f"{path}: lines {lines}" for path in paths if (lines := unformatted_lines(path.read_text()))]
+    with ThreadPoolExecutor() as pool:
+        results = pool.map(unformatted_lines, (path.read_text() for path in paths))
+    findings = [f"{path}: lines {lines}" for path, lines in zip(paths, results, strict=True) if lines]
     if findings:
         sys.exit("rustfmt gives up here; break the long strings, or name them:\n" + "\n".join(findings))
 

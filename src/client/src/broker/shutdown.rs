@@ -74,11 +74,10 @@ impl Broker {
             let request = RequestShutdownRequest {
                 session: Some(self.session.clone()),
             };
-            let pending = self
-                .client
-                .call(CallOptions::IDEMPOTENT, request, |channel, request| async move {
-                    placement(channel).request_shutdown(request).await
-                });
+            let (client, options) = (&self.client, CallOptions::IDEMPOTENT);
+            let pending = client.call(options, request, |channel, request| async move {
+                placement(channel).request_shutdown(request).await
+            });
             match pending.await {
                 Ok(response) if response.may_stop => {
                     return Ok(match response.offline_shards {

@@ -85,12 +85,10 @@ impl Registry {
             }),
             gather: registration.gather,
         };
-        // Idempotent.
-        let pending = self
-            .client
-            .call(CallOptions::IDEMPOTENT, message, |channel, request| async move {
-                coordination(channel).register_instance(request).await
-            });
+        let (client, options) = (&self.client, CallOptions::IDEMPOTENT);
+        let pending = client.call(options, message, |channel, request| async move {
+            coordination(channel).register_instance(request).await
+        });
         Ok(pending.await?.epoch)
     }
 

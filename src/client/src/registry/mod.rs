@@ -134,12 +134,11 @@ impl Registry {
             ..wire::ListRegistryRequest::default()
         };
         let mut entries = Vec::new();
+        let (client, options) = (&self.client, CallOptions::IDEMPOTENT);
         loop {
-            let pending =
-                self.client
-                    .call(CallOptions::IDEMPOTENT, message.clone(), |channel, request| async move {
-                        coordination(channel).list_registry(request).await
-                    });
+            let pending = client.call(options, message.clone(), |channel, request| async move {
+                coordination(channel).list_registry(request).await
+            });
             let response = pending.await?;
             let is_over = !response.more || response.entries.is_empty();
             entries.extend(response.entries);

@@ -21,6 +21,8 @@ use tokio::time::{Duration, Instant, sleep};
 /// A broker learns of a lookup with its next report. The leader keeps the results for a retry.
 const LOOKUP_TIME: Duration = Duration::from_secs(4);
 const LOOKUP_PAUSE: Duration = Duration::from_millis(100);
+const NO_LOOKUP: &str =
+    "its leader has not looked up the time, which brokers and centers before 0.6.0 cannot";
 
 #[derive(Clone, Copy)]
 pub struct ConsumerGroups<'a> {
@@ -114,11 +116,14 @@ pub(super) async fn offsets_at(
                 .shards(state)
                 .find(|(number, _)| !found.contains_key(number))?;
             let cause = match shard.leader {
-None => "it has no leader",
-Some(_) if time == LATEST => "its leader has not reported its end",
-Some(_) => "its leader has not looked up the time, which brokers and centers before 0.6.0 cannot",
-};
-Some(format!("the offset in shard {}/{number} is unknown: {cause}", state.group(group)?.name))
+                None => "it has no leader",
+                Some(_) if time == LATEST => "its leader has not reported its end",
+                Some(_) => NO_LOOKUP,
+            };
+            let group = &state.group(group)?.name;
+            Some(format!(
+                "the offset in shard {group}/{number} is unknown: {cause}"
+            ))
         });
         let Some(reason) = lacking else {
             return Ok(found);

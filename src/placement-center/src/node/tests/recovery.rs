@@ -47,8 +47,9 @@ async fn survivor_runs_alone_and_accepts_new_members() {
     // The lost members may hold the true state, so the survivor does not make them exit; a clean stop shows that.
     until("it is refused", async || {
         let mut links = back.admin().links().into_iter();
-        links.any(|link| {
-            matches!(link.state, LinkState::Failed(reason) if reason.contains("was removed"))
+        links.any(|link| match link.state {
+            LinkState::Failed(reason) => reason.contains("was removed"),
+            _ => false,
         })
     })
     .await;

@@ -76,9 +76,9 @@ impl hyper::body::Body for PanicGuardBody {
                 Poll::Ready(Some(internal_error_trailers()))
             }
         };
+        // The trailers of a success are `grpc-status` alone.
         if let Poll::Ready(Some(Ok(frame))) = &mut polled
             && let Some(trailers) = frame.trailers_mut()
-            // Success is `grpc-status` alone.
             && trailers.len() > 1
         {
             translate_size_error(trailers);
