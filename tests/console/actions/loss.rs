@@ -28,7 +28,7 @@ pub fn check_loss(browser: &Browser, fixture: &mut Fixture) -> Result<()> {
     browser.sees(&["fenced"])?;
     browser.screenshot("brokers-fenced")?;
     browser.go("map?node=5")?;
-    browser.sees(&["Start each broker", "1 of 2 down"])?;
+    browser.sees(&["Start it.", "1 of 2 down"])?;
     browser.has("[data-key='broker 5'] .replicas .bad")?;
     ensure!(!browser.text(".panel .facts")?.contains("Disk"));
     browser.screenshot("map-fenced")?;
