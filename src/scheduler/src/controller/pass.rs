@@ -184,7 +184,7 @@ impl<H: Host> Core<H> {
     ) -> Findings {
         let mut findings = Findings::default();
         let mut restarts = self.restarts.lock();
-        restarts.retain(|_, restart| turns.iter().any(|turn| turn.restart == restart.id));
+        restarts.retain(|cluster, _| state.cluster(*cluster).is_some());
         for cluster in state.clusters().map(|cluster| cluster.id) {
             let (health, evidence) = health.of(state, cluster, self.host.now_ms());
             let found = health.update_brokers(evidence, observed, slow);
@@ -196,20 +196,26 @@ impl<H: Host> Core<H> {
             findings.onset = findings.onset.max(onset);
             let rescues = failover::rescue(evidence, &health.shards, observed);
             findings.transfers.extend(rescues);
-            let Some(turn) = turns
+            let previous = restarts.remove(&cluster);
+            let restart = match turns
                 .iter()
                 .find(|turn| turn.broker.node.cluster == cluster)
-            else {
-                continue;
+            {
+                Some(turn) => {
+                    let same = previous.filter(|restart| restart.id == turn.restart);
+                    let mut restart =
+                        same.unwrap_or_else(|| Restart::new(turn.restart, health, evidence));
+                    let log_time = self.host.log_time_ms();
+                    let canaries = restart.advance(turn, (health, evidence), observed, log_time);
+                    findings.transfers.extend(canaries);
+                    Some(restart)
+                }
+                None => previous.filter(|restart| restart.has_left_damage(health, evidence)),
             };
-            let restart = restarts.entry(cluster);
-            let restart = restart.or_insert_with(|| Restart::new(turn.restart, health, evidence));
-            let log_time = self.host.log_time_ms();
-            let canaries = restart.advance(turn, (health, evidence), observed, log_time);
-            findings.transfers.extend(canaries);
-            if restart.holds_jobs() {
+            if restart.as_ref().is_some_and(Restart::holds_jobs) {
                 observed.stranded.retain(|id, _| !evidence.contains(*id));
             }
+            restarts.extend(restart.map(|restart| (cluster, restart)));
         }
         findings
     }

@@ -321,6 +321,14 @@ impl Restart {
         !self.is_tested || !matches!(self.turn.phase, Phase::Soaking(_) | Phase::Passed)
     }
 
+    /// Whether a job that it has moved still does not work. Ending a restart does not remove a bad version.
+    pub fn has_left_damage(&self, health: &ClusterHealth, evidence: Evidence<'_>) -> bool {
+        let records = &health.shards.records;
+        let moved = self.shards.difference(&self.excused);
+        let mut jobs = moved.filter(|id| evidence.is_job(**id) && evidence.leader(**id).is_some());
+        jobs.any(|id| !evidence.works(*id) || records.get(id).is_some_and(|job| !job.is_trusted()))
+    }
+
     pub fn annotate(&self, runs: &mut Runs) {
         runs.excused.clone_from(&self.excused);
         if let Phase::Failed(reason) = &self.turn.phase {

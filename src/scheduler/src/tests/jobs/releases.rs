@@ -214,3 +214,27 @@ fn a_restart_says_what_it_awaits_and_when_it_proves_nothing() -> Checked {
     }
     Ok(())
 }
+
+#[test]
+fn balancing_spreads_no_bad_release_after_its_restart_was_stopped() -> Checked {
+    let mut world = World::new(0);
+    (0..3).for_each(|_| world.add_worker_with(&[], None));
+    world.add_jobs(9, 0, None);
+    world.run(20)?;
+    world.released = world.fleet.now;
+    world.faults.push(Fault {
+        worker: None,
+        shard: None,
+        uptime: 0,
+    });
+    world.begin_turn(NodeId(1))?;
+    world.run(20)?;
+    world.fleet.core.host.turn = None;
+    world.interruptions.clear();
+    world.run(600)?;
+    assert_eq!(world.interruptions, []);
+    world.faults.clear();
+    world.run(900)?;
+    assert_eq!(world.fleet.counts(|counts| counts.leaders), [3, 3, 3]);
+    Ok(())
+}
