@@ -89,6 +89,8 @@ pub struct SimulationResult {
     #[serde(flatten)]
     pub outcome: Outcome,
     pub nodes: Vec<BrokerLoad>,
+    /// The shards that take writes now, and would have fewer than min ISR replicas until they are repaired.
+    pub unwritable: Option<u64>,
     pub one_more_lost: WorstLoss,
 }
 

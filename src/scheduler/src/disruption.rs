@@ -117,16 +117,26 @@ impl State {
                     ))
                 })?
             };
-            let (condition, remedy) = if down.contains(absent) {
-                ("is down", format!("start broker {absent}"))
-            } else {
-                (
+            let suspicion = self
+                .node(NodeKey {
+                    cluster,
+                    node: absent,
+                })
+                .and_then(|broker| broker.suspicion);
+            let (verb, condition, remedy) = match suspicion {
+                _ if down.contains(absent) => {
+                    ("would", "is down", format!("start broker {absent}"))
+                }
+                Some(suspicion) => ("could", "is suspect", suspicion.remedy(absent)),
+                None => (
+                    "would",
                     "is not reliably in sync",
                     format!("wait for broker {absent}, or check its log"),
-                )
+                ),
             };
-            let effect =
-                format!("stopping broker {stopped} would stop the writes to shard {name}/{number}");
+            let effect = format!(
+                "stopping broker {stopped} {verb} stop the writes to shard {name}/{number}"
+            );
             Some((format!("{effect}: broker {absent} {condition}"), remedy))
         })
     }

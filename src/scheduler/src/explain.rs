@@ -120,14 +120,16 @@ struct Explainer<'a> {
 impl Explainer<'_> {
     fn reason(&self, entry: &NodeEntry) -> Reason {
         let NodeEntry { node, node_load } = entry;
+        let rules = &self.state.options(self.group.id).rules;
         let replica = self.shard.slot(node.id).copied();
         let cannot_lead = replica.and_then(|_| self.leader_constraint(node.id));
         let cannot_hold = match replica {
             Some(_) => None,
-            None => self.targets.constraint(node.id),
+            None => (self.targets.constraint(node.id))
+                .map(|cause| rules.root_cause(cause, &node.labels)),
         };
         let mut text = match (replica, cannot_hold) {
-            _ if self.state.options(self.group.id).is_assignment() => self.explain_owner(node.id),
+            _ if self.state.options(self.group.id).is_assignment() => self.explain_owner(node),
             (Some(slot), _) if slot.role == Role::Learner => self.explain_replica(slot, node),
             (Some(slot), _) => {
                 let lead = match cannot_lead {
@@ -139,7 +141,6 @@ impl Explainer<'_> {
                 format!("{lead}; {}", self.explain_replica(slot, node))
             }
             (None, Some(constraint)) => {
-                let rules = &self.state.options(self.group.id).rules;
                 format!(
                     "ineligible target: {}",
                     rules.describe(constraint, &node.labels)
@@ -175,14 +176,19 @@ impl Explainer<'_> {
     }
 
     /// Explains a broker's relation to a shard of an assignment group.
-    fn explain_owner(&self, node: NodeId) -> String {
-        match (self.leader_constraint(node), &self.shard.handover) {
+    fn explain_owner(&self, node: &Node) -> String {
+        let rules = &self.state.options(self.group.id).rules;
+        match (self.leader_constraint(node.id), &self.shard.handover) {
             (Some(Constraint::LeadsAlready), Some(handover)) => {
                 let old = handover.from.node;
                 format!("owns the shard as soon as broker {old} has stopped it")
             }
             (Some(Constraint::LeadsAlready), None) => "owns the shard".to_owned(),
-            (Some(constraint), _) => format!("cannot own the shard: {constraint}"),
+            (Some(constraint), _) => {
+                let cause =
+                    rules.describe(rules.root_cause(constraint, &node.labels), &node.labels);
+                format!("cannot own the shard: {cause}")
+            }
             (None, _) => "could own the shard".to_owned(),
         }
     }

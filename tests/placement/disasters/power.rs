@@ -73,7 +73,7 @@ fn other_brokers_are_recovered_by_group_or_all_at_once() -> Result<()> {
     (1..=3).try_for_each(|node| rig.brokers.start(node))?;
     rig.until(
         "shard recover --group audit --dry-run",
-        &["3 shards have no leader; all replicas agree in 3."],
+        &["3 shards have no leader; all replicas agree in 3 of them."],
     )?;
     let is_ready = || {
         let preview = rig.get("/recovery").ok()?;

@@ -104,6 +104,7 @@ async fn simulate(
         SimulationResult {
             outcome: outcome(state, &outline, &forecast.plan, simulation.load),
             nodes: nodes.collect(),
+            unwritable: Some(simulation.unwritable),
             one_more_lost: WorstLoss::of(&forecast.failover_load, &outline.nodes),
         }
     };

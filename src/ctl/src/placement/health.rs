@@ -117,6 +117,10 @@ fn forecast(health: &Report) -> Option<String> {
     let next = &health.one_more_lost;
     let effect = match (next.unwritable.unwrap_or(0), next.leaderless) {
         (0, 0) if next.most_leaders == 0 || health.writable == Some(0) => return None,
+        (0, 0) if health.unavailable > 0 && health.failing.max(health.starting) > Some(0) => {
+            "the others take over, but its shards may then fail to start like those above"
+                .to_owned()
+        }
         (0, 0) if health.writable.is_some_and(|count| count < health.shards) => {
             "the shards that take writes now go on doing so".to_owned()
         }

@@ -49,7 +49,9 @@ pub async fn run(client: &Client, output: &Output, Node { command }: &Node) -> R
         NodeCommand::Caps(it) => it.run(&cluster_api, &path(&it.node, "")?),
         NodeCommand::Config(it) => it.run(&cluster_api),
         NodeCommand::Cordon { node } => mark(node, "/cordon", "gets no new replicas"),
-        NodeCommand::Uncordon { node } => mark(node, "/uncordon", "may get new replicas"),
+        NodeCommand::Uncordon { node } => {
+            mark(node, "/uncordon", "is trusted, and may get new replicas")
+        }
         NodeCommand::Drain { node, wait } => {
             let response = client.post(&path(node, "/drain")?, NO_BODY)?;
             started(response, node, "is draining", IntentKind::Drain, *wait).await

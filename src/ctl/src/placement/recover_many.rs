@@ -127,7 +127,7 @@ fn text(preview: &Previews) -> String {
     ];
     let agreeing = shards.iter().filter(|shard| shard.replicas_agree).count();
     format!(
-        "{}\n{} no leader; all replicas agree in {agreeing}. Records that a chosen replica lacks are lost \
+        "{}\n{} no leader; all replicas agree in {agreeing} of them. Records that a chosen replica lacks are lost \
          permanently, including acknowledged ones.",
         table(&header, rows),
         counted_as(shards.len(), "shard has", "shards have"),

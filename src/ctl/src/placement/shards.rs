@@ -145,9 +145,13 @@ fn explanation(explained: &ExplanationView) -> String {
             ("WHY", |broker| cell(&broker.reason)),
         ],
     )];
+    let waits_for = explained.waits_for.as_ref();
     let notes = [
         ("running operator", explained.operator.as_ref().map(cell)),
-        ("waiting", explained.waits_for.as_ref().map(cell)),
+        (
+            "waiting",
+            waits_for.map(|reason| cell(&reason.trim_start_matches("waiting: "))),
+        ),
         ("scaling", explained.scaling.as_ref().map(cell)),
         ("limit reached", explained.limit.as_ref().map(cell)),
     ];

@@ -118,6 +118,13 @@ fn summary(result: &SimulationResult) -> String {
             counted(result.one_more_lost.most_leaders, "shard")
         ),
     ];
+    if let Some(count @ 1..) = result.unwritable {
+        let shards = counted(count, "shard");
+        lines.insert(
+            1,
+            format!("{shards} would fall below min ISR, and refuse writes until repaired"),
+        );
+    }
     lines.extend(outcome.load.as_ref().map(load::effect));
     lines.extend(obstacles(outcome));
     lines.join("\n")

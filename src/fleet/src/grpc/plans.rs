@@ -134,6 +134,7 @@ pub(super) async fn simulate(
                     outline,
                     forecast,
                     load,
+                    ..
                 }| {
         let known = outline.nodes.iter().map(|broker| broker.0);
         let nodes = forecast.loads.iter().zip(known.chain(std::iter::repeat(0)));

@@ -91,7 +91,9 @@ impl LossForecast {
                 cluster,
                 node: node.id,
             };
-            let weight = if node.may_lead() { node.weight } else { 0 };
+            // A suspect takes over only what no other broker can.
+            let is_willing = node.may_lead() && node.suspicion.is_none();
+            let weight = if is_willing { node.weight } else { 0 };
             (weight, state.node_load(node_key).leaders)
         });
         LossForecast {

@@ -38,6 +38,8 @@ pub struct Simulation {
     pub outline: PlannerInput,
     /// The predicted outcome.
     pub forecast: Forecast,
+    /// See [`State::unwritable_after`].
+    pub unwritable: u64,
     /// The predicted load, if it was asked for and the reports are fresh.
     pub load: Option<LoadEffect>,
 }
@@ -131,9 +133,11 @@ impl Planner<'_> {
             Ok((simulator.run(&counted)?, simulator.outline))
         });
         let (forecast, outline) = counting.await?;
+        let count = |state: &State| state.unwritable_after(cluster, spread, &events);
         let mut simulation = Simulation {
             outline,
             forecast,
+            unwritable: self.store.local().read(count),
             load: None,
         };
         if with_load {

@@ -318,8 +318,14 @@ impl Copies {
                     "`placement-ctl cluster resume-moves`".to_owned(),
                 ))
             } else {
-                running
-                    .iter()
+                // Moves that have not begun wait for the running copies, which use up the limits or hold their shards.
+                let is_queued =
+                    running.is_empty() && (has_copies || intent.kind == IntentKind::Rebalance);
+                let is_awaited =
+                    |copy: &&Running| copy.work == work || is_queued && copy.work.0 == cluster;
+                self.running
+                    .values()
+                    .filter(is_awaited)
                     .map(|copy| {
                         copy.too_slow(state)
                             .or_else(|| copy.stalled(state, self.now))

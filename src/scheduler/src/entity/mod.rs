@@ -29,7 +29,7 @@ pub use plan::{Move, Plan, PlanState, StartedMove};
 pub use resource::{Resource, Resources, Unit};
 pub use rules::{GroupMode, GroupOptions, Rules};
 pub use shard::{Handover, InSync, Leader, ReplicaAddress, Role, Shard, Slot};
-pub use suspicion::{Suspicion, Symptom, UNREACHABLE_REMEDY};
+pub use suspicion::{LEADERLESS_REMEDY, Suspicion, Symptom, UNREACHABLE_REMEDY};
 
 use serde::{Deserialize, Serialize};
 use std::fmt;

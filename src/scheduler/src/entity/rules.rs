@@ -68,6 +68,19 @@ impl Rules {
         (lacking.map(|rule| (rule, true))).or_else(|| Some((forbidden()?, false)))
     }
 
+    /// What keeps a shard from a broker with these labels. A rule outlasts an outage, a drain or a cap.
+    pub(crate) fn root_cause(&self, constraint: Constraint, labels: &Labels) -> Constraint {
+        use Constraint::*;
+        match constraint {
+            NotServing | Stopping | Draining | Maintenance | Cordoned | ReplicaCap
+                if !self.allows(labels) =>
+            {
+                Constraint::Labels
+            }
+            _ => constraint,
+        }
+    }
+
     /// The text of a constraint on a broker with these labels. It names the label, if that is the cause.
     pub(crate) fn describe(&self, constraint: Constraint, labels: &Labels) -> String {
         match self

@@ -7,6 +7,9 @@ use utoipa::ToSchema;
 /// The way out for a shard that no replica can take from its unreachable leader.
 pub const UNREACHABLE_REMEDY: &str = "fix the unreachable broker; to give up the records that only it has, stop it and \
      run `placement-ctl shard recover --all --dry-run`";
+/// What to do about shards without a leader.
+pub const LEADERLESS_REMEDY: &str = "start the brokers that are down, with an empty directory if a disk is lost; for shards \
+    that still have no leader, see `placement-ctl shard recover --all --dry-run`";
 
 /// Why a broker gets only what no other broker can take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

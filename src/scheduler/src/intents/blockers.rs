@@ -54,9 +54,7 @@ impl IntentContext<'_> {
         let is_led = shard.leader.is_some_and(|it| !self.down.contains(it.node));
         (!is_led && !shard.is_waiting()).then(|| {
             let reason = format!("shard {} has no live leader to copy from", self.name(id));
-            let remedy = "start the brokers that are down; `placement-ctl shard recover --all \
-                 --dry-run` shows the rest";
-            (reason, remedy.to_owned())
+            (reason, LEADERLESS_REMEDY.to_owned())
         })
     }
 
@@ -179,6 +177,13 @@ impl IntentContext<'_> {
             )
         };
         others.retain(|(_, obstacle)| !is_obvious(*obstacle));
+        let (rules, cluster) = (&self.state.options(id.group).rules, self.cluster.id);
+        let labels = |node| Some(&self.state.node(NodeKey { cluster, node })?.labels);
+        for (node, obstacle) in &mut others {
+            if let (Obstacle::Constraint(constraint), Some(labels)) = (obstacle, labels(*node)) {
+                *constraint = rules.root_cause(*constraint, labels);
+            }
+        }
         // The brokers that the replica waits for, or that lack only room, come first.
         others.sort_by_key(|(_, obstacle)| match obstacle {
             _ if obstacle.passes() => 0,
@@ -188,8 +193,6 @@ impl IntentContext<'_> {
             Obstacle::Constraint(Constraint::ReplicaCap | Constraint::LeaderCap) => 2,
             _ => 3,
         });
-        let (rules, cluster) = (&self.state.options(id.group).rules, self.cluster.id);
-        let labels = |node| Some(&self.state.node(NodeKey { cluster, node })?.labels);
         let named = others
             .iter()
             .take(NAMED_MAX)
@@ -219,9 +222,10 @@ impl IntentContext<'_> {
         let freed = others
             .iter()
             .find_map(|(node, why)| self.remedy(*node, *why));
-        let add = freed.map_or("add a broker".to_owned(), |it| {
-            format!("{it}, add a broker")
-        });
+        let first = freed
+            .as_ref()
+            .map_or(String::new(), |step| format!("{step}, "));
+        let add = format!("{first}add a broker");
         let fewer = shard.slots().len() - usize::from(from.is_some());
         let update = format!(
             "{add}, or update group {} to --replicas {fewer}",
@@ -250,6 +254,7 @@ impl IntentContext<'_> {
                 let full = from.map_or(String::new(), |node| format!(" on broker {node}"));
                 format!("{add}, free disk space{full}, or raise the watermarks")
             }
+            0 if freed.is_some() => format!("{first}or add a broker"),
             0 => add,
             _ if fewer < usize::from(group.policy.min_isr) => format!("{update} --min-isr {fewer}"),
             _ => update,
@@ -279,8 +284,11 @@ impl IntentContext<'_> {
                         "no other in-sync replica can lead shard {}",
                         self.name(shard_id)
                     );
-                    let remedy = "start the brokers that are down, raise their leader caps, or \
-                     raise the group's --replicas";
+                    let remedy = match shard.slots() {
+                        [_] => "raise the group's --replicas, or accept that the shard stops with its broker",
+                        _ => "start the brokers that are down, raise their leader caps, or raise the \
+                              group's --replicas",
+                    };
                     (reason, self.remedy_for(shard, remedy))
                 })
                 .or_else(|| self.memory_blocker(shard_id, |_| node.may_follow()))

@@ -94,3 +94,19 @@ fn explanation_names_the_blocking_limit() {
         "eligible target once there are fewer than 1 move to broker 4"
     );
 }
+
+#[test]
+fn simulation_counts_the_shards_that_fall_below_min_isr() {
+    let mut cluster = Fixture::new(3);
+    create_group(&mut cluster, 4, Strictness::Preferred);
+    let events = [
+        WhatIf::LoseNode(NodeId(2)),
+        WhatIf::LoseDomain("a".to_owned()),
+    ];
+    let unwritable = |events| {
+        cluster
+            .state
+            .unwritable_after(CLUSTER, Domain::Rack, events)
+    };
+    assert_eq!([unwritable(&events[..1]), unwritable(&events)], [0, 4]);
+}

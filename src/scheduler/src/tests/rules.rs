@@ -152,3 +152,20 @@ fn violations_that_cannot_be_repaired_are_blocked_with_the_reason() {
         assert!(fleet.moved.is_empty());
     }
 }
+
+#[test]
+fn a_rule_is_named_before_a_cause_that_passes() {
+    let (mut fleet, group) = fleet(rules(&["tier=ssd"], &[], &[]));
+    for node in [4, 5, 6].map(NodeId) {
+        let node = fleet.session(node).node;
+        fleet.apply(Command::Cordon { node, on: true });
+    }
+    fleet.drain(NodeId(1), true);
+    fleet.run(60);
+    let drain = fleet.intent(IntentKind::Drain).expect("a drain");
+    let explained = fleet.state.explain(ShardId { group, number: 0 });
+    let explained = explained.expect("a shard").nodes.remove(3).text;
+    for text in [drain.reason.expect("it is blocked"), explained] {
+        assert!(text.contains("it lacks tier=ssd"), "{text}");
+    }
+}

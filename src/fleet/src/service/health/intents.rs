@@ -8,7 +8,7 @@ use crate::service::load::Load;
 use crate::service::names::shard_name;
 use registry::entity::{Entry, Key, Restart, RestartState};
 use scheduler::controller::health::{Readiness, ShardState, Unready};
-use scheduler::entity::{ClusterId, Liveness, Millis, NodeKey, ShardId};
+use scheduler::entity::{ClusterId, Liveness, Millis, NodeId, NodeKey, ShardId};
 use scheduler::load::Figures;
 use scheduler::{Intent, IntentKind, IntentState, Session};
 
@@ -17,8 +17,6 @@ use std::ops::Bound;
 /// How long a broker may take to begin its shutdown, and to return, before its restart counts as blocked.
 const SHUTDOWN_GRACE: Millis = 5_000;
 const RETURN_GRACE: Millis = 60_000;
-const ROLLBACK: &str = "install the previous version and restart the broker that has the new one; the restart goes on \
-    once the shards have lasted. To roll out a fix instead, run `placement-ctl restart stop` and start again";
 
 pub(super) async fn of(
     load: Load<'_>,
@@ -84,6 +82,11 @@ pub(super) async fn of(
     {
         let request = BrokerRequest::Awaited(broker);
         restart.reason = load.leader.ask_if_supported(cluster, request).await?;
+        let unready = readiness.unready_after_restart(broker.node.node);
+        if let (Some(reason), Some(unready)) = (&mut restart.reason, unready) {
+            *reason += "; ";
+            *reason += &store.local().read(|state| describe(state, unready));
+        }
     }
     Ok(intents)
 }
@@ -141,6 +144,13 @@ fn add_readiness(state: &scheduler::State, intent: &mut Intent, readiness: &Read
     }));
     let restarted = intent.node.filter(|_| kind == IntentKind::RollingRestart);
     awaited.extend(restarted.and_then(|broker| readiness.unready_after_restart(broker)));
+    // The next broker also waits for the followers to rejoin their ISRs.
+    let is_behind = |report: &&Unready| {
+        let shard = state.shard(report.shard);
+        !report.leads && shard.is_some_and(|shard| shard.isr().all(|node| node != report.node))
+    };
+    let reports = readiness.unready.iter();
+    awaited.extend(reports.filter(|_| restarted.is_some()).filter(is_behind));
     let failing = awaited
         .into_iter()
         .find(|it| it.state == ShardState::Failing);
@@ -155,9 +165,32 @@ fn add_readiness(state: &scheduler::State, intent: &mut Intent, readiness: &Read
         )
     });
     let failed = restarted
-        .and(readiness.runs.failed_restart.clone())
-        .map(|reason| (reason, ROLLBACK.to_owned()));
+        .zip(readiness.runs.failed_restart.clone())
+        .map(|(node, reason)| (reason, rollback(node)));
     *intent = intent.clone().blocked_by(leaderless.or(failed).or(blocker));
+}
+
+fn rollback(node: NodeId) -> String {
+    format!(
+        "install the previous version, and restart broker {node} or, for a worker, run `placement-ctl broker uncordon \
+         {node}`; the restart goes on once the shards have lasted. To roll out a fix instead, run `placement-ctl \
+         restart stop` and start again"
+    )
+}
+
+/// The center's own reasons are replicated state, whose wording cannot change.
+fn stop_reason(stored: &str, timeout: Millis) -> String {
+    let about_broker = stored.strip_prefix("node ");
+    match about_broker.map(|rest| (rest, rest.strip_suffix(" took too long"))) {
+        None if stored.is_empty() => "it was stopped".to_owned(),
+        None => stored.to_owned(),
+        Some((rest, None)) => format!("broker {rest}"),
+        Some((_, Some(node))) => format!(
+            "broker {node} took too long: it did not return with working shards within {} s; see its log, and \
+             `placement-ctl cluster health`",
+            timeout.div_ceil(1_000)
+        ),
+    }
 }
 
 fn rolling_restart(id: u64, restart: Restart) -> Intent {
@@ -170,10 +203,7 @@ fn rolling_restart(id: u64, restart: Restart) -> Intent {
     let mut intent = Intent::new(IntentKind::RollingRestart, id, title, remaining);
     intent.node = restart.turn().map(|(node, _)| node);
     match restart.state {
-        RestartState::Stopped(reason) if reason.is_empty() => {
-            intent.cancelled("it was stopped".to_owned())
-        }
-        RestartState::Stopped(reason) => intent.cancelled(reason),
+        RestartState::Stopped(reason) => intent.cancelled(stop_reason(&reason, restart.timeout)),
         RestartState::Running { .. } | RestartState::Done | RestartState::Queued => intent,
     }
 }
@@ -232,7 +262,7 @@ fn restart_blocker(
                 reason,
                 format!(
                     "start broker {node}, and have a supervisor restart brokers that exit; if it \
-                     has left for good, stop the restart and start another"
+                     runs, see its log; if it has left for good, stop the restart and start another"
                 ),
             )
         }),
@@ -253,5 +283,22 @@ fn restart_blocker(
             let reason = format!("not every shard is fully replicated: {reason}");
             lacks_replicas.then_some(reason).zip(other.remedy.clone())
         }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_stop_reasons_speak_of_brokers_and_name_the_timeout() {
+        for (stored, shown) in [
+            ("node 3 took too long", "working shards within 600 s"),
+            ("node 3 does not serve", "broker 3 does not serve"),
+            ("too busy", "too busy"),
+            ("", "it was stopped"),
+        ] {
+            assert!(stop_reason(stored, 600_000).contains(shown), "{stored}");
+        }
     }
 }

@@ -16,6 +16,7 @@ const NAMED_MAX: usize = 10;
 const FINDINGS_MAX: usize = 3;
 const MORE_SLOTS: &str =
     "start more workers, or raise a cap (--max-replicas, `placement-ctl broker caps`)";
+const REPAIR_FOLLOWERS: &str = "repair the followers that are failing: `placement-ctl shard list --only failing` shows the cause";
 
 pub(super) fn find(
     counts: &ShardCounts,
@@ -66,14 +67,14 @@ pub(super) fn find(
                  center; then start those that are down. Its successor waits for all replicas but one: give up those \
                  that will not return with `placement-ctl broker remove ID --force`"
             } else {
-                "start the brokers that are down; if all run, see `placement-ctl shard recover --all --dry-run`"
+                scheduler::entity::LEADERLESS_REMEDY
             },
         ),
         (
             (Critical, "under_min_isr"),
             shards(counts.under_min_isr, below_min_isr),
             if has_failing_follower {
-                "repair the followers that are failing: `placement-ctl shard list --only failing` shows the cause"
+                REPAIR_FOLLOWERS
             } else if outages.not_serving.is_empty() {
                 "every broker runs, so followers lag or cannot reach their leader: fix any suspect broker, and see \
                  `placement-ctl shard list --only under-min-isr`"
@@ -116,7 +117,11 @@ pub(super) fn find(
                 counts.under_replicated.saturating_sub(waiting),
                 "have fewer in-sync replicas than their policy asks for",
             ),
-            "`placement-ctl shard list --only under-replicated` lists the shards, and `shard explain` the cause",
+            if has_failing_follower {
+                REPAIR_FOLLOWERS
+            } else {
+                "`placement-ctl shard list --only under-replicated` lists the shards, and `shard explain` the cause"
+            },
         ),
     ];
     let found = found
@@ -166,7 +171,7 @@ pub(super) fn of_capacity(state: &State, cluster: ClusterId) -> Option<Problem> 
             let cause = if state.nodes(cluster).any(is_eligible) {
                 "for a worker below its cap"
             } else {
-                "because no serving worker may take them"
+                "because no serving worker is eligible"
             };
             let verb = if shards.len() == 1 { "waits" } else { "wait" };
             Some(format!(
@@ -393,7 +398,7 @@ pub(super) fn of_spread(state: &State, broken: &BTreeMap<GroupId, u64>) -> Optio
         ))
     });
     let remedy = "correct `placement-ctl broker labels`, add brokers in other failure domains and rebalance, or \
-                  update the group to --strictness preferred";
+                  update the group to --strictness preferred; `placement-ctl rebalance` says what is in the way";
     Some(warning("spread_broken", listed(groups.collect())?, remedy))
 }
 
