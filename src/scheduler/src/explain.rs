@@ -53,7 +53,7 @@ impl Explanation {
 
 impl State {
     /// The filters name the effect first, and a broker that is down is always out of sync.
-    pub(crate) fn root_cause(&self, key: NodeKey, constraint: Constraint) -> Constraint {
+    pub fn root_cause(&self, key: NodeKey, constraint: Constraint) -> Constraint {
         match self
             .node(key)
             .filter(|_| constraint == Constraint::NotInSync)

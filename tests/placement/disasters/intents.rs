@@ -86,3 +86,13 @@ fn example_brokers_take_part_in_broadcasts_and_rolling_restarts() -> Result<()> 
     )
     .map(drop)
 }
+
+#[test]
+fn a_transfer_to_a_dead_broker_says_that_it_is_not_serving() -> Result<()> {
+    let mut rig = Rig::start(1, 3, 1, &[])?;
+    rig.brokers.kill(3)?;
+    rig.until("node show 3", &["fenced"])?;
+    rig.until("cluster health", &["fewer in-sync replicas"])?;
+    rig.expect("shard transfer orders/0 --to 3", 1, &["is not serving"])
+        .map(drop)
+}

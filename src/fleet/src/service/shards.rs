@@ -7,9 +7,10 @@ use super::shard_problems::{ProblemChecker, ShardProblem};
 use super::store::Store;
 use super::{Page, Result, Versioned};
 use data_path::audit::audit_change;
+use data_path::error::ServiceError;
 use data_path::members::features::Feature;
 use scheduler::controller::health::Readiness;
-use scheduler::entity::{ClusterId, GroupId, Move, NodeId, Shard, ShardId};
+use scheduler::entity::{ClusterId, GroupId, Move, NodeId, NodeKey, Shard, ShardId};
 use scheduler::load::LoadExplanation;
 use scheduler::{Command, Explanation, LogReport, Missing, NewPlan, Rejection, Session, State};
 use state::placement::Scan;
@@ -200,7 +201,8 @@ impl Shards<'_> {
                     to,
                     expected,
                 })
-                .await?;
+                .await
+                .map_err(|error| local.read(|state| with_root_cause(state, shard, error)))?;
             let mut changes = local.subscribe();
             let is_pending =
                 |state: &State| (state.shard(shard)).is_some_and(|shard| shard.handover.is_some());
@@ -270,7 +272,7 @@ pub(super) async fn shard_at(
 /// Why `leader` leads after a transfer to `wanted`.
 fn failed_catch_up(state: &State, shard: ShardId, wanted: NodeId, leader: NodeId) -> String {
     let successor = state.group(shard.group).and_then(|group| {
-        state.node(scheduler::entity::NodeKey {
+        state.node(NodeKey {
             cluster: group.cluster,
             node: wanted,
         })
@@ -284,4 +286,15 @@ fn failed_catch_up(state: &State, shard: ShardId, wanted: NodeId, leader: NodeId
     format!(
         "broker {wanted} did not catch up within placement.position_wait_ms, so broker {leader} leads{remedy}"
     )
+}
+
+/// The state machine's refusals are the same in every version, so they are refined here.
+fn with_root_cause(state: &State, shard: ShardId, mut error: ServiceError) -> ServiceError {
+    if let ServiceError::Placement(Rejection::Node { node, constraint }) = &mut error
+        && let Some(group) = state.group(shard.group)
+    {
+        let (cluster, node) = (group.cluster, *node);
+        *constraint = state.root_cause(NodeKey { cluster, node }, *constraint);
+    }
+    error
 }

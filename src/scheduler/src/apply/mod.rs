@@ -100,7 +100,7 @@ impl Edit<'_> {
                 shard,
                 to,
                 expected,
-            } => self.requested_transfer(shard, to, expected),
+            } => self.transfer(shard, to, expected),
             Command::ApproveUnclean(recovery) => self.recover(&recovery),
             Command::Recovered {
                 leader,

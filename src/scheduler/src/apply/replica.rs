@@ -172,23 +172,6 @@ impl Edit<'_> {
         }))
     }
 
-    /// Names the root cause of a refusal. A plan stores its refusals, so those of [`Edit::transfer`] never change.
-    pub(super) fn requested_transfer(
-        &mut self,
-        id: ShardId,
-        to: Option<NodeId>,
-        expected: Option<u64>,
-    ) -> ApplyResult {
-        match self.transfer(id, to, expected) {
-            Err(Rejection::Node { node, constraint }) => {
-                let cluster = self.group(id.group)?.cluster;
-                let constraint = self.state.root_cause(NodeKey { cluster, node }, constraint);
-                Err(Rejection::Node { node, constraint })
-            }
-            result => result,
-        }
-    }
-
     pub(super) fn transfer(
         &mut self,
         id: ShardId,

@@ -276,22 +276,3 @@ fn a_state_is_rebuilt_from_its_records() {
     let missing = State::restore(without_nodes).expect_err("shards stand on nodes");
     assert!(matches!(missing, RestoreError::Orphan(Key::Shard(_))));
 }
-
-#[test]
-fn transfer_to_a_fenced_broker_says_that_it_is_not_serving() {
-    let mut cluster = Fixture::new(3);
-    let (shard, first) = led(&mut cluster, Policy::default());
-    let node = NodeId(if first.node == NodeId(1) { 2 } else { 1 });
-    cluster.done(Command::FenceNode(cluster.session(node.0)));
-    cluster.settle(8);
-    let (to, expected) = (Some(node), None);
-    let constraint = Constraint::NotServing;
-    assert_eq!(
-        cluster.refused(Command::TransferLeader {
-            shard,
-            to,
-            expected
-        }),
-        Rejection::Node { node, constraint }
-    );
-}
