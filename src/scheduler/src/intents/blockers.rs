@@ -285,9 +285,14 @@ impl IntentContext<'_> {
                         self.name(shard_id)
                     );
                     let remedy = match shard.slots() {
-                        [_] => "raise the group's --replicas, or accept that the shard stops with its broker",
-                        _ => "start the brokers that are down, raise their leader caps, or raise the \
-                              group's --replicas",
+                        [_] => {
+                            "raise the group's --replicas, or accept that the shard stops \
+                                with its broker"
+                        }
+                        _ => {
+                            "start the brokers that are down, raise their leader caps, or \
+                              raise the group's --replicas"
+                        }
                     };
                     (reason, self.remedy_for(shard, remedy))
                 })
