@@ -172,24 +172,27 @@ fn add_readiness(state: &scheduler::State, intent: &mut Intent, readiness: &Read
 
 fn rollback(node: NodeId) -> String {
     format!(
-        "install the previous version, and restart broker {node} or, for a worker, run `placement-ctl broker uncordon \
-         {node}`; the restart goes on once the shards have lasted. To roll out a fix instead, run `placement-ctl \
-         restart stop` and start again"
+        "install the previous version, and restart broker {node} or, if each job has its own process, run \
+         `placement-ctl broker uncordon {node}`; the restart goes on once the shards have lasted. To roll out a fix \
+         instead, run `placement-ctl restart stop` and start again"
     )
 }
 
 /// The center's own reasons are replicated state, whose wording cannot change.
 fn stop_reason(stored: &str, timeout: Millis) -> String {
-    let about_broker = stored.strip_prefix("node ");
-    match about_broker.map(|rest| (rest, rest.strip_suffix(" took too long"))) {
-        None if stored.is_empty() => "it was stopped".to_owned(),
-        None => stored.to_owned(),
-        Some((rest, None)) => format!("broker {rest}"),
-        Some((_, Some(node))) => format!(
+    let own = stored.strip_prefix("node ");
+    let own = own.and_then(|rest| rest.split_once(' '));
+    match own {
+        Some((node, "took too long")) => format!(
             "broker {node} took too long: it did not return with working shards within {} s; see its log, and \
              `placement-ctl cluster health`",
             timeout.div_ceil(1_000)
         ),
+        Some((node, cause @ ("does not serve" | "stopped serving, and it was not its turn"))) => {
+            format!("broker {node} {cause}")
+        }
+        _ if stored.is_empty() => "it was stopped".to_owned(),
+        _ => stored.to_owned(),
     }
 }
 
@@ -295,7 +298,7 @@ mod tests {
         for (stored, shown) in [
             ("node 3 took too long", "working shards within 600 s"),
             ("node 3 does not serve", "broker 3 does not serve"),
-            ("too busy", "too busy"),
+            ("node pool upgrade", "node pool upgrade"),
             ("", "it was stopped"),
         ] {
             assert!(stop_reason(stored, 600_000).contains(shown), "{stored}");
