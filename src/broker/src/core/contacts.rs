@@ -29,6 +29,10 @@ struct Contact {
 }
 
 impl Contacts {
+    pub(super) fn followers(&self) -> BTreeSet<u32> {
+        self.0.keys().copied().collect()
+    }
+
     pub(super) fn set_followers(&mut self, followers: BTreeSet<u32>) {
         self.0.retain(|node, _| followers.contains(node));
         for node in followers {

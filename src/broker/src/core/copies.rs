@@ -5,6 +5,8 @@
 //! their min ISR first, and then the copy that is closest to its end, so that one that can never finish holds up no
 //! other.
 
+use std::collections::BTreeSet;
+
 use placement_client::broker::CopyProgress;
 use placement_client::cluster::Layout;
 
@@ -32,7 +34,7 @@ pub(super) struct Copies {
     pub(super) outgoing: Bucket,
     incoming: Bucket,
     /// The replicas whose shards have learners.
-    replicas: Vec<Key>,
+    pub(super) replicas: BTreeSet<Key>,
 }
 
 /// Thousandths of bytes that may be copied now. A large record takes it below zero.
@@ -189,11 +191,6 @@ impl Replica {
 impl Core {
     pub(super) fn configure_copies(&mut self, layout: &Layout) {
         let copies = &mut self.shared.copies;
-        let copied = self
-            .replicas
-            .iter()
-            .filter(|(_, replica)| replica.is_assigned && !replica.shard.learners.is_empty());
-        copies.replicas = copied.map(|(key, _)| *key).collect();
         let rate = layout.copy_rate(self.shared.me.node);
         let is_paused = layout.are_moves_paused();
         if (rate, is_paused) == (copies.rate, copies.is_paused) {
@@ -229,7 +226,7 @@ impl Core {
         let Some(rate) = shared.copies.rate.filter(|_| !shared.copies.is_paused) else {
             return;
         };
-        let mut keys = shared.copies.replicas.clone();
+        let mut keys = Vec::from_iter(shared.copies.replicas.iter().copied());
         keys.sort_by_cached_key(|key| {
             self.replicas
                 .get(key)

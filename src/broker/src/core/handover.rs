@@ -109,6 +109,7 @@ impl Replica {
             self.shard.elr.clone_from(&next.elr);
             self.shard.replicas.clone_from(&next.replicas);
             self.shard.leader_epoch = epoch;
+            shared.has_lost_peers = true;
             self.begin_epoch(shared);
             self.lead(shared);
         }
@@ -124,11 +125,10 @@ impl Core {
 
     /// The brokers that this one follows. In a handover, the layout no longer shows them as leaders.
     pub fn leaders(&self) -> std::collections::BTreeSet<u32> {
-        let followed = self
-            .replicas
+        self.replicas
             .values()
-            .filter(|replica| replica.follower.is_some());
-        followed.map(|replica| replica.shard.leader).collect()
+            .filter_map(Replica::followed)
+            .collect()
     }
 
     /// Whether an append, here or on a leader, may still be waiting for this broker.

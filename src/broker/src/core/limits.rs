@@ -85,12 +85,12 @@ impl Limits {
     }
 
     /// Takes over a leader's dissent, because a broker that has joined after the restore knows only the old value.
-    pub(super) fn adopt(&mut self, group: u32, dissent: Setting) {
-        if let Some(own) = self.groups.get_mut(&group)
-            && dissent.outdated.as_ref() == Some(&own.value)
-        {
-            *own = dissent;
-        }
+    /// Returns whether it did.
+    pub(super) fn adopt(&mut self, group: u32, dissent: Setting) -> bool {
+        let own = self.groups.get_mut(&group);
+        own.filter(|own| dissent.outdated.as_ref() == Some(&own.value))
+            .map(|own| *own = dissent)
+            .is_some()
     }
 
     /// The value in effect for a group, and its version.

@@ -20,6 +20,7 @@ mod follower;
 mod handover;
 mod invariants;
 mod isr;
+mod layouts;
 mod leader;
 mod limits;
 mod machines;
@@ -41,10 +42,10 @@ mod syncs;
 pub(crate) mod tests;
 mod times;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 
-use placement_client::cluster::{IsrMember, Layout, NodeState, is_assignment_group};
+use placement_client::cluster::IsrMember;
 
 pub(crate) use admission::Payload;
 pub(crate) use batches::Turn;
@@ -156,6 +157,8 @@ pub struct Core {
     refusal: Option<String>,
     pub(crate) limits: Limits,
     limits_warning: Option<String>,
+    /// The [leaders](Core::leaders) when the last layout was applied.
+    pub(crate) followed: BTreeSet<u32>,
 }
 
 /// What the replicas have in common.
@@ -171,6 +174,8 @@ struct Shared {
     adapts_lag: bool,
     /// Of the last layout.
     revision: u64,
+    /// Since then, a replica may have lost its leader, a follower or a learner.
+    has_lost_peers: bool,
     /// The shards that it hands over with appends in flight, each with the last revision in which it led.
     resigning: BTreeMap<Key, u64>,
     syncs: Syncs,
@@ -230,6 +235,7 @@ impl Core {
             sequence: 0,
             adapts_lag: false,
             revision: 0,
+            has_lost_peers: false,
             resigning: BTreeMap::new(),
             syncs: Syncs::default(),
             admission: Admission::default(),
@@ -255,60 +261,8 @@ impl Core {
             refusal: None,
             limits: Limits::default(),
             limits_warning: None,
+            followed: BTreeSet::new(),
         }
-    }
-
-    /// Leads, follows and sets aside replicas as the broker's own view says. Report the
-    /// [applied revision](Core::applied_revision) whenever that changes.
-    pub fn apply(&mut self, layout: &Layout) {
-        self.limits_warning = self.limits.update(layout);
-        let shared = &mut self.shared;
-        shared.peers = layout
-            .nodes
-            .values()
-            .map(|node| {
-                let is_live = matches!(node.state(), NodeState::Serving | NodeState::Draining);
-                (
-                    node.id,
-                    Peer {
-                        epoch: node.epoch,
-                        is_live,
-                        is_stopping: node.stopping,
-                    },
-                )
-            })
-            .collect();
-        let policy = |id: &ShardId| {
-            let group = layout
-                .groups
-                .get(&id.group)
-                .filter(|group| !is_assignment_group(group))?;
-            group.policy
-        };
-        for id in layout.shards.keys().filter(|id| policy(id).is_some()) {
-            self.replicas
-                .entry(key(*id))
-                .or_insert_with(|| Replica::open(*id, shared));
-        }
-        for replica in self.replicas.values_mut() {
-            match layout.shards.get(&replica.id).zip(policy(&replica.id)) {
-                Some((shard, policy)) => {
-                    replica.configure(&self.limits, shared);
-                    replica.assign(shard, layout.lineages.get(&replica.id), policy, shared);
-                }
-                None => replica.set_aside(shared),
-            }
-        }
-        shared.revision = layout.revision;
-        let followers = self
-            .replicas
-            .values()
-            .flat_map(Replica::followers)
-            .map(|progress| progress.member.node)
-            .filter(|node| shared.peer(*node).is_live);
-        shared.contacts.set_followers(followers.collect());
-        self.configure_copies(layout);
-        self.admit_waiting();
     }
 
     /// Sets the time, in milliseconds since the core was created, and returns in how many it wants the next call.
@@ -383,11 +337,16 @@ impl Core {
             }
         }
         for mut update in updates {
-            if let Some(replica) = self.replicas.get_mut(&key(update.shard)) {
-                if let Some(dissent) = update.retention.take() {
-                    self.limits.adopt(update.shard.group, *dissent);
+            let group = update.shard.group;
+            if let Some(dissent) = update.retention.take()
+                && self.replicas.contains_key(&key(update.shard))
+                && self.limits.adopt(group, *dissent)
+            {
+                for (_, replica) in self.replicas.range_mut((group, 0)..=(group, u32::MAX)) {
                     replica.configure(&self.limits, &mut self.shared);
                 }
+            }
+            if let Some(replica) = self.replicas.get_mut(&key(update.shard)) {
                 replica.receive_update(from, update, &mut self.shared);
             }
         }

@@ -22,6 +22,8 @@ use crate::{Error, Log, ProducerTable, Record, ShardId};
 
 /// A commit offset waits this long for a sync of later records, before it gets one of its own.
 const COMMIT_SYNC_MS: u64 = 500;
+/// How often a sealed replica is checked for timeouts.
+const SEALED_SCAN_MS: u64 = 1_000;
 
 #[derive(Default)]
 pub(super) struct Replica {
@@ -51,6 +53,8 @@ pub(super) struct Replica {
     pub(super) doubts_table: bool,
     pub(super) traffic: Traffic,
     settings_version: u64,
+    /// Scans pass over it until then, unless its shard changes.
+    rests_until_ms: u64,
     pub(super) limit: Option<Limit>,
     pub(super) sightings: Vec<Sighting>,
     pub(super) machine: Option<Box<Machine>>,
@@ -83,6 +87,11 @@ pub(super) struct PendingAppend {
     pub(super) admitted_ms: u64,
     /// The time that the data in flight has explained at most.
     pub(super) grace_ms: u64,
+}
+
+fn has_same_peers(old: &Shard, new: &Shard) -> bool {
+    (old.leader, old.leader_node_epoch) == (new.leader, new.leader_node_epoch)
+        && (&old.replicas, &old.learners) == (&new.replicas, &new.learners)
 }
 
 impl Replica {
@@ -158,6 +167,7 @@ impl Replica {
             }
             return;
         }
+        self.rests_until_ms = 0;
         if !self.defer(shard, lineage, shared) {
             self.take_up(shard, lineage, shared);
         }
@@ -171,6 +181,7 @@ impl Replica {
     ) {
         self.end_handover(shared);
         let is_new_epoch = !self.is_assigned || shard.leader_epoch != self.shard.leader_epoch;
+        shared.has_lost_peers |= self.is_assigned && !has_same_peers(&self.shard, shard);
         self.is_assigned = true;
         self.shard = shard.clone();
         self.lineage = lineage.cloned().map(Box::new);
@@ -214,6 +225,10 @@ impl Replica {
         self.shard.replicas.contains(&node) || self.shard.learners.contains(&node)
     }
 
+    pub(super) fn followed(&self) -> Option<u32> {
+        self.follower.as_ref().map(|_| self.shard.leader)
+    }
+
     pub(super) fn is_synced(&self) -> bool {
         self.synced == Some(self.tip)
     }
@@ -225,6 +240,7 @@ impl Replica {
         }
         self.leader = None;
         self.follower = None;
+        shared.has_lost_peers = true;
         let reason = "the replica has left this broker";
         self.abandon_appends(0, reason, shared);
         self.end_handover(shared);
@@ -235,7 +251,21 @@ impl Replica {
         shared.events.push(Event::Advanced(self.id));
     }
 
+    /// Sealed replicas can be most of a broker's, and seldom have anything to do.
+    fn may_rest(&self) -> bool {
+        self.sealed_end().is_some()
+            && self.handover.is_none()
+            && self.damage.is_none()
+            && !self.needs_surplus()
+    }
+
     pub(super) fn tick(&mut self, shared: &mut Shared) {
+        if shared.now_ms < self.rests_until_ms {
+            return;
+        }
+        if self.may_rest() {
+            self.rests_until_ms = shared.now_ms + SEALED_SCAN_MS;
+        }
         self.tick_appends(shared);
         if self
             .failure

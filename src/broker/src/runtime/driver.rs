@@ -292,24 +292,27 @@ impl Driver {
         let mut machines = machines::Tasks::new(bindings);
         let mut view = self.view.clone();
         let mut upstreams = Upstreams::default();
+        let mut version = None;
         while view.changed().await.is_ok() {
             let began = Instant::now();
             // A copy, because the log may block, and the builder's tasks need the view's lock.
-            let layout = view.layout().clone();
+            let excerpt = view.excerpt(version);
+            let layout = &excerpt.layout;
             // A member that lags shows a state from before this registration.
             if layout.revision < self.session.member().epoch {
                 continue;
             }
+            version = Some(excerpt.version);
             let leaders = self.with(|state| {
-                state.journal.learn_names(&layout);
-                state.core.apply(&layout);
+                state.journal.learn_names(layout);
+                state.core.apply_excerpt(layout, excerpt.changed.as_deref());
                 state.revision = layout.revision;
                 state.config_version = layout.config_version();
-                state.core.leaders()
+                state.core.followed.clone()
             });
-            machines.update(&self, &layout);
-            self.with(|state| state.journal.forget_deleted(&layout));
-            upstreams.update(&self, &layout, &leaders);
+            machines.update(&self, layout);
+            self.with(|state| state.journal.forget_deleted(layout));
+            upstreams.update(&self, layout, &leaders);
             sleep((LAYOUT_PAUSE_FACTOR * began.elapsed()).min(LAYOUT_PAUSE_MAX)).await;
         }
     }

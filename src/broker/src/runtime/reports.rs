@@ -18,6 +18,10 @@ use super::calls::Calls;
 use crate::{Error, clock};
 
 const STATES_INTERVAL: Duration = Duration::from_millis(100);
+/// The states of each this many shards add an interval to the pause, because each report goes through all replicas.
+const STATES_PER_INTERVAL: usize = 4_000;
+/// Half the time after which a report is repeated.
+const STATES_PAUSE_MAX: Duration = Duration::from_millis(500);
 const LOGS_INTERVAL: Duration = Duration::from_secs(1);
 /// Unless consumer groups need them, the offsets of each this many shards add an interval to the pause.
 const OFFSETS_PER_INTERVAL: usize = 500;
@@ -61,6 +65,7 @@ pub(super) async fn states(
             continue;
         };
         let (revision, status) = answer?;
+        let intervals = 1 + (status.shards.len() / STATES_PER_INTERVAL) as u32;
         reporter.set_copies(status.copies);
         let sent_ms = clock::unix_ms();
         let result = reporter.send(revision, status.shards).await;
@@ -69,7 +74,7 @@ pub(super) async fn states(
                 .lock()
                 .compare(sent_ms..=clock::unix_ms(), reporter.center_time_ms());
         }
-        sleep(STATES_INTERVAL).await;
+        sleep(STATES_PAUSE_MAX.min(intervals * STATES_INTERVAL)).await;
     }
 }
 

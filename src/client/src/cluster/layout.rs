@@ -2,6 +2,7 @@
 
 use super::GroupSettings;
 use super::elastic::{KeyRanges, Lineage, key_hash, split_shard};
+use super::excerpt::ChangeLog;
 use prost::Message;
 use protocol::placement::v1::{Config, Group, Node, Shard, ShardId};
 use std::collections::{BTreeMap, HashMap};
@@ -102,6 +103,41 @@ impl Layout {
     pub fn config_version(&self) -> u64 {
         let versions = self.configs.values().map(|config| config.version);
         versions.max().unwrap_or(0)
+    }
+
+    pub(super) fn with_only(&self, ids: &[ShardId]) -> Layout {
+        let shard = |id: &ShardId| Some((*id, self.shards.get(id)?.clone()));
+        let lineage = |id: &ShardId| Some((*id, self.lineages.get(id)?.clone()));
+        Layout {
+            revision: self.revision,
+            nodes: self.nodes.clone(),
+            groups: self.groups.clone(),
+            shards: ids.iter().filter_map(shard).collect(),
+            configs: self.configs.clone(),
+            settings: self.settings.clone(),
+            listeners: self.listeners.clone(),
+            peer_keys: self.peer_keys.clone(),
+            ranges: self.ranges.clone(),
+            lineages: ids.iter().filter_map(lineage).collect(),
+            ids_by_name: self.ids_by_name.clone(),
+        }
+    }
+
+    fn apply_and_note(&mut self, change: Change, log: &mut ChangeLog) {
+        match &change {
+            Change::Shard(wire::Shard { id: Some(id), .. }) | Change::RemovedShard(id) => {
+                log.note_shard(*id)
+            }
+            Change::Group(group) if self.differs_only_in_ranges(group) => {}
+            _ => log.note_other(),
+        }
+        self.apply(change);
+    }
+
+    fn differs_only_in_ranges(&self, group: &wire::Group) -> bool {
+        let (group, settings) = split_group(group.clone());
+        let settings = Some(&settings).filter(|settings| settings.version > 0);
+        self.groups.get(&group.id) == Some(&group) && self.settings.get(&group.id) == settings
     }
 
     fn apply(&mut self, change: Change) {
@@ -212,7 +248,12 @@ pub(super) struct PendingUpdate {
 
 impl PendingUpdate {
     /// Adds a message. Returns whether `layout` changed.
-    pub(super) fn push(&mut self, layout: &mut Layout, message: WatchClusterResponse) -> bool {
+    pub(super) fn push(
+        &mut self,
+        layout: &mut Layout,
+        log: &mut ChangeLog,
+        message: WatchClusterResponse,
+    ) -> bool {
         if message.reset {
             self.snapshot = Some(Layout::default());
             self.changes.clear();
@@ -228,11 +269,12 @@ impl PendingUpdate {
         }
         if let Some(snapshot) = self.snapshot.take() {
             *layout = snapshot;
+            log.note_other();
             layout.revision = message.revision;
             return true;
         }
         let changes = self.changes.drain(..);
-        changes.for_each(|change| layout.apply(change));
+        changes.for_each(|change| layout.apply_and_note(change, log));
         layout.revision = layout.revision.max(message.revision);
         true
     }
@@ -283,16 +325,17 @@ mod tests {
     #[test]
     fn partial_change_is_hidden_until_complete() {
         let (mut layout, mut update) = (Layout::default(), PendingUpdate::default());
-        update.push(&mut layout, message(5, vec![group(), shard(0, 7)]));
+        let log = &mut ChangeLog::default();
+        update.push(&mut layout, log, message(5, vec![group(), shard(0, 7)]));
         let before = layout.clone();
         let part = WatchClusterResponse {
             complete: false,
             ..message(0, vec![shard(0, 8)])
         };
-        assert!(!update.push(&mut layout, part));
+        assert!(!update.push(&mut layout, log, part));
         // A new stream would resume from this state.
         assert_eq!(layout, before);
-        assert!(update.push(&mut layout, message(6, vec![shard(1, 8)])));
+        assert!(update.push(&mut layout, log, message(6, vec![shard(1, 8)])));
         assert_eq!(layout.revision, 6);
         assert!(layout.shards.len() == 2 && layout.shards.values().all(|shard| shard.leader == 8));
     }
@@ -300,8 +343,10 @@ mod tests {
     #[test]
     fn partial_snapshot_is_hidden_until_complete() {
         let (mut layout, mut update) = (Layout::default(), PendingUpdate::default());
+        let log = &mut ChangeLog::default();
         assert!(update.push(
             &mut layout,
+            log,
             message(5, vec![group(), shard(0, 7), shard(1, 8)])
         ));
         let first = WatchClusterResponse {
@@ -309,13 +354,61 @@ mod tests {
             complete: false,
             ..message(0, vec![group(), shard(0, 9)])
         };
-        assert!(!update.push(&mut layout, first));
+        assert!(!update.push(&mut layout, log, first));
         assert_eq!((layout.revision, layout.shards.len()), (5, 2));
-        assert!(update.push(&mut layout, message(9, vec![shard(1, 9)])));
+        assert!(update.push(&mut layout, log, message(9, vec![shard(1, 9)])));
         assert_eq!(layout.revision, 9);
         assert!(layout.shards.values().all(|shard| shard.leader == 9));
         assert!(layout.locate("orders", b"a").is_some());
-        assert!(update.push(&mut layout, message(10, vec![Change::RemovedGroup(1)])));
+        assert!(update.push(&mut layout, log, message(10, vec![Change::RemovedGroup(1)])));
         assert!(layout.shards.is_empty() && layout.locate("orders", b"a").is_none());
+    }
+
+    #[test]
+    fn excerpt_omits_shards_only_if_nothing_else_has_changed() {
+        let (mut layout, mut update) = (Layout::default(), PendingUpdate::default());
+        let log = &mut ChangeLog::default();
+        let mut since = None;
+        let mut excerpt_after = |message| {
+            update.push(&mut layout, log, message);
+            let excerpt = log.excerpt(&layout, since);
+            since = Some(excerpt.version);
+            let numbers = |ids: Vec<ShardId>| Vec::from_iter(ids.iter().map(|id| id.number));
+            (excerpt.changed.map(numbers), excerpt.layout.shards.len())
+        };
+        let all = vec![group(), shard(0, 7), shard(1, 7), shard(2, 7)];
+        assert_eq!(excerpt_after(message(1, all.clone())), (None, 3));
+        let removed = Change::RemovedShard(ShardId {
+            group: 1,
+            number: 0,
+        });
+        let changes = vec![shard(1, 8), group(), removed, shard(1, 9)];
+        assert_eq!(excerpt_after(message(2, changes)), (Some(vec![0, 1]), 1));
+        let Change::Group(known) = group() else {
+            unreachable!()
+        };
+        let with_settings = Group {
+            settings_version: Some(3),
+            ..known
+        };
+        let with_policy = Group {
+            policy: Some(Default::default()),
+            ..with_settings.clone()
+        };
+        for other in [
+            Change::Group(with_settings),
+            Change::Group(with_policy),
+            Change::RemovedNode(7),
+        ] {
+            assert_eq!(
+                excerpt_after(message(3, vec![other, shard(1, 7)])),
+                (None, 2)
+            );
+        }
+        let snapshot = WatchClusterResponse {
+            reset: true,
+            ..message(4, all)
+        };
+        assert_eq!(excerpt_after(snapshot), (None, 3));
     }
 }

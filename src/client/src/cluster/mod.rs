@@ -2,6 +2,7 @@
 //! trip.
 
 mod elastic;
+mod excerpt;
 mod groups;
 mod layout;
 mod leaders;
@@ -11,6 +12,7 @@ mod settings;
 mod tables;
 
 pub use elastic::{KeyRange, KeyRanges, Lineage, Phase, key_hash};
+pub use excerpt::Excerpt;
 pub use layout::{COPY_RATE, Layout, MOVES_PAUSED, RESTART_SOAK, shard_of};
 pub use leaders::Leaders;
 pub use new_group::NewGroup;
@@ -28,9 +30,10 @@ pub use wire::Resource;
 use crate::Error;
 use crate::backoff::Backoff;
 use crate::client::{CallOptions, Client, RESPONSE_BYTES_MAX};
+use excerpt::ChangeLog;
 use layout::PendingUpdate;
 use protocol::placement::v1::placement_service_client::PlacementServiceClient;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{oneshot, watch};
 use tokio::time::sleep;
 use tonic::Streaming;
@@ -61,6 +64,8 @@ pub fn cluster(kind: impl Into<String>, name: impl Into<String>) -> ClusterName 
 #[derive(Clone, Debug)]
 pub struct ClusterView {
     layout: watch::Receiver<Layout>,
+    /// Locked only while `layout` is, so that the two agree.
+    changes: Arc<Mutex<ChangeLog>>,
     trouble: watch::Receiver<Option<Error>>,
     _held: Arc<oneshot::Sender<()>>,
 }
@@ -88,11 +93,13 @@ impl Client {
         let (layout_sender, layout) = watch::channel(Layout::default());
         let (error_sender, trouble) = watch::channel(None);
         let (held, dropped) = oneshot::channel();
+        let changes = Arc::default();
         let follower = Follower {
             client: self.clone(),
             cluster,
             node,
             layout: layout_sender,
+            changes: Arc::clone(&changes),
             trouble: error_sender,
         };
         self.spawn(async move {
@@ -103,6 +110,7 @@ impl Client {
         });
         ClusterView {
             layout,
+            changes,
             trouble,
             _held: Arc::new(held),
         }
@@ -113,6 +121,14 @@ impl ClusterView {
     /// The current layout. Do not hold it across an `await`: it blocks updates.
     pub fn layout(&self) -> watch::Ref<'_, Layout> {
         self.layout.borrow()
+    }
+
+    /// Copies the current layout. With the [version](Excerpt::version) of an earlier copy, it leaves out the shards
+    /// that are unchanged since, if it can.
+    pub fn excerpt(&self, since: Option<u64>) -> Excerpt {
+        let layout = self.layout();
+        let changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
+        changes.excerpt(&layout, since)
     }
 
     /// Waits for a change since the last call and returns the current layout.
@@ -151,6 +167,7 @@ struct Follower {
     cluster: ClusterName,
     node: u32,
     layout: watch::Sender<Layout>,
+    changes: Arc<Mutex<ChangeLog>>,
     trouble: watch::Sender<Option<Error>>,
 }
 
@@ -196,8 +213,10 @@ impl Follower {
         let mut received = false;
         while let Ok(Some(message)) = stream.message().await {
             received = true;
-            self.layout
-                .send_if_modified(|layout| update.push(layout, message));
+            self.layout.send_if_modified(|layout| {
+                let mut changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
+                update.push(layout, &mut changes, message)
+            });
         }
         received
     }

@@ -9,6 +9,7 @@ mod disk;
 mod elastic;
 mod episodes;
 mod faults;
+mod layouts;
 mod pressure;
 mod producers;
 mod states;

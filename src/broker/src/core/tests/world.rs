@@ -55,7 +55,7 @@ pub(super) struct Process {
     reference: Reference,
     pub(super) lease_end_ms: u64,
     sent_revision: u64,
-    revision: u64,
+    layout: Box<Layout>,
     sync: Option<(u64, SyncJob)>,
     /// By the time of their arrival.
     inbox: BTreeMap<(u64, u64), Input>,
@@ -267,7 +267,7 @@ impl World {
             reference: Reference::default(),
             lease_end_ms: 0,
             sent_revision: 0,
-            revision: 0,
+            layout: Box::default(),
             sync: None,
             inbox: BTreeMap::new(),
             appends: BTreeMap::new(),
@@ -312,9 +312,9 @@ impl World {
             match arrived.remove() {
                 Input::Message(from, message) => process.core.receive(from, message),
                 Input::Verdict(report, verdict) => process.core.resolve(&report, verdict),
-                Input::Layout(layout) if layout.revision > process.revision => {
-                    process.core.apply(&layout);
-                    process.revision = layout.revision;
+                Input::Layout(layout) if layout.revision > process.layout.revision => {
+                    super::layouts::apply_difference(&mut process.core, &process.layout, &layout);
+                    process.layout = layout;
                 }
                 Input::Read(read) if read.reader == Reader::Client => {
                     drop(process.core.read_fetched(read.run(), 1, true))
@@ -485,7 +485,7 @@ impl World {
         if self.reports_shards {
             self.center.report_status(
                 process.member,
-                process.revision,
+                process.layout.revision,
                 process.core.status_with(warning),
             );
         }
