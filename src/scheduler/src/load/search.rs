@@ -107,8 +107,14 @@ fn improved<'a>(before: &Model<'a>, bound: &Bound, thresholds: Thresholds) -> Op
     minimize_peak(&mut after, bound, thresholds.idle, MOVES_MAX);
     let floor = thresholds.idle.max(bound.harmless());
     let employs = thresholds.underused(before, bound).any(|node| {
-        let peak = |model: &Model<'_>| model.broker(node).utilization().peak();
-        peak(&after) > peak(before) + thresholds.margin(bound.levels[node as usize])
+        let peak = |model: &Model<'_>, node| model.broker(node).utilization().peak();
+        let low = peak(before, node) + thresholds.margin(bound.levels[node as usize]);
+        // Nothing is gained if another broker is left as unused as this one was.
+        let unused = |model: &Model<'_>| {
+            let members = model.members();
+            members.filter(|other| peak(model, *other) <= low).count()
+        };
+        peak(&after, node) > low && unused(&after) < unused(before)
     });
     // A broker that is stuck above its goal must not turn every gain within the tolerance into a plan.
     let helps = thresholds

@@ -254,3 +254,8 @@ fn a_job_that_is_ready_between_its_failures_still_tries_the_other_worker_again()
     }
     assert!(world.fleet.moved.len() > 1, "{:?}", world.fleet.moved);
 }
+
+#[test]
+fn two_workers_do_not_trade_the_role_of_the_least_used() -> Checked {
+    World::draw(1_067).play()
+}
