@@ -1,5 +1,5 @@
 # Builds, runs and checks this repository. `make` alone lists the targets.
-# All targets use the release profile and the features of the whole workspace, so each dependency is compiled once.
+# The targets share the release profile's dependencies, so each is compiled once.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -13,6 +13,13 @@ TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
 FLAGS := --release --locked --workspace
 # Running, testing and the demos use the quick build, unless PROFILE=release. Only intermediate files are shared with
 # the optimized one, so that a quick binary never lands in target/release.
+# The benchmarks never use it.
+ifneq ($(filter bench%,$(MAKECMDGOALS)),)
+export PROFILE := release
+endif
+ifeq ($(origin PROFILE),command line)
+$(if $(filter-out quick release,$(PROFILE)),$(error PROFILE is quick or release, not $(PROFILE)))
+endif
 ifeq ($(PROFILE),release)
 RUN_FLAGS := $(FLAGS)
 BINARIES := $(TARGET_DIR)/release
@@ -116,7 +123,7 @@ programs: setup
 
 run: server ## start one server; ARGS="--grpc-port=9000" adds flags, CONF=FILE selects the configuration
 	@$(if $(QUICK),echo "run: this is the quick build; measure and deploy that of make build" >&2)
-	@exec "$(BINARIES)/placement-center" --conf=$(CONF) $(ARGS)
+	@exec "$(BINARIES)/placement-center" --conf=$(call quote,$(CONF)) $(ARGS)
 
 cluster: programs ## start a local three-member cluster in the background
 	@bin/cluster.sh start
@@ -174,9 +181,13 @@ test-tools: needs-test python-stubs test-programs
 
 test: export PLACEMENT_TEST_SMALL_WAL = 1
 test: test-tools ## run the unit, system and Python tests; ARGS=name selects by name, also among the stress tests
-	@$(SUITES) documentation $(call quote,$(CARGO_TEST) --doc --quiet $(filter-out -%,$(ARGS))) \
+ifneq ($(filter test_%,$(firstword $(ARGS))),)
+	@$(SUITES) Python $(call quote,$(UNITTEST) $(ARGS))
+else
+	@$(SUITES) documentation $(call quote,$(CARGO_TEST) --doc --quiet -- $(filter-out -%,$(ARGS))) \
 	    Rust $(call rust_suite,5,$(or $(ARGS),--filterset 'not ($(call listed,stress) | $(call listed,slow))')) \
 	    $(if $(ARGS),,Python $(call quote,$(UNITTEST)))
+endif
 
 stress-test: test-tools ## run what make test leaves out: long waits, packaging, old releases, sweeps, scale and memory
 	@$(if $(ARGS),,$(SUITES) Rust $(call rust_suite,5,--filterset '$(call listed,slow)'))

@@ -109,6 +109,10 @@ status() {
 }
 
 [[ $# -ge 1 && $# -le 2 ]] || usage
+if ! command -v "$ctl" >/dev/null; then
+    echo "cluster.sh: $ctl not found; make cluster builds it" >&2
+    exit 1
+fi
 if [[ $# -eq 2 ]]; then
     [[ $2 =~ ^[0-9]+$ && -f $conf_dir/node$2.toml ]] || usage
     chosen=("$2") only=("--member=$2")

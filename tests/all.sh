@@ -68,7 +68,7 @@ is_due() {
   local result tested
   ((named == 0)) && read -r _ result tested _ 2>/dev/null <"$logs/$1.result" || return 0
   [[ $result == passed ]] || return 0
-  [[ -z ${RESUME:-} && ($tested != "$(commit)" || $tested == *+dirty) ]]
+  [[ ${RESUME:-0} == 0 && ($tested != "$(commit)" || $tested == *+dirty) ]]
 }
 
 # record SUITE RESULT COMMIT SECONDS NOTE

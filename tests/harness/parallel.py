@@ -1,6 +1,6 @@
 """Runs the unittest modules of a directory in parallel, and prints the output of each in one piece.
 
-Usage: parallel.py DIRECTORY
+Usage: parallel.py DIRECTORY [NAME ...]. With names, it runs the tests whose name contains one.
 """
 
 import os
@@ -11,10 +11,13 @@ from pathlib import Path
 
 # The Rust tests run at the same time, and take about as long.
 MODULES_PER_CPU = 2
+# The exit status of unittest for a module in which no name matches.
+NO_TESTS = 5
 
 
 def run(module: Path) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, "-m", "unittest", "discover", "--verbose", str(module.parent), module.name]
+    command += [f"-k{name}" for name in sys.argv[2:]]
     return subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
 
 
@@ -26,7 +29,7 @@ if __name__ == "__main__":
     with ThreadPoolExecutor(MODULES_PER_CPU * len(os.sched_getaffinity(0))) as pool:
         for module, result in zip(modules, pool.map(run, modules), strict=True):
             print(result.stdout, flush=True)
-            if result.returncode:
+            if result.returncode and not (sys.argv[2:] and result.returncode == NO_TESTS):
                 print(f"{module} ended with status {result.returncode}", flush=True)
                 has_failed = True
     sys.exit(has_failed)

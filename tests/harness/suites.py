@@ -127,4 +127,4 @@ if __name__ == "__main__":
     except KeyboardInterrupt:
         sys.exit("test: interrupted")
     print(f"total: {total['passed']} passed, {total['failed']} failed, {total['skipped']} skipped")
-    sys.exit(total["failed"] > 0)
+    sys.exit(total["failed"] > 0 if total.total() else "test: no test matches")

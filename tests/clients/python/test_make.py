@@ -1,4 +1,4 @@
-"""The scripts behind `make run` and `make test`: the check of prerequisites, and the total."""
+"""The scripts behind `make run` and `make test`: the check of prerequisites, the choice of a build, and the total."""
 
 import os
 import shlex
@@ -46,6 +46,28 @@ class Setup(unittest.TestCase):
         self.assertIn("Python 3.10 is too old", self.setup({"python3": "echo Python 3.10.12"}, "python").stderr)
 
 
+class Program(unittest.TestCase):
+    def test_the_quick_build_is_chosen_only_in_place_of_an_outdated_one(self) -> None:
+        root = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        for seconds, name in enumerate(
+            ["Cargo.lock", "src/api.js", "example/main.rs", "target/release/ctl", "target/quick/release/ctl"]
+        ):
+            (root / name).parent.mkdir(parents=True, exist_ok=True)
+            (root / name).touch()
+            os.utime(root / name, (seconds, seconds))
+        (root / "bin").mkdir()
+        script = shutil.copy(ROOT / "bin/program.sh", root / "bin")
+
+        def is_quick(**variables: str) -> bool:
+            environment = {"PATH": os.environ["PATH"], **variables}
+            return "/quick/" in subprocess.check_output([script, "ctl"], env=environment, text=True)
+
+        self.assertFalse(is_quick())
+        (root / "src/api.js").touch()
+        self.assertTrue(is_quick())
+        self.assertFalse(is_quick(PROFILE="release"))
+
+
 class Total(unittest.TestCase):
     def total(self, *commands: str) -> tuple[int, str]:
         suites = [word for command in commands for word in ("name", command)]
@@ -73,6 +95,15 @@ class Total(unittest.TestCase):
         (directory / "test_passes.py").write_text(source + "pass")
         command = shlex.join([sys.executable, str(ROOT / "tests/harness/parallel.py"), str(directory)])
         self.assertEqual(self.total(command), (1, "total: 1 passed, 1 failed, 0 skipped"))
+
+    def test_names_select_python_tests_and_one_must_match(self) -> None:
+        directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        source = "import unittest\nclass Case(unittest.TestCase):\n    def test(self): "
+        (directory / "test_fails.py").write_text(source + "self.fail()")
+        (directory / "test_passes.py").write_text(source + "pass")
+        command = shlex.join([sys.executable, str(ROOT / "tests/harness/parallel.py"), str(directory)])
+        self.assertEqual(self.total(f"{command} test_passes"), (0, "total: 1 passed, 0 failed, 0 skipped"))
+        self.assertEqual(self.total(f"{command} test_typo"), (1, "total: 0 passed, 0 failed, 0 skipped"))
 
     def test_the_suites_run_side_by_side(self) -> None:
         pipe = Path(self.enterContext(tempfile.TemporaryDirectory())) / "pipe"
