@@ -150,6 +150,11 @@ async fn topic_and_partition_are_aliases_also_in_completions() -> Result<()> {
     ctl.ok("topic create payments --shards 2");
     assert!(ctl.ok("group list").contains("payments"));
     assert!(ctl.ok("partition list").contains("payments/1"));
+    ctl.ok("topic create refunds --partitions 1");
+    ctl.ok("topic alter refunds --partitions 2");
+    assert!(ctl.ok("topic describe refunds").contains("refunds"));
+    let listed = ctl.ok("partition list --topic refunds");
+    assert!(listed.contains("refunds/1") && !listed.contains("payments"));
 
     // Bash passes the program, the word at the cursor, and the word before it.
     let script = ctl.ok("completion bash");

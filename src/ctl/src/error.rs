@@ -114,7 +114,9 @@ pub enum Error {
     #[error("give failure domains of one kind only: racks, zones or hosts")]
     MixedDomains,
     /// There is no broker cluster.
-    #[error("there is no cluster yet: `placement-ctl cluster create KIND:NAME` creates one")]
+    #[error(
+        "there is no cluster yet: start a broker, or run `placement-ctl cluster create KIND:NAME`"
+    )]
     NoCluster,
     /// Standard input is not valid JSON.
     #[error("standard input is not valid JSON: {0}")]

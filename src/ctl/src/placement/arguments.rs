@@ -197,7 +197,10 @@ pub enum GroupCommand {
     #[command(after_help = "Example:\n  placement-ctl group list")]
     List,
     /// Show the details of a group
-    #[command(after_help = "Example:\n  placement-ctl group show orders")]
+    #[command(
+        after_help = "Example:\n  placement-ctl group show orders",
+        alias = "describe"
+    )]
     Show {
         /// Group name
         name: String,
@@ -211,7 +214,7 @@ pub enum GroupCommand {
         #[arg(value_name = "NAME", required = true)]
         names: Vec<String>,
         /// Number of shards; more can be added later
-        #[arg(long, value_name = "N")]
+        #[arg(long, alias = "partitions", value_name = "N")]
         shards: u32,
         #[command(flatten)]
         policy: Policy,
@@ -248,13 +251,14 @@ pub enum GroupCommand {
     Leaders(super::locate::Leaders),
     /// Change a group's policy or add shards; omitted options keep their current values
     #[command(
-        after_help = "Example:\n  placement-ctl group update orders --shards 24 --priority 5"
+        after_help = "Example:\n  placement-ctl group update orders --shards 24 --priority 5",
+        alias = "alter"
     )]
     Update {
         /// Group name
         name: String,
         /// New total number of shards; cannot decrease
-        #[arg(long, value_name = "N")]
+        #[arg(long, alias = "partitions", value_name = "N")]
         shards: Option<u32>,
         #[command(flatten)]
         scaling: super::elastic::Scaling,
@@ -304,7 +308,10 @@ pub enum ShardCommand {
     )]
     List(ShardList),
     /// Show the details of a shard
-    #[command(after_help = "Example:\n  placement-ctl shard show orders/17")]
+    #[command(
+        after_help = "Example:\n  placement-ctl shard show orders/17",
+        alias = "describe"
+    )]
     Show {
         /// Group name and shard number
         #[arg(value_name = "GROUP/N")]
@@ -355,7 +362,7 @@ pub enum ShardCommand {
 #[derive(Debug, Args)]
 pub struct ShardList {
     /// Only shards of this group
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, alias = "topic", value_name = "NAME")]
     pub group: Option<String>,
     /// Only shards with a replica on this broker
     #[arg(long = "broker", alias = "node", value_name = "BROKER")]
