@@ -10,12 +10,12 @@ use thiserror::Error;
 #[derive(Debug, Error)]
 pub enum Error {
     /// The configuration file cannot be opened or read.
-    #[error("cannot read the configuration file {}: {source}", path.display())]
+    #[error("cannot read the configuration file {}: {cause}", path.display())]
     Unreadable {
         /// As given by `--conf`.
         path: PathBuf,
         /// The operating system's reason.
-        source: io::Error,
+        cause: io::Error,
     },
     /// The configuration file holds bytes that are not text.
     #[error("the configuration file {} is not UTF-8 text (byte {offset}); TOML files are UTF-8", path.display())]

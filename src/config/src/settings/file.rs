@@ -47,7 +47,7 @@ fn read_text(path: &Path) -> Result<String, Error> {
             path,
             limit: FILE_BYTES_MAX,
         }),
-        Err(source) => Err(Error::Unreadable { path, source }),
+        Err(cause) => Err(Error::Unreadable { path, cause }),
     }
 }
 
