@@ -181,7 +181,7 @@ class Agents(Hosts):
         super().__init__(directory)
         self.example = Path(shutil.copytree(ROOT / "example" / self.EXAMPLE, directory / "example"))
         self.start_center()
-        until("the center", lambda: self.ctl("cluster", "create", f"{self.EXAMPLE}:demo"))
+        self.create("cluster", f"{self.EXAMPLE}:demo")
 
     def start_center(self) -> None:
         center = [str(BINARIES / "placement-center"), "--addr", BRIDGE, "--data-path", "center", "--log-path", "logs"]
@@ -200,6 +200,19 @@ class Agents(Hosts):
 
     def ctl(self, *arguments: str) -> str:
         return run(str(BINARIES / "placement-ctl"), "--endpoint", f"{BRIDGE}:8871", *arguments)
+
+    def create(self, kind: str, *arguments: str) -> None:
+        """Retries until the object exists. An attempt that timed out may have created it."""
+
+        def exists() -> bool:
+            try:
+                self.ctl(kind, "create", *arguments)
+            except ChildProcessError as error:
+                if "(already_exists)" not in str(error):
+                    raise
+            return True
+
+        until(f"the {kind}", exists)
 
     def request(self, path: str, put: object = None) -> Any:
         request = urllib.request.Request(f"http://{BRIDGE}:8971/v1/clusters/{self.EXAMPLE}:demo/{path}".rstrip("/"))
@@ -242,7 +255,7 @@ class AgentRig(Agents):
         )
 
     def create_group(self, *flags: str) -> None:
-        until("the group", lambda: self.ctl("group", "create", "cache", "--shards=1", "--strictness=strict", *flags))
+        self.create("group", "cache", "--shards=1", "--strictness=strict", *flags)
 
     def wait_in_sync(self, nodes: Iterable[int]) -> None:
         """Waits until exactly these nodes are in sync, and a write is confirmed."""
