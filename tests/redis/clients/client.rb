@@ -4,6 +4,8 @@ require "json"
 require "redis"
 
 RETRY_S = 0.1
+# redis-rb 4 does not wrap the error of a connection that is reset while it is being made.
+FAILURES = [Redis::BaseError, Errno::ECONNRESET].freeze
 
 $stdout.sync = true
 options = JSON.parse(ARGV[0], symbolize_names: true)
@@ -20,7 +22,7 @@ while options[:channel]
     redis.subscribe_with_timeout(options[:timeout_s], options[:channel]) do |on|
       on.message { |_channel, message| puts message.to_json }
     end
-  rescue Redis::BaseError
+  rescue *FAILURES
     redis.close
     sleep RETRY_S
   end
@@ -28,6 +30,6 @@ end
 $stdin.each_line do |line|
   results = redis.pipelined { |pipeline| JSON.parse(line).each { |words| pipeline.call(*words) } }
   puts({ results: results }.to_json)
-rescue Redis::BaseError => error
+rescue *FAILURES => error
   puts({ error: error.message }.to_json)
 end
