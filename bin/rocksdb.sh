@@ -97,13 +97,13 @@ build_units() {
     split --number="l/$count" --numeric-suffixes=1 --suffix-length=1 --additional-suffix=.cc "$name" "$name"
     seq --format "$name%g:$level" "$count"
   done >units
-  # Objects of an interrupted run are kept.
+  # Objects of an interrupted run are kept. The last -O counts, so one in CXXFLAGS applies to every unit.
   # shellcheck disable=SC2016
   xargs --arg-file=units --max-procs="$jobs" --replace bash -c '
     unit=${0%:*}
-    [[ -e $unit.o ]] || { "$@" "${0#*:}" -c "$unit.cc" -o "$unit.part" && mv "$unit.part" "$unit.o"; } || exit 255
+    [[ -e $unit.o ]] || { ${CXX:-c++} "${0#*:}" "$@" -c "$unit.cc" -o "$unit.part" && mv "$unit.part" "$unit.o"; } || exit 255
     done=(*[a-z][1-9].o)
-    echo "rocksdb.sh: ${#done[@]} of $(wc -l <units) parts are compiled" >&2' {} "${cxx[@]}" "${flags[@]}"
+    echo "rocksdb.sh: ${#done[@]} of $(wc -l <units) parts are compiled" >&2' {} "${flags[@]}"
   "${cxx[@]}" -O2 "${flags[@]}" -c "$crc" -o crc32c.o
   "${cxx[@]}" -O2 "${flags[@]}" -msse4.2 -mpclmul -Dcrc32c=crc32c_sse42 -c "$crate/rocksdb/util/crc32c.cc" -o sse42.o
   # The first copy of each inline function counts, which must be the optimized one.

@@ -46,6 +46,34 @@ class Setup(unittest.TestCase):
         self.assertIn("Python 3.10 is too old", self.setup({"python3": "echo Python 3.10.12"}, "python").stderr)
 
 
+class RocksDb(unittest.TestCase):
+    def levels(self, flags: str) -> set[str]:
+        """The optimization levels in effect for the translation units, as a stub of the compiler sees them."""
+        root = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        (root / "librocksdb-sys").mkdir()
+        (root / "librocksdb-sys/rocksdb_lib_sources.txt").write_text("db/memtable.cc\ndb/flush_job.cc\n")
+        stubs = {
+            "CARGO": f"""printf '"manifest_path":"{root}/%s"' librocksdb-sys lz4-sys""",
+            "CXX": f'echo "$@" >>{root}/calls; for last; do :; done\n'
+            'if [ "$last" = -dumpmachine ]; then echo x86_64-linux-gnu; else touch "$last"; fi',
+        }
+        for name, script in stubs.items():
+            (root / name).write_text(f"#!/bin/sh\n{script}\n")
+            (root / name).chmod(0o755)
+        environment = os.environ | {name: str(root / name) for name in stubs} | {"CXXFLAGS": flags}
+        command = [str(ROOT / "bin/rocksdb.sh"), str(root / "library")]
+        done = subprocess.run(command, env=environment, text=True, capture_output=True, timeout=60)
+        if "MiB of memory" in done.stderr:
+            self.skipTest("too little memory for large translation units")
+        self.assertEqual(done.returncode, 0, done.stderr)
+        units = [call for call in (root / "calls").read_text().splitlines() if call.endswith(".part")]
+        return {[flag for flag in call.split() if flag.startswith("-O")][-1] for call in units}
+
+    def test_a_level_in_cxxflags_applies_to_every_unit(self) -> None:
+        self.assertEqual(self.levels(""), {"-O0", "-O1", "-O2"})
+        self.assertEqual(self.levels("-O2"), {"-O2"})
+
+
 class Program(unittest.TestCase):
     def test_the_quick_build_is_chosen_only_in_place_of_an_outdated_one(self) -> None:
         root = Path(self.enterContext(tempfile.TemporaryDirectory()))
