@@ -54,9 +54,10 @@ instrument_rocksdb() {
 }
 
 instrument() {
-  local libraries=()
-  ! can_profile_rocksdb || libraries=(-Clink-arg=-l{gcov,c})
-  WRITES_PROFILE=1 build_server instrumented "-Cprofile-generate=$work/raw" "${libraries[@]}"
+  # Rustc keeps unused functions in an instrumented program, and those call parts of RocksDB that are not compiled.
+  local linking=("-Clink-arg=-Wl,--gc-sections,-z,start-stop-gc")
+  ! can_profile_rocksdb || linking+=(-Clink-arg=-l{gcov,c})
+  WRITES_PROFILE=1 build_server instrumented "-Cprofile-generate=$work/raw" "${linking[@]}"
 }
 
 train() {
