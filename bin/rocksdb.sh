@@ -128,7 +128,7 @@ build() {
   if [[ $machine == x86_64-*linux* ]]; then
     jobs=$(job_count $unit_mib)
     if ((jobs > 0)); then
-      say "compiling RocksDB into $directory, once; about 5 CPU-minutes, $jobs at a time"
+      say "compiling RocksDB into $directory, once; 5 to 10 CPU-minutes, $jobs at a time"
       set +e
       (
         set -e
