@@ -100,10 +100,11 @@ fn batches_never_reach_a_released_broker() -> Result<()> {
     fleet.transfer_to(3)?;
     responds(3, "orders/0?time_ms=1", None, "record-")?;
 
+    // The move is refused until the center has the load reports that tell whether the shard fits.
     fleet
         .center
         .ctl()
-        .run("shard move orders/0 --from 2 --to 4")?;
+        .retry("shard move orders/0 --from 2 --to 4", DEADLINE)?;
     fleet.shows("cluster health", "broker 4 cannot keep batches")?;
     assert!(!fleet.shard("orders")?["isr"].to_string().contains('4'));
     // The batch is first in the write-ahead log, and then in a segment.
