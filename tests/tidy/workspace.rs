@@ -18,7 +18,7 @@ const DIRECTION: [(&str, &[&str]); 23] = [
     ("storage", &[]),
     ("protocol", &[]),
     ("planner", &[]),
-    ("scheduler", &["planner"]),
+    ("scheduler", &["input", "planner"]),
     ("network", &[]),
     ("input", &[]),
     ("wire", &["protocol"]),

@@ -1,6 +1,7 @@
-//! Reads what people type and the limits that they set, in the same way for every program.
+//! Reads what people type, the limits that they set and the details that brokers report, in the same way for every program.
 
 pub mod cgroup;
+pub mod detail;
 pub mod encoding;
 pub mod quantity;
 pub mod retention;
