@@ -67,10 +67,15 @@ mod tests {
 
     #[test]
     fn released_formats_get_no_further_registry_commands() {
+        const REGISTRY_VARIANTS_V5: u8 = 16;
         let count = variants::<registry::Command>().unwrap();
-        assert!(count >= REGISTRY_VARIANTS_V3);
+        assert!(count >= REGISTRY_VARIANTS_V5);
         for index in REGISTRY_VARIANTS_V1..count {
-            let closed = if index < REGISTRY_VARIANTS_V3 { 2 } else { 4 };
+            let closed = match index {
+                ..REGISTRY_VARIANTS_V3 => 2,
+                REGISTRY_VARIANTS_V3..REGISTRY_VARIANTS_V5 => 4,
+                REGISTRY_VARIANTS_V5.. => 5,
+            };
             let format = of_kind(&command::Command::Registry(variant(index)));
             assert!(
                 format > closed,

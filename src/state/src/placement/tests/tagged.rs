@@ -138,9 +138,9 @@ fn format_2_gets_no_further_variants() {
 }
 
 #[test]
-fn formats_3_and_4_get_no_further_variants_or_fields() {
+fn formats_3_to_5_get_no_further_variants_or_fields() {
     let layouts = include_str!("../encoding/layouts.rs");
-    for (format, field_count, variant_count) in [(3, 19, 16), (4, 23, 20)] {
+    for (format, field_count, variant_count) in [(3, 19, 16), (4, 23, 20), (5, 2, 14)] {
         let opening = format!("since {format} {{");
         let lists = layouts.split(&opening).skip(1);
         let fields = lists.flat_map(|list| list.split('}').next().unwrap().matches(':'));
