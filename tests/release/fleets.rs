@@ -1,5 +1,7 @@
 //! Agents and example brokers start on their released data directories, and the center knows them.
 
+mod library;
+
 use std::fs;
 use std::process::Command;
 

@@ -20,9 +20,10 @@ pub const V0_2: Release = Release("c568056");
 pub const V0_3: Release = Release("2cd13bd");
 pub const V0_4: Release = Release("754ee18");
 pub const V0_5: Release = Release("ccab9fd");
+pub const V0_6: Release = Release("45a35ea2");
 
 /// All releases, oldest first.
-const RELEASES: &[Release] = &[V0_1, V0_2, V0_3, V0_4, V0_5];
+const RELEASES: &[Release] = &[V0_1, V0_2, V0_3, V0_4, V0_5, V0_6];
 pub const NEWEST: Release = RELEASES[RELEASES.len() - 1];
 
 /// Runs a check for every release.

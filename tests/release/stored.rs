@@ -199,8 +199,8 @@ fn a_released_directory_keeps_its_column_families() -> Result<()> {
 }
 
 /// `name type` for each metric family and `name{label}` for each label in use.
-fn exported_metrics() -> Result<BTreeSet<String>> {
-    let mut response = agent().get(format!("{HTTP}/metrics")).call()?;
+fn exported_metrics(url: &str) -> Result<BTreeSet<String>> {
+    let mut response = agent().get(format!("{url}/metrics")).call()?;
     let mut facts = BTreeSet::new();
     for line in response.body_mut().read_to_string()?.lines() {
         if let Some(family) = line.strip_prefix("# TYPE ") {
@@ -228,11 +228,16 @@ fn exports_released_metrics(release: Release) -> Result<()> {
          --tls-peer-ca certs/peer-ca.crt --tls-peer-crl certs/peer-ca.crl",
     )?;
     send("etcdctl get empty")?;
-    let released = release.lines("metrics.txt")?.into_iter().collect();
+    exports_metrics(HTTP, release, "metrics.txt")
+}
+
+/// Waits until the program at `url` exports every metric of a pinned file.
+pub fn exports_metrics(url: &str, release: Release, file: &str) -> Result<()> {
+    let released = release.lines(file)?.into_iter().collect();
     let mut kept = Ok(());
     // Series of peers and brokers appear shortly after the election.
     let waited = wait::until("all metrics", DEADLINE, || {
-        kept = exported_metrics().and_then(|current| pinned::all_kept(&released, &current));
+        kept = exported_metrics(url).and_then(|current| pinned::all_kept(&released, &current));
         kept.is_ok().then_some(())
     });
     kept.and(waited)
