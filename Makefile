@@ -30,7 +30,7 @@ RUN_FLAGS := $(QUICK) --features consensus/mutants,state/mutants --target-dir "$
 BINARIES := $(TARGET_DIR)/quick/release
 endif
 # The commits of the releases, oldest first.
-RELEASES := 3e66a85 c568056 2cd13bd 754ee18 ccab9fd
+RELEASES := 3e66a85 c568056 2cd13bd 754ee18 ccab9fd 45a35ea2
 PUBLIC_CRATES := placement-client placement-broker protocol consensus storage replica
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/placement-center
 TOOLS := $(CACHE)/tools
@@ -222,22 +222,29 @@ systemd-test: ## run the package and its guides on machines with a live systemd,
 	$(MAKE) needs-systemd test-programs; \
 	tests/systemd/run.sh "$(TARGET_DIR)/systemd" "$(BINARIES)" $(lastword $(RELEASES)) $(addprefix -k ,$(ARGS))
 
-# The flags of a release tell which tests apply to it.
+# Prints the path of the server of the shell's $release, or with EXAMPLE=NAME that of an example.
+RELEASED_PROGRAM = tests/release/server.sh "$(CACHE)/releases" $$release $(or $(QUICK),$(FLAGS))
+
+# The help of a release tells its newest data format, and so which tests apply to it.
 upgrade-test: ## upgrade from each release, roll back, and run its samples; OLD="path ..." names its binaries
 upgrade-test: $(if $(ARGS),,needs-redis needs-mqtt) test-programs
 	@for release in $(or $(OLD),$(RELEASES)); do \
-	    old=$$(tests/release/server.sh "$(CACHE)/releases" $$release $(or $(QUICK),$(FLAGS))); \
+	    old=$$($(RELEASED_PROGRAM)); \
 	    skip=; [[ $$("$$old" --help) != *--metrics-port* ]] || skip="--skip first_release::"; \
 	    format=1; [[ $$("$$old" --help) != *--storage-large-values-raise-format* ]] || format=2; \
 	    [[ $$("$$old" --help) != *--placement-failover-raises-format* ]] || format=3; \
-	    [[ $$("$$old" --help) != *--storage-initial-format* ]] || { format=4; skip+=" --skip fences::"; }; \
-	    for other in 1 2 3 4; do ((other == format)) || skip+=" --skip ::format_$${other}_"; done; \
+	    initial=$$("$$old" --help | sed -nE 's/.* to ([0-9]+)\] \[key: storage.initial_format\].*/\1/p'); \
+	    [[ -z $$initial ]] || { format=$$initial; skip+=" --skip fences::"; }; \
+	    for other in 1 2 3 4 5; do ((other == format)) || skip+=" --skip ::format_$${other}_"; done; \
 	    "$$old" --version; \
 	    OLD="$$old" $(CARGO_TEST) --test release -- --ignored --nocapture --test-threads 1 $$skip \
 	        $(or $(ARGS),upgrade::); \
 	    [[ $$format -ge 4 && -z "$(filter-out library::%,$(ARGS))" ]] || continue; \
-	    broker=$$(EXAMPLE=tiny_broker tests/release/server.sh "$(CACHE)/releases" $$release $(or $(QUICK),$(FLAGS))); \
-	    OLD_BROKER="$$broker" $(CARGO_TEST) --test system -- --ignored --nocapture $(or $(ARGS),library::upgrade::); \
+	    broker=$$(EXAMPLE=tiny_broker $(RELEASED_PROGRAM)); \
+	    store=; if ((format >= 5)); then store=$$(EXAMPLE=tiny_store $(RELEASED_PROGRAM)); \
+	    else skip+=" --skip upgrade::sequences::"; fi; \
+	    OLD_BROKER="$$broker" OLD_STORE="$$store" $(CARGO_TEST) --test system -- --ignored --nocapture $$skip \
+	        $(or $(ARGS),library::upgrade::); \
 	done
 	@for commit in $(if $(ARGS),,$(RELEASES)); do \
 	    git cat-file -e $$commit || { echo "skipping the samples of $$commit, which need the git history"; continue; }; \

@@ -37,9 +37,24 @@ fn old_server() -> Result<PathBuf> {
     Ok(old)
 }
 
-fn old_server_has(flag: &str) -> Result<bool> {
+fn old_server_help() -> Result<String> {
     let help = pinned::run(Command::new(old_server()?).arg("--help"))?;
-    Ok(String::from_utf8(help)?.contains(flag))
+    Ok(String::from_utf8(help)?)
+}
+
+fn old_server_has(flag: &str) -> Result<bool> {
+    Ok(old_server_help()?.contains(flag))
+}
+
+/// The format in which the released server starts a new cluster. `None` for the releases that have no such setting.
+fn old_initial_format() -> Result<Option<u8>> {
+    let help = old_server_help()?;
+    let Some((_, description)) = help.split_once("--storage-initial-format") else {
+        return Ok(None);
+    };
+    let (_, default) = description.split_once("[default: ").context("a default")?;
+    let (format, _) = default.split_once(']').context("the end of the default")?;
+    Ok(Some(format.parse()?))
 }
 
 /// The protocol of links to the released server. The gRPC transport came with the same release as this flag.
@@ -148,8 +163,8 @@ async fn versions_exchange_snapshots_and_writes_and_a_member_rolls_back() -> Res
             compare_state_hashes(&cluster, leader)?;
         }
         // Large values raise the format only once every member reads it.
-        let expected = if old_server_has("--storage-initial-format")? {
-            4
+        let expected = if let Some(format) = old_initial_format()? {
+            format
         } else if upgraded.len() == 3 || old_server_reads_format_2()? {
             2
         } else {

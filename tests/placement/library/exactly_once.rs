@@ -58,7 +58,8 @@ fn call(method: &str, address: &str, path: &str, body: &str) -> Result<String, E
     })
 }
 
-fn insist(client: &Client, method: &str, path: &str, body: &str) -> Result<String> {
+/// Repeats a request until it succeeds, and returns the body. Some responses are dropped on purpose.
+pub fn insist(client: &Client, method: &str, path: &str, body: &str) -> Result<String> {
     let mut nodes = (1..=BROKERS).cycle();
     wait::until(path, DEADLINE, || {
         match call(method, &client.address(nodes.next()?), path, body) {

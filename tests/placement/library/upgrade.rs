@@ -1,4 +1,7 @@
 //! Brokers of a release and of this build in one cluster. `make upgrade-test` runs these.
+//! A test whose name begins with a data format runs only for the releases whose center has that as its newest.
+
+mod sequences;
 
 use std::path::PathBuf;
 
@@ -10,11 +13,19 @@ use super::DEADLINE;
 use super::corruption::{flip_bit, write_segments};
 use super::tiny::{Client, Fleet, Launch};
 
+/// What a broker logs when it has replaced corrupt records.
+const REPAIRED: &str = "are repaired";
+
+/// The released example program that an environment variable names.
+fn released_program(variable: &str) -> Result<PathBuf> {
+    let path = std::env::var_os(variable).filter(|path| !path.is_empty());
+    let path = path.with_context(|| format!("{variable} must name a released program"))?;
+    Ok(PathBuf::from(path))
+}
+
 fn released() -> Result<Launch> {
-    let path =
-        std::env::var_os("OLD_BROKER").context("OLD_BROKER must name a released tiny_broker")?;
     Ok(Launch {
-        program: Some(PathBuf::from(path)),
+        program: Some(released_program("OLD_BROKER")?),
         ..Launch::default()
     })
 }
@@ -49,8 +60,19 @@ fn brokers_upgrade_and_roll_back_one_at_a_time_under_writes() -> Result<()> {
 
 #[test]
 #[ignore = "needs a released broker: make upgrade-test"]
-fn each_version_repairs_and_expires_under_a_leader_of_the_other() -> Result<()> {
-    for (old, outcome) in [(&[2, 3][..], "are repaired"), (&[1], "removed the offsets")] {
+fn format_4_brokers_repair_and_expire_under_a_leader_of_the_other_version() -> Result<()> {
+    repair_and_expire("removed the offsets")
+}
+
+#[test]
+#[ignore = "needs a released broker: make upgrade-test"]
+fn format_5_brokers_repair_and_expire_under_a_leader_of_the_other_version() -> Result<()> {
+    repair_and_expire(REPAIRED)
+}
+
+/// `released_outcome` is what the released broker logs about a corrupt record.
+fn repair_and_expire(released_outcome: &str) -> Result<()> {
+    for (old, outcome) in [(&[2, 3][..], REPAIRED), (&[1], released_outcome)] {
         let data = TempDir::new_in(binary::scratch()?)?;
         let (mut fleet, client) = start(&data, old)?;
         write_segments(&mut fleet, &client)?;
@@ -74,7 +96,7 @@ fn each_version_repairs_and_expires_under_a_leader_of_the_other() -> Result<()> 
 
 #[test]
 #[ignore = "needs a released broker: make upgrade-test"]
-fn batches_never_reach_a_released_broker() -> Result<()> {
+fn format_4_brokers_never_get_a_batch() -> Result<()> {
     const WRITE: &str = "orders?shard=0&producer=7&sequence=0";
     let data = TempDir::new_in(binary::scratch()?)?;
     let (mut fleet, client) = start(&data, &[3, 4])?;

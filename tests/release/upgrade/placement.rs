@@ -149,6 +149,12 @@ async fn format_4_members_agree_on_a_fleet_and_roll_back() -> Result<()> {
     agree_and_roll_back(4).await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a released server: make upgrade-test"]
+async fn format_5_members_agree_on_a_fleet_and_roll_back() -> Result<()> {
+    agree_and_roll_back(5).await
+}
+
 async fn agree_and_roll_back(format: u8) -> Result<()> {
     let (_cpu_tx, cpu_rx) = watch::channel(true);
     let (mut center, _workers) = released_fleet(cpu_rx, watch::Sender::default()).await?;
