@@ -19,6 +19,7 @@ from confluent_kafka.admin import ConfigResource, NewPartitions
 
 import kafka_faults
 from kafka_fleet import BROKERS, CONFIG, Fleet, enter_namespace, read, write
+from kafka_released import released_directories_keep_their_records_and_commits
 from rig import BINARIES, DEADLINE_S, ROOT, run, run_tests, until
 
 TOPIC = "news"
@@ -238,6 +239,7 @@ TESTS: dict[str, Callable[[Path], None]] = {
             old_versions_of_the_protocol_work,
             bad_requests_close_only_their_connections,
             full_disk_and_lost_replicas_fail_writes_early,
+            released_directories_keep_their_records_and_commits,
             demo_works_as_printed,
         )
     },

@@ -1,0 +1,100 @@
+"""The Kafka example starts on the data directories of version 0.6.0, and kcat gets the released responses."""
+
+import json
+import os
+import subprocess
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from kafka_fleet import enter_namespace
+from rig import BINARIES, DEADLINE_S, NODES, ROOT, run, until
+
+PINNED = ROOT / "tests/release/45a35ea2"
+# The pinned configuration and data name these addresses.
+CENTER = "127.0.0.1:18871"
+LISTENERS = {node: f"127.0.0.1:{19500 + node}" for node in NODES}
+REPLICATION = {node: f"127.0.0.1:{19510 + node}" for node in NODES}
+# Ends the leases of the killed brokers soon.
+SHORT_LEASES = ["--placement-lease-ms=5000", "--placement-fence-percent=100"]
+# Marks the commands that change the data. They run once, at the end.
+CHANGE_PREFIX = "then "
+COMMAND_COUNT = 8
+
+
+def ctl(line: str) -> str:
+    return run(str(BINARIES / "placement-ctl"), "--endpoint", CENTER, "--cluster", "kafka:main", *line.split())
+
+
+def show(line: str) -> Any:
+    return json.loads(ctl(f"{line} -o json"))
+
+
+def spawn(name: str, command: list[str]) -> None:
+    with Path(f"{name}.out").open("wb") as output:
+        subprocess.Popen(command, stdout=output, stderr=output)
+
+
+def resume(node: int) -> None:
+    """Starts a broker, and waits until it serves in a new epoch under its old directory id."""
+
+    def resumed() -> Any:
+        now = show(f"broker show {node}")
+        return now if now["state"] == "serving" and now["epoch"] != stored["epoch"] else None
+
+    stored = until("the stored broker", lambda: show(f"broker show {node}"))
+    flags = f"--center {CENTER} --node {node} --rack r{node} --data kafka{node}"
+    addresses = f"--listen {LISTENERS[node]} --replication {REPLICATION[node]}"
+    spawn(f"broker{node}", [os.environ["KAFKA"], *flags.split(), *addresses.split()])
+    assert until(f"broker {node} to serve", resumed)["directory"] == stored["directory"]
+
+
+def leads_all(node: int) -> bool:
+    """Asks for every shard that a broker does not lead. True once it leads all, with every replica in sync."""
+    shards = show("shard list")["shards"]
+    for shard in shards:
+        if shard["leader"] != node:
+            ctl(f"shard transfer {shard['shard']} --to {node}")
+    return all(shard["leader"] == node and len(shard["isr"]) == len(NODES) for shard in shards)
+
+
+def check(line: str) -> None:
+    """Runs the command of a pinned line, and compares its exit code and its sorted output."""
+    command, expected = line.split("\t")
+    program, *arguments = command.split()
+    record = arguments.pop() + "\n" if "-P" in arguments else ""
+    result = subprocess.run(
+        [program, "-q", "-b", ",".join(LISTENERS.values()), *arguments],
+        input=record,
+        capture_output=True,
+        text=True,
+        timeout=DEADLINE_S,
+        check=False,
+    )
+    actual = {"status": result.returncode, "body": sorted(result.stdout.splitlines())}
+    assert actual == json.loads(expected), f"{command}\nreleased: {expected}\nnow: {actual}\n{result.stderr}"
+
+
+def released_directories_keep_their_records_and_commits(directory: Path) -> None:
+    enter_namespace()
+    os.chdir(directory)
+    for archive in ("killed", "brokers"):
+        run("tar", "--no-same-owner", "-xzf", str(PINNED / f"{archive}.tar.gz"))
+    files = [f"--conf={PINNED}/configuration.toml", f"--log-config={ROOT}/config/log4rs.yaml"]
+    spawn("center", [str(BINARIES / "placement-center"), *files, *SHORT_LEASES])
+    for node in NODES:
+        resume(node)
+    ctl("cluster balance manual")
+    lines = Path("kafka.txt").read_text().splitlines()
+    assert len(lines) == COMMAND_COUNT
+    for node in NODES:
+        until(f"broker {node} to lead", partial(leads_all, node))
+        for line in lines:
+            if not line.startswith(CHANGE_PREFIX):
+                check(line)
+    for line in lines:
+        if line.startswith(CHANGE_PREFIX):
+            check(line.removeprefix(CHANGE_PREFIX))
+    # A replica that cannot read its files could copy the records from the others.
+    for node in NODES:
+        assert "corrupt" not in Path(f"broker{node}.out").read_text(), f"broker {node} has found corruption"
