@@ -1,5 +1,7 @@
 //! Places the shards of a new group. Each node gets its weighted share of the group, so a newly added node does not
 //! receive a whole busy topic; remainders go to the least loaded nodes.
+//!
+//! [`place`] runs inside the state machine's `apply`, so its heuristics are part of the log's format.
 
 use thiserror::Error;
 
@@ -67,6 +69,13 @@ pub enum Unplaceable {
 }
 
 /// Returns `replicas` nodes per shard, concatenated, with each shard's leader first.
+///
+/// The placement state machine calls this function inside `apply`: a log entry that creates shards need not name their
+/// brokers, and every member computes them for itself. The heuristics here and in all that this function calls (`deal`,
+/// `initial_leaders`, `racks`, `targets` and `run::mix`) are therefore part of the log's format, down to how they break
+/// ties. If a build gave another result for the same input, members of different versions would diverge, and so would a
+/// replay of an old log. To place shards better, choose the brokers before the proposal and put them into the command,
+/// as the scheduler's `place_by_load` does.
 ///
 /// # Errors
 /// When the request is invalid or the nodes cannot hold the group.

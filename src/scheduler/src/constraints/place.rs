@@ -11,7 +11,8 @@ use crate::reply::Rejection;
 use crate::state::{NodeEntry, State};
 use std::collections::BTreeMap;
 
-/// Chooses brokers for `count` new shards numbered from `first`, the leader first for each. Deterministic.
+/// Chooses brokers for `count` new shards numbered from `first`, the leader first for each. This function runs inside
+/// `apply`, so its result is part of the log's format; see [`planner::place()`].
 ///
 /// # Errors
 /// When the policy cannot be satisfied.
