@@ -6,10 +6,9 @@
 use super::health::{Reports, ShardState};
 use crate::entity::*;
 use crate::{Command, Session, State};
+use input::detail::Detail;
 use std::collections::BTreeMap;
 
-/// The detail of a ready leader that is still reading.
-const VERIFYING: &str = "verifying";
 /// Within this time of a new term, a broker that reports has done so, or has given up its lease.
 const FIRST_REPORT_MS: Millis = 20_000;
 
@@ -48,7 +47,7 @@ impl Removals {
             let status = reported.shards.get(&operator.shard);
             reported.revision >= revision
                 && reports.state(state, leader, operator.shard) == Some(ShardState::Ready)
-                && status.is_some_and(|status| status.detail != VERIFYING)
+                && status.is_some_and(|status| Detail::parse(&status.detail) != Detail::Verifying)
         });
     }
 }

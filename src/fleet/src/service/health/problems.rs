@@ -287,11 +287,9 @@ pub(super) fn of_readiness(
     });
     let reports = readiness.unready.iter();
     let warnings = reports.filter_map(|report| Some((report.node, report.warning()?)));
-    let warnings = warnings.take(NAMED_MAX).map(|(broker, text)| {
-        let (finding, remedy) = text
-            .split_once("; remedy: ")
-            .unwrap_or((text, "see the broker's log"));
-        let message = format!("broker {broker} reports that {finding}");
+    let warnings = warnings.take(NAMED_MAX).map(|(broker, reported)| {
+        let message = format!("broker {broker} reports that {}", reported.finding);
+        let remedy = reported.remedy.unwrap_or("see the broker's log");
         warning("broker_warning", message, remedy)
     });
     problems.chain(warnings).collect()

@@ -4,6 +4,7 @@ use super::evidence::Evidence;
 use super::timing::{DETAILS_MAX, EVIDENCE_VALID_MS, STRIKES};
 use super::{ClusterHealth, ShardState};
 use crate::entity::{NodeId, Shard, ShardId};
+use input::detail::{Detail, Warning};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The state of a cluster's shards, as far as it is reported.
@@ -51,9 +52,11 @@ pub struct Runs {
 
 impl Unready {
     /// What its broker finds wrong with itself although the replica works, such as its clock.
-    pub fn warning(&self) -> Option<&str> {
-        let text = self.detail.strip_prefix("warning: ");
-        text.filter(|_| self.state == ShardState::Ready)
+    pub fn warning(&self) -> Option<Warning<'_>> {
+        match (self.state, Detail::parse(&self.detail)) {
+            (ShardState::Ready, Detail::Warning(warning)) => Some(warning),
+            _ => None,
+        }
     }
 
     fn of(evidence: Evidence<'_>, id: ShardId, shard: &Shard, node: NodeId) -> Option<Unready> {
