@@ -1,82 +1,105 @@
-//! Takes shards from leaders that live but do not work, by the states of `health`.
+//! Fails shards over from leaders that are alive but do not work. `health` finds those leaders, and this module chooses
+//! their successors. The failover from a dead broker is in `crate::checkers`.
 
-use super::health::timing::{CATCH_UP_MS, STRIKES};
+use super::health::timing::{CATCH_UP_MS, PATTERN_COUNT};
+use super::health::{BrokerState, BrokerStates, StuckShard, is_alike};
 use super::health::{Brokers, Condition, Event, Evidence, ShardHealth, ShardState, Shards};
-use super::health::{Stranded, is_alike};
 use crate::constraints::{Rank, Urgency};
 use crate::entity::*;
 use crate::{Command, IsrReport, LeaderChoice, Observations, Session};
 use std::collections::BTreeMap;
 
-/// A shard that fails on its leader.
-struct Rescue<'a> {
+/// The choice of a successor for one shard that fails on its leader.
+struct Failover<'a> {
     evidence: Evidence<'a>,
     shards: &'a Shards,
-    observed: &'a Observations,
+    brokers: &'a BrokerStates,
     id: ShardId,
     health: &'a ShardHealth,
 }
 
-/// Moves the shards that fail on their leader. Adds the jobs that find no room to `observed`.
-pub(super) fn rescue(
+/// How a broker ranks as the successor for a failing shard. The least is the best, and earlier fields weigh more.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct SuccessorRank {
+    /// Whether the broker reports its replica of the shard as not ready.
+    is_unready: bool,
+    /// When the shard last failed on the broker. A broker that was never tried comes first.
+    failed_at: Option<Millis>,
+    /// Whether other shards have failed or stopped on the broker.
+    is_doubtful: bool,
+}
+
+/// Returns the commands that move the shards that fail on their leader. Adds to `observed` what the checkers need for
+/// their own moves: the avoided brokers, the shards that have failed lately, and the jobs that find no room.
+pub(super) fn move_failing_shards(
     evidence: Evidence<'_>,
     shards: &Shards,
+    brokers: &BrokerStates,
     observed: &mut Observations,
 ) -> Vec<Command> {
-    let Evidence { state, now, .. } = evidence;
-    let avoided = shards.avoided(now).into_iter();
+    let state = evidence.state;
+    let avoided = brokers.select(BrokerState::is_avoided_by_failovers);
     observed
         .avoided
-        .extend(avoided.map(|node| evidence.key(node)));
-    let on_trial = shards.select(|shard| shard.origin.is_some());
-    observed.on_trial.extend(on_trial);
-    let (mut commands, mut homeless, mut targets) = (Vec::new(), Vec::new(), None);
+        .extend(avoided.into_iter().map(|node| evidence.key(node)));
+    observed
+        .on_trial
+        .extend(shards.select(|shard| shard.first_failed_on.is_some()));
+    let (mut commands, mut unplaced, mut targets) = (Vec::new(), Vec::new(), None);
     for (id, shard, leader) in evidence.failing_leaders() {
         let Some(health) = shards.records.get(&id) else {
             continue;
         };
-        let rescue = Rescue {
+        let failover = Failover {
             evidence,
             shards,
-            observed,
+            brokers,
             id,
             health,
         };
-        if rescue.is_futile() {
+        if failover.must_pause() {
             continue;
         }
         let targets = targets.get_or_insert_with(|| observed.targets(state, evidence.cluster));
         let may_wait = |group| state.waits_for_room(group);
         let is_given_up = leader.draining && shards.blame.contains_key(&leader.id);
-        if let Some(to) = targets.leader_by(id, Urgency::Rescue, |node| rescue.penalty(node)) {
+        if let Some(to) =
+            targets.leader_by(id, Urgency::Rescue, |node| failover.rank_successor(node))
+        {
             commands.push(Command::transfer(id, shard, to));
         } else if is_given_up && state.group(id.group).is_some_and(may_wait) {
+            // The broker is to blame and is being drained, so the job gives up its owner and waits for room.
             commands.push(Command::Preempt(id, shard.shard_epoch));
         } else if evidence.is_job(id) {
             // Only a first try is worth displacing another job.
-            let brokers = state.nodes(evidence.cluster).map(|broker| broker.id);
-            let worthy =
-                brokers.filter(|node| !rescue.is_avoided(*node) && rescue.is_prompt(*node));
-            homeless.push((id, worthy.collect()));
+            let candidates = state
+                .nodes(evidence.cluster)
+                .map(|broker| broker.id)
+                .filter(|node| !failover.is_avoided(*node) && failover.is_first_try(*node));
+            unplaced.push((id, candidates.collect()));
         } else {
-            // As after a death, even against caps, `leader_zones` or a drain. Such a broker implies data format 3.
+            // Elect an asynchronous replica as if the leader had died, even against caps, `leader_zones` or a drain. An
+            // asynchronous broker implies data format 3, which `ChooseLeaders` needs.
             let mut in_sync = shard.isr().filter_map(|node| evidence.broker(node));
             let successor = in_sync.find(|broker| {
                 let is_fit = broker.is_asynchronous && broker.is_reliable();
-                is_fit && !targets.down.contains(&broker.id) && rescue.penalty(broker.id).is_some()
+                is_fit
+                    && !targets.down.contains(&broker.id)
+                    && failover.rank_successor(broker.id).is_some()
             });
             let choices = successor.map(|broker| vec![choice(id, shard, broker.id)]);
             commands.extend(choices.map(Command::ChooseLeaders));
         }
     }
-    observed.stranded.extend(homeless);
+    observed.stranded.extend(unplaced);
     commands
 }
 
-impl Rescue<'_> {
-    /// Trouble that follows a replicated shard from leader to leader is its workload's, and another failover would only
-    /// cost writes and a replica. Such a shard moves only after it has been failing for a whole pause.
-    fn is_futile(&self) -> bool {
+impl Failover<'_> {
+    /// Whether a replicated shard has to stay where it is for now. A failure that follows the shard from leader to
+    /// leader comes from its workload, and another failover would only cost writes and a replica. Such a shard moves
+    /// only after it has been failing for a whole pause.
+    fn must_pause(&self) -> bool {
         let (health, now) = (self.health, self.evidence.now);
         let is_brief = |since| now < since + health.backoff.length;
         matches!(health.condition, Condition::Failing { since, .. } if is_brief(since))
@@ -85,53 +108,60 @@ impl Rescue<'_> {
     }
 
     fn is_avoided(&self, node: NodeId) -> bool {
-        self.observed.avoided.contains(&self.evidence.key(node))
+        self.brokers.get(node).is_avoided_by_failovers()
     }
 
-    /// Whether other jobs have just stopped on a broker, so that this one would probably fail there too.
+    /// Whether the shard is a job and other jobs have just stopped on a broker, so that it would probably fail there
+    /// too.
     fn is_affected(&self, node: NodeId) -> bool {
-        self.evidence.is_job(self.id) && self.shards.is_affected(node, self.health.outage.onset)
+        self.evidence.is_job(self.id) && self.shards.is_affected(node, self.health.outage.began_at)
     }
 
     /// Whether a broker is among the shard's first tries, which need no pause.
-    fn is_prompt(&self, node: NodeId) -> bool {
+    fn is_first_try(&self, node: NodeId) -> bool {
         // A job starts afresh on its next broker, so only the failures of its current outage count.
         let is_job = self.evidence.is_job(self.id);
         let failures = self.health.failures.iter();
         let mut tried =
-            failures.filter(|(_, last)| !is_job || last.time >= self.health.outage.onset);
-        tried.clone().count() <= STRIKES
+            failures.filter(|(_, last)| !is_job || last.time >= self.health.outage.began_at);
+        tried.clone().count() <= PATTERN_COUNT
             && tried.all(|(other, _)| *other != node)
             && !(self.is_affected(node) && self.health.backoff.is_running(self.evidence.now))
     }
 
-    /// Ranks a successor, the best first; `None` if it must not be tried now.
-    fn penalty(&self, node: NodeId) -> Option<impl Ord + use<>> {
+    /// Ranks a broker as the shard's successor; `None` if the broker must not be tried now.
+    fn rank_successor(&self, node: NodeId) -> Option<SuccessorRank> {
         let (evidence, id) = (self.evidence, self.id);
         let cause = evidence
             .leader(id)
             .map_or("", |leader| evidence.detail(id, leader));
         let shares_cause = !evidence.is_job(id) && is_alike(cause, evidence.detail(id, node));
-        let may_try = self.is_prompt(node) || !self.health.backoff.is_running(evidence.now);
+        let may_try = self.is_first_try(node) || !self.health.backoff.is_running(evidence.now);
         let failed_at = self.health.failures.get(&node).map(|failure| failure.time);
         let is_doubtful = self.is_avoided(node) || self.is_affected(node);
         let is_unready = evidence.reported(id, node) > Some(ShardState::Ready);
-        (may_try && !shares_cause && !evidence.is_failing(id, node)).then_some((
+        (may_try && !shares_cause && !evidence.is_failing(id, node)).then_some(SuccessorRank {
             is_unready,
             failed_at,
             is_doubtful,
-        ))
+        })
     }
 }
 
-/// Takes a leader that still fails after its failover out of the ISR, if that can do without it. Commits would
-/// otherwise wait for the successor's lag limit.
-pub(super) fn dismiss(evidence: Evidence<'_>, id: ShardId, deposed: NodeId) -> Option<Command> {
+/// Takes a `deposed` leader that still fails after its failover out of the ISR, if `min_isr` replicas remain. Commits
+/// would otherwise wait for the successor's lag limit.
+pub(super) fn drop_deposed_from_isr(
+    evidence: Evidence<'_>,
+    id: ShardId,
+    deposed: NodeId,
+) -> Option<Command> {
     let shard = evidence.state.shard(id)?;
     let Leader { node, epoch } = shard.acting_leader()?;
-    let rest = shard.isr().filter(|member| *member != deposed);
-    let rest = rest.map(|member| Some((member, evidence.broker(member)?.epoch)));
-    let isr: Vec<_> = rest.collect::<Option<_>>()?;
+    let isr: Vec<_> = shard
+        .isr()
+        .filter(|member| *member != deposed)
+        .map(|member| Some((member, evidence.broker(member)?.epoch)))
+        .collect::<Option<_>>()?;
     let min_isr = evidence.state.group(id.group)?.policy.min_isr.into();
     let is_due = evidence.reported(id, node) == Some(ShardState::Ready)
         && evidence.is_failing(id, deposed)
@@ -146,17 +176,19 @@ pub(super) fn dismiss(evidence: Evidence<'_>, id: ShardId, deposed: NodeId) -> O
     }))
 }
 
-/// Gives the shards that refuse writes under a suspect leader to a replica that has every committed record.
-pub(super) fn take_over(
+/// Gives each shard that rejects writes under a suspect leader to a replica that has every committed record.
+pub(super) fn elect_for_stuck_shards(
     evidence: Evidence<'_>,
     brokers: &mut Brokers,
-    stranded: &[Stranded<'_>],
+    stuck_shards: &[StuckShard<'_>],
 ) -> Vec<LeaderChoice> {
     let mut gained: BTreeMap<NodeId, u32> = BTreeMap::new();
     let mut choices = Vec::new();
-    for stranded in stranded {
-        let candidates = stranded.followers.iter();
-        let candidates = candidates.filter(|broker| may_succeed(stranded, broker, evidence.now));
+    for stuck in stuck_shards {
+        let candidates = stuck
+            .followers
+            .iter()
+            .filter(|broker| may_succeed(stuck, broker, evidence.now));
         let best = candidates.min_by_key(|broker| {
             let counts = evidence.state.node_load(evidence.key(broker.id));
             let leaders = counts.leaders + gained.get(&broker.id).unwrap_or(&0);
@@ -168,27 +200,29 @@ pub(super) fn take_over(
             )
         });
         if let Some(successor) = best {
-            brokers.record(stranded.leader.id, Event::Deposed, evidence.now);
+            brokers.record(stuck.leader.id, Event::Deposed, evidence.now);
             *gained.entry(successor.id).or_default() += 1;
-            choices.push(choice(stranded.id, stranded.shard, successor.id));
+            choices.push(choice(stuck.id, stuck.shard, successor.id));
         }
     }
     choices
 }
 
-fn may_succeed(stranded: &Stranded<'_>, broker: &Node, now: Millis) -> bool {
-    let leader = stranded.leader;
-    let mut replicas = stranded.followers.iter().chain([&leader]);
+/// Whether `broker` may take a stuck shard from its leader. The broker must have milder symptoms than the leader,
+/// unless the shard has been stuck for so long that any chance is better than none.
+fn may_succeed(stuck: &StuckShard<'_>, broker: &Node, now: Millis) -> bool {
+    let leader = stuck.leader;
+    let mut replicas = stuck.followers.iter().chain([&leader]);
     // An asynchronous leader that clients can reach has their writes, and no other replica does.
     let has_unique_writes = replicas.any(|replica| replica.is_asynchronous)
         && leader.symptom() != Some(Symptom::Unreachable)
         && !leader.draining;
-    let is_better = broker.symptom() < leader.symptom() || now >= stranded.since + CATCH_UP_MS;
+    let is_better = broker.symptom() < leader.symptom() || now >= stuck.since + CATCH_UP_MS;
     leader.symptom() >= Some(Symptom::Isolated)
         && !has_unique_writes
         && is_better
         && broker.symptom() != Some(Symptom::Unreachable)
-        && stranded.shard.is_complete_on(broker.id)
+        && stuck.shard.is_complete_on(broker.id)
 }
 
 fn choice(id: ShardId, shard: &Shard, to: NodeId) -> LeaderChoice {

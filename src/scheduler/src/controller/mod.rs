@@ -262,7 +262,10 @@ impl<H: Host> Core<H> {
         if let Some(health) = self.health.lock().clusters.get_mut(&cluster)
             && let Some(broker) = health.brokers.records.get_mut(&node)
         {
-            broker.probe = Some((self.host.now_ms(), accepts));
+            broker.probe = Some(health::ProbeResult {
+                ended_at: self.host.now_ms(),
+                accepts,
+            });
         }
     }
 
@@ -407,12 +410,9 @@ impl<H: Host> Core<H> {
     fn unplannable(&self, cluster: ClusterId) -> (BTreeSet<NodeId>, BTreeSet<ShardId>) {
         self.with_health(cluster, |health, evidence| {
             let (shards, now) = (&health.shards, evidence.now);
-            let mut brokers = BTreeSet::from_iter(shards.blame.keys().copied());
-            for shard in shards.records.values() {
-                if shard.origin.is_some() && !shard.is_chronic(now) {
-                    brokers.extend(shard.failures.keys());
-                }
-            }
+            let brokers = health
+                .broker_states(now)
+                .select(health::BrokerState::is_avoided_by_plans);
             let mut chronic = shards.select(|shard| shard.is_chronic(now));
             chronic.retain(|id| evidence.is_job(*id));
             (brokers, chronic)
@@ -425,7 +425,9 @@ impl<H: Host> Core<H> {
         let holds_jobs = (self.restarts.lock().get(&plan.cluster)).is_some_and(Restart::holds_jobs);
         let (avoided, _) = self.unplannable(plan.cluster);
         self.with_health(plan.cluster, |health, evidence| {
-            let failing = health.shards.select(|shard| shard.origin.is_some());
+            let failing = health
+                .shards
+                .select(|shard| shard.first_failed_on.is_some());
             plan.moves.retain(|step| match *step {
                 _ if holds_jobs && evidence.is_job(step.shard()) => false,
                 Move::Leader { shard, to } => !failing.contains(&shard) && !avoided.contains(&to),

@@ -24,10 +24,10 @@ pub struct Pass {
 /// What follows from the health of all clusters.
 #[derive(Default)]
 struct Findings {
-    verdicts: Vec<Command>,
+    suspicions: Vec<Command>,
     /// When the evidence for the newest verdict began; `None` if the faults may be older than this term.
-    onset: Option<Millis>,
-    takeovers: Vec<LeaderChoice>,
+    fault_since: Option<Millis>,
+    stuck_elections: Vec<LeaderChoice>,
     /// Of failing shards, and of canaries.
     transfers: Vec<Command>,
     probes: Vec<NodeKey>,
@@ -90,11 +90,11 @@ impl<H: Host> Core<H> {
         let now = self.host.now_ms();
         let mut health = self.health.lock();
         health.prune(state, self.host.take_uncordoned());
-        let mut dismissals = Vec::new();
+        let mut isr_shrinks = Vec::new();
         for cluster in state.clusters() {
             let (health, evidence) = health.of(state, cluster.id, now);
             for (id, deposed) in health.update_shards(evidence, &mut observed) {
-                dismissals.extend(failover::dismiss(evidence, id, deposed));
+                isr_shrinks.extend(failover::drop_deposed_from_isr(evidence, id, deposed));
             }
         }
         let log_time = self.host.log_time_ms();
@@ -114,10 +114,11 @@ impl<H: Host> Core<H> {
         };
         let successions = self.successions.lock().decide(&inputs);
         observed.compared = successions.compared;
-        let findings = self.judge(state, &mut health, &mut observed, &successions.slow, turns);
+        let findings =
+            self.evaluate_clusters(state, &mut health, &mut observed, &successions.slow, turns);
         // The verdicts come first, so that no election repeats a choice that has just failed.
-        let mut commands = findings.verdicts;
-        let choices = [successions.choices, findings.takeovers].concat();
+        let mut commands = findings.suspicions;
+        let choices = [successions.choices, findings.stuck_elections].concat();
         commands.extend(
             choices
                 .chunks(BATCH_MAX)
@@ -129,7 +130,7 @@ impl<H: Host> Core<H> {
                 .into_iter()
                 .filter(|command| !succession::deposes(state, command, &successions.resting)),
         );
-        commands.extend(dismissals);
+        commands.extend(isr_shrinks);
         commands.extend(findings.transfers);
         let unclean = log_ends.decide(state, now, self.settings.unclean_wait_ms);
         commands.extend(unclean.into_iter().map(Command::ApproveUnclean));
@@ -166,7 +167,9 @@ impl<H: Host> Core<H> {
         });
         Pass {
             commands,
-            fault_age_ms: findings.onset.map(|onset| now.saturating_sub(onset)),
+            fault_age_ms: findings
+                .fault_since
+                .map(|fault_since| now.saturating_sub(fault_since)),
             probes: probes
                 .filter(|_| self.settings.liveness.probe_ms > 0)
                 .collect(),
@@ -174,7 +177,7 @@ impl<H: Host> Core<H> {
     }
 
     /// Judges the brokers, fails shards over, and advances the rolling restarts.
-    fn judge(
+    fn evaluate_clusters(
         &self,
         state: &State,
         health: &mut Health,
@@ -188,14 +191,20 @@ impl<H: Host> Core<H> {
         for cluster in state.clusters().map(|cluster| cluster.id) {
             let (health, evidence) = health.of(state, cluster, self.host.now_ms());
             let found = health.update_brokers(evidence, observed, slow);
-            let takeovers = failover::take_over(evidence, &mut health.brokers, &found.stranded);
-            findings.takeovers.extend(takeovers);
+            let stuck_elections =
+                failover::elect_for_stuck_shards(evidence, &mut health.brokers, &found.stuck);
+            findings.stuck_elections.extend(stuck_elections);
             let probes = found.probes.into_iter().map(|node| evidence.key(node));
             findings.probes.extend(probes);
-            let onset = health.brokers.verdicts(evidence, &mut findings.verdicts);
-            findings.onset = findings.onset.max(onset);
-            let rescues = failover::rescue(evidence, &health.shards, observed);
-            findings.transfers.extend(rescues);
+            let states = health.broker_states(evidence.now);
+            let fault_since =
+                health
+                    .brokers
+                    .propose_suspicions(evidence, &states, &mut findings.suspicions);
+            findings.fault_since = findings.fault_since.max(fault_since);
+            let failovers =
+                failover::move_failing_shards(evidence, &health.shards, &states, observed);
+            findings.transfers.extend(failovers);
             let previous = restarts.remove(&cluster);
             let restart = match turns
                 .iter()

@@ -238,7 +238,10 @@ impl Restart {
                     .leader(*id)
                     .is_some_and(|node| !self.brokers.contains(&node));
             if has_escaped || is_broken(shard) {
-                return health.shards.describe(evidence, *id).map(Phase::Failed);
+                return health
+                    .shards
+                    .outage_summary(evidence, *id)
+                    .map(|outage| Phase::Failed(outage.to_string()));
             }
             if !shard.is_trusted() {
                 phase = Some(Phase::Returned);

@@ -3,7 +3,7 @@
 use crate::entity::Millis;
 use std::ops::RangeInclusive;
 
-/// The default is a pause that has ended.
+/// A pause that grows with each repetition of a fault. The default value is a pause that has ended.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Backoff {
     pub start: Millis,
@@ -11,7 +11,8 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Begins the next pause. It is the shortest again if the last one has been over for as long as the longest.
+    /// Begins the next pause, which is twice as long as the last, within `limits`. The length starts over at the lower
+    /// limit once the last pause has been over for as long as the upper limit.
     pub fn double(&mut self, limits: RangeInclusive<Millis>, now: Millis) {
         let (shortest, longest) = limits.into_inner();
         self.length = if now < self.start + self.length + longest {
@@ -22,6 +23,7 @@ impl Backoff {
         self.start = now;
     }
 
+    /// Whether the pause has not ended yet.
     pub fn is_running(&self, now: Millis) -> bool {
         now < self.start + self.length
     }

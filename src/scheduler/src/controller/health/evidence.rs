@@ -1,10 +1,11 @@
 //! What is known about one cluster at this moment: the replicated state and the brokers' reports.
 
 use super::reports::{Reported, Reports, ShardState};
-use super::timing::REPORT_INTERVAL_MS;
+use super::timing::FIRST_REPORTS_MS;
 use crate::State;
 use crate::entity::*;
 
+/// A read-only view of one cluster, from which its health is judged.
 #[derive(Clone, Copy)]
 pub struct Evidence<'a> {
     pub state: &'a State,
@@ -14,9 +15,10 @@ pub struct Evidence<'a> {
 }
 
 impl Reports {
-    /// The time until every broker has had the chance to report in this term, with half an interval to spare.
+    /// The time until every broker has had the chance to report in this term. Until then, a missing report means
+    /// nothing.
     pub fn due_in(&self, now: Millis) -> Millis {
-        (self.since + 3 * REPORT_INTERVAL_MS / 2).saturating_sub(now)
+        (self.since + FIRST_REPORTS_MS).saturating_sub(now)
     }
 }
 
@@ -30,11 +32,12 @@ impl<'a> Evidence<'a> {
         self.state.node(self.key(node))
     }
 
+    /// Whether the shard belongs to this cluster.
     pub fn contains(self, id: ShardId) -> bool {
         self.state.cluster_of(id) == Some(self.cluster)
     }
 
-    /// Whether the shard belongs to an assignment group.
+    /// Whether the shard is a job: a shard of an assignment group, which has an owner and no replicated data.
     pub fn is_job(self, id: ShardId) -> bool {
         self.state.options(id.group).is_assignment()
     }
@@ -50,7 +53,7 @@ impl<'a> Evidence<'a> {
         reports.map(|(key, reported)| (key.node, reported))
     }
 
-    /// See [`Reports::state`].
+    /// The state that a broker has reported for a shard; see [`Reports::state`].
     pub fn reported(self, id: ShardId, node: NodeId) -> Option<ShardState> {
         self.reports.state(self.state, self.key(node), id)
     }
@@ -81,7 +84,7 @@ impl<'a> Evidence<'a> {
         reporters.flat_map(|(node, reported)| reported.failing.iter().map(move |id| (*id, node)))
     }
 
-    /// Those of them that lead.
+    /// The shards that are failing on their leader and might work on another broker, each with that leader.
     pub fn failing_leaders(self) -> impl Iterator<Item = (ShardId, &'a Shard, &'a Node)> {
         self.failing_replicas()
             .filter(move |(id, node)| self.leader(*id) == Some(*node))

@@ -1,36 +1,40 @@
-//! Finds the broker at fault when live replicas are out of sync. A follower that lags behind one leader could be
-//! either's fault, so each is judged by how it does with the other brokers.
+//! Finds the broker at fault when live replicas are out of sync. If a follower lags behind one leader, either broker
+//! could be at fault, so each is evaluated by how it replicates with the other brokers.
 
 use super::evidence::Evidence;
 use super::timing::{LAG_RATIO, SAMPLE_MAX};
 use crate::entity::*;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The replicas of one follower under one leader.
+/// How many replicas of one follower are in sync with one leader, and how many are not.
 #[derive(Clone, Copy, Debug, Default)]
 struct Link {
     in_sync: u32,
     behind: u32,
 }
 
-/// By leader and follower.
+/// The state of replication between the brokers of a cluster, by leader and then by follower.
 #[derive(Debug, Default)]
 pub struct Links(BTreeMap<NodeId, BTreeMap<NodeId, Link>>);
 
+/// The brokers that the [`Links`] show to be at fault.
 #[derive(Debug, Default)]
 pub struct Faults {
+    /// Followers that lag, not counting their replicas under isolated or unreachable leaders.
     pub lagging: BTreeSet<NodeId>,
     /// Followers that lag behind leaders that keep other followers in sync.
-    pub proven: BTreeSet<NodeId>,
-    /// Leaders that have no follower in sync, although these are not at fault.
+    pub confirmed_lagging: BTreeSet<NodeId>,
+    /// Leaders that have no follower in sync, although the followers are not at fault.
     pub isolated: BTreeSet<NodeId>,
 }
 
 impl Links {
-    /// `counts` says whether a shard's leader and a follower should be replicating by now.
+    /// Counts the replicas of about [`SAMPLE_MAX`] shards, to which each replicated group contributes by its size.
+    /// `should_be_in_sync` says whether a follower should be in sync with a shard's leader by now; other followers do
+    /// not count.
     pub fn sample(
         Evidence { state, cluster, .. }: Evidence<'_>,
-        counts: impl Fn(ShardId, NodeId, &Slot) -> bool,
+        should_be_in_sync: impl Fn(ShardId, NodeId, &Slot) -> bool,
     ) -> Links {
         let is_replicated = |group: &&Group| group.cluster == cluster && group.policy.replicas > 1;
         let groups = Vec::from_iter(state.groups().filter(is_replicated).map(|group| group.id));
@@ -44,7 +48,7 @@ impl Links {
                 };
                 for slot in shard.slots() {
                     let follows = slot.node != leader.node && slot.role != Role::Learner;
-                    if follows && counts(ShardId { group, number }, leader.node, slot) {
+                    if follows && should_be_in_sync(ShardId { group, number }, leader.node, slot) {
                         let followers = links.0.entry(leader.node).or_default();
                         let link = followers.entry(slot.node).or_default();
                         link.in_sync += u32::from(slot.sync == InSync::Yes);
@@ -58,19 +62,21 @@ impl Links {
 
     /// The leaders that have no follower in sync, each with its followers.
     pub fn unfollowed(&self) -> BTreeMap<NodeId, Vec<NodeId>> {
-        let leaders = self.0.iter();
-        leaders
+        self.0
+            .iter()
             .filter(|(_, links)| links.values().all(|link| link.in_sync == 0))
             .map(|(leader, links)| (*leader, links.keys().copied().collect()))
             .collect()
     }
 
+    /// Attributes the replicas that are out of sync to followers or to leaders. No follower is at fault for lagging
+    /// behind an `unreachable` leader.
     pub fn faults(&self, unreachable: &BTreeSet<NodeId>) -> Faults {
         let mut unfollowed = self.unfollowed();
-        let proven = self.lagging(&unfollowed, unreachable);
-        // A single follower is evidence against its leader only if it keeps up with another one.
+        let confirmed_lagging = self.lagging(&unfollowed, unreachable);
+        // A single follower is evidence against its leader only if it keeps up with another leader.
         unfollowed.retain(|_, followers| {
-            followers.retain(|follower| !proven.contains(follower));
+            followers.retain(|follower| !confirmed_lagging.contains(follower));
             match followers[..] {
                 [] => false,
                 [only] => self.0.keys().any(|leader| self.works(*leader, only)),
@@ -79,7 +85,7 @@ impl Links {
         });
         Faults {
             lagging: self.lagging(&unfollowed, unreachable),
-            proven,
+            confirmed_lagging,
             isolated: unfollowed.into_keys().collect(),
         }
     }
@@ -96,10 +102,10 @@ impl Links {
         unfollowed: &BTreeMap<NodeId, Vec<NodeId>>,
         unreachable: &BTreeSet<NodeId>,
     ) -> BTreeSet<NodeId> {
-        let is_sound = |leader| !unfollowed.contains_key(leader) && !unreachable.contains(leader);
-        let sound = self.0.iter().filter(|(leader, _)| is_sound(*leader));
+        let is_working = |leader| !unfollowed.contains_key(leader) && !unreachable.contains(leader);
+        let working = self.0.iter().filter(|(leader, _)| is_working(*leader));
         let mut totals: BTreeMap<NodeId, Link> = BTreeMap::new();
-        for (follower, link) in sound.flat_map(|(_, links)| links) {
+        for (follower, link) in working.flat_map(|(_, links)| links) {
             let total = totals.entry(*follower).or_default();
             total.in_sync += link.in_sync;
             total.behind += link.behind;

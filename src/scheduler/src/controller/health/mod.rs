@@ -1,14 +1,16 @@
-//! The one model of what is failing, and whose fault that is. Only this module keeps a history of failures, on the Raft
-//! leader and for one term. `failover` and `restart` read its states, and emit the commands.
+//! Tracks what is failing, and whose fault that is. Only this module keeps a history of failures, on the Raft leader
+//! and for one term. `failover` and `restart` read its states, and emit the commands.
 //!
-//! * A shard is healthy, restarting, failing, recovering or recovered (`shard`).
-//! * A broker is avoided while shards fail on it, or have failed and work elsewhere (`shards`). It is suspect from the
-//!   confirmation of a symptom to the end of its probation (`broker`), and otherwise trusted.
+//! * A shard is healthy, restarting, failing, recovering or recovered: see `Condition` in `shard`.
+//! * A broker is trusted, avoided, suspect or on probation: see `BrokerState` in `broker_state`. It is avoided while
+//!   shards fail on it, or have failed and work elsewhere (`shards`). It is suspect once a symptom is confirmed, and on
+//!   probation after the symptom has ended (`broker`).
 //!
 //! `docs/reference/failover.md` has the diagram.
 
 mod backoff;
 mod broker;
+mod broker_state;
 mod brokers;
 mod evidence;
 mod links;
@@ -23,9 +25,15 @@ pub(super) mod timing;
 
 pub use super::copies::CopyProgress;
 pub use reports::{ShardReport, ShardState, ShardStatus};
-pub use summary::{Readiness, Runs, Unready};
-pub(super) use {broker::Event, brokers::Brokers, brokers::Stranded, evidence::Evidence};
-pub(super) use {reports::Reports, shard::*, shards::Shards};
+pub use summary::{OutageSummary, Readiness, Runs, Unready};
+
+pub(super) use broker::{Event, ProbeResult};
+pub(super) use broker_state::{BrokerState, BrokerStates};
+pub(super) use brokers::{Brokers, StuckShard};
+pub(super) use evidence::Evidence;
+pub(super) use reports::Reports;
+pub(super) use shard::*;
+pub(super) use shards::Shards;
 
 use super::{Core, Host, NotLeader};
 use crate::entity::*;
@@ -33,12 +41,14 @@ use crate::mutation::mutant;
 use crate::{Observations, Rejection, Session, State};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The brokers' reports and the history of failures, for all clusters.
 #[derive(Debug, Default)]
 pub(super) struct Health {
     pub reports: Reports,
     pub clusters: BTreeMap<ClusterId, ClusterHealth>,
 }
 
+/// The history of failures in one cluster.
 #[derive(Debug, Default)]
 pub(super) struct ClusterHealth {
     pub shards: Shards,
@@ -46,6 +56,16 @@ pub(super) struct ClusterHealth {
     pub brokers: Brokers,
     /// See [`Readiness::taken_from`].
     pub taken_from: BTreeMap<ShardId, BTreeSet<NodeId>>,
+}
+
+/// What has become of a broker's shard report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ReportOutcome {
+    Recorded,
+    /// The report is recorded, and shows that the broker is still stopping a leadership that it has lost.
+    RecordedWhileStopping,
+    /// The report has no statuses, and refers to a report that this Raft leader has not received.
+    NeedsFullReport,
 }
 
 impl Health {
@@ -65,59 +85,78 @@ impl Health {
         (self.clusters.entry(cluster).or_default(), evidence)
     }
 
-    /// Forgets what is gone, and the record of the brokers that an administrator has `repaired`.
-    pub fn prune(&mut self, state: &State, repaired: BTreeSet<NodeKey>) {
+    /// Drops the reports of ended registrations and the history of deleted clusters. Also clears the history of the
+    /// `uncordoned` brokers, because an administrator says with that command that they are repaired.
+    pub fn prune(&mut self, state: &State, uncordoned: BTreeSet<NodeKey>) {
         let epoch = |key: &NodeKey| state.node(*key).map(|broker| broker.epoch);
         let reports = &mut self.reports.brokers;
         reports.retain(|key, reported| epoch(key) == Some(reported.epoch));
         self.clusters.retain(|id, _| state.cluster(*id).is_some());
-        for NodeKey { cluster, node } in repaired {
+        for NodeKey { cluster, node } in uncordoned {
             let health = self.clusters.entry(cluster).or_default();
-            health.shards.forget(node);
-            let broker = health.brokers.records.entry(node);
-            broker.and_modify(broker::BrokerHealth::forget);
+            health.shards.clear_failures_on(node);
+            if let Some(broker) = health.brokers.records.get_mut(&node) {
+                broker.clear_symptoms();
+            }
         }
     }
 
-    /// Returns whether the broker is still stopping a shard; `None` if a full report is needed.
+    /// Stores a broker's report, and records the stops of shards that show in comparison with its previous report.
     fn record(
         &mut self,
         state: &State,
         session: Session,
         report: ShardReport,
         now: Millis,
-    ) -> Option<bool> {
+    ) -> ReportOutcome {
         let (key, sequence) = (session.node, report.sequence);
         let known = self.reports.brokers.get(&key);
         // A retry through another member can overtake a report.
         if known.is_none_or(|known| (known.epoch, known.sequence) < (session.epoch, sequence)) {
-            let previous = self
-                .reports
-                .replace(state, session, sequence, report.shards?);
+            let Some(statuses) = report.shards else {
+                return ReportOutcome::NeedsFullReport;
+            };
+            let previous = self.reports.replace(state, session, sequence, statuses);
             let (health, evidence) = self.of(state, key.cluster, now);
-            for (id, status) in &evidence.reports.brokers.get(&key)?.shards {
-                let shards = &mut health.shards;
-                shards.compare(evidence, (*id, key.node), status, previous.as_ref());
+            for (id, status) in &evidence.reports.brokers[&key].shards {
+                health
+                    .shards
+                    .record_status(evidence, *id, key.node, status, previous.as_ref());
             }
         }
-        let reported = self.reports.brokers.get_mut(&key)?;
+        let Some(reported) = self.reports.brokers.get_mut(&key) else {
+            return ReportOutcome::NeedsFullReport;
+        };
         reported.received = now;
         reported.revision = reported.revision.max(report.revision);
-        let mut statuses = reported.shards.values();
-        Some(statuses.any(|status| status.stopping_ms > 0))
+        if reported
+            .shards
+            .values()
+            .any(|status| status.stopping_ms > 0)
+        {
+            ReportOutcome::RecordedWhileStopping
+        } else {
+            ReportOutcome::Recorded
+        }
     }
 }
 
 impl ClusterHealth {
-    /// Follows the shards and their replicas. Returns those that work again, as [`Shards::update`] does.
+    /// Updates the health of the shards and their replicas. Returns the shards that have just begun to work again, each
+    /// with the broker on which it was failing.
     pub fn update_shards(
         &mut self,
         evidence: Evidence<'_>,
         observed: &mut Observations,
     ) -> Vec<(ShardId, NodeId)> {
-        let deposed = evidence.state.deposed_leaders().map(|(from, _)| from);
-        let deposed = deposed.filter(|from| from.node.cluster == evidence.cluster);
-        for from in deposed.filter(|_| evidence.reporters().next().is_some()) {
+        // Without reports, nothing would show whether a shard works after its handover.
+        let has_reporters = evidence.reporters().next().is_some();
+        let deposed = evidence
+            .state
+            .deposed_leaders()
+            .map(|(from, _)| from)
+            .filter(|from| has_reporters && from.node.cluster == evidence.cluster);
+        for from in deposed {
             for id in evidence.state.handovers_from(from, u64::MAX) {
                 let brokers = self.taken_from.entry(id).or_default();
                 brokers.insert(from.node.node);
@@ -129,7 +168,7 @@ impl ClusterHealth {
         self.shards.update(evidence)
     }
 
-    /// Follows the brokers. The `slow` ones did not catch up in time for a leadership transfer.
+    /// Updates the symptoms of the brokers. The `slow` brokers did not catch up in time for a leadership transfer.
     pub fn update_brokers<'a>(
         &mut self,
         evidence: Evidence<'a>,
@@ -145,10 +184,16 @@ impl ClusterHealth {
         }
         self.brokers.update(evidence, observed, &self.shards)
     }
+
+    /// The current state of each broker of the cluster.
+    pub fn broker_states(&self, now: Millis) -> BrokerStates {
+        BrokerStates::new(&self.shards, &self.brokers, now)
+    }
 }
 
 impl<H: Host> Core<H> {
-    /// Records a broker's report. Returns whether it was recorded; an unchanged one may need a full one first.
+    /// Records a broker's shard report. Returns false if the report leaves out the statuses as unchanged and this Raft
+    /// leader lacks them, so that the broker has to send a full report.
     pub fn record_shards(
         &self,
         session: Session,
@@ -161,11 +206,11 @@ impl<H: Host> Core<H> {
         let (now, revision) = (self.host.now_ms(), report.revision);
         self.copies.lock().record(session, report.copies.take());
         let record = |state: &State| self.health.lock().record(state, session, report, now);
-        let is_stopping = self.host.read(record);
-        if is_stopping == Some(true) {
+        let outcome = self.host.read(record);
+        if outcome == ReportOutcome::RecordedWhileStopping {
             self.sessions.lock().extend_handover(session, revision, now);
         }
-        Ok(Ok(is_stopping.is_some()))
+        Ok(Ok(outcome != ReportOutcome::NeedsFullReport))
     }
 
     /// The milliseconds until every broker that reports has had time to do so in this term.

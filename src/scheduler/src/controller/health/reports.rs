@@ -11,65 +11,69 @@ use utoipa::ToSchema;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ShardState {
-    /// It works in its role.
+    /// The replica works in its role, as leader or as follower.
     Ready,
-    /// It is on its way there.
+    /// The replica does not work in its role yet, but is expected to.
     Starting,
-    /// It does not get there, or does not stay.
+    /// The replica cannot start to work in its role, or keeps stopping.
     Failing,
 }
 
 /// What a broker says about one shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardStatus {
-    /// The leader epoch that it is about.
+    /// The leader epoch to which the status applies.
     pub leader_epoch: u64,
-    /// Whether it works.
+    /// Whether the shard works on the broker.
     pub state: ShardState,
-    /// The cause or the progress, for people.
+    /// The cause of a failure or the progress of a start, for people. [`input::detail::Detail`] parses the few texts
+    /// that have a meaning for the center.
     pub detail: String,
-    /// Another leader would not help. From the old leader in a handover: its successor may be unable to catch up.
+    /// Whether only an administrator can end the failure, so that another leader would not help. The old leader in a
+    /// handover sets this if its successor may be unable to catch up.
     pub needs_administrator: bool,
-    /// Not 0: for how long the broker has been stopping a leadership that it has lost.
+    /// For how long the broker has been stopping a leadership that it has lost; 0 if it is not doing so.
     pub stopping_ms: Millis,
-    /// How often its program has ended by itself on this broker.
+    /// How often the shard's program has ended by itself on this broker.
     pub restarts: u32,
 }
 
 /// A broker's report on all of its shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardReport {
-    /// Increases whenever `shards` changes.
+    /// The number of the report, which increases whenever `shards` changes.
     pub sequence: u64,
     /// The newest revision that the broker has seen.
     pub revision: u64,
-    /// `None`: as in the last report with this sequence.
+    /// The status of each shard; `None` if the statuses are those of the last report with this sequence.
     pub shards: Option<BTreeMap<ShardId, ShardStatus>>,
-    /// Its learners; `None` unless the broker enforces the copy rate.
+    /// The progress of the broker's learners; `None` unless the broker enforces the copy rate.
     pub copies: Option<BTreeMap<ShardId, CopyProgress>>,
 }
 
 /// The latest report of each broker's current registration.
 #[derive(Debug, Default)]
 pub struct Reports {
-    /// When this member became the leader.
+    /// When this member became the Raft leader.
     pub since: Millis,
     pub brokers: BTreeMap<NodeKey, Reported>,
 }
 
+/// The latest report of one broker.
 #[derive(Debug, Default)]
 pub struct Reported {
     pub epoch: NodeEpoch,
+    /// When the broker last reported, even if its statuses were unchanged.
     pub received: Millis,
     pub revision: u64,
     pub sequence: u64,
     pub shards: BTreeMap<ShardId, ShardStatus>,
-    /// The failing shards that might work on another broker, so that a pass need not look at the others.
+    /// The failing shards that might work on another broker, listed so that a pass need not read every status.
     pub failing: Vec<ShardId>,
 }
 
 impl Reports {
-    /// Replaces a broker's statuses. Returns the previous ones, if they are of the same registration.
+    /// Replaces a broker's statuses. Returns the previous report, if it came from the same registration.
     pub(super) fn replace(
         &mut self,
         state: &State,
@@ -93,7 +97,7 @@ impl Reports {
         previous.filter(|previous| previous.epoch == epoch)
     }
 
-    /// What a broker has last said about a shard, in whichever leader epoch.
+    /// The status that a broker has last reported for a shard, in whichever leader epoch.
     pub fn status(&self, broker: NodeKey, id: ShardId) -> Option<&ShardStatus> {
         self.brokers.get(&broker)?.shards.get(&id)
     }
