@@ -28,7 +28,7 @@ pub use failsafe::{FAILSAFE_LABEL, check_cancellation};
 pub use load::Sample;
 pub use log_ends::LogEnd;
 pub use pass::Pass;
-pub use restart::{Phase, Turn};
+pub use restart::{Phase, RestartFailure, Turn};
 
 use crate::command::{MOVES_MAX, NewPlan};
 use crate::constraints::{Obstacle, Targets};

@@ -2,7 +2,7 @@
 
 use super::health::Health;
 use super::liveness::{BrokerSnapshot, LivenessReport};
-use super::restart::{Restart, Turn};
+use super::restart::{self, Restart, Turn};
 use super::{Core, Host, failover, failsafe, succession};
 use crate::entity::{Liveness, Millis, NodeKey};
 use crate::load::Figures;
@@ -211,15 +211,20 @@ impl<H: Host> Core<H> {
                 .find(|turn| turn.broker.node.cluster == cluster)
             {
                 Some(turn) => {
-                    let same = previous.filter(|restart| restart.id == turn.restart);
-                    let mut restart =
-                        same.unwrap_or_else(|| Restart::new(turn.restart, health, evidence));
-                    let log_time = self.host.log_time_ms();
-                    let canaries = restart.advance(turn, (health, evidence), observed, log_time);
-                    findings.transfers.extend(canaries);
+                    let inputs = restart::Inputs {
+                        turn,
+                        health,
+                        evidence,
+                        observed,
+                        log_time: self.host.log_time_ms(),
+                    };
+                    let mut restart = previous
+                        .filter(|restart| restart.id == turn.restart)
+                        .unwrap_or_else(|| Restart::new(inputs));
+                    findings.transfers.extend(restart.advance(inputs));
                     Some(restart)
                 }
-                None => previous.filter(|restart| restart.has_left_damage(health, evidence)),
+                None => previous.filter(|restart| restart.has_failing_jobs(health, evidence)),
             };
             if restart.as_ref().is_some_and(Restart::holds_jobs) {
                 observed.stranded.retain(|id, _| !evidence.contains(*id));

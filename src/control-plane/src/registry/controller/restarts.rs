@@ -37,9 +37,10 @@ impl RegistryController {
                 epoch,
             }) {
                 Phase::Passed => {}
-                Phase::Failed(mut reason)
+                Phase::Failed(failure)
                     if self.handle.time_ms() + BEFORE_TIMEOUT_MS >= since + restart.timeout =>
                 {
+                    let mut reason = failure.to_string();
                     reason.truncate(reason.floor_char_boundary(Restart::REASON_MAX));
                     return Some(Command::StopRestart {
                         cluster,
