@@ -1,65 +1,78 @@
-//! The progress of drains, repairs and plans in bytes, from what the learners report.
+//! Measures the progress of drains, repairs and plans in bytes, from what the learners report while they copy their
+//! replicas. `status` shows the result.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+mod status;
 
-use crate::constraints::Targets;
 use crate::entity::*;
-use crate::load::Figures;
-use crate::{CopyStatus, Intent, IntentKind, IntentState, Observations, Session, State};
+use crate::{IntentKind, Observations, Session, State};
+use std::collections::{BTreeMap, VecDeque};
 
-/// The rate is an average over this time, and unknown before the shorter one has passed.
+/// The copy rate is an average over this time.
 const WINDOW_MS: Millis = 8_000;
+/// The copy rate is unknown until its samples span this time.
 const WINDOW_MIN_MS: Millis = 1_000;
 /// Work without a running copy for this long has ended, so the next drain of its broker counts from zero.
 const IDLE_MS: Millis = 10_000;
-/// A copy that reports the same size for this long is blocked.
-const STALL_MS: Millis = 30_000;
 const MS_PER_SECOND: u64 = 1_000;
 
 /// What a learner says about its copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CopyProgress {
-    /// The size of its log.
+    /// The size of the learner's log.
     pub copied_bytes: u64,
-    /// That of its leader's.
+    /// The size of the leader's log.
     pub total_bytes: u64,
-    /// The bytes per second by which that grows.
+    /// The bytes per second by which the leader's log grows.
     pub write_rate: Option<u64>,
 }
 
-/// Names an [`Intent`].
-type Work = (ClusterId, IntentKind, u64);
+/// Identifies the [`Intent`](crate::Intent) that a copy belongs to, such as the drain of one broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Work {
+    cluster: ClusterId,
+    kind: IntentKind,
+    /// The id of a broker, a group, a plan or an operator, depending on `kind`.
+    id: u64,
+}
 
+/// The running copies of all clusters, and how much each piece of work has copied.
 #[derive(Debug, Default)]
 pub(super) struct Copies {
-    /// The brokers that enforce the copy rate.
+    /// The last report of each broker that enforces the copy rate, with the epoch of its registration.
     reports: BTreeMap<NodeKey, (NodeEpoch, BTreeMap<ShardId, CopyProgress>)>,
     running: BTreeMap<OperatorId, Running>,
-    tallies: BTreeMap<Work, Tally>,
-    /// When this member first looked. Bytes that were copied before that say nothing about the rate.
+    throughputs: BTreeMap<Work, Throughput>,
+    /// The time of the first update in this term. Bytes that were copied before that say nothing about the rate.
     since: Option<Millis>,
     /// The time of the last update.
     now: Millis,
 }
 
+/// A copy from a shard's leader to a learner.
 #[derive(Debug)]
 struct Running {
     work: Work,
     shard: ShardId,
+    /// The learner's last report; `None` before its first.
     progress: Option<CopyProgress>,
+    /// Whether the copy began under an earlier Raft leader, and its learner has not reported to this leader yet.
     is_inherited: bool,
-    /// When its size has last changed, or moves were last paused.
-    advanced: Millis,
+    /// When the learner's size last changed, or moves were last paused.
+    advanced_at: Millis,
 }
 
+/// The bytes that one piece of work has copied.
 #[derive(Debug, Default)]
-struct Tally {
+struct Throughput {
     bytes: u64,
-    active: Millis,
+    /// When the work last had a running copy, or moves were last paused.
+    active_at: Millis,
+    /// The value of `bytes` at each update in the last [`WINDOW_MS`], oldest first.
     samples: VecDeque<(Millis, u64)>,
 }
 
-impl Tally {
+impl Throughput {
+    /// The bytes copied per second; `None` until the samples span [`WINDOW_MIN_MS`].
     fn rate(&self) -> Option<u64> {
         let ((first_ms, first), (last_ms, last)) = self.samples.front().zip(self.samples.back())?;
         (last_ms - first_ms >= WINDOW_MIN_MS)
@@ -67,6 +80,7 @@ impl Tally {
     }
 }
 
+/// The work that an operator belongs to.
 fn work_of(state: &State, operator: &Operator) -> Option<Work> {
     let cluster = state.group(operator.shard.group)?.cluster;
     let source = operator
@@ -82,68 +96,11 @@ fn work_of(state: &State, operator: &Operator) -> Option<Work> {
         (_, _, Some(source)) if source.draining => (IntentKind::Drain, source.id.0.into()),
         (_, _, Some(source)) => (IntentKind::Repair, source.id.0.into()),
     };
-    Some((cluster, kind, id))
-}
-
-/// The shards whose copy has not begun; `None` if that is decided only later.
-fn waiting(state: &State, (cluster, kind, id): Work) -> Option<Vec<ShardId>> {
-    let is_idle = |shard: &ShardId| {
-        state.operator_of(*shard).is_none() && !state.options(shard.group).is_assignment()
-    };
-    Some(match kind {
-        IntentKind::Drain | IntentKind::Repair => {
-            // A broker that has only some failed replicas keeps the others.
-            let is_leaving = |slot: &Slot| kind == IntentKind::Drain || slot.sync != InSync::Yes;
-            let hosted = state
-                .walk(cluster, None)
-                .filter(|(_, shard)| shard.slot(NodeId(id as u32)).is_some_and(is_leaving));
-            hosted
-                .map(|(cursor, _)| cursor.shard)
-                .filter(is_idle)
-                .collect()
-        }
-        IntentKind::Rebalance => state
-            .plan(PlanId(id))?
-            .moves
-            .iter()
-            .filter_map(|step| match *step {
-                Move::Replica { shard, to, .. } if !state.options(shard.group).is_assignment() => {
-                    state.shard(shard)?.slot(to).is_none().then_some(shard)
-                }
-                _ => None,
-            })
-            .collect(),
-        IntentKind::ReplicaCount => {
-            let group = state.group(GroupId(id as u32))?;
-            state
-                .numbered(group.id)
-                .flat_map(|(number, shard)| {
-                    std::iter::repeat_n(
-                        ShardId {
-                            group: group.id,
-                            number,
-                        },
-                        usize::from(group.policy.replicas).saturating_sub(shard.slots().len()),
-                    )
-                })
-                .collect()
-        }
-        IntentKind::Move | IntentKind::Maintenance | IntentKind::RollingRestart => Vec::new(),
-        IntentKind::Rules | IntentKind::Disk | IntentKind::Memory => return None,
-    })
-}
-
-/// The leader and the learners of a shard.
-fn ends(state: &State, cluster: ClusterId, shard: ShardId) -> impl Iterator<Item = NodeKey> {
-    let nodes = state.shard(shard).into_iter().flat_map(|shard| {
-        shard
-            .learners()
-            .chain(shard.leader.map(|leader| leader.node))
-    });
-    nodes.map(move |node| NodeKey { cluster, node })
+    Some(Work { cluster, kind, id })
 }
 
 impl Copies {
+    /// Stores the progress that a broker has reported for its learners, if it reports any.
     pub(super) fn record(
         &mut self,
         session: Session,
@@ -153,6 +110,7 @@ impl Copies {
             .extend(copies.map(|copies| (session.node, (session.epoch, copies))));
     }
 
+    /// Matches the reports with the running operators, and adds the newly copied bytes to their work.
     pub(super) fn update(&mut self, state: &State, observed: &Observations, now: Millis) {
         self.now = now;
         let is_first = *self.since.get_or_insert(now) == now;
@@ -176,15 +134,15 @@ impl Copies {
                 shard: operator.shard,
                 progress: None,
                 is_inherited: is_first,
-                advanced: now,
+                advanced_at: now,
             });
-            let tally = self.tallies.entry(work).or_default();
-            tally.active = now;
+            let throughput = self.throughputs.entry(work).or_default();
+            throughput.active_at = now;
             copy.work = work;
             if let Some(reported) = self
                 .reports
                 .get(&NodeKey {
-                    cluster: work.0,
+                    cluster: work.cluster,
                     node,
                 })
                 .and_then(|(_, copies)| copies.get(&copy.shard))
@@ -194,192 +152,55 @@ impl Copies {
                     .replace(*reported)
                     .unwrap_or_default()
                     .copied_bytes;
-                tally.bytes = tally
+                throughput.bytes = throughput
                     .bytes
                     .saturating_add(reported.copied_bytes.saturating_sub(counted));
-                if reported.copied_bytes != counted || state.are_moves_paused(work.0) {
-                    copy.advanced = now;
+                if reported.copied_bytes != counted || state.are_moves_paused(work.cluster) {
+                    copy.advanced_at = now;
                 }
+                // The first report includes what was copied before this term, which would inflate the rate.
                 if std::mem::take(&mut copy.is_inherited) {
-                    tally.samples.clear();
+                    throughput.samples.clear();
                 }
             }
             self.running.insert(operator.id, copy);
         }
+        // A learner joins the ISR between two reports, so the rest of its copy is counted here.
         for (id, copy) in ended.into_iter().filter(|_| !self.reports.is_empty()) {
             if state.operator(id).is_some_and(|operator| {
                 matches!(operator.progress, Progress::Running | Progress::Done)
             }) {
-                let rest = copy
-                    .remaining()
-                    .or_else(|| observed.targets(state, copy.work.0).ledger.size(copy.shard));
-                self.tallies.entry(copy.work).and_modify(|tally| {
-                    tally.bytes = tally.bytes.saturating_add(rest.unwrap_or(0))
+                let rest = copy.remaining().or_else(|| {
+                    observed
+                        .targets(state, copy.work.cluster)
+                        .ledger
+                        .size(copy.shard)
+                });
+                self.throughputs.entry(copy.work).and_modify(|throughput| {
+                    throughput.bytes = throughput.bytes.saturating_add(rest.unwrap_or(0))
                 });
             }
         }
-        self.tallies.retain(|(cluster, ..), tally| {
-            while tally
+        self.throughputs.retain(|work, throughput| {
+            while throughput
                 .samples
                 .pop_front_if(|(time, _)| now > *time + WINDOW_MS)
                 .is_some()
             {}
-            if state.are_moves_paused(*cluster) {
-                tally.active = now;
-                tally.samples.clear();
+            if state.are_moves_paused(work.cluster) {
+                throughput.active_at = now;
+                throughput.samples.clear();
             }
-            tally.samples.push_back((now, tally.bytes));
-            now < tally.active + IDLE_MS
+            throughput.samples.push_back((now, throughput.bytes));
+            now < throughput.active_at + IDLE_MS
         });
-    }
-
-    /// Adds the bytes to unfinished work, and blocks what is paused or too slow to end.
-    pub(super) fn annotate(
-        &self,
-        state: &State,
-        cluster: ClusterId,
-        figures: &Figures,
-        intents: &mut [Intent],
-    ) {
-        let is_paused = state.are_moves_paused(cluster);
-        let is_limited = |broker: &NodeKey| is_paused || state.copy_rate(*broker).is_some();
-        let mut brokers = state.nodes(cluster).map(|broker| NodeKey {
-            cluster,
-            node: broker.id,
-        });
-        // Either implies data format 4, which a member needs to read the result.
-        if !brokers.any(|broker| is_limited(&broker) || self.reports.contains_key(&broker)) {
-            return;
-        }
-        let ledger = Targets::new(state, cluster, figures).ledger;
-        for intent in intents
-            .iter_mut()
-            .filter(|intent| intent.state == IntentState::Progressing)
-        {
-            let work = (cluster, intent.kind, intent.id);
-            let running: Vec<&Running> = self
-                .running
-                .values()
-                .filter(|copy| copy.work == work)
-                .collect();
-            let waiting = waiting(state, work);
-            let has_copies =
-                !running.is_empty() || waiting.as_ref().is_some_and(|shards| !shards.is_empty());
-            if has_copies {
-                let brokers: BTreeSet<NodeKey> = running
-                    .iter()
-                    .flat_map(|copy| ends(state, cluster, copy.shard))
-                    .collect();
-                let silent = || {
-                    brokers
-                        .iter()
-                        .filter(|broker| !self.reports.contains_key(broker))
-                };
-                let tally = self
-                    .tallies
-                    .get(&work)
-                    .filter(|_| silent().next().is_none());
-                let remaining_bytes = waiting.as_ref().and_then(|shards| {
-                    let sizes = running
-                        .iter()
-                        .map(|copy| copy.remaining().or(ledger.size(copy.shard)));
-                    sizes
-                        .chain(shards.iter().map(|shard| ledger.size(*shard)))
-                        .try_fold(0_u64, |sum, size| sum.checked_add(size?))
-                });
-                let bytes_per_second = tally.and_then(Tally::rate);
-                let growth = running
-                    .iter()
-                    .filter_map(|copy| copy.progress?.write_rate)
-                    .fold(0, u64::saturating_add);
-                intent.copy = Some(CopyStatus {
-                    copied_bytes: tally.map(|tally| tally.bytes),
-                    remaining_bytes,
-                    bytes_per_second,
-                    seconds_left: remaining_bytes
-                        .zip(bytes_per_second)
-                        .and_then(|(bytes, rate)| bytes.checked_div(rate.saturating_sub(growth))),
-                    not_enforced_by: silent()
-                        .filter(|broker| is_limited(broker))
-                        .map(|broker| broker.node)
-                        .collect(),
-                });
-            }
-            let waits_for_pause = is_paused
-                && (has_copies
-                    || waiting.is_none()
-                    || matches!(
-                        intent.kind,
-                        IntentKind::Rebalance | IntentKind::ReplicaCount
-                    ));
-            let blocker = if waits_for_pause {
-                Some((
-                    "moves are paused".to_owned(),
-                    "`placement-ctl cluster resume-moves`".to_owned(),
-                ))
-            } else {
-                // Moves that have not begun wait for the running copies, which use up the limits or hold their shards.
-                let is_queued =
-                    running.is_empty() && (has_copies || intent.kind == IntentKind::Rebalance);
-                let is_awaited =
-                    |copy: &&Running| copy.work == work || is_queued && copy.work.0 == cluster;
-                self.running
-                    .values()
-                    .filter(is_awaited)
-                    .map(|copy| {
-                        copy.too_slow(state)
-                            .or_else(|| copy.stalled(state, self.now))
-                    })
-                    .reduce(|first, other| other.and(first))
-                    .flatten()
-            };
-            *intent = intent.clone().blocked_by(blocker);
-            if let Some(copy) = intent
-                .copy
-                .as_mut()
-                .filter(|_| intent.state == IntentState::Blocked)
-            {
-                copy.seconds_left = None;
-            }
-        }
     }
 }
 
 impl Running {
+    /// The bytes that the learner still lacks; `None` before its first report.
     fn remaining(&self) -> Option<u64> {
         self.progress
             .map(|progress| progress.total_bytes.saturating_sub(progress.copied_bytes))
-    }
-
-    fn name(&self, state: &State) -> Option<String> {
-        let group = state.group(self.shard.group)?;
-        Some(format!("{}/{}", group.name, self.shard.number))
-    }
-
-    fn stalled(&self, state: &State, now: Millis) -> Option<(String, String)> {
-        self.progress.filter(|_| now >= self.advanced + STALL_MS)?;
-        let name = self.name(state)?;
-        let seconds = (now - self.advanced) / MS_PER_SECOND;
-        Some((
-            format!("the copy of {name} has not advanced for {seconds} s"),
-            "check the copy rate, the target's disk, and that it reaches the leader".to_owned(),
-        ))
-    }
-
-    fn too_slow(&self, state: &State) -> Option<(String, String)> {
-        let rate = ends(state, self.work.0, self.shard)
-            .filter_map(|broker| state.copy_rate(broker))
-            .min()?;
-        let written = self
-            .progress?
-            .write_rate
-            .filter(|written| *written >= rate)?;
-        let name = self.name(state)?;
-        Some((
-            format!(
-                "the copy of {name} can never finish: the shard grows by {written} bytes a second, and the copy rate is {rate}"
-            ),
-            "raise it: `placement-ctl cluster limits --copy-rate RATE`".to_owned(),
-        ))
     }
 }
