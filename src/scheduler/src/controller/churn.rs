@@ -1,27 +1,30 @@
 //! Holds back small plans while groups or elastic shards come and go. Each deleted group leaves the counts slightly
-//! uneven, and the next new one would even them out without disturbing the clients of the lasting groups.
+//! uneven, and the next new group would balance them without disturbing the clients of the lasting groups.
 
 use crate::State;
 use crate::entity::{ClusterId, GroupId, Millis};
 
-/// How long after a deletion more are expected.
+/// For this long after a deletion or a change of elastic shards, more such changes are expected.
 const CHURN_TIME_MS: Millis = 60_000;
-/// The time between small plans meanwhile.
+/// The time between small plans while such changes are expected.
 const PLAN_INTERVAL_MS: Millis = 300_000;
-/// A plan with more moves is not held back.
+/// A plan with more than this many moves per broker is not small, and is never held back.
 const MOVES_PER_BROKER_MAX: usize = 2;
 
 /// What a cluster's groups were when it was last planned.
 #[derive(Debug, Default)]
 pub(super) struct Churn {
+    /// The highest group id. Ids rise, so fewer groups up to this id mean that a group was deleted.
     newest: Option<GroupId>,
     groups: usize,
-    /// Increases with each creation and each deletion of an elastic shard.
+    /// A counter that increases with each creation and each deletion of an elastic shard.
     shard_changes: usize,
+    /// Until when more changes are expected, in log time.
     until: Millis,
 }
 
 impl Churn {
+    /// Compares the cluster's groups with those of the last call.
     pub(super) fn observe(&mut self, state: &State, cluster: ClusterId, now: Millis) {
         let ids = || {
             state
@@ -30,6 +33,7 @@ impl Churn {
                 .map(|group| group.id)
         };
         let elastic = ids().filter(|id| state.options(*id).is_elastic);
+        // A new shard raises the next number and the count of shards, and a deletion lowers only the count.
         let shard_changes = elastic
             .map(|id| 2 * state.next_number(id) as usize - state.shards(id).len())
             .sum();
@@ -42,7 +46,7 @@ impl Churn {
         self.groups = ids().count();
     }
 
-    /// Whether a plan of so many `moves` should wait. The first one after a broker has arrived does not.
+    /// Whether a plan of so many `moves` should wait. The first plan after a broker has arrived does not wait.
     pub(super) fn holds_back(
         &self,
         state: &State,

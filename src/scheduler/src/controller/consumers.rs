@@ -1,80 +1,97 @@
-//! Evicts consumers that hang, evens out programs that read several topics, and deletes abandoned consumer groups.
+//! Evicts consumers that hang, balances programs that read several topics, and deletes abandoned consumer groups.
+//!
+//! A program that reads several topics is a member of one consumer group for each. These groups have the same name, and
+//! the program's members have the same alias.
+
+mod balance;
 
 use super::extents::ExtentReports;
 use super::{Core, Host, NotLeader};
 use crate::entity::*;
 use crate::mutation::mutant;
 use crate::{Command, ConsumerGroup, Session, State};
+use balance::balance;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The time between two checks of all consumer groups. A check in every pass would delay other commands.
 const CHECK_INTERVAL_MS: Millis = 1_000;
 /// A program joins the consumer groups of its topics within this time of each other.
 const JOIN_TIME_MS: Millis = 1_000;
-/// A heartbeat that takes longer has timed out, so a time of a poll is wrong by at most this.
+/// The largest error in the time of a poll. A heartbeat that takes longer than this has timed out.
 const POLL_ERROR_MS: Millis = 2_000;
 /// A program that polls only a topic of which it has no shard for this long is waiting there.
 const STALL_MS: Millis = 5_000;
-/// Before an expiry, this leader has itself seen no member for so long, in case the time of the log has jumped.
-const WITNESS_MS: Millis = 3_600_000;
+/// Before a consumer group expires, this Raft leader must itself have seen it empty for this long, or for the group's
+/// expiry if that is shorter. Log time alone is not enough, because it can jump.
+const OBSERVED_EMPTY_MS: Millis = 3_600_000;
 /// An eviction counts for this many of the next holder's poll limits, and as many leases.
 const EVICTION_MEMORY: u64 = 8;
 
-/// What only the leader knows about some consumer groups.
+/// What only the Raft leader knows about some consumer groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConsumerActivity {
     /// The time since each member's last poll, as of its last heartbeat.
     pub polls: BTreeMap<NodeId, Millis>,
-    /// Oldest first, [`super::LAG_INTERVAL_MS`] apart.
+    /// The samples of each group's lag, oldest first and [`super::LAG_INTERVAL_MS`] apart. `None` is an unknown lag.
     pub lags: BTreeMap<GroupId, Vec<Option<u64>>>,
 }
 
+/// What the Raft leader remembers about all consumer groups between checks.
 #[derive(Debug, Default)]
 pub(super) struct Consumers {
     next_check: Millis,
     polls: BTreeMap<NodeId, Poll>,
-    /// For a member that reports no polls: since when another has waited for its handover of a revision.
+    /// Since when a shard has waited for a member to release it, by member and revision of the handover. This time
+    /// stands in for the poll age of a member that reports no polls.
     awaited: BTreeMap<(NodeId, u64), Millis>,
     evictions: BTreeMap<ShardId, Evictions>,
+    /// Since when this Raft leader has seen each consumer group that can expire without a member.
     empty_since: BTreeMap<GroupId, Millis>,
-    /// The revision at which nothing was left to balance.
-    balanced: u64,
+    /// The placement revision at which a check last found nothing to balance. Balancing is skipped until that changes.
+    balanced_revision: u64,
     /// The members whose last shard was taken by balancing.
     emptied: BTreeMap<NodeId, Emptied>,
 }
 
+/// A member whose last shard was taken by balancing, with what is needed to undo that.
 #[derive(Debug)]
 struct Emptied {
+    /// The shard that the member has lost.
     shard: ShardId,
-    /// All members of its program.
+    /// All members that belong to the same program as this member.
     program: Vec<NodeId>,
-    /// Whether the program has then stalled, so that it got the shard back.
+    /// Whether the program has then stalled, so that the member got the shard back.
     has_stalled: bool,
 }
 
+/// What a member's last heartbeat said about its polls.
 #[derive(Debug)]
 struct Poll {
+    /// The time since the member's last poll, as of `reported`.
     age: Millis,
+    /// When the heartbeat arrived.
     reported: Millis,
-    /// The time of the first poll that this leader has heard of. A join counts as one.
+    /// The time of the member's first poll that this Raft leader knows of. A join counts as a poll.
     first: Millis,
-    /// It is of a subscription, which polls several topics at once.
+    /// Whether the member belongs to a subscription, which polls several topics at once and so cannot block in one.
     is_shared: bool,
 }
 
-/// Of the holders of one shard, at one offset.
+/// How often the holders of one shard were evicted while its committed offset stayed the same.
 #[derive(Debug)]
 struct Evictions {
     offset: Option<u64>,
     count: u32,
-    forgotten: Millis,
+    expires_at: Millis,
 }
 
 impl Consumers {
+    /// Returns the evictions, transfers and deletions that are due. Checks at most once per [`CHECK_INTERVAL_MS`].
     pub(super) fn decide(
         &mut self,
         state: &State,
         extents: &ExtentReports,
-        silent: &BTreeSet<NodeKey>,
+        unresponsive: &BTreeSet<NodeKey>,
         lease: Millis,
         now: Millis,
         log_time: Millis,
@@ -86,16 +103,16 @@ impl Consumers {
         self.next_check = now + CHECK_INTERVAL_MS;
         self.polls.retain(|_, poll| now < poll.reported + lease);
         self.evictions
-            .retain(|id, past| now < past.forgotten && past.offset == state.offset(*id));
+            .retain(|id, past| now < past.expires_at && past.offset == state.offset(*id));
         self.update_awaited(state, now);
         commands.extend(self.return_last_shards(state));
         let empty_since = std::mem::take(&mut self.empty_since);
-        let mut namesakes: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut groups_by_name: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for group in state.consumer_groups() {
             if state.consumers(group.id).next().is_some() {
-                commands.extend(self.evict(state, extents, silent, group, lease, now));
-                if self.balanced != state.revision() {
-                    namesakes
+                commands.extend(self.evict(state, extents, unresponsive, group, lease, now));
+                if self.balanced_revision != state.revision() {
+                    groups_by_name
                         .entry((group.topic.cluster, group.name))
                         .or_default()
                         .push(group.id);
@@ -104,14 +121,14 @@ impl Consumers {
                 let since = empty_since.get(&group.id).copied().unwrap_or(now);
                 self.empty_since.insert(group.id, since);
                 if log_time >= group.consumption.used.saturating_add(expiry)
-                    && now >= since + expiry.min(WITNESS_MS)
+                    && now >= since + expiry.min(OBSERVED_EMPTY_MS)
                 {
                     commands.push(Command::DeleteGroup { group: group.id });
                 }
             }
         }
         let mut is_balanced = true;
-        for groups in namesakes.values().filter(|groups| groups.len() > 1) {
+        for groups in groups_by_name.values().filter(|groups| groups.len() > 1) {
             let mut members = groups.iter().flat_map(|group| state.consumers(*group));
             let is_settled = members.all(|member| {
                 log_time.abs_diff(member.since) >= JOIN_TIME_MS && !member.is_evicted()
@@ -123,20 +140,21 @@ impl Consumers {
                 Vec::new()
             };
             is_balanced &= is_settled && share_min == 0 && transfers.is_empty();
-            self.note_last_shards(state, groups, &transfers);
+            self.record_last_shards(state, groups, &transfers);
             commands.extend(transfers);
         }
         if is_balanced {
-            self.balanced = state.revision();
+            self.balanced_revision = state.revision();
         }
         commands
     }
 
-    /// Whether a program that polls its topics in turn could wait for good if it lost its last shard of one to a member
-    /// that has none. A program that goes on polling past such a topic proves otherwise, also for its copies.
+    /// Whether balancing must leave each member its last shard. A program that polls its topics in turn could block for
+    /// good in a topic of which it has no shard. The risk is taken as absent once such a program has gone on polling
+    /// past an empty topic, because the other programs in these groups presumably run the same code.
     fn may_block(&self, state: &State, groups: &[GroupId]) -> bool {
         let members = || groups.iter().flat_map(|group| state.consumers(*group));
-        let is_idle = |member: &Node| held(state, member.id) == 0;
+        let is_idle = |member: &Node| shards_held(state, member.id) == 0;
         let has_polled = |member: &Node| {
             let poll = self.polls.get(&member.id);
             poll.is_some_and(|poll| {
@@ -157,17 +175,18 @@ impl Consumers {
             let emptied = self.emptied.get(&member.id);
             emptied.is_some_and(|emptied| emptied.has_stalled)
         };
-        let is_proven =
+        let is_safe =
             separate().all(has_polled) && separate().any(is_idle) && !separate().any(has_stalled);
-        !programs.is_empty() && !is_proven && members().any(is_idle)
+        !programs.is_empty() && !is_safe && members().any(is_idle)
     }
 
-    fn note_last_shards(&mut self, state: &State, groups: &[GroupId], transfers: &[Command]) {
+    /// Remembers the members that lose their last shard by `transfers`, in case their program then blocks.
+    fn record_last_shards(&mut self, state: &State, groups: &[GroupId], transfers: &[Command]) {
         let members = || groups.iter().flat_map(|group| state.consumers(*group));
         for transfer in transfers {
             if let Command::TransferLeader { shard, .. } = *transfer
                 && let Some(Leader { node, .. }) = state.shard(shard).and_then(|shard| shard.leader)
-                && held(state, node) == 1
+                && shards_held(state, node) == 1
                 && self.polls.get(&node).is_some_and(|poll| !poll.is_shared)
                 && let Some(giver) = members().find(|member| member.id == node)
             {
@@ -182,7 +201,8 @@ impl Consumers {
         }
     }
 
-    /// Undoes the balancing for a program that waits in an empty topic after all, unlike the one that was the proof.
+    /// Gives a member its last shard back if its program now blocks in a topic of which it has no shard. Balancing took
+    /// the shard because some program kept polling past an empty topic, but this program turns out to differ.
     fn return_last_shards(&mut self, state: &State) -> Vec<Command> {
         let polls = &self.polls;
         self.emptied.retain(|member, _| polls.contains_key(member));
@@ -191,9 +211,12 @@ impl Consumers {
         let mut commands = Vec::new();
         for (member, emptied) in &mut self.emptied {
             let polling = Vec::from_iter(emptied.program.iter().filter(is_polling).take(2));
-            if matches!(polling[..], [only] if held(state, *only) == 0)
-                && emptied.program.iter().any(|other| held(state, *other) > 0)
-                && held(state, *member) == 0
+            if matches!(polling[..], [only] if shards_held(state, *only) == 0)
+                && emptied
+                    .program
+                    .iter()
+                    .any(|other| shards_held(state, *other) > 0)
+                && shards_held(state, *member) == 0
                 && let Some(shard) = state.shard(emptied.shard)
             {
                 emptied.has_stalled = true;
@@ -203,8 +226,9 @@ impl Consumers {
         commands
     }
 
+    /// Records since when each member has kept a shard from its next holder.
     fn update_awaited(&mut self, state: &State, now: Millis) {
-        // The children of a shard that is to be deleted wait too.
+        // A shard without a next holder is awaited too if it is to be deleted, because its children wait for that.
         let is_awaited = |id: ShardId| {
             state.shard(id).is_some_and(|shard| shard.leader.is_some())
                 || state
@@ -222,15 +246,13 @@ impl Consumers {
     }
 
     /// The time for which a member is known not to have polled.
-    fn silence(&self, member: NodeId, now: Millis) -> Millis {
+    fn time_without_poll(&self, member: NodeId, now: Millis) -> Millis {
         let awaited = || {
-            Some(
-                now - self
-                    .awaited
-                    .range((member, 0)..=(member, u64::MAX))
-                    .next()?
-                    .1,
-            )
+            let (_, since) = self
+                .awaited
+                .range((member, 0)..=(member, u64::MAX))
+                .next()?;
+            Some(now - since)
         };
         self.polls
             .get(&member)
@@ -239,22 +261,24 @@ impl Consumers {
             .unwrap_or(0)
     }
 
+    /// Drains the members of a group that hold shards and have not polled within their limit, provided that another
+    /// member can take over.
     fn evict(
         &mut self,
         state: &State,
         extents: &ExtentReports,
-        silent: &BTreeSet<NodeKey>,
+        unresponsive: &BTreeSet<NodeKey>,
         group: ConsumerGroup<'_>,
         lease: Millis,
         now: Millis,
     ) -> Vec<Command> {
         let limit = group.consumption.poll_limit;
-        // A silent member may have died, so it neither takes over nor needs an eviction.
+        // An unresponsive member may have died, so it neither takes over nor needs an eviction.
         let members = state.consumers(group.id).filter(|member| {
-            !member.is_evicted() && !silent.contains(&Session::of_consumer(member).node)
+            !member.is_evicted() && !unresponsive.contains(&Session::of_consumer(member).node)
         });
         let (overdue, others): (Vec<_>, Vec<_>) =
-            members.partition(|member| self.silence(member.id, now) > limit);
+            members.partition(|member| self.time_without_poll(member.id, now) > limit);
         let mut commands = Vec::new();
         for member in overdue.into_iter().filter(|_| !others.is_empty()) {
             let shards =
@@ -263,12 +287,13 @@ impl Consumers {
                 .iter()
                 .map(|id| self.evictions.get(id).map_or(0, |past| past.count));
             let Some(count) = counts.max() else { continue };
-            // Otherwise a record that takes longer than the limit would evict one holder after another for good.
+            // The limit doubles from the second eviction at one offset on. Otherwise a record that takes longer than
+            // the limit would evict one holder after another for good.
             let limit = limit.saturating_mul(2_u64.saturating_pow(count.saturating_sub(1)));
-            if self.silence(member.id, now) <= limit && !mutant!(PollLimitStays) {
+            if self.time_without_poll(member.id, now) <= limit && !mutant!(PollLimitStays) {
                 continue;
             }
-            let forgotten = limit
+            let expires_at = limit
                 .saturating_add(lease)
                 .saturating_mul(EVICTION_MEMORY)
                 .saturating_add(now);
@@ -278,7 +303,7 @@ impl Consumers {
                     group: group.topic.id,
                     ..id
                 };
-                // An idle shard has no slow record.
+                // Only a shard with unread records counts the eviction, because an idle shard has no slow record.
                 if extents
                     .recent(state, log, now)
                     .and_then(|extent| extent.lag(offset))
@@ -290,7 +315,7 @@ impl Consumers {
                         Evictions {
                             offset,
                             count,
-                            forgotten,
+                            expires_at,
                         },
                     );
                 }
@@ -305,72 +330,14 @@ impl Consumers {
 }
 
 /// The number of shards that a member holds.
-fn held(state: &State, node: NodeId) -> u32 {
+fn shards_held(state: &State, node: NodeId) -> u32 {
     let cluster = ClusterId::CONSUMERS;
     state.node_load(NodeKey { cluster, node }).leaders
 }
 
-/// Moves the odd shards of consumer groups with one name from the busiest programs to the idlest. Members with the same
-/// alias are one program, and the shares within a topic still differ by at most one. A member keeps at least
-/// `share_min` shards.
-fn balance(state: &State, groups: &[GroupId], share_min: u32) -> Vec<Command> {
-    struct Share<'a> {
-        member: NodeId,
-        /// The alias, and the rank among the topic's members that have it.
-        program: (&'a str, usize),
-        shards: u32,
-    }
-    let mut totals = BTreeMap::new();
-    let topics = Vec::from_iter(groups.iter().map(|group| {
-        let mut ranks = BTreeMap::new();
-        Vec::from_iter(state.consumers(*group).map(|member| {
-            let rank = ranks
-                .entry(&member.alias)
-                .and_modify(|rank| *rank += 1)
-                .or_insert(0);
-            let program = (member.alias.as_str(), *rank);
-            let shards = held(state, member.id);
-            *totals.entry(program).or_insert(0) += shards;
-            Share {
-                member: member.id,
-                program,
-                shards,
-            }
-        }))
-    }));
-    let mut commands = Vec::new();
-    let average = totals.values().sum::<u32>() / totals.len().max(1) as u32;
-    // A program that has no surplus gives last, because it would need a shard in return.
-    for kept in [average + 1, average, 0] {
-        for (group, shares) in groups.iter().zip(&topics) {
-            let fewest = shares.iter().map(|share| share.shards).min();
-            let mut shares = Vec::from_iter(shares);
-            shares.sort_by_key(|share| totals[&share.program]);
-            let (takers, givers): (Vec<&Share<'_>>, Vec<_>) = shares
-                .into_iter()
-                .partition(|share| Some(share.shards) == fewest);
-            for (giver, taker) in givers.into_iter().rev().zip(takers) {
-                if giver.shards > share_min
-                    && totals[&giver.program] > kept.max(totals[&taker.program] + 1)
-                    && let Some((id, shard)) = state
-                        .claimed_shards(*group, giver.member)
-                        .find(|(_, shard)| shard.handover.is_none())
-                {
-                    commands.push(Command::transfer(id, shard, taker.member));
-                    totals.entry(giver.program).and_modify(|total| *total -= 1);
-                    totals.entry(taker.program).and_modify(|total| *total += 1);
-                }
-            }
-        }
-        if !commands.is_empty() {
-            break;
-        }
-    }
-    commands
-}
-
 impl<H: Host> Core<H> {
-    /// Takes the time since the last poll of each member of one request.
+    /// Records the time since the last poll of each member in one heartbeat request. A request with several members
+    /// comes from a subscription.
     pub fn record_polls(&self, polls: &[(NodeId, Millis)]) {
         let reported = self.host.now_ms();
         let known = &mut self.consumers.lock().polls;

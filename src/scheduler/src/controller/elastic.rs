@@ -1,4 +1,4 @@
-//! Gives the load reports to the decisions about elastic groups.
+//! Passes the load reports to `crate::scaling`, which splits and merges the shards of elastic groups.
 
 use super::{Core, Host, NotLeader};
 use crate::Command;
@@ -37,8 +37,8 @@ impl<H: Host> Core<H> {
             .and_then(|scaler| scaler.verdict(id.number)))
     }
 
-    /// The fewest bytes that follow a sealed shard on any path of its keys to an open one. A shard of unknown size
-    /// counts as empty, which keeps the sealed one.
+    /// The bytes that were written after a sealed shard, for retention by size: the least sum of sizes along any chain
+    /// of descendants to an open shard. A shard of unknown size counts as empty, which keeps the sealed shard.
     pub fn newer_bytes(&self, cluster: ClusterId, id: ShardId) -> Result<u64, NotLeader> {
         self.term().ok_or(NotLeader)?;
         let reports = self.reports(cluster);

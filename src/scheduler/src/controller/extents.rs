@@ -1,21 +1,26 @@
-//! The committed offsets of each shard, as its leader reports them. The lag of consumer groups follows from these.
+//! The range of committed offsets of each shard, as the shard's leader reports it. The lag of consumer groups follows
+//! from these ranges. Brokers also look up the offsets of a time for the center, in the same exchange.
 
 use super::{Core, Host, NotLeader};
 use crate::entity::*;
 use crate::{Reading, Session, State};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// An older report is no evidence.
+/// A report that is older than this is ignored, and a lookup that no caller has repeated for this long is dropped.
 const STALE_AFTER_MS: Millis = 10_000;
-/// A consumer can be ahead of the last report, but not for this long.
+/// A consumer's offset can be beyond the last reported end of its shard, but not for this long.
 const OVERRUN_MS: Millis = 4_000;
-/// Nor by more records than this, plus a multiple of those between the last two reports.
+/// A consumer's offset can be beyond the last reported end by this many records, plus the allowance for growth.
 const LEAD_MAX: u64 = 100;
+/// The allowance for growth, as a multiple of the records that a shard has gained between its last two reports.
 const LEAD_FACTOR: u64 = 8;
-/// Between two samples of a consumer group's lag.
+/// The time between two samples of a consumer group's lag.
 pub const LAG_INTERVAL_MS: Millis = 5_000;
+/// The samples of lag that are kept for each consumer group: a quarter of an hour.
 const LAG_SAMPLES: usize = 180;
+/// The shards that sampling reads before it releases the state's lock.
 const SHARDS_PER_LOCK: usize = 1_000;
+/// The most lookups that are remembered, so that callers cannot exhaust the Raft leader's memory.
 const LOOKUPS_MAX: usize = 10_000;
 /// The time whose offset is the end of a shard.
 pub const LATEST: Millis = Millis::MAX;
@@ -23,7 +28,7 @@ pub const LATEST: Millis = Millis::MAX;
 /// Shards, each with a Unix time whose offset is wanted.
 pub type Lookups = Vec<(ShardId, Millis)>;
 
-/// Asks for the offsets of a time.
+/// A request for the offset of a time in the shards of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TimeQuery {
     /// The topic.
@@ -35,7 +40,7 @@ pub struct TimeQuery {
 }
 
 impl TimeQuery {
-    /// Its shards, with their numbers.
+    /// The shards that the query covers, with their numbers.
     pub fn shards(self, state: &State) -> impl Iterator<Item = (u32, &Shard)> {
         state
             .numbered_from(self.group, self.only.unwrap_or(0))
@@ -43,8 +48,9 @@ impl TimeQuery {
     }
 }
 
-/// Whether the lowest lag has risen from each third of the last minute to the next.
+/// Whether a consumer group's lag is growing: its minimum has risen from each third of the last minute to the next.
 pub fn is_growing(lags: &[Option<u64>]) -> bool {
+    /// The samples in a third of a minute.
     const THIRD: usize = 4;
     let lows = lags
         .rchunks_exact(THIRD)
@@ -56,28 +62,28 @@ pub fn is_growing(lags: &[Option<u64>]) -> bool {
 /// The offsets of a shard's committed records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extent {
-    /// Of the first record that retention has left.
+    /// The offset of the first record that retention has left.
     pub start: u64,
-    /// After the last record.
+    /// The offset after the last record.
     pub end: u64,
     /// The lowest offset that the shard is taken not to have, even if it has grown since the report.
     pub overrun: Option<u64>,
 }
 
-/// By shard.
+/// The committed offsets of each shard.
 pub type Extents = BTreeMap<ShardId, Extent>;
 
 /// The leader's records that each follower lacks, by shard.
 pub type FollowerLags = BTreeMap<ShardId, BTreeMap<NodeId, u64>>;
 
-/// A broker's report, or the part of it about one shard.
+/// A broker's report of its offsets, or the part of that report about one shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Offsets {
-    /// Of the shards that it leads.
+    /// The committed offsets of the shards that the broker leads.
     pub extents: Extents,
-    /// As far as it knows them.
+    /// The lags of the followers of the shards that the broker leads, as far as the broker knows them.
     pub lags: FollowerLags,
-    /// The results of [`Lookups`].
+    /// The offsets that the broker has found for its [`Lookups`], by shard and time.
     pub found: BTreeMap<(ShardId, Millis), u64>,
 }
 
@@ -91,25 +97,29 @@ impl Extent {
     }
 }
 
+/// The brokers' reports of their offsets, and what the Raft leader derives from them.
 #[derive(Debug, Default)]
 pub(super) struct ExtentReports {
-    /// Each broker's report, and when it has arrived.
+    /// Each broker's last report, with the time of its arrival.
     brokers: BTreeMap<NodeKey, (Millis, Offsets)>,
-    /// The committed offsets that no report of their shard has reached, and since when.
+    /// The offsets that consumers have committed beyond the reported end of a shard, each with the time since when.
     ahead: BTreeMap<(ShardId, u64), Millis>,
+    /// The samples of each consumer group's lag, oldest first.
     lags: BTreeMap<GroupId, Vec<Option<u64>>>,
     lookups: BTreeMap<TimeQuery, Lookup>,
 }
 
+/// A [`TimeQuery`] that the shards' leaders are asked to look up.
 #[derive(Debug, Default)]
 struct Lookup {
-    asked: Millis,
-    /// By shard number.
+    /// When a caller last repeated the query.
+    requested_at: Millis,
+    /// The offsets that the leaders have found so far, by shard number.
     found: BTreeMap<u32, u64>,
 }
 
 impl ExtentReports {
-    /// From a report of the current leader that is younger than `age`.
+    /// The extent of a shard, if its current leader has reported it less than `age` ago.
     fn of(&self, state: &State, id: ShardId, now: Millis, age: Millis) -> Option<Extent> {
         let (received, reported) = self.brokers.get(&NodeKey {
             cluster: state.group(id.group)?.cluster,
@@ -125,6 +135,7 @@ impl ExtentReports {
         Some(extent)
     }
 
+    /// The extent of a shard, unless its leader's report is stale.
     pub(super) fn recent(&self, state: &State, id: ShardId, now: Millis) -> Option<Extent> {
         self.of(state, id, now, STALE_AFTER_MS)
     }
@@ -135,8 +146,8 @@ impl ExtentReports {
 }
 
 impl<H: Host> Core<H> {
-    /// Samples the lag of each consumer group; call it every [`LAG_INTERVAL_MS`]. It locks the state for only a few
-    /// shards at a time, so it delays neither commands nor passes.
+    /// Samples the lag of each consumer group; call it every [`LAG_INTERVAL_MS`]. Sampling locks the state for only a
+    /// few shards at a time, so it delays neither commands nor passes.
     pub fn sample_lags(&self) -> Result<(), NotLeader> {
         self.term().ok_or(NotLeader)?;
         let now = self.host.now_ms();
@@ -147,7 +158,7 @@ impl<H: Host> Core<H> {
                 .retain(|_, (received, _)| now < *received + STALE_AFTER_MS);
             reports
                 .lookups
-                .retain(|_, lookup| now < lookup.asked + STALE_AFTER_MS);
+                .retain(|_, lookup| now < lookup.requested_at + STALE_AFTER_MS);
             reports
                 .lags
                 .retain(|group, _| state.group(*group).is_some());
@@ -175,7 +186,8 @@ impl<H: Host> Core<H> {
                         if let Some((offset, extent)) = offset.zip(extent)
                             && offset > extent.end
                         {
-                            // An offset that goes on rising stays beyond an earlier one.
+                            // Keep an earlier offset that is still beyond the end, or a rising offset would restart the
+                            // time with every sample.
                             let mut earlier =
                                 reports.ahead.range((log, extent.end + 1)..=(log, offset));
                             let (key, since) = earlier
@@ -195,7 +207,7 @@ impl<H: Host> Core<H> {
         Ok(())
     }
 
-    /// Replaces a broker's report, unless its registration has ended. Returns what it is to look up.
+    /// Replaces a broker's report, unless its registration has ended. Returns the times that the broker is to look up.
     pub fn record_extents(
         &self,
         session: Session,
@@ -244,8 +256,8 @@ impl<H: Host> Core<H> {
         Ok(wanted)
     }
 
-    /// Has the leaders of a topic look up a time, and returns the offsets that are known so far, by shard number. For
-    /// [`LATEST`], these are the ends that were reported while the caller has `waited`.
+    /// Asks the leaders of a topic to look up a time, and returns the offsets that are known so far, by shard number.
+    /// For [`LATEST`], the offsets are the ends that were reported in the time that the caller has `waited`.
     pub fn offsets_at(
         &self,
         query: TimeQuery,
@@ -260,7 +272,7 @@ impl<H: Host> Core<H> {
                 reports.lookups.pop_first();
             }
             let lookup = reports.lookups.entry(query).or_default();
-            lookup.asked = now;
+            lookup.requested_at = now;
             if time != LATEST {
                 return lookup.found.clone();
             }
@@ -307,7 +319,7 @@ impl<H: Host> Core<H> {
         }))
     }
 
-    /// Like [`Core::extents`], for some shards.
+    /// What the current leaders have lately reported about some shards.
     pub fn extents_of(&self, shards: &[ShardId]) -> Result<Extents, NotLeader> {
         self.term().ok_or(NotLeader)?;
         let now = self.host.now_ms();

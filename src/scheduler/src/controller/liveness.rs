@@ -1,11 +1,11 @@
-//! Broker failure detection. Runs in memory on the Raft leader and does no I/O: callers pass in monotonic time in
+//! Broker failure detection. It runs in memory on the Raft leader and does no I/O: callers pass in monotonic time in
 //! milliseconds. Its conclusions take effect only once they are committed to the log.
 //!
 //! From a heartbeat to a failover:
 //!
 //! 1. [`Sessions::record_heartbeat`] records a heartbeat and renews the broker's lease.
 //! 2. [`super::Core::pass`] calls [`Sessions::check`]. A broker that has missed heartbeats for half a lease is
-//!    probed; one whose lease has expired is reported for fencing.
+//!    probed; a broker whose lease has expired is reported for fencing.
 //! 3. [`crate::checkers()`] turns the report into `FenceNode`, and on later passes into `ElectBatch` and
 //!    `ShrinkBatch` commands, which elect new leaders and shrink the ISRs when they are applied.
 //!
@@ -49,7 +49,7 @@ pub struct Heartbeat {
     pub applied_revision: u64,
     /// Configuration version that the broker has applied.
     pub config_version: u64,
-    /// Reported to administrators; not used for failure detection.
+    /// The broker's resource usage, which is shown to administrators and not used for failure detection.
     pub load: Load,
 }
 
@@ -71,20 +71,20 @@ pub struct Load {
 /// The response to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeartbeatAck {
-    /// How long the broker may lead, counted from when it sent the heartbeat. 0: it must not lead.
+    /// How long the broker may lead, counted from when it sent the heartbeat. With 0, the broker must not lead.
     pub lease_ms: u64,
     /// The broker's state.
     pub state: NodeState,
-    /// Number of shards that it leads.
+    /// Number of shards that the broker leads.
     pub leaders: u32,
-    /// Newest version of its configuration.
+    /// Newest version of the broker's configuration.
     pub config_version: u64,
 }
 
 /// A broker's last heartbeat. Known only to the Raft leader; not replicated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastHeartbeat {
-    /// Time since that heartbeat, in milliseconds.
+    /// Time since the broker's session was last renewed, in milliseconds.
     pub silent_ms: u64,
     /// The heartbeat.
     pub heartbeat: Heartbeat,
@@ -100,7 +100,7 @@ pub struct LivenessReport {
     pub caught_up: Vec<Session>,
     /// Brokers to probe for connectivity, because they have sent no heartbeat for half a lease.
     pub probes: Vec<Session>,
-    /// Serving brokers that have sent no heartbeat for half a lease, including the expired ones.
+    /// Serving brokers that have sent no heartbeat for half a lease, including the expired brokers.
     pub silent: BTreeSet<NodeKey>,
     /// Deposed leaders, each with the revision up to which it is known to have stepped down.
     pub stepped_down: Vec<(Session, u64)>,
@@ -122,6 +122,7 @@ pub struct Sessions {
     handovers: PendingHandovers,
 }
 
+/// The lease and the last heartbeat of one registration of a broker.
 #[derive(Clone, Copy, Debug)]
 struct BrokerSession {
     info: BrokerInfo,
@@ -129,8 +130,8 @@ struct BrokerSession {
     info_revision: u64,
     /// When the current liveness was first observed.
     state_since: u64,
-    /// How long the broker had already been in that state by then. Only this offset comes from log time, which runs
-    /// slow while it is ahead of the clock.
+    /// How long the broker had already had its liveness at `state_since`. Only this offset comes from log time, which
+    /// runs slow while it is ahead of the clock.
     state_offset: u64,
     /// Time of the last heartbeat that renewed the session, or of the session's start.
     renewed_at: u64,
@@ -141,18 +142,22 @@ struct BrokerSession {
     /// When the last lease of any earlier incarnation expires.
     earlier_until: u64,
     probe: Probe,
-    /// Reported for fencing: heartbeats no longer renew the lease, so a late one cannot race with the fence.
+    /// Whether the broker was reported for fencing. Heartbeats then no longer renew the lease, so a late heartbeat
+    /// cannot race with the fence.
     pending_fence: bool,
-    /// A new process has tried to register since the last heartbeat.
+    /// Whether a new process of the broker has tried to register since the last heartbeat.
     restarted: bool,
 }
 
+/// The center's attempt to connect to a broker that has missed heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Probe {
     NotStarted,
     Pending,
-    /// Whether the broker accepted a connection.
-    Done(bool),
+    /// The broker accepted a connection, so it may only be slow, and gets a grace period.
+    Accepted,
+    /// The center could not connect to the broker.
+    Failed,
 }
 
 impl Sessions {
@@ -168,8 +173,8 @@ impl Sessions {
         }
     }
 
-    /// Stall detector; call it more often than every [`STALL_MS`]. A longer gap means that this process was paused or
-    /// starved and could not receive heartbeats, so the gap does not count against any broker.
+    /// Detects stalls of this member; call it more often than every [`STALL_MS`]. A longer gap means that this process
+    /// was paused or starved and could not receive heartbeats, so the gap does not count against any broker.
     pub fn tick(&mut self, now: u64) {
         let stalled = now.saturating_sub(self.last_tick.replace(now).unwrap_or(now));
         if stalled > STALL_MS {
@@ -299,7 +304,11 @@ impl Sessions {
             && broker.info.epoch == session.epoch
             && broker.probe == Probe::Pending
         {
-            broker.probe = Probe::Done(accepts);
+            broker.probe = if accepts {
+                Probe::Accepted
+            } else {
+                Probe::Failed
+            };
         }
     }
 
@@ -330,8 +339,8 @@ impl Sessions {
                 }
                 continue;
             }
-            let is_silent = broker.pending_fence || elapsed > self.config.lease_ms / 2;
-            if is_silent && liveness == Liveness::Serving && !mutant!(ElectsSilent) {
+            let is_unresponsive = broker.pending_fence || elapsed > self.config.lease_ms / 2;
+            if is_unresponsive && liveness == Liveness::Serving && !mutant!(ElectsSilent) {
                 report.silent.insert(*key);
             }
             if broker.pending_fence {
@@ -364,7 +373,7 @@ impl Sessions {
         heartbeat.map_or(0, |heartbeat| heartbeat.applied_revision)
     }
 
-    /// The last heartbeat of each broker of a cluster that has sent one in this term.
+    /// The last heartbeat of each broker of a cluster that has sent a heartbeat in this term.
     pub fn contacts(&self, cluster: ClusterId, now: u64) -> Vec<LastHeartbeat> {
         let brokers = self
             .brokers
@@ -418,7 +427,8 @@ impl BrokerSession {
         }
     }
 
-    /// Assumes a full lease: the previous Raft leader may have just granted one to this or an earlier incarnation.
+    /// Starts a session with a full lease, because the previous Raft leader may have just granted a lease to this or an
+    /// earlier incarnation.
     fn new(info: BrokerInfo, revision: u64, now: u64, config: &LivenessConfig) -> BrokerSession {
         let leased_until = now + config.lease_ms + config.drift_ms;
         BrokerSession {
@@ -457,10 +467,10 @@ impl BrokerSession {
     fn timeout(&self, config: &LivenessConfig) -> u64 {
         let lease = config.lease_ms + config.drift_ms;
         match self.probe {
-            // A probe would reach the new process, so it proves nothing about the old one.
+            // A probe would reach the new process, so it proves nothing about the old process.
             _ if self.restarted => lease,
-            Probe::Done(true) | Probe::Pending => lease + config.probe_ms,
-            Probe::Done(false) | Probe::NotStarted => lease,
+            Probe::Accepted | Probe::Pending => lease + config.probe_ms,
+            Probe::Failed | Probe::NotStarted => lease,
         }
     }
 }

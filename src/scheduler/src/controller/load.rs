@@ -8,10 +8,11 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// The load reports of one cluster, and what has been derived from them.
 #[derive(Default)]
 pub(super) struct ClusterReports {
     reports: Reports,
-    /// Has a lock of its own, because sampling and planning are slow.
+    /// The balancer has a lock of its own, because sampling and planning are slow.
     balancer: Arc<Mutex<Balancer>>,
     latest: Option<Arc<Sample>>,
 }
@@ -25,7 +26,8 @@ pub struct Sample {
 }
 
 impl<H: Host> Core<H> {
-    /// Records a broker's report. Returns whether it was recorded; a partial one may need a full one first.
+    /// Records a broker's load report. Returns false if the report is partial and the broker has to send a full report
+    /// first.
     pub fn record_report(
         &self,
         session @ Session { node: key, epoch }: Session,
@@ -46,13 +48,18 @@ impl<H: Host> Core<H> {
         }))
     }
 
-    /// How often each cluster with load reports is to be sampled. Forgets the reports of deleted clusters.
+    /// How often each cluster with load reports is to be sampled. Drops the reports of deleted clusters.
     pub fn sample_intervals(&self) -> BTreeMap<ClusterId, Millis> {
         let intervals: BTreeMap<_, _> = self.host.read(|state| {
             let interval = |id| Some((id, state.cluster_load(id)?.settings.report_interval_ms));
-            (state.clusters().filter_map(|cluster| interval(cluster.id))).collect()
+            state
+                .clusters()
+                .filter_map(|cluster| interval(cluster.id))
+                .collect()
         });
-        (self.loads.lock()).retain(|cluster, _| intervals.contains_key(cluster));
+        self.loads
+            .lock()
+            .retain(|cluster, _| intervals.contains_key(cluster));
         intervals
     }
 
@@ -67,12 +74,14 @@ impl<H: Host> Core<H> {
         });
         // The term may have changed meanwhile, and with it the balancer.
         let mut loads = self.loads.lock();
-        let known = loads.get_mut(&cluster);
-        let known = known.filter(|known| Arc::ptr_eq(&known.balancer, &shared))?;
+        let known = loads
+            .get_mut(&cluster)
+            .filter(|known| Arc::ptr_eq(&known.balancer, &shared))?;
         let previous = known.latest.replace(Arc::clone(&sample));
+        // The lock is released first, because freeing a large sample takes time.
         drop((loads, previous));
-        let (_, chronic) = self.unplannable(cluster);
-        let mut commands = balancer.decide(&sample.snapshot.without(&chronic));
+        let chronic_jobs = self.exclusions(cluster).chronic_jobs;
+        let mut commands = balancer.decide(&sample.snapshot.without(&chronic_jobs));
         commands.retain_mut(|command| {
             let Command::StoreLoadPlan(new) = command else {
                 return true;
@@ -84,6 +93,7 @@ impl<H: Host> Core<H> {
         Some(commands)
     }
 
+    /// The current load reports of a cluster.
     pub(super) fn reports(&self, cluster: ClusterId) -> Reports {
         self.loads
             .lock()
@@ -118,12 +128,18 @@ impl<H: Host> Core<H> {
     pub(super) fn figures(&self, cluster: ClusterId) -> Figures {
         match self.last_sample(cluster) {
             Some(sample) => Figures::Sampled(Arc::clone(&sample.snapshot)),
-            None if self.host.read(|it| it.cluster_load(cluster).is_some()) => Figures::Awaited,
+            None if self
+                .host
+                .read(|state| state.cluster_load(cluster).is_some()) =>
+            {
+                Figures::Awaited
+            }
             None => Figures::Unmeasured,
         }
     }
 
-    /// See [`State::restricted`](crate::State::restricted).
+    /// Restricts a plan to the moves that keep their targets within the watermarks; see
+    /// [`State::restricted`](crate::State::restricted).
     pub fn within_watermarks(&self, plan: NewPlan) -> Result<Option<NewPlan>, Rejection> {
         let figures = self.figures(plan.cluster);
         self.host.read(|state| state.restricted(&figures, plan))
@@ -140,14 +156,17 @@ impl<H: Host> Core<H> {
             let brokers: Vec<NodeId> = state.nodes(cluster).map(|broker| broker.id).collect();
             Some((Layout::of(state, cluster, now)?, brokers))
         })?;
-        // Dropping the moves to them afterwards would leave the rest of a plan without its purpose.
-        layout.leave_out(&self.unplannable(cluster).0);
+        // Avoided brokers are left out before planning. Dropping the moves to them afterwards would leave the rest of a
+        // plan without its purpose.
+        layout.leave_out(&self.exclusions(cluster).brokers);
         layout.restarted = self.with_health(cluster, |health, _| {
             health.shards.select(|shard| !shard.is_trusted())
         });
         let mut loads = self.loads.lock();
         let known = loads.entry(cluster).or_default();
-        (known.reports).retain(|broker| brokers.binary_search(&broker).is_ok());
+        known
+            .reports
+            .retain(|broker| brokers.binary_search(&broker).is_ok());
         Some((layout, known.reports.clone(), Arc::clone(&known.balancer)))
     }
 }

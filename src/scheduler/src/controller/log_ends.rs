@@ -1,5 +1,5 @@
 //! Log ends that brokers report for shards without an acting leader, held in memory on the Raft leader as input for
-//! unclean elections and for `succession`. Brokers repeat their reports, so a new Raft leader receives them again.
+//! unclean elections and for `elections`. Brokers repeat their reports, so a new Raft leader receives them again.
 //!
 //! A log does not shrink without a leader, so a report stays valid until the leader epoch changes.
 
@@ -7,9 +7,9 @@ use crate::entity::{Node, NodeId, NodeKey, ShardId};
 use crate::{LogReport, Recovery, Session, State};
 use std::collections::BTreeMap;
 
-/// The time between two scans grows by a millisecond for each shard with reports, up to this.
+/// The longest time between two scans. Below this limit, the time is a millisecond for each shard with reports.
 const SCAN_INTERVAL_MAX_MS: u64 = 1_000;
-/// Most recoveries per scan: each takes a command and delays other commands.
+/// The most unclean elections per scan, because each takes a command and delays other commands.
 const DECISIONS_MAX: usize = 256;
 /// How long a shard waits after a restore for brokers that received its replicas after the backup.
 const CLAIM_WAIT_MS: u64 = 5_000;
@@ -31,21 +31,22 @@ pub struct LogEnd {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Position {
     pub(super) last_epoch: u64,
-    /// 0 if the log is empty or its end is unknown.
+    /// The offset after the last record; 0 if the log is empty or its end is unknown.
     pub(super) end: u64,
 }
 
-/// The reports received, by shard.
+/// The log ends that brokers have reported, by shard.
 #[derive(Debug, Default)]
 pub struct LogEnds {
     shards: BTreeMap<ShardId, ReportedEnds>,
     last_scan: u64,
 }
 
+/// The log ends reported for one shard in one leader epoch.
 #[derive(Debug, Default)]
 struct ReportedEnds {
     /// When the first report arrived.
-    since: u64,
+    first_report_at: u64,
     leader_epoch: u64,
     reports: Vec<LogReport>,
     /// When each broker's report arrived.
@@ -69,7 +70,7 @@ impl LogEnds {
             let reported = self.shards.entry(log.shard).or_default();
             if reported.leader_epoch != log.leader_epoch {
                 *reported = ReportedEnds {
-                    since: now,
+                    first_report_at: now,
                     leader_epoch: log.leader_epoch,
                     ..ReportedEnds::default()
                 };
@@ -106,9 +107,10 @@ impl LogEnds {
 
     /// The reports of a leaderless shard's replicas that could lead now.
     pub fn of(&self, state: &State, shard: ShardId) -> Vec<LogReport> {
-        let reported = self.shards.get(&shard);
-        let reported =
-            reported.filter(|reported| is_leaderless_in_epoch(state, shard, reported.leader_epoch));
+        let reported = self
+            .shards
+            .get(&shard)
+            .filter(|reported| is_leaderless_in_epoch(state, shard, reported.leader_epoch));
         reported.map_or(Vec::new(), |reported| {
             state.valid_reports(shard, &reported.reports)
         })
@@ -125,9 +127,9 @@ impl LogEnds {
         self.shards
             .retain(|shard, reported| is_leaderless_in_epoch(state, *shard, reported.leader_epoch));
         let due = self.shards.iter().filter_map(|(shard, reported)| {
-            let elapsed = now.saturating_sub(reported.since);
+            let elapsed = now.saturating_sub(reported.first_report_at);
             let waited = elapsed >= wait;
-            // Empty logs may mean that all replicas have moved, so they get the whole wait.
+            // After a restore, empty logs may mean that all replicas have moved, so they get the whole wait.
             let has_records = reported.reports.iter().any(|report| report.end > 0);
             let is_settled = waited || has_records && elapsed >= CLAIM_WAIT_MS;
             if !is_settled && state.shard(*shard)?.is_unverified() {
@@ -144,13 +146,14 @@ impl LogEnds {
         });
         let due: Vec<Recovery> = due.take(DECISIONS_MAX).collect();
         if due.len() == DECISIONS_MAX {
-            // There may be more, so do not delay the next scan.
+            // More elections may be due, so do not delay the next scan.
             self.last_scan = 0;
         }
         due
     }
 }
 
+/// Whether a shard is in `leader_epoch`, and has no leader or is in a handover that compares logs.
 fn is_leaderless_in_epoch(state: &State, shard: ShardId, leader_epoch: u64) -> bool {
     let known = state.shard(shard);
     known.is_some_and(|known| {

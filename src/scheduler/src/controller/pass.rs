@@ -1,9 +1,9 @@
-//! One pass of the controller: from what it has observed to the commands that are due.
+//! One reconcile pass of the controller: from what the Raft leader has observed to the commands that are due.
 
 use super::health::Health;
 use super::liveness::{BrokerSnapshot, LivenessReport};
 use super::restart::{self, Restart, Turn};
-use super::{Core, Host, failover, failsafe, succession};
+use super::{Core, Host, elections, failover, failsafe};
 use crate::entity::{Liveness, Millis, NodeKey};
 use crate::load::Figures;
 use crate::mutation::mutant;
@@ -15,21 +15,25 @@ use std::collections::BTreeSet;
 pub struct Pass {
     /// Commands to propose, in order. [`Command::SetSuspicion`] needs data format 3, and may be left out.
     pub commands: Vec<Command>,
-    /// How long ago the fault behind the newest of those began; `None` if it may be older than this term.
+    /// The age of the fault behind the newest [`Command::SetSuspicion`]; `None` if there is no such command, or the
+    /// fault may be older than this term.
     pub fault_age_ms: Option<Millis>,
     /// Brokers to probe, each with its addresses. [`Core::probed`] takes the results.
     pub probes: Vec<(Session, Vec<String>)>,
 }
 
-/// What follows from the health of all clusters.
+/// The commands and probes that follow from the health of all clusters.
 #[derive(Default)]
 struct Findings {
+    /// The changes of the brokers' replicated suspicions.
     suspicions: Vec<Command>,
-    /// When the evidence for the newest verdict began; `None` if the faults may be older than this term.
+    /// When the evidence for the newest suspicion began; `None` if the faults may be older than this term.
     fault_since: Option<Millis>,
+    /// New leaders for the shards that cannot commit under a suspect leader.
     stuck_elections: Vec<LeaderChoice>,
-    /// Of failing shards, and of canaries.
+    /// The leadership transfers of failing shards and of canaries.
     transfers: Vec<Command>,
+    /// The brokers that the center should try to connect to, to find unreachable leaders.
     probes: Vec<NodeKey>,
 }
 
@@ -64,11 +68,12 @@ impl<H: Host> Core<H> {
                     .away
                     .values()
                     .filter(|away| **away < self.settings.freeze.window_ms);
-                let most = (state.nodes.iter().count() * self.settings.freeze.percent as usize)
+                let fences_max = (state.nodes.iter().count()
+                    * self.settings.freeze.percent as usize)
                     .div_ceil(100);
                 observed
                     .expired
-                    .truncate(most.saturating_sub(recent.count()));
+                    .truncate(fences_max.saturating_sub(recent.count()));
             }
             let mut pass = self.decide(state, observed, &turns);
             pass.probes.extend(report.probes.into_iter().map(|session| {
@@ -86,6 +91,7 @@ impl<H: Host> Core<H> {
         })
     }
 
+    /// Runs each part of the controller, and puts their commands into the order in which they must be proposed.
     fn decide(&self, state: &State, mut observed: Observations, turns: &[Turn]) -> Pass {
         let now = self.host.now_ms();
         let mut health = self.health.lock();
@@ -102,8 +108,8 @@ impl<H: Host> Core<H> {
         self.copies.lock().update(state, &observed, now);
         let wait_ms = self.settings.position_wait_ms;
         let mut failsafe = self.failsafe.lock();
-        let inputs = succession::Inputs {
-            vacant: &failsafe.survey(state, now),
+        let inputs = elections::Inputs {
+            vacant: &failsafe.find_vacancies(state, now),
             state,
             observed: &observed,
             log_ends: &log_ends,
@@ -112,13 +118,13 @@ impl<H: Host> Core<H> {
             wait_ms,
             log_time,
         };
-        let successions = self.successions.lock().decide(&inputs);
-        observed.compared = successions.compared;
+        let elections = self.elections.lock().decide(&inputs);
+        observed.compared = elections.compared;
         let findings =
-            self.evaluate_clusters(state, &mut health, &mut observed, &successions.slow, turns);
-        // The verdicts come first, so that no election repeats a choice that has just failed.
+            self.evaluate_clusters(state, &mut health, &mut observed, &elections.slow, turns);
+        // The suspicions come first, so that no election repeats a choice that has just failed.
         let mut commands = findings.suspicions;
-        let choices = [successions.choices, findings.stuck_elections].concat();
+        let choices = [elections.choices, findings.stuck_elections].concat();
         commands.extend(
             choices
                 .chunks(BATCH_MAX)
@@ -128,7 +134,7 @@ impl<H: Host> Core<H> {
         commands.extend(
             checked
                 .into_iter()
-                .filter(|command| !succession::deposes(state, command, &successions.resting)),
+                .filter(|command| !elections::deposes(state, command, &elections.backed_off)),
         );
         commands.extend(isr_shrinks);
         commands.extend(findings.transfers);
@@ -137,14 +143,14 @@ impl<H: Host> Core<H> {
         let inputs = failsafe::Inputs {
             state,
             log_ends: &log_ends,
-            silent: &observed.silent,
-            applied: &|key| self.sessions.lock().applied_revision(key),
+            unresponsive: &observed.silent,
+            applied_revision: &|key| self.sessions.lock().applied_revision(key),
             now,
         };
-        failsafe.restrain(&inputs, &mut commands);
+        failsafe.filter_commands(&inputs, &mut commands);
         self.removals
             .lock()
-            .restrain(state, &health.reports, now, &mut commands);
+            .filter_commands(state, &health.reports, now, &mut commands);
         commands.extend(self.consumers.lock().decide(
             state,
             &self.extents.lock(),
@@ -176,7 +182,7 @@ impl<H: Host> Core<H> {
         }
     }
 
-    /// Judges the brokers, fails shards over, and advances the rolling restarts.
+    /// Updates the states of each cluster's brokers, fails shards over, and advances the rolling restarts.
     fn evaluate_clusters(
         &self,
         state: &State,
@@ -226,6 +232,7 @@ impl<H: Host> Core<H> {
                 }
                 None => previous.filter(|restart| restart.has_failing_jobs(health, evidence)),
             };
+            // A failing job must not displace others now, because each of those could start the new version.
             if restart.as_ref().is_some_and(Restart::holds_jobs) {
                 observed.stranded.retain(|id, _| !evidence.contains(*id));
             }
@@ -234,8 +241,8 @@ impl<H: Host> Core<H> {
         findings
     }
 
-    /// Checks broker liveness against the current `state`. With an older state, a broker that was just removed would
-    /// not be tracked as one that may still act as a shard leader.
+    /// Checks broker liveness against the current `state`. With an older state, the sessions would not know that a
+    /// broker that was just removed may still act as a shard leader.
     fn check_liveness(&self, term: u64, state: &State) -> Option<LivenessReport> {
         let is_current = self.sessions.lock().is_current(state);
         let snapshot = (!is_current).then(|| BrokerSnapshot::take(state));

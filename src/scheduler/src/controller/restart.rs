@@ -346,7 +346,7 @@ impl<H: Host> Core<H> {
         }
     }
 
-    /// What the turn of a registration is waiting for, for people.
+    /// Describes for people what the turn of a registration is waiting for.
     pub fn awaited(&self, broker: Session) -> String {
         let NodeKey { cluster, node } = broker.node;
         let mut text = match self.phase(broker) {

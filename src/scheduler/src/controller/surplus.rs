@@ -1,5 +1,7 @@
-//! A surplus replica may have the last readable copy of a record. It stays until a leader of the broker library has
-//! read its own log. A move needs no such check, because its copy reads that log.
+//! Delays the removal of replicas from brokers that are built on the library, `placement-broker`.
+//!
+//! A surplus replica may have the last readable copy of a record, so it stays until the shard's leader has read its own
+//! log. A move needs no such check, because copying to the new replica reads that log.
 //!
 //! A deposed leader of the library keeps its replica and its place in the ISR while it commits its last appends.
 
@@ -9,16 +11,17 @@ use crate::{Command, Session, State};
 use input::detail::Detail;
 use std::collections::BTreeMap;
 
-/// Within this time of a new term, a broker that reports has done so, or has given up its lease.
+/// Within this time of a new term, a broker that sends shard reports has sent one, or has given up its lease.
 const FIRST_REPORT_MS: Millis = 20_000;
 
-/// The revision at which each removal was first due.
+/// The revision at which each removal of a surplus replica was first due. Only a report from after that revision shows
+/// whether the leader has noticed the surplus and is verifying its log.
 #[derive(Debug, Default)]
 pub(super) struct Removals(BTreeMap<OperatorId, u64>);
 
 impl Removals {
-    /// Takes the removals that have to wait out of a pass.
-    pub(super) fn restrain(
+    /// Takes the removals that have to wait out of the `commands` of a pass.
+    pub(super) fn filter_commands(
         &mut self,
         state: &State,
         reports: &Reports,
@@ -52,7 +55,8 @@ impl Removals {
     }
 }
 
-/// The `deposed` brokers lose leaderships in this pass.
+/// Whether a command would take a replica or its place in the ISR from a library broker that is still handing a
+/// leadership over. The `deposed` brokers lose leaderships in this pass. `None` if the command takes neither.
 fn disturbs_handover(state: &State, command: &Command, deposed: &[NodeKey]) -> Option<bool> {
     let node = match command {
         Command::ShrinkBatch { node, .. } => *node,

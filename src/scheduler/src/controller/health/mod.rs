@@ -54,7 +54,8 @@ pub(super) struct ClusterHealth {
     pub shards: Shards,
     pub replicas: replicas::Replicas,
     pub brokers: Brokers,
-    /// See [`Readiness::taken_from`].
+    /// The brokers that have handed each shard over since the shard last worked. A rolling restart waits for such
+    /// shards.
     pub taken_from: BTreeMap<ShardId, BTreeSet<NodeId>>,
 }
 

@@ -9,7 +9,7 @@ use crate::entity::{ClusterId, Liveness, NodeKey};
 pub struct ExpiredLease {
     /// The broker.
     pub session: Session,
-    /// Whether `fence_percent` is holding back its fence. Only leaders of version 0.3.0 or older do that.
+    /// Whether `fence_percent` is holding back the broker's fence. Only Raft leaders of version 0.3.0 or older do that.
     pub frozen: bool,
 }
 
@@ -30,7 +30,8 @@ impl Sessions {
         expired_leases.collect()
     }
 
-    /// Notes that a new process of this broker tried to register. The old one is fenced as soon as its lease expires.
+    /// Records that a new process of this broker tried to register. The old process is then fenced as soon as its lease
+    /// expires, without a grace period.
     pub fn restarted(&mut self, key: NodeKey) {
         if let Some(broker) = self.brokers.get_mut(&key) {
             broker.restarted = true;

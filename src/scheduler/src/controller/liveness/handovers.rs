@@ -1,5 +1,5 @@
 //! Tracks leaders that were deposed while they still held a lease. The new leader of a shard starts only after the old
-//! one has applied the change or lost its lease.
+//! leader has applied the change or lost its lease.
 
 use super::{Heartbeat, LivenessConfig, Sessions};
 use crate::Session;
@@ -17,14 +17,14 @@ pub(super) struct PendingHandovers(BTreeMap<(NodeKey, NodeEpoch), PendingHandove
 
 #[derive(Clone, Copy, Debug)]
 struct PendingHandover {
-    /// The first revision that took a shard from it.
+    /// The first revision that took a shard from the deposed leader.
     revision: u64,
-    /// When this member started waiting.
+    /// When this member started to wait for the deposed leader.
     since: u64,
 }
 
 impl PendingHandovers {
-    /// Replaces the pending handovers with those of a snapshot, keeping the start time of unchanged ones.
+    /// Replaces the pending handovers with those of a snapshot. An unchanged handover keeps its start time.
     pub(super) fn update(&mut self, deposed: Vec<(Session, u64)>, now: u64) {
         let old = std::mem::take(&mut self.0);
         let pending = deposed
@@ -46,7 +46,7 @@ impl PendingHandovers {
         now: u64,
         config: &LivenessConfig,
     ) -> bool {
-        // A consumer has its poll limit instead.
+        // A consumer keeps its lease while it finishes a record. Its poll limit bounds that time instead.
         if heartbeat.session.node.cluster == ClusterId::CONSUMERS && !mutant!(ConsumersStepDown) {
             return true;
         }
@@ -63,10 +63,11 @@ impl PendingHandovers {
 }
 
 impl Sessions {
-    /// A deposed leader has seen the changes up to `revision`, and is busy stopping. It keeps its lease meanwhile.
+    /// Records that a deposed leader has seen the changes up to `revision`, and is busy stopping. The wait for that
+    /// leader starts over, so it keeps its lease meanwhile.
     pub fn extend_handover(&mut self, Session { node, epoch }: Session, revision: u64, now: u64) {
         let pending = self.handovers.0.get_mut(&(node, epoch));
-        if let Some(pending) = pending.filter(|it| it.revision <= revision) {
+        if let Some(pending) = pending.filter(|pending| pending.revision <= revision) {
             pending.since = now;
         }
     }
@@ -91,21 +92,23 @@ impl Sessions {
         stepped_down.collect()
     }
 
+    /// The revision up to which a registration no longer acts on leaderships that were taken from it; `u64::MAX` once
+    /// it can hold no lease.
     fn stepped_down_through(&self, session: Session, now: u64) -> u64 {
-        let once = |over: bool| if over { u64::MAX } else { 0 };
+        let all_if = |over: bool| if over { u64::MAX } else { 0 };
         let Some(broker) = self.brokers.get(&session.node) else {
             return u64::MAX;
         };
         if broker.info.epoch != session.epoch {
-            return once(now >= broker.earlier_until);
+            return all_if(now >= broker.earlier_until);
         }
         match broker.info.liveness {
-            // Missed heartbeats prove nothing until the fence: the next one may still renew the lease.
+            // Missed heartbeats prove nothing until the fence: the next heartbeat may still renew the lease.
             Liveness::Serving => broker
                 .heartbeat
                 .map_or(0, |heartbeat| heartbeat.applied_revision),
             Liveness::Fenced => u64::MAX,
-            Liveness::Registered | Liveness::Removed => once(now >= broker.leased_until),
+            Liveness::Registered | Liveness::Removed => all_if(now >= broker.leased_until),
         }
     }
 }

@@ -15,13 +15,14 @@ pub(super) struct BrokerInfo {
     pub(super) is_evicted: bool,
 }
 
-/// The [`BrokerInfo`] of every broker at one revision. Taken before the sessions are locked, so heartbeats do not wait.
+/// The [`BrokerInfo`] of every broker at one revision. A snapshot is taken before the sessions are locked, so that
+/// heartbeats do not wait for it.
 #[derive(Clone, Debug)]
 pub struct BrokerSnapshot {
     pub(super) revision: u64,
-    /// Sorted by key.
+    /// The brokers of all clusters, sorted by key.
     pub(super) brokers: Vec<(NodeKey, BrokerInfo)>,
-    /// See [`State::deposed_leaders`].
+    /// The leaders that have handovers pending; see [`State::deposed_leaders`].
     pub(super) deposed: Vec<(Session, u64)>,
 }
 
@@ -59,6 +60,7 @@ impl BrokerInfo {
         }
     }
 
+    /// Whether the broker is registered or serving, so that missed heartbeats lead to a fence.
     pub(super) fn is_alive(&self) -> bool {
         matches!(self.liveness, Liveness::Serving | Liveness::Registered)
     }

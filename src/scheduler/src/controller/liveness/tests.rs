@@ -1,4 +1,5 @@
-//! Failure detection on a simulated clock: each test sends heartbeats at given times and checks who is fenced when.
+//! Failure detection on a simulated clock: each test sends heartbeats at given times, and checks which broker is fenced
+//! when.
 
 use super::*;
 use crate::entity::{Caps, Labels, NodeId};
@@ -132,8 +133,8 @@ fn broker_is_fenced_after_lease_plus_drift() {
     rig.record_heartbeat(2, 9, 3_000);
     rig.record_heartbeat(3, 9, 3_000);
     assert_eq!(rig.check(3_100).probes, [rig.session(1)]);
-    let suspect = rig.session(1);
-    rig.sessions.probed(suspect, false);
+    let unresponsive = rig.session(1);
+    rig.sessions.probed(unresponsive, false);
     assert_eq!(rig.expired(4_199), [0; 0]);
     assert_eq!(rig.expired(4_200), [1]);
     assert_eq!(rig.expired(4_201), [1], "reported until it is fenced");
@@ -144,9 +145,9 @@ fn expired_broker_gets_no_lease_until_fenced_and_serving_again() {
     let mut rig = Rig::new(3);
     rig.record_heartbeat(2, 9, 3_000);
     rig.record_heartbeat(3, 9, 3_000);
-    let suspect = rig.session(1);
+    let unresponsive = rig.session(1);
     rig.check(2_000);
-    rig.sessions.probed(suspect, false);
+    rig.sessions.probed(unresponsive, false);
     assert_eq!(rig.expired(3_200), [1]);
     let late = rig.record_heartbeat(1, 9, 3_201).expect("known");
     assert_eq!((late.lease_ms, late.state), (0, NodeState::Fenced));
@@ -155,11 +156,14 @@ fn expired_broker_gets_no_lease_until_fenced_and_serving_again() {
         [1],
         "a late heartbeat does not cancel the fence"
     );
-    rig.apply(Command::FenceNode(suspect));
+    rig.apply(Command::FenceNode(unresponsive));
     rig.sessions.update(BrokerSnapshot::take(&rig.state), 3_210);
     let report = rig.check(3_210);
-    assert_eq!((report.expired, report.caught_up), (vec![], vec![suspect]));
-    rig.apply(Command::ServeNode(suspect));
+    assert_eq!(
+        (report.expired, report.caught_up),
+        (vec![], vec![unresponsive])
+    );
+    rig.apply(Command::ServeNode(unresponsive));
     rig.sessions.update(BrokerSnapshot::take(&rig.state), 3_220);
     assert_eq!(
         rig.record_heartbeat(1, 9, 3_230).expect("known").lease_ms,
@@ -222,10 +226,10 @@ fn broker_serves_after_applying_its_registration() {
     );
     rig.sessions.update(BrokerSnapshot::take(&rig.state), 10);
     let session = rig.session(2);
-    let beat = rig
+    let ack = rig
         .record_heartbeat(2, session.epoch - 1, 20)
         .expect("known");
-    assert_eq!((beat.lease_ms, beat.state), (0, NodeState::Registered));
+    assert_eq!((ack.lease_ms, ack.state), (0, NodeState::Registered));
     assert_eq!(rig.check(30).caught_up, []);
     rig.record_heartbeat(2, session.epoch, 40);
     assert_eq!(rig.check(50).caught_up, [session]);
@@ -421,7 +425,7 @@ fn stall_of_this_member_does_not_count_against_brokers() {
             rig.record_heartbeat(node, 0, now);
         }
     }
-    // Paused for ten seconds; the check runs before any queued heartbeat is handled.
+    // The member was paused for ten seconds, and the check runs before any queued heartbeat is handled.
     assert_eq!(rig.expired(12_000), [0; 0]);
     rig.sessions.tick(12_010);
     assert_eq!(rig.expired(12_010), [0; 0]);
@@ -461,7 +465,7 @@ fn new_broker_is_tracked_without_a_full_snapshot() {
 #[test]
 fn tracking_a_known_broker_does_not_renew_its_lease() {
     let mut rig = Rig::new(1);
-    // This happens when a heartbeat has a stale epoch.
+    // The controller updates a known broker when a heartbeat has a stale epoch.
     rig.sessions.update_broker(&rig.state, key(1), 4_000);
     assert_eq!(rig.expired(4_200), [1]);
 }

@@ -11,7 +11,7 @@ const SHARD: ShardId = ShardId {
 };
 const WAIT: u64 = 30_000;
 
-fn done(state: &mut State, command: Command) {
+fn apply(state: &mut State, command: Command) {
     let reply = state.apply(0, 0, command).reply;
     assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
 }
@@ -42,10 +42,10 @@ fn start(state: &mut State, node: u32, run: u128) {
         run: Default::default(),
         ..Registration::default()
     };
-    done(state, Command::RegisterNode(registration));
+    apply(state, Command::RegisterNode(registration));
     let session = session(state, node);
     settle(state);
-    done(state, Command::ServeNode(session));
+    apply(state, Command::ServeNode(session));
 }
 
 /// Applies the checkers' commands until the state stops changing.
@@ -68,14 +68,14 @@ fn create(state: &mut State, policy: Policy, replicas: Vec<Vec<NodeId>>) {
         assignment: Some(replicas),
         ..NewGroup::default()
     };
-    done(state, Command::CreateGroup(group));
+    apply(state, Command::CreateGroup(group));
 }
 
 /// Fences brokers and runs the resulting elections.
 fn fence(state: &mut State, nodes: &[u32]) {
     for node in nodes {
         let fenced = session(state, *node);
-        done(state, Command::FenceNode(fenced));
+        apply(state, Command::FenceNode(fenced));
     }
     settle(state);
 }
@@ -83,12 +83,12 @@ fn fence(state: &mut State, nodes: &[u32]) {
 fn brokers(count: u32) -> State {
     let mut state = State::default();
     let (kind, name) = ("log".to_owned(), "main".to_owned());
-    done(&mut state, Command::CreateCluster { name, kind });
+    apply(&mut state, Command::CreateCluster { name, kind });
     (1..=count).for_each(|node| start(&mut state, node, 1));
     state
 }
 
-/// Shards whose three brokers all crashed; two of them have restarted.
+/// A cluster with `shards` shards whose three brokers have all crashed. Brokers 1 and 2 have restarted.
 fn lost(unclean: Unclean, shards: usize) -> State {
     let mut state = brokers(3);
     let policy = Policy {
@@ -135,7 +135,7 @@ fn longest_log_leads_after_the_wait() {
         .decide(&state, 31_000, WAIT)
         .pop()
         .expect("it is time");
-    done(&mut state, Command::ApproveUnclean(due));
+    apply(&mut state, Command::ApproveUnclean(due));
     let shard = state.shard(SHARD).expect("a shard");
     assert!(shard.is_led_by(NodeId(2)) && shard.recovering);
     assert_eq!(reported.decide(&state, 40_000, WAIT), []);
@@ -165,7 +165,7 @@ fn empty_log_does_not_lead_by_reporting_first() {
         .decide(&state, 2_000, WAIT)
         .pop()
         .expect("all have answered");
-    done(&mut state, Command::ApproveUnclean(due));
+    apply(&mut state, Command::ApproveUnclean(due));
     assert!(state.shard(SHARD).expect("a shard").is_led_by(NodeId(2)));
 }
 
@@ -187,7 +187,7 @@ fn full_batch_of_recoveries_skips_the_scan_interval() {
         let due = reported.decide(&state, now, WAIT);
         assert_eq!(due.len(), expected);
         due.into_iter()
-            .for_each(|due| done(&mut state, Command::ApproveUnclean(due)));
+            .for_each(|due| apply(&mut state, Command::ApproveUnclean(due)));
     }
 }
 
@@ -257,6 +257,6 @@ fn empty_replicas_wait_for_an_eligible_asynchronous_one() {
     }
     assert_eq!(reported.decide(&state, WAIT, WAIT).len(), 1);
     let away = session(&state, 3);
-    done(&mut state, Command::MarkAsynchronous(away));
+    apply(&mut state, Command::MarkAsynchronous(away));
     assert_eq!(reported.decide(&state, 2 * WAIT, WAIT), []);
 }

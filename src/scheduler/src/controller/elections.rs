@@ -2,8 +2,8 @@
 //!
 //! `apply` elects a successor as usual, but holds it in a handover. Meanwhile the replicas report their log ends:
 //!
-//! * If the old leader reports one too, the successor starts when it has reached that. If it does not in time, the old
-//!   leader resumes.
+//! * If the old leader reports its log end too, the successor starts when it has reached that end. If the successor
+//!   does not catch up in time, the old leader resumes.
 //! * Otherwise the most advanced replica starts, once all have reported or the time is up.
 
 use super::health::Reports;
@@ -18,38 +18,46 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A leader that shuts down cannot resume, so its followers get this many times the usual wait.
 const SHUTDOWN_FACTOR: u64 = 2;
 
-/// Each transfer that fails stops a shard's writes for a while. If no successor is to blame, the center leaves the
-/// leader alone for this long, and twice as long after each further failure.
+/// The first pause before the center again takes a shard from a leader whose transfer has failed through no fault of
+/// the successor. The pause doubles with each further failure, because each failure stops the shard's writes for a
+/// while.
 const BACKOFF_MIN_MS: Millis = 20_000;
+/// The longest pause after a failed transfer. A leader's failures are forgotten this long after its last pause.
 const BACKOFF_MAX_MS: Millis = 3_600_000;
 
+/// What the elections by log position remember from pass to pass.
 #[derive(Debug, Default)]
-pub(super) struct Successions {
+pub(super) struct Elections {
     /// Since when each shard has taken no writes, by its leader epoch.
-    began: BTreeMap<(ShardId, u64), Millis>,
-    /// By the leader's registration, since a new one may have another configuration.
+    stopped_since: BTreeMap<(ShardId, u64), Millis>,
+    /// The pause after each leader's failed transfers. It is kept by registration, since a new process may have another
+    /// configuration.
     backoffs: BTreeMap<(NodeKey, NodeEpoch), Backoff>,
 }
 
+/// A pause in which the center takes no leadership from a broker.
 #[derive(Debug, Default)]
 struct Backoff {
     length_ms: Millis,
     until: Millis,
 }
 
-/// What a pass knows.
+/// What a pass knows about the brokers and their logs.
 pub(super) struct Inputs<'a> {
     pub(super) state: &'a State,
     pub(super) observed: &'a Observations,
     pub(super) log_ends: &'a LogEnds,
     pub(super) reports: &'a Reports,
-    /// See `failsafe`. They get a leader only by a comparison.
+    /// The shards in failsafe mode that have lost their leader; see `failsafe`. They get a leader only by a comparison
+    /// of logs.
     pub(super) vacant: &'a BTreeSet<ShardId>,
     pub(super) now: Millis,
+    /// How long an election waits for replicas to report or to catch up.
     pub(super) wait_ms: Millis,
     pub(super) log_time: Millis,
 }
 
+/// What the elections of one pass have decided.
 #[derive(Debug, Default)]
 pub(super) struct Decisions {
     pub(super) choices: Vec<LeaderChoice>,
@@ -58,15 +66,16 @@ pub(super) struct Decisions {
     /// Leaders that resume although their successor is not to blame.
     resumed: BTreeSet<(NodeKey, NodeEpoch)>,
     /// Leaders from which the center takes nothing for now, unless they fail or stop.
-    pub(super) resting: BTreeSet<NodeKey>,
+    pub(super) backed_off: BTreeSet<NodeKey>,
     /// Leaderless shards that the checkers must leave to this module.
     pub(super) compared: BTreeSet<ShardId>,
 }
 
-impl Successions {
+impl Elections {
+    /// Chooses a leader for each shard whose logs are compared, once its replicas have reported or the time is up.
     pub(super) fn decide(&mut self, inputs: &Inputs<'_>) -> Decisions {
         let state = inputs.state;
-        let before = std::mem::take(&mut self.began);
+        let before = std::mem::take(&mut self.stopped_since);
         let mut decisions = Decisions {
             compared: inputs.vacant.clone(),
             ..Decisions::default()
@@ -88,13 +97,13 @@ impl Successions {
             let Some((group, shard)) = state.group(id.group).zip(state.shard(id)) else {
                 continue;
             };
-            let contest = Contest {
+            let election = Election {
                 inputs,
                 id,
                 group,
                 shard,
             };
-            if contest.awaits_second_log() {
+            if election.awaits_second_log() {
                 decisions.compared.insert(id);
                 continue;
             }
@@ -102,17 +111,17 @@ impl Successions {
             let Some(since) = before
                 .get(&key)
                 .copied()
-                .or_else(|| contest.has_begun().then_some(inputs.now))
+                .or_else(|| election.has_begun().then_some(inputs.now))
             else {
                 continue;
             };
-            self.began.insert(key, since);
+            self.stopped_since.insert(key, since);
             if shard.leader.is_none() {
                 decisions.compared.insert(id);
             }
-            let chosen = match contest.final_position() {
-                Some((old, target)) => contest.after_catch_up(old, target, since, &mut decisions),
-                None => contest.most_advanced(since),
+            let chosen = match election.final_position() {
+                Some((old, target)) => election.after_catch_up(old, target, since, &mut decisions),
+                None => election.most_advanced(since),
             };
             decisions.choices.extend(chosen.map(|to| LeaderChoice {
                 shard: id,
@@ -125,6 +134,7 @@ impl Successions {
         decisions
     }
 
+    /// Begins a pause for each leader that resumes, and lists the leaders whose pause is running.
     fn back_off(&mut self, inputs: &Inputs<'_>, decisions: &mut Decisions) {
         let now = inputs.now;
         for leader in &decisions.resumed {
@@ -146,7 +156,7 @@ impl Successions {
             .backoffs
             .iter()
             .filter(|(_, backoff)| now < backoff.until);
-        decisions.resting = running.map(|((key, _), _)| *key).collect();
+        decisions.backed_off = running.map(|((key, _), _)| *key).collect();
     }
 }
 
@@ -155,7 +165,7 @@ fn is_compared(broker: &Node) -> bool {
     broker.is_asynchronous || broker.compares_logs
 }
 
-/// Whether a checker's command may take a leadership from one of the brokers.
+/// Whether a checker's command may take a leadership from any of `brokers`.
 pub(super) fn deposes(state: &State, command: &Command, brokers: &BTreeSet<NodeKey>) -> bool {
     brokers.iter().any(|broker| {
         let leads = |id: ShardId| {
@@ -185,14 +195,14 @@ pub(super) fn deposes(state: &State, command: &Command, brokers: &BTreeSet<NodeK
 }
 
 /// The choice of one shard's leader.
-struct Contest<'a> {
+struct Election<'a> {
     inputs: &'a Inputs<'a>,
     id: ShardId,
     group: &'a Group,
     shard: &'a Shard,
 }
 
-impl Contest<'_> {
+impl Election<'_> {
     fn key(&self, node: NodeId) -> NodeKey {
         NodeKey {
             cluster: self.group.cluster,
@@ -218,8 +228,9 @@ impl Contest<'_> {
             .filter(|broker| broker.epoch == from.epoch)
     }
 
-    /// Whether a replica has returned alone after an outage. Its disk may be an older copy, and as the leader it would
-    /// make the others truncate. It could commit nothing alone, so it waits for them until they are given up.
+    /// Whether a replica has returned alone after an outage. Its disk may have been restored from a snapshot, and as
+    /// the leader it would make the other replicas truncate. It could commit nothing alone, so it waits for them until
+    /// they are due for replacement.
     fn awaits_second_log(&self) -> bool {
         let brokers = || self.shard.replicas().filter_map(|node| self.broker(node));
         let wait_ms = self
@@ -268,8 +279,9 @@ impl Contest<'_> {
     /// The live replicas that have every committed record.
     fn candidates(&self) -> impl Iterator<Item = &Node> {
         let complete = self.shard.isr().chain(self.shard.elr());
-        let heard = complete.filter(|node| !self.inputs.observed.silent.contains(&self.key(*node)));
-        heard
+        let responsive =
+            complete.filter(|node| !self.inputs.observed.silent.contains(&self.key(*node)));
+        responsive
             .filter_map(|node| self.broker(node))
             .filter(|broker| broker.may_follow())
     }
@@ -283,7 +295,8 @@ impl Contest<'_> {
         })
     }
 
-    /// That leader and the end of its log, if that is known.
+    /// The old leader and the end of its log, if followers can still get records from that leader and it has reported
+    /// the end.
     fn final_position(&self) -> Option<(&Node, Position)> {
         let old = self.source()?;
         Some((
@@ -292,6 +305,9 @@ impl Contest<'_> {
         ))
     }
 
+    /// Decides a planned transfer from the leader `old`, whose log ends at `target`. Returns the successor once that
+    /// has caught up, and `None` while there is still time. After that, the old leader resumes unless it is unreachable
+    /// or stopping.
     fn after_catch_up(
         &self,
         old: &Node,
@@ -325,10 +341,13 @@ impl Contest<'_> {
                 caught_up().next().is_some() || waited >= SHUTDOWN_FACTOR * self.inputs.wait_ms;
             return self.best(self.candidates()).filter(|_| is_due);
         }
-        // Whatever wants the old leader gone tries again, after a backoff or with another successor.
+        // The old leader resumes. The drain, move or plan behind the transfer tries again, after a backoff or with
+        // another successor.
         Some(old.id)
     }
 
+    /// Decides an election without the old leader's log end. Returns the best candidate once all expected replicas have
+    /// reported, or the wait that began at `since` is over.
     fn most_advanced(&self, since: Millis) -> Option<NodeId> {
         // A leader that was deposed for a fault has records that it can never commit.
         let deposed = self.old_leader().filter(|old| {
@@ -352,7 +371,8 @@ impl Contest<'_> {
             .filter(|_| is_complete || self.inputs.now >= since + self.inputs.wait_ms)
     }
 
-    /// The reachable one with the newest log; among equals the elected successor, then the one with the best rank.
+    /// The best of `brokers`: reachable if possible, and with the newest log. Among equals, the elected successor wins,
+    /// and then the broker with the best rank.
     fn best<'a>(&self, brokers: impl Iterator<Item = &'a Node>) -> Option<NodeId> {
         let best = brokers.min_by_key(|broker| {
             let counts = self.inputs.state.node_load(self.key(broker.id));
