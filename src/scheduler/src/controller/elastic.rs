@@ -34,7 +34,8 @@ impl<H: Host> Core<H> {
             .scalers
             .lock()
             .get(&id.group)
-            .and_then(|scaler| scaler.verdict(id.number)))
+            .and_then(|scaler| scaler.status(id.number))
+            .map(ToString::to_string))
     }
 
     /// The bytes that were written after a sealed shard, for retention by size: the least sum of sizes along any chain

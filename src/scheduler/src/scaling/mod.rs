@@ -1,6 +1,7 @@
 //! Decides when the shards of an elastic group are split and merged: quickly in one direction, slowly in the other.
 
 mod settings;
+mod status;
 
 pub(crate) use settings::Scaling;
 pub use settings::{MAX_SHARDS, MERGE_AFTER, MIN_SHARDS, TARGET_RATE, check_names};
@@ -8,6 +9,7 @@ pub use settings::{MAX_SHARDS, MERGE_AFTER, MIN_SHARDS, TARGET_RATE, check_names
 use crate::counted;
 use crate::entity::*;
 use crate::{Command, State};
+use status::{Blocker, ScalingStatus};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -51,7 +53,7 @@ struct Tracked {
     retry: Millis,
     /// Whether a change of it is running, or was just decided.
     is_changing: bool,
-    verdict: String,
+    status: ScalingStatus,
 }
 
 impl Tracked {
@@ -125,14 +127,9 @@ impl Scaler {
     }
 
     /// What the last sample has decided about an open shard.
-    pub(crate) fn verdict(&self, number: u32) -> Option<String> {
-        Some(
-            self.shards
-                .iter()
-                .find(|shard| shard.number == number)?
-                .verdict
-                .clone(),
-        )
+    pub(crate) fn status(&self, number: u32) -> Option<&ScalingStatus> {
+        let shard = self.shards.iter().find(|shard| shard.number == number)?;
+        Some(&shard.status)
     }
 
     fn sample(&mut self, state: &State, group: &Group, percent: impl Fn(ShardId) -> Option<u64>) {
@@ -175,10 +172,10 @@ impl Round<'_> {
         indexes: std::ops::RangeInclusive<usize>,
         children: usize,
         reason: String,
-    ) -> Result<(), String> {
+    ) -> Result<(), Blocker> {
         let parents = &mut self.scaler.shards[indexes];
         if parents.iter().any(|parent| self.now < parent.retry) {
-            return Err("the last attempt has failed, and the next one is not due yet".to_owned());
+            return Err(Blocker::RetryNotDue);
         }
         let change = Reshard {
             parents: parents.iter().map(|parent| parent.number).collect(),
@@ -187,7 +184,7 @@ impl Round<'_> {
         };
         self.state
             .check_reshard(self.group, &change)
-            .map_err(|rejection| rejection.to_string())?;
+            .map_err(Blocker::Rejected)?;
         self.count = self.count + children - parents.len();
         for parent in parents {
             parent.is_changing = true;
@@ -213,21 +210,17 @@ impl Round<'_> {
         Some(u128::from(self.scaler.shards[index].percent()?) * 100 >= total * UNDIVIDED_PERCENT)
     }
 
-    fn split_hot(&mut self, index: usize, percent: u64) -> Result<(), String> {
+    /// The blocker that the replicated state has for a shard, which stands while the load says nothing new.
+    fn stored_blocker(&self, index: usize) -> Option<Blocker> {
+        self.lineages[index].obstacle.clone().map(Blocker::Stored)
+    }
+
+    fn split_hot(&mut self, index: usize, percent: u64) -> Result<(), Blocker> {
         let Scaling { max_shards, .. } = self.scaling;
         match self.is_undivided(index) {
-            None => return self.lineages[index].obstacle.clone().map_or(Ok(()), Err),
-            Some(true) => {
-                return Err(
-                    "the last split did not divide its load, which probably comes from one hot key"
-                        .to_owned(),
-                );
-            }
-            Some(false) if self.count >= max_shards => {
-                return Err(format!(
-                    "the group has its maximum number of shards, {max_shards}"
-                ));
-            }
+            None => return self.stored_blocker(index).map_or(Ok(()), Err),
+            Some(true) => return Err(Blocker::HotKey),
+            Some(false) if self.count >= max_shards => return Err(Blocker::MaxShards(max_shards)),
             Some(false) => {}
         }
         // The room is shared among the hot shards.
@@ -262,9 +255,8 @@ impl Round<'_> {
             min_shards, target, ..
         } = self.scaling;
         let percent = self.scaler.shards[index].percent();
-        let noted = &self.lineages[index].obstacle;
-        let obstacle = match percent {
-            _ if self.scaler.shards[index].is_changing => noted.clone(),
+        let blocker = match percent {
+            _ if self.scaler.shards[index].is_changing => self.stored_blocker(index),
             _ if self.count < min_shards => self
                 .begin(
                     index..=index,
@@ -274,24 +266,21 @@ impl Round<'_> {
                 .err(),
             Some(percent) if percent > SPLIT_PERCENT => self.split_hot(index, percent).err(),
             Some(..=100) => None,
-            _ => target.and(noted.clone()),
+            _ => target.and(self.stored_blocker(index)),
         };
+        let obstacle = blocker.as_ref().map(Blocker::to_string);
         let shard = &mut self.scaler.shards[index];
-        shard.verdict = match (percent, &obstacle) {
-            (_, Some(obstacle)) => format!("it is not split: {obstacle}"),
-            _ if target.is_none() => {
-                "the group has no target rate, so load neither splits nor merges it".to_owned()
+        shard.status = match (percent, blocker) {
+            (_, Some(blocker)) => ScalingStatus::NotSplit(blocker),
+            _ if target.is_none() => ScalingStatus::NoTarget,
+            (None, _) => ScalingStatus::LoadUnknown,
+            (Some(percent), _) if percent > SPLIT_PERCENT && !shard.is_changing => {
+                ScalingStatus::AwaitsSiblings { percent }
             }
-            (None, _) => "its leader has yet to report enough of its load".to_owned(),
-            (Some(percent), _) if percent > SPLIT_PERCENT && !shard.is_changing => format!(
-                "its load is {percent} % of the target; a split waits for the load of its siblings"
-            ),
-            (Some(percent), _) => format!(
-                "its load is {percent} % of the target; it is split above {SPLIT_PERCENT} %, and merged if it stays \
-                 below {MERGE_PERCENT} % together with a neighbor"
-            ),
+            (Some(percent), _) => ScalingStatus::Measured { percent },
         };
-        if obstacle != *noted && !shard.is_changing {
+        // The replicated state stores a blocker as its text.
+        if obstacle != self.lineages[index].obstacle && !shard.is_changing {
             self.commands.push(Command::NoteObstacle(
                 ShardId {
                     group: self.group,
@@ -337,19 +326,12 @@ impl Round<'_> {
                 Some(sum) if sum < MERGE_PERCENT => {
                     let due = one.cool.get_or_insert((next.number, self.now)).1 + delay;
                     if self.count <= min_shards {
-                        Err(format!(
-                            "the group has its minimum number of shards, {min_shards}"
-                        ))
+                        Err(Blocker::MinShards(min_shards))
                     } else if self.now < due {
-                        let cause = if self.scaler.doublings > 0 {
-                            ", longer than usual because a merge was soon undone"
-                        } else {
-                            ""
-                        };
-                        Err(format!(
-                            "the load must stay low for another {} s{cause}",
-                            (due - self.now).div_ceil(1_000)
-                        ))
+                        Err(Blocker::MergeNotDue {
+                            seconds_left: (due - self.now).div_ceil(1_000),
+                            doublings: self.scaler.doublings,
+                        })
                     } else {
                         self.begin(
                             index..=index + 1,
@@ -362,9 +344,9 @@ impl Round<'_> {
             };
             match outcome {
                 Ok(()) => self.scaler.merged = Some(self.now),
-                Err(cause) => {
+                Err(blocker) => {
                     for shard in &mut self.scaler.shards[index..=index + 1] {
-                        shard.verdict = format!("it is not merged: {cause}");
+                        shard.status = ScalingStatus::NotMerged(blocker.clone());
                     }
                 }
             }
