@@ -1,10 +1,11 @@
 //! The core in a seeded simulation, against the real scheduler and its controller. `SIM_FIRST` and `SIM_SEEDS` select
-//! the seeds, and `SIM_LOG` prints the brokers' logs.
+//! the seeds, and `SIM_LOG` prints the brokers' logs. A test of many seeds prints their [hash](digest).
 
 mod center;
 mod checks;
 mod consumers;
 mod copies;
+mod digest;
 mod disk;
 mod elastic;
 mod episodes;
@@ -17,6 +18,7 @@ mod world;
 
 use std::cell::Cell;
 
+use digest::Digest;
 use world::World;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +63,8 @@ thread_local! {
 
 type Checked = Result<(), String>;
 
-fn play(seed: u64, is_elastic: bool) -> Checked {
+/// Returns the hash of the run, or the violation.
+fn play(seed: u64, is_elastic: bool) -> Result<u64, String> {
     let mut world = World::new(seed);
     world.is_elastic = is_elastic;
     world.play().map_err(|violation| {
@@ -70,7 +73,8 @@ fn play(seed: u64, is_elastic: bool) -> Checked {
             world.now(),
             world.trace.join("; ")
         )
-    })
+    })?;
+    Ok(world.digest.value())
 }
 
 fn check_seeds(default_count: u64, is_elastic: bool) {
@@ -81,9 +85,19 @@ fn check_seeds(default_count: u64, is_elastic: bool) {
     };
     let first = variable("SIM_FIRST").unwrap_or(0);
     let seeds = first..first + variable("SIM_SEEDS").unwrap_or(default_count);
-    let violations: Vec<String> = seeds
-        .filter_map(|seed| play(seed, is_elastic).err())
-        .collect();
+    let mut digest = Digest::default();
+    let mut violations = Vec::new();
+    for seed in seeds.clone() {
+        match play(seed, is_elastic) {
+            Ok(hash) => digest.add(seed, 0, hash),
+            Err(violation) => violations.push(violation),
+        }
+    }
+    let kind = if is_elastic { "elastic" } else { "fixed" };
+    println!(
+        "hash of the seeds {seeds:?}, with {kind} shards: {:016x}",
+        digest.value()
+    );
     assert!(
         violations.is_empty(),
         "{} seeds fail:\n{}",
@@ -169,6 +183,6 @@ fn every_mistake_is_found() {
         let (seed, violation) = found.unwrap_or_else(|| panic!("{mistake:?} survives"));
         println!("{mistake:?}: {:.120}", violation);
         MISTAKE.set(None);
-        assert_eq!(simulate(seed), Ok(()));
+        assert_eq!(simulate(seed).err(), None);
     }
 }

@@ -294,10 +294,12 @@ impl World {
             number: request.shard,
         };
         let has_lease = self.now() < process.lease_end_ms;
-        match process
+        let node = process.member.node;
+        let result = process
             .core
-            .submit(id, payload, self.wall_ms(process.member.node), has_lease)
-        {
+            .submit(id, payload, self.wall_ms(node), has_lease);
+        self.digest.add(self.now(), node, &result);
+        match result {
             Ok(ticket) => drop(process.batches.by_ticket.insert(ticket, request)),
             Err(error) => self.judge(process, request, Err(error))?,
         }

@@ -11,6 +11,7 @@ use test_random::Random;
 use super::Checked;
 use super::center::{CLUSTER, Center, GROUP, node_key, session, shard_id};
 use super::checks::History;
+use super::digest::Digest;
 use super::disk::Disk;
 use super::pressure::Pressure;
 use crate::clock::Reference;
@@ -85,6 +86,7 @@ pub(super) struct World {
     pub(super) history: History,
     pub(super) random: Random,
     pub(super) trace: Vec<String>,
+    pub(super) digest: Digest,
     /// Until when messages from one end to another are lost.
     pub(super) cuts: BTreeMap<(u32, u32), u64>,
     /// This broker accepts no connections, but its own work.
@@ -119,6 +121,7 @@ impl World {
             history: History::default(),
             random: Random::scrambled(seed),
             trace: Vec::new(),
+            digest: Digest::default(),
             cuts: BTreeMap::new(),
             firewalled: None,
             wrong_clocks: BTreeMap::new(),
@@ -343,6 +346,7 @@ impl World {
             self.start_read(process, read);
         }
         for event in process.core.take_events() {
+            self.digest.add(now, node, &event);
             match event {
                 Event::Report(report) => self.send_report(process, report),
                 Event::BatchAppended(ticket, appended) => {
@@ -404,6 +408,7 @@ impl World {
                 while *free_ms < now + STEP_MS
                     && let Some(message) = process.core.take_message_on(link, lane)
                 {
+                    self.digest.add_message(link, lane, &message);
                     *free_ms = now.max(*free_ms) + self.pressure.send_ms(&message);
                     self.send(process.member, link, message, *free_ms - now);
                 }
@@ -482,12 +487,12 @@ impl World {
             process.reference.earliest(own_ms)
         });
         let warning = process.reference.warning().map(str::to_owned);
+        let status = process.core.status_with(warning);
+        self.digest.add(now, node, &status);
+        self.digest.add_reports(now, node, &mut process.core);
         if self.reports_shards {
-            self.center.report_status(
-                process.member,
-                process.layout.revision,
-                process.core.status_with(warning),
-            );
+            self.center
+                .report_status(process.member, process.layout.revision, status);
         }
         for stray in process.core.strays() {
             let id = stray.shard.unwrap();
@@ -514,10 +519,10 @@ impl World {
             number: shard,
         };
         let time_ms = self.wall_ms(process.member.node);
-        match process
-            .core
-            .append(id, values.clone(), time_ms, began_ms < process.lease_end_ms)
-        {
+        let has_lease = began_ms < process.lease_end_ms;
+        let result = process.core.append(id, values.clone(), time_ms, has_lease);
+        self.digest.add(began_ms, process.member.node, &result);
+        match result {
             Ok(ticket) => drop(process.appends.insert(
                 ticket,
                 Append {
@@ -548,7 +553,9 @@ impl World {
             self.give_keys(number, &values);
             self.append(process, number, values)?;
         }
-        let Ok(committed) = process.core.committed(id, has_lease) else {
+        let committed = process.core.committed(id, has_lease);
+        self.digest.add(self.now(), process.member.node, &committed);
+        let Ok(committed) = committed else {
             return Ok(());
         };
         if committed.end < self.history.end(number) {
@@ -568,7 +575,10 @@ impl World {
                 offset,
                 batch.records.into_iter().map(|record| record.value),
             ),
-            Err(_) => Ok(()),
+            Err(error) => {
+                self.digest.add(self.now(), process.member.node, error);
+                Ok(())
+            }
         }
     }
 }
