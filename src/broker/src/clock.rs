@@ -8,6 +8,7 @@
 //! live followers, or under a center of 0.5.0, its only protection there is that a jump while it runs counts only
 //! after a minute.
 
+use std::fmt;
 use std::ops::RangeInclusive;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -49,8 +50,40 @@ enum Source {
     Center,
 }
 
+/// A difference between this machine's wall clock and the center's that is too large to be the delay of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Skew {
+    direction: Direction,
+    difference_ms: u64,
+}
+
+/// Where this machine's clock stands, seen from the center's clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Direction {
+    Ahead,
+    Behind,
+}
+
+impl fmt::Display for Skew {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let seconds = Duration::from_millis(self.difference_ms)
+            .as_secs_f64()
+            .round();
+        let difference = humantime::format_duration(Duration::from_secs(seconds as u64));
+        let direction = match self.direction {
+            Direction::Ahead => "ahead of",
+            Direction::Behind => "behind",
+        };
+        write!(
+            formatter,
+            "clock was found {difference} {direction} the center's"
+        )
+    }
+}
+
+/// A skew that is reported to the center until the monotonic time `until_ms`.
 struct Warning {
-    text: String,
+    skew: Skew,
     until_ms: u64,
 }
 
@@ -72,25 +105,24 @@ impl Reference {
         };
         self.follow(Source::Center, center_ms);
         let (difference_ms, direction) = if *own.start() > center_ms {
-            (own.start() - center_ms, "ahead of")
+            (own.start() - center_ms, Direction::Ahead)
         } else {
-            (center_ms.saturating_sub(*own.end()), "behind")
+            (center_ms.saturating_sub(*own.end()), Direction::Behind)
         };
         if difference_ms <= TOLERANCE_MS {
             return;
         }
         self.warning
-            .take_if(|warning| !warning.text.contains(direction));
-        // Otherwise the text stays the same, because each change sends the states of all shards again.
+            .take_if(|warning| warning.skew.direction != direction);
+        // A skew in the same direction keeps its first figure, because each change of a warning sends the states of
+        // all shards again.
         let warning = self.warning.get_or_insert_with(|| {
-            let seconds = Duration::from_millis(difference_ms).as_secs_f64().round();
-            let difference = humantime::format_duration(Duration::from_secs(seconds as u64));
-            let finding = format!("clock was found {difference} {direction} the center's");
-            log::warn!("this machine's {finding}");
-            Warning {
-                text: format!("its {finding}; remedy: synchronize the clocks of both machines"),
-                until_ms: 0,
-            }
+            let skew = Skew {
+                direction,
+                difference_ms,
+            };
+            log::warn!("this machine's {skew}");
+            Warning { skew, until_ms: 0 }
         });
         warning.until_ms = self.ticked_ms + WARNING_MS;
     }
@@ -120,8 +152,9 @@ impl Reference {
         own_ms.min(self.time_ms).min(self.reading_ms)
     }
 
-    pub(crate) fn warning(&self) -> Option<&str> {
-        self.warning.as_ref().map(|warning| warning.text.as_str())
+    /// The skew to report, if one was seen lately.
+    pub(crate) fn skew(&self) -> Option<Skew> {
+        self.warning.as_ref().map(|warning| warning.skew)
     }
 }
 
@@ -145,9 +178,9 @@ mod tests {
             reference.compare(own_ms..=own_ms, Some(center_ms));
             assert!(reference.earliest(own_ms) <= NOW_MS);
             assert_eq!(reference.times(), Some(center_ms..=center_ms));
-            assert!(reference.warning().unwrap().contains(finding));
+            assert!(reference.skew().unwrap().to_string().contains(finding));
             reference.tick(WARNING_MS);
-            assert_eq!(reference.warning(), None);
+            assert_eq!(reference.skew(), None);
         }
     }
 
@@ -158,14 +191,14 @@ mod tests {
         reference.compare(NOW_MS..=NOW_MS, Some(wrong_ms));
         reference.compare(wrong_ms..=wrong_ms, Some(NOW_MS));
         assert_eq!(reference.earliest(wrong_ms), NOW_MS);
-        assert!(reference.warning().unwrap().contains("ahead"));
+        assert_eq!(reference.skew().unwrap().direction, Direction::Ahead);
     }
 
     #[test]
     fn slow_response_is_no_difference() {
         let mut reference = Reference::default();
         reference.compare(NOW_MS - DAY_MS..=NOW_MS + DAY_MS, Some(NOW_MS));
-        assert_eq!(reference.warning(), None);
+        assert_eq!(reference.skew(), None);
     }
 
     #[test]

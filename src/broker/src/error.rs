@@ -2,6 +2,8 @@
 
 use placement_client::Outcome;
 
+use crate::cause::{BELOW_MIN_ISR, OVERLOADED};
+
 /// Why a request failed. Only after [`Error::OutcomeUnknown`] can this attempt at an append have taken effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -58,21 +60,15 @@ impl Error {
         )
     }
 
-    /// Whether it is [`Error::Unavailable`] because the shard has fewer in-sync replicas than its minimum.
+    /// Whether this error is [`Error::Unavailable`] because the shard has fewer in-sync replicas than its minimum.
     pub fn is_below_min_isr(&self) -> bool {
-        *self == Error::below_min_isr()
+        matches!(self, Error::Unavailable(cause) if cause == BELOW_MIN_ISR)
     }
 
-    pub(crate) fn below_min_isr() -> Error {
-        Error::unavailable("too few in-sync replicas")
-    }
-
-    pub(crate) fn unavailable(reason: &str) -> Error {
-        Error::Unavailable(reason.to_owned())
-    }
-
-    pub(crate) fn overloaded() -> Error {
-        Error::unavailable("the broker is overloaded, or a replica is not storing records")
+    /// Whether this error is [`Error::Unavailable`] because appends arrive faster than the shard's replicas store
+    /// them, or a replica has just stopped storing. Nothing was appended. Have the client slow down before it retries.
+    pub fn is_overloaded(&self) -> bool {
+        matches!(self, Error::Unavailable(cause) if cause == OVERLOADED)
     }
 
     pub(crate) fn of_center(error: placement_client::Error) -> Error {
@@ -87,10 +83,6 @@ impl Error {
             ) => Error::Invalid(message),
             (_, error) => Error::Unavailable(error.to_string()),
         }
-    }
-
-    pub(crate) fn unknown(reason: &str) -> Error {
-        Error::OutcomeUnknown(reason.to_owned())
     }
 
     pub(crate) fn cannot<E: std::fmt::Display>(

@@ -73,6 +73,7 @@
 //! has the rules without the runtime.
 
 mod batch;
+mod cause;
 mod clock;
 pub mod conformance;
 pub mod core;

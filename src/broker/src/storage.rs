@@ -14,6 +14,8 @@ use crate::{ProducerTable, ShardId};
 
 /// What a record takes besides its value.
 pub(crate) const HEADER_BYTES: usize = 24;
+/// The error for a [`Log`] that returns nothing at an offset that it has.
+pub(crate) const NO_RECORD: &str = "a read returned no record";
 /// Holds the broker epoch of the last run, if that run closed its log.
 const CLEAN_SHUTDOWN_FILE: &str = "stopped";
 const EPOCH_DIGITS_MAX: usize = 20;
@@ -208,7 +210,7 @@ pub trait Log: Send + 'static {
         records
             .first()
             .map(|record| record.epoch)
-            .ok_or_else(|| corrupt("a read returned no record"))
+            .ok_or_else(|| corrupt(NO_RECORD))
     }
 
     /// Says that the records below `end` are committed, before any of them is acknowledged. Apply them to a state of

@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::batches::{Receipt, Turn};
+use super::batches::{AppenderSlot, Receipt};
 use super::replica::{PendingAppend, Replica};
 use super::{Core, Event, Key, RETRY_MS, Shared, key, mistake, transfer_ms};
+use crate::cause::{Unavailable, Unknown};
 use crate::storage::HEADER_BYTES;
 use crate::{APPEND_BYTES_MAX, Appended, Error, NewBatch, Record};
 
@@ -93,7 +94,7 @@ struct Append {
 
 pub(crate) enum Payload {
     Values(Vec<Bytes>),
-    Batch(Box<NewBatch>, Option<Turn>),
+    Batch(Box<NewBatch>, Option<AppenderSlot>),
 }
 
 impl Payload {
@@ -152,7 +153,10 @@ impl Admission {
                 self.waiting_bytes -= late.bytes;
                 self.short_until_ms = now_ms + OVERLOAD_MS;
                 self.overloaded_until_ms = now_ms + OVERLOAD_MS;
-                events.push(Event::Appended(late.ticket, Err(Error::overloaded())));
+                events.push(Event::Appended(
+                    late.ticket,
+                    Err(Unavailable::Overloaded.error()),
+                ));
             }
             queue.retain(|append| append.deadline_ms > now_ms);
         }
@@ -171,7 +175,7 @@ impl Admission {
         // Smaller appends thus cannot keep a larger one out.
         if self.waiting_bytes >= limit + append.bytes {
             self.overloaded_until_ms = now_ms + OVERLOAD_MS;
-            return Err(Error::overloaded());
+            return Err(Unavailable::Overloaded.error());
         }
         self.waiting_bytes += append.bytes;
         self.turns.extend(is_first.then_some(key));
@@ -225,7 +229,7 @@ impl Replica {
             return self.check_machine();
         }
         if self.shard.isr.len() < self.min_isr {
-            return Err(Error::below_min_isr());
+            return Err(Unavailable::BelowMinIsr.error());
         }
         Ok(())
     }
@@ -255,14 +259,14 @@ impl Replica {
     fn admit(&mut self, append: Append, shared: &mut Shared) -> Result<(), Error> {
         self.check_leads()?;
         let mut payload = append.payload;
-        if let Payload::Batch(batch, turn) = &mut payload
-            && let Some(first) = self.check_batch(batch.header, turn.as_ref(), shared)?
+        if let Payload::Batch(batch, slot) = &mut payload
+            && let Some(first) = self.check_batch(batch.header, slot.as_ref(), shared)?
         {
             self.await_repeat(
                 append.ticket,
                 Receipt {
                     appended: first,
-                    turn: turn.take(),
+                    slot: slot.take(),
                 },
                 batch.header.span,
                 shared,
@@ -278,14 +282,14 @@ impl Replica {
                 let record = |value| Record::new(epoch, stamp.retention_ms, value);
                 (values.into_iter().map(record).collect(), None)
             }
-            Payload::Batch(batch, turn) => {
+            Payload::Batch(batch, slot) => {
                 let appended = Appended {
                     offset: first,
                     time_ms: stamp.batch_ms,
                 };
                 (
                     vec![batch.into_record(epoch, stamp.retention_ms, appended)],
-                    Some(Receipt { appended, turn }),
+                    Some(Receipt { appended, slot }),
                 )
             }
         };
@@ -313,11 +317,7 @@ impl Replica {
     pub(super) fn tick_appends(&mut self, shared: &mut Shared) {
         // A deposed leader learns their outcome only by following the next one.
         if self.leader.is_none() && self.failure.is_some() {
-            self.abandon_appends(
-                0,
-                "the leader has changed, and this replica is failing",
-                shared,
-            );
+            self.abandon_appends(0, Unknown::DeposedAndFailing, shared);
         }
         let backlogs = self
             .charges
@@ -331,7 +331,7 @@ impl Replica {
             shared.now_ms
                 >= append.admitted_ms + shared.patience_ms(append.grace_ms) + COMMIT_GRACE_MS
         }) {
-            let error = Error::unknown("timed out waiting for the in-sync replicas");
+            let error = Unknown::CommitTimedOut.error();
             shared.events.push(Event::Appended(late.ticket, Err(error)));
         }
         self.update_charges(shared);

@@ -4,29 +4,31 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::admission::Payload;
+use super::condition::Warning;
 use super::progress::Progress;
 use super::replica::{PendingAppend, Replica};
-use super::{Event, Limits, Shared, mistake};
+use super::{Event, Settings, Shared, mistake};
 use crate::batch::{Content, Header};
+use crate::cause::{Corruption, LacksBatches, Unavailable};
 use crate::{Appended, Error, ProducerTable, ShardId};
 
 /// A batch's place among those of one appender. Dropping it before its commit refuses all later ones.
-pub(crate) struct Turn {
+pub(crate) struct AppenderSlot {
     index: u64,
     first_failed: Arc<AtomicU64>,
 }
 
-impl Turn {
-    pub(crate) fn first() -> Turn {
-        Turn {
+impl AppenderSlot {
+    pub(crate) fn first() -> AppenderSlot {
+        AppenderSlot {
             index: 0,
             first_failed: Arc::new(u64::MAX.into()),
         }
     }
 
-    /// Returns this turn, and becomes the next.
-    pub(crate) fn take(&mut self) -> Turn {
-        let next = Turn {
+    /// Returns this slot, and becomes the next.
+    pub(crate) fn take(&mut self) -> AppenderSlot {
+        let next = AppenderSlot {
             index: self.index + 1,
             first_failed: Arc::clone(&self.first_failed),
         };
@@ -42,7 +44,7 @@ impl Turn {
     }
 }
 
-impl Drop for Turn {
+impl Drop for AppenderSlot {
     fn drop(&mut self) {
         self.first_failed.fetch_min(self.index, Relaxed);
     }
@@ -51,15 +53,15 @@ impl Drop for Turn {
 /// What a batch returns once it is committed.
 pub(super) struct Receipt {
     pub(super) appended: Appended,
-    pub(super) turn: Option<Turn>,
+    pub(super) slot: Option<AppenderSlot>,
 }
 
 impl PendingAppend {
     pub(super) fn into_event(self) -> Event {
-        let Some(Receipt { appended, turn }) = self.receipt else {
+        let Some(Receipt { appended, slot }) = self.receipt else {
             return Event::Appended(self.ticket, Ok(self.offsets.start));
         };
-        turn.into_iter().for_each(Turn::succeed);
+        slot.into_iter().for_each(AppenderSlot::succeed);
         Event::BatchAppended(self.ticket, appended)
     }
 }
@@ -81,41 +83,37 @@ impl Progress {
     }
 }
 
-fn lacks_batches(node: u32) -> String {
-    format!(
-        "broker {node} cannot keep batches; remedy: give it version 0.6.0, and a log with `keeps_batches`"
-    )
-}
-
 impl Replica {
-    pub(super) fn check_support(&self, limits: &Limits, shared: &Shared) -> Result<(), Error> {
+    pub(super) fn check_support(&self, settings: &Settings, shared: &Shared) -> Result<(), Error> {
         if !shared.log.keeps_batches() {
-            return Err(Error::Invalid(lacks_batches(shared.me.node)));
+            return Err(Error::Invalid(
+                LacksBatches {
+                    node: shared.me.node,
+                }
+                .to_string(),
+            ));
         }
         let others = self.shard.replicas.iter().chain(&self.shard.learners);
         for node in others.filter(|node| **node != shared.me.node) {
-            let reason = match limits.keeps_batches.get(node) {
+            let reason = match settings.keeps_batches.get(node) {
                 Some(true) => continue,
                 _ if shared.log.producers(self.id).is_some() => break,
-                Some(false) => lacks_batches(*node),
-                None => format!("broker {node} has yet to say whether it can keep batches"),
+                Some(false) => Unavailable::LacksBatches(LacksBatches { node: *node }),
+                None => Unavailable::BatchSupportUnknown { node: *node },
             };
-            return Err(Error::Unavailable(reason));
+            return Err(reason.error());
         }
         Ok(())
     }
 
-    pub(super) fn excluded_follower(&self, shared: &Shared) -> Option<String> {
+    pub(super) fn excluded_follower(&self, shared: &Shared) -> Option<Warning> {
         let excluded = self
             .followers()
             .filter(|progress| progress.is_excluded(self.id, shared));
         let node = excluded
             .map(|progress| progress.member.node)
             .find(|node| self.has_replica_on(*node))?;
-        Some(format!(
-            "a follower gets no records, because {}",
-            lacks_batches(node)
-        ))
+        Some(Warning::ExcludedFollower(LacksBatches { node }))
     }
 
     /// Has a follower copied anew if records that it had lost have expired before a repair could add them to its table.
@@ -136,10 +134,7 @@ impl Replica {
                 .producers(self.id)
                 .is_some_and(|table| table.missing > 0)
             {
-                self.note_damage(
-                    "its table of producers lacks lost records".to_owned(),
-                    shared,
-                );
+                self.note_damage(Corruption::IncompleteProducerTable, shared);
             }
         }
     }
@@ -153,13 +148,11 @@ impl Replica {
     pub(super) fn check_batch(
         &self,
         header: Header,
-        turn: Option<&Turn>,
+        slot: Option<&AppenderSlot>,
         shared: &Shared,
     ) -> Result<Option<Appended>, Error> {
-        if turn.is_some_and(Turn::follows_failure) && !mistake!(GoesOnAfterFailure) {
-            return Err(Error::unavailable(
-                "an earlier batch of this appender has failed",
-            ));
+        if slot.is_some_and(AppenderSlot::follows_failure) && !mistake!(GoesOnAfterFailure) {
+            return Err(Unavailable::EarlierBatchFailed.error());
         }
         if header.content == Content::Command {
             self.check_machine()?;
@@ -174,14 +167,12 @@ impl Replica {
         match table.check(sequence, header.span.into()) {
             Ok(Some(first)) => Ok(Some(first)),
             // After a loss in its write-ahead log, the table lacks the damaged records too.
-            _ if self.awaits_patch(shared.now_ms) => {
-                Err(Error::unavailable("the replica is being repaired"))
-            }
+            _ if self.awaits_patch(shared.now_ms) => Err(Unavailable::Repairing.error()),
             Ok(None) | Err(Error::OutOfSequence(_)) if self.sealed_end().is_some() => {
                 Err(Error::Sealed)
             }
             // `Sealed` promises that no attempt is in the log, but the next leader could still commit one.
-            Ok(None) if !self.is_open() => Err(Error::unavailable("the shard is sealing")),
+            Ok(None) if !self.is_open() => Err(Unavailable::Sealing.error()),
             verdict => verdict,
         }
     }

@@ -34,7 +34,7 @@ impl Core {
 
     /// Takes the parts of an [`Excerpt`](placement_client::cluster::Excerpt).
     pub(crate) fn apply_excerpt(&mut self, layout: &Layout, changed: Option<&[ShardId]>) {
-        self.limits_warning = self.limits.update(layout);
+        self.settings_warning = self.settings.update(layout);
         let shared = &mut self.shared;
         let peers = layout.nodes.values().map(|node| (node.id, Peer::of(node)));
         shared.peers = peers.collect();
@@ -49,7 +49,7 @@ impl Core {
             let id = replica.id;
             match layout.shards.get(&id).zip(policy(layout, id)) {
                 Some((shard, policy)) => {
-                    replica.configure(&self.limits, shared);
+                    replica.configure(&self.settings, shared);
                     replica.assign(shard, layout.lineages.get(&id), policy, shared);
                 }
                 None => replica.set_aside(shared),

@@ -15,6 +15,7 @@ use super::replica::{Replica, UNREADABLE};
 use super::times::LastTimes;
 use super::{Batch, Link, RETRY_MS, Shared, mistake};
 use crate::Error;
+use crate::cause::Unavailable;
 use crate::storage::{bytes_of, end_of};
 
 /// Begins anew with each leader epoch.
@@ -52,7 +53,7 @@ impl Replica {
             return Err(Error::NotLeader(None));
         }
         if self.shard.recovering {
-            return Err(Error::unavailable("the leader is recovering"));
+            return Err(Unavailable::Recovering.error());
         }
         Ok(())
     }
@@ -163,9 +164,7 @@ impl Replica {
             Some(leader) if self.committed >= leader.earlier_commit_max => {
                 Ok(self.start..self.committed)
             }
-            _ => Err(Error::unavailable(
-                "the new leader has yet to learn from enough in-sync replicas what is committed",
-            )),
+            _ => Err(Unavailable::CommitOffsetUnknown.error()),
         }
     }
 
@@ -227,7 +226,9 @@ impl Replica {
             may_restart || progress.is_restart_pending && position.is_damaged;
         progress.lacks_batches = !keeps_batches;
         let correction = if progress.is_excluded(position.shard, shared) {
-            Err(Error::unavailable("the follower cannot keep batches"))
+            Err(Error::Unavailable(
+                "the follower cannot keep batches".to_owned(),
+            ))
         } else if progress.is_restart_pending {
             Ok(Some(self.restart_answer()))
         } else if is_known {
@@ -288,8 +289,8 @@ impl Replica {
     ) -> Result<Option<Answer>, Error> {
         if !self.counts_on(node) && !self.shard.elr.contains(&node) {
             if self.restoring().is_some() {
-                return Err(Error::unavailable(
-                    "the follower may have the only whole snapshot",
+                return Err(Error::Unavailable(
+                    "the follower may have the only whole snapshot".to_owned(),
                 ));
             }
             // Such an empty log has the producers of a history that is lost.
@@ -316,7 +317,9 @@ impl Replica {
         } = *position;
         let is_within = (self.start..=self.tip.end).contains(&end);
         if last_epoch == UNREADABLE {
-            return Err(Error::unavailable("the follower cannot read its log"));
+            return Err(Error::Unavailable(
+                "the follower cannot read its log".to_owned(),
+            ));
         }
         if is_within
             && (last_epoch == 0

@@ -1,9 +1,11 @@
 //! Feeds a replica's committed records to its state machine, which runs on another thread, and deletes those that a
 //! snapshot has replaced.
 
+use super::condition::Warning;
 use super::reads::{Fetched, Read, Reader};
 use super::replica::Replica;
 use super::{Core, Event, Shared, key, led};
+use crate::cause::{MachineFault, Unavailable};
 use crate::state_machine::{Cursor, Phase};
 use crate::{Error, Record, ShardId};
 
@@ -12,11 +14,6 @@ const FEED_BYTES: usize = 256 << 10;
 const BACKLOG_MAX: u64 = 16_384;
 /// A leader keeps up to this much for a follower that is behind, which would otherwise start over at each snapshot.
 const KEPT_BYTES_MAX: u64 = if cfg!(test) { 16 << 10 } else { 64 << 20 };
-const OVERDUE: &str = "a log grows, because its state machine finishes no snapshot; remedy: check its \
-                       `snapshot`, and that all replicas keep batches";
-const BEHIND: &str = "the state machine is behind its log";
-const NO_SNAPSHOT: &str =
-    "the log has neither its first records nor a snapshot of the state machine";
 
 /// What the core knows of a state machine.
 #[derive(Default)]
@@ -27,7 +24,7 @@ pub(super) struct Machine {
     cursor: Cursor,
     /// The commit offset when the running read began. Later records may have been replaced since.
     readable: u64,
-    failure: Option<String>,
+    failure: Option<MachineFault>,
 }
 
 /// What an applier does next.
@@ -60,13 +57,13 @@ impl Replica {
         }
     }
 
-    pub(super) fn machine_failure(&self) -> Option<&str> {
+    pub(super) fn machine_failure(&self) -> Option<MachineFault> {
         let is_incomplete = self.lacks_snapshot() && self.leader.is_some();
         self.machine
             .as_ref()?
             .failure
-            .as_deref()
-            .or(is_incomplete.then_some(NO_SNAPSHOT))
+            .clone()
+            .or(is_incomplete.then_some(MachineFault::NoSnapshot))
     }
 
     /// The applier's cursor, while it has yet to find the snapshot that replaces the first records.
@@ -95,13 +92,11 @@ impl Replica {
             .is_some_and(|machine| self.committed > machine.applied.max(self.start) + BACKLOG_MAX)
     }
 
-    pub(super) fn machine_warning(&self) -> Option<String> {
+    pub(super) fn machine_warning(&self) -> Option<Warning> {
         if self.machine.as_ref()?.cursor.is_snapshot_overdue {
-            return Some(OVERDUE.to_owned());
+            return Some(Warning::SnapshotOverdue);
         }
-        self.is_machine_behind().then(|| {
-            format!("{BEHIND}; remedy: if that lasts, slow the clients or speed up `apply`")
-        })
+        self.is_machine_behind().then_some(Warning::MachineBehind)
     }
 
     pub(super) fn check_machine(&self) -> Result<(), Error> {
@@ -117,8 +112,11 @@ impl Replica {
         }
         let trouble = self
             .machine_failure()
-            .or(self.is_machine_behind().then_some(BEHIND));
-        trouble.map_or(Ok(()), |cause| Err(Error::unavailable(cause)))
+            .map(Unavailable::MachineFailing)
+            .or(self
+                .is_machine_behind()
+                .then_some(Unavailable::MachineBehind));
+        trouble.map_or(Ok(()), |cause| Err(cause.error()))
     }
 }
 
@@ -134,10 +132,12 @@ impl Core {
     }
 
     /// Reports the replica as failing, until its applier has advanced or has nothing to do.
-    pub(crate) fn fail_machine(&mut self, id: ShardId, cause: String) -> Option<()> {
+    pub(crate) fn fail_machine(&mut self, id: ShardId, cause: MachineFault) -> Option<()> {
         let machine = self.replicas.get_mut(&key(id))?.machine.as_mut()?;
         if machine.failure.replace(cause.clone()).is_none() {
-            self.shared.events.push(Event::Warning(id, cause));
+            self.shared
+                .events
+                .push(Event::Warning(id, cause.to_string()));
         }
         Some(())
     }
@@ -192,7 +192,7 @@ impl Core {
                 .map_or(Feed::Unreadable, Feed::Records)
         };
         if matches!(feed, Feed::Unreadable) && replica.has_lost_records(shared) {
-            machine.failure = Some("the state machine needs records that are corrupt".to_owned());
+            machine.failure = Some(MachineFault::LostRecords);
         }
         replica.machine = Some(machine);
         feed

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use placement_client::cluster::IsrMember;
 use prost::Message as _;
 
-use super::limits::Setting;
+use super::settings::RetentionSetting;
 use crate::storage::HEADER_BYTES;
 use crate::{Error, Record, ShardId};
 
@@ -130,7 +130,7 @@ pub(crate) struct Update {
     pub(super) start: Option<u64>,
     /// The leader's retention, if that is not the center's.
     #[prost(message, optional, boxed, tag = "13")]
-    pub(super) retention: Option<Box<Setting>>,
+    pub(super) retention: Option<Box<RetentionSetting>>,
     /// Of the leader's log; 0 from version 0.5.0.
     #[prost(uint64, tag = "14")]
     pub(super) end: u64,

@@ -26,7 +26,7 @@ pub(crate) struct Totals {
     pub(crate) replicated: Volume,
     pub(crate) read: Volume,
     pub(crate) scrubbed: Volume,
-    pub(crate) damages: u64,
+    pub(crate) corruptions: u64,
 }
 
 /// Of one follower, over all shards that this broker leads.
@@ -43,7 +43,7 @@ pub(crate) struct Snapshot {
     pub(crate) replicas: u64,
     pub(crate) leaders: u64,
     pub(crate) failing: u64,
-    pub(crate) damaged: u64,
+    pub(crate) corrupt: u64,
     pub(crate) log_bytes: u64,
     pub(crate) waiting_bytes: u64,
     pub(crate) unsynced_bytes: u64,
@@ -64,7 +64,7 @@ impl Core {
             snapshot.replicas += 1;
             snapshot.leaders += u64::from(replica.leader.is_some());
             snapshot.failing += u64::from(replica.failure.is_some());
-            snapshot.damaged += u64::from(replica.damage.is_some());
+            snapshot.corrupt += u64::from(replica.damage.is_some());
             snapshot.log_bytes += shared.log.extent(replica.id).bytes;
             if let Some((first, last)) = replica.appends.front().zip(replica.appends.back()) {
                 snapshot.uncommitted_bytes += last.bytes.end - first.bytes.start;

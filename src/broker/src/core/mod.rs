@@ -14,6 +14,7 @@
 
 mod admission;
 mod batches;
+mod condition;
 mod contacts;
 mod copies;
 mod follower;
@@ -22,7 +23,6 @@ mod invariants;
 mod isr;
 mod layouts;
 mod leader;
-mod limits;
 mod machines;
 mod message;
 mod metrics;
@@ -36,6 +36,7 @@ mod requests;
 mod retention;
 mod sealing;
 mod sending;
+mod settings;
 mod status;
 mod syncs;
 #[cfg(test)]
@@ -48,17 +49,18 @@ use std::ops::{Range, RangeInclusive};
 use placement_client::cluster::IsrMember;
 
 pub(crate) use admission::Payload;
-pub(crate) use batches::Turn;
+pub(crate) use batches::AppenderSlot;
 pub use isr::{Report, Verdict};
-pub(crate) use limits::Limits;
 pub(crate) use machines::Feed;
 pub(crate) use message::Envelope;
 pub use message::Message;
 pub(crate) use metrics::Snapshot;
 pub(crate) use outbox::Lane;
 pub(crate) use reads::{Fetched, Read, Reader};
+pub(crate) use settings::Settings;
 pub use status::Status;
 
+use crate::cause::Unavailable;
 use crate::{Appended, Error, Log, Record, ShardId};
 use admission::Admission;
 use contacts::Contacts;
@@ -155,8 +157,8 @@ pub struct Core {
     scanned_ms: u64,
     /// Why the log would refuse records, although no replica may have tried.
     refusal: Option<String>,
-    pub(crate) limits: Limits,
-    limits_warning: Option<String>,
+    pub(crate) settings: Settings,
+    settings_warning: Option<condition::Warning>,
     /// The [leaders](Core::leaders) when the last layout was applied.
     pub(crate) followed: BTreeSet<u32>,
 }
@@ -259,8 +261,8 @@ impl Core {
             scrubber: Scrubber::default(),
             scanned_ms: 0,
             refusal: None,
-            limits: Limits::default(),
-            limits_warning: None,
+            settings: Settings::default(),
+            settings_warning: None,
             followed: BTreeSet::new(),
         }
     }
@@ -322,7 +324,7 @@ impl Core {
         if to != self.shared.me {
             return;
         }
-        self.limits.keeps_batches.insert(from.node, keeps_batches);
+        self.settings.keeps_batches.insert(from.node, keeps_batches);
         if !positions.is_empty() {
             self.shared.contacts.heard_from(from.node, wall_ms, level);
         }
@@ -340,10 +342,10 @@ impl Core {
             let group = update.shard.group;
             if let Some(dissent) = update.retention.take()
                 && self.replicas.contains_key(&key(update.shard))
-                && self.limits.adopt(group, *dissent)
+                && self.settings.adopt(group, *dissent)
             {
                 for (_, replica) in self.replicas.range_mut((group, 0)..=(group, u32::MAX)) {
-                    replica.configure(&self.limits, &mut self.shared);
+                    replica.configure(&self.settings, &mut self.shared);
                 }
             }
             if let Some(replica) = self.replicas.get_mut(&key(update.shard)) {
@@ -386,7 +388,7 @@ fn led(
     let replica = replicas.get_mut(&key(id)).ok_or(Error::NotLeader(None))?;
     replica.check_leads()?;
     if !has_lease && !mistake!(IgnoresLease) {
-        return Err(Error::unavailable("the broker's lease has expired"));
+        return Err(Unavailable::LeaseExpired.error());
     }
     Ok(replica)
 }

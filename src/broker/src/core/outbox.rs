@@ -176,7 +176,7 @@ impl Core {
                     .extend(replica.next_position(node, shared));
             } else if let Some(mut update) = replica.next_update(envelope.to, lane, fetched, shared)
             {
-                update.retention = self.limits.dissent(update.shard.group);
+                update.retention = self.settings.dissent(update.shard.group);
                 bytes += entry_bytes(&update.records);
                 bytes += update
                     .producers

@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::outbox::{Fetch, Queue};
 use super::replica::Replica;
 use super::{Batch, Core, Key, Link, Shared, key, led};
-use crate::storage::{end_of, numbered};
+use crate::storage::{NO_RECORD, end_of, numbered};
 use crate::{Error, ReadJob, Record, ShardId};
 
 /// The scrubber reads this much in each scan.
@@ -98,7 +98,7 @@ impl Replica {
         let found = fitting.and_then(|read| read.content.ok());
         let mut records = self.access(shared, |log, id| {
             match found.map_or_else(|| log.read(id, offsets.start, bytes.max(1)), Ok)? {
-                records if records.is_empty() => Err(io::Error::other("a read returned no record")),
+                records if records.is_empty() => Err(io::Error::other(NO_RECORD)),
                 records => Ok(records),
             }
         })?;

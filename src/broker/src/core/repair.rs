@@ -13,6 +13,7 @@ use super::reads::{Fetched, Reader};
 use super::replica::Replica;
 use super::{Event, Link, MESSAGE_BYTES, RETRY_MS, Shared, key, mistake};
 use crate::Record;
+use crate::cause::Corruption;
 use crate::storage::{bytes_of, end_of, is_full, numbered};
 
 /// The part of a message that patches may take.
@@ -27,7 +28,7 @@ const LOST_MS: u64 = 10_000;
 const RANGES_MAX: usize = 64;
 
 pub(super) struct Damage {
-    cause: String,
+    cause: Corruption,
     remedy: Remedy,
     since_ms: u64,
     /// Since when no replica has supplied a patch.
@@ -62,13 +63,15 @@ pub(super) enum PatchTask {
 }
 
 impl Replica {
-    pub(super) fn note_damage(&mut self, cause: String, shared: &mut Shared) {
+    pub(super) fn note_damage(&mut self, cause: Corruption, shared: &mut Shared) {
         if self.damage.is_some() {
             return;
         }
-        shared.totals.damages += 1;
+        shared.totals.corruptions += 1;
         let is_located = !shared.log.damaged_ranges(self.id).is_empty();
-        shared.events.push(Event::Warning(self.id, cause.clone()));
+        shared
+            .events
+            .push(Event::Warning(self.id, cause.to_string()));
         self.damage = Some(Damage {
             cause,
             remedy: if is_located && !mistake!(DiscardsDamagedLog) {
@@ -97,7 +100,7 @@ impl Replica {
     }
 
     /// The cause, once the center should know of it.
-    pub(super) fn lasting_damage(&self, now_ms: u64) -> Option<&str> {
+    pub(super) fn lasting_damage(&self, now_ms: u64) -> Option<&Corruption> {
         let damage = self.damage.as_ref()?;
         (self.needs_copy() || now_ms >= damage.since_ms + GRACE_MS).then_some(&damage.cause)
     }

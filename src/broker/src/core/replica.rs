@@ -16,7 +16,8 @@ use super::machines::Machine;
 use super::repair::Damage;
 use super::retention::Sighting;
 use super::status::Traffic;
-use super::{Event, Limits, RETRY_MS, Shared, key, mistake};
+use super::{Event, RETRY_MS, Settings, Shared, key, mistake};
+use crate::cause::{Corruption, LogFault, Unavailable, Unknown};
 use crate::storage::{bytes_of, corrupt, end_of};
 use crate::{Error, Log, ProducerTable, Record, ShardId};
 
@@ -62,7 +63,7 @@ pub(super) struct Replica {
 
 /// Why a replica cannot write.
 pub(super) struct Failure {
-    pub(super) cause: String,
+    pub(super) cause: LogFault,
     retry_ms: u64,
 }
 
@@ -136,8 +137,8 @@ impl Replica {
         shared.syncs.next.replicas.insert(key(self.id));
     }
 
-    pub(super) fn configure(&mut self, limits: &Limits, shared: &mut Shared) {
-        let (text, version) = limits.get(self.id.group);
+    pub(super) fn configure(&mut self, settings: &Settings, shared: &mut Shared) {
+        let (text, version) = settings.get(self.id.group);
         if std::mem::replace(&mut self.settings_version, version) == version {
             return;
         }
@@ -241,13 +242,13 @@ impl Replica {
         self.leader = None;
         self.follower = None;
         shared.has_lost_peers = true;
-        let reason = "the replica has left this broker";
+        let reason = Unknown::Unassigned;
         self.abandon_appends(0, reason, shared);
         self.end_handover(shared);
         self.update_charges(shared);
         shared
             .events
-            .push(Event::Notice(self.id, reason.to_owned()));
+            .push(Event::Notice(self.id, reason.to_string()));
         shared.events.push(Event::Advanced(self.id));
     }
 
@@ -300,18 +301,18 @@ impl Replica {
     ) -> Result<T, Error> {
         call(&mut *shared.log, self.id).map_err(|error| {
             self.note_error(&error, shared);
-            Error::Unavailable(format!("the replica is failing: {error}"))
+            Unavailable::LogFailed(error.to_string()).error()
         })
     }
 
     fn note_error(&mut self, error: &io::Error, shared: &mut Shared) {
         if error.kind() != ErrorKind::InvalidData {
-            return self.fail(error.to_string(), shared);
+            return self.fail(LogFault::Call(error.to_string()), shared);
         }
-        self.note_damage(format!("the replica is corrupt: {error}"), shared);
+        self.note_damage(Corruption::Unreadable(error.to_string()), shared);
     }
 
-    pub(super) fn fail(&mut self, cause: String, shared: &mut Shared) {
+    pub(super) fn fail(&mut self, cause: LogFault, shared: &mut Shared) {
         if self
             .failure
             .replace(Failure {
@@ -320,7 +321,9 @@ impl Replica {
             })
             .is_none()
         {
-            shared.events.push(Event::Warning(self.id, cause));
+            shared
+                .events
+                .push(Event::Warning(self.id, cause.to_string()));
             self.ask_leader(shared);
         }
     }
@@ -371,7 +374,7 @@ impl Replica {
             return self.restart(end, shared.producers_at(self.id, end), shared);
         }
         self.access(shared, |log, id| log.truncate(id, end))?;
-        self.abandon_appends(end, "the next leader lacks the records", shared);
+        self.abandon_appends(end, Unknown::Truncated, shared);
         self.reload(shared);
         Ok(())
     }
@@ -388,16 +391,16 @@ impl Replica {
         })?;
         self.discard_state(shared);
         self.damage = None;
-        self.abandon_appends(0, "the leader has changed", shared);
+        self.abandon_appends(0, Unknown::LogDiscarded, shared);
         self.reload(shared);
         Ok(())
     }
 
-    pub(super) fn abandon_appends(&mut self, from: u64, reason: &str, shared: &mut Shared) {
+    pub(super) fn abandon_appends(&mut self, from: u64, reason: Unknown, shared: &mut Shared) {
         while let Some(append) = self.appends.pop_back_if(|append| append.offsets.end > from) {
             shared
                 .events
-                .push(Event::Appended(append.ticket, Err(Error::unknown(reason))));
+                .push(Event::Appended(append.ticket, Err(reason.error())));
         }
     }
 

@@ -40,7 +40,7 @@ impl Core {
     ) -> Result<u64, Error> {
         let replica = led(&mut self.replicas, id, has_lease)?;
         if let Payload::Batch(..) = payload {
-            replica.check_support(&self.limits, &self.shared)?;
+            replica.check_support(&self.settings, &self.shared)?;
         }
         replica.append(payload, time_ms, &mut self.shared)
     }

@@ -1,17 +1,13 @@
 //! What a broker tells the center periodically: the states, ends and load of its replicas.
 
 use placement_client::broker::{CopyProgress, ShardOffsets};
-use placement_client::cluster::{Resources, ShardLogEnd, ShardState, ShardStatus};
+use placement_client::cluster::{Resources, ShardLogEnd, ShardStatus};
 
+use super::condition::{Condition, Fault, Warning};
 use super::replica::Replica;
 use super::{Core, key};
 use crate::ShardId;
-
-/// While a leader reports this detail, the center keeps its shard's surplus replicas.
-const VERIFYING: &str = "verifying";
-const SLOW_SYNCS: &str = "its syncs are slow, at more than a second each; remedy: check its disk";
-const OVERLOADED: &str = "it refuses appends, because its replicas cannot store them fast enough; \
-                          remedy: slow the producers, or add brokers or faster disks";
+use crate::clock::Skew;
 
 /// Counted since the last load report.
 #[derive(Default)]
@@ -29,30 +25,6 @@ pub struct Status {
     pub shards: Vec<ShardStatus>,
     /// The learners.
     pub copies: Vec<CopyProgress>,
-}
-
-fn refused_writes(cause: &str) -> String {
-    format!("it cannot store records: {cause}; remedy: free space or inodes, or repair the disk")
-}
-
-fn broken_link(follower: u32) -> String {
-    format!(
-        "it hears nothing from its follower, broker {follower}; remedy: check that broker's disk, and \
-         that it can reach the leader's replication address"
-    )
-}
-
-fn lost_records(cause: &str) -> String {
-    format!(
-        "{cause}, and no other supplies the records; remedy: restore that file, or let them expire"
-    )
-}
-
-fn slow_follower(follower: u32) -> String {
-    format!(
-        "its follower, broker {follower}, is much slower than the other replicas; remedy: check that \
-         broker's disk and network"
-    )
 }
 
 impl Replica {
@@ -80,27 +52,33 @@ impl Core {
     }
 
     /// The first replica that works carries the `warning` about the whole broker.
-    pub(crate) fn status_with(&self, warning: Option<String>) -> Status {
+    pub(crate) fn status_with(&self, skew: Option<Skew>) -> Status {
         let contacts = &self.shared.contacts;
         let is_isolated = contacts.is_isolated();
         let now_ms = self.shared.now_ms;
-        let refusal = self.refusal.as_deref().map(refused_writes);
+        let refusal = self.refusal.clone().map(Warning::CannotStore);
         let mut warning = refusal
-            .or(contacts.lost().next().map(broken_link))
-            .or(contacts.slow(now_ms).next().map(slow_follower))
+            .or(contacts
+                .lost()
+                .next()
+                .map(|follower| Warning::BrokenLink { follower }))
+            .or(contacts
+                .slow(now_ms)
+                .next()
+                .map(|follower| Warning::SlowFollower { follower }))
             .or(self
                 .shared
                 .admission
                 .is_overloaded(now_ms)
-                .then(|| OVERLOADED.to_owned()))
+                .then_some(Warning::Overloaded))
             .or(self
                 .shared
                 .syncs
                 .pace
                 .is_slow(now_ms)
-                .then(|| SLOW_SYNCS.to_owned()))
-            .or(self.limits_warning.clone())
-            .or(warning);
+                .then_some(Warning::SlowSyncs))
+            .or(self.settings_warning.clone())
+            .or(skew.map(Warning::WrongClock));
         let mut status = Status::default();
         for replica in self.replicas.values().filter(|replica| replica.is_assigned) {
             let copy = replica.copy_progress(&self.shared);
@@ -110,24 +88,25 @@ impl Core {
             let mut damage = replica.lasting_damage(now_ms);
             let own_warning = damage
                 .take_if(|_| replica.has_lost_records(&self.shared))
-                .map(lost_records)
+                .cloned()
+                .map(Warning::LostRecords)
                 .or_else(|| replica.excluded_follower(&self.shared))
                 .or_else(|| replica.machine_warning());
             let cause = replica
                 .failure
                 .as_ref()
-                .map(|failure| failure.cause.as_str())
-                .or(damage)
-                .or(replica.machine_failure())
-                .or(needs_successor.then_some("no follower reaches this broker"));
-            let (state, detail) = match cause {
-                Some(cause) => (ShardState::Failing, cause.to_owned()),
-                None if copy.is_some() => (ShardState::Starting, "copying".to_owned()),
+                .map(|failure| Fault::Log(failure.cause.clone()))
+                .or(damage.cloned().map(Fault::Corrupt))
+                .or(replica.machine_failure().map(Fault::Machine))
+                .or(needs_successor.then_some(Fault::Isolated));
+            let condition = match cause {
+                Some(cause) => Condition::Failing(cause),
+                None if copy.is_some() => Condition::Copying,
                 None if !replica.shard.isr.contains(&self.shared.me.node) => continue,
-                None if replica.needs_surplus() => (ShardState::Ready, VERIFYING.to_owned()),
+                None if replica.needs_surplus() => Condition::Verifying,
                 None => match own_warning.or_else(|| warning.take()) {
-                    Some(text) => (ShardState::Ready, format!("warning: {text}")),
-                    None if replica.leader.is_some() => (ShardState::Ready, String::new()),
+                    Some(warning) => Condition::Warning(warning),
+                    None if replica.leader.is_some() => Condition::Ready,
                     None => continue,
                 },
             };
@@ -136,8 +115,8 @@ impl Core {
             status.shards.push(ShardStatus {
                 shard: Some(replica.id),
                 leader_epoch: replica.shard.leader_epoch,
-                state: state.into(),
-                detail,
+                state: condition.state().into(),
+                detail: condition.detail(),
                 stopping_ms: resigning.map_or(0, |handover| 1 + now_ms - handover.since_ms),
                 ..ShardStatus::default()
             });

@@ -8,6 +8,7 @@ use super::pace::{Pace, Wait};
 use super::replica::Replica;
 use super::{Core, Key, Lane, RETRY_MS, SLOW_FACTOR, transfer_ms};
 use crate::SyncJob;
+use crate::cause::{LogFault, SyncFault};
 
 /// No more records are received while this many bytes wait for a sync.
 const UNSYNCED_BYTES_MAX: u64 = 16 << 20;
@@ -20,7 +21,7 @@ pub(super) struct Syncs {
     pub(super) next: Changes,
     state: State,
     /// Why the last one has failed, or the running one is given up.
-    pub(super) failure: Option<String>,
+    pub(super) failure: Option<SyncFault>,
     /// How long the last one took.
     pub(super) last_ms: u64,
     pub(super) pace: Pace,
@@ -99,7 +100,7 @@ impl Core {
                 retry_ms: ended_ms + RETRY_MS,
             };
             syncs.next.replicas.extend(&changes.replicas);
-            return self.fail_sync(changes.replicas, format!("cannot sync: {error}"));
+            return self.fail_sync(changes.replicas, SyncFault::Failed(error.to_string()));
         }
         syncs.failure = None;
         syncs.last_ms = ended_ms - began_ms;
@@ -123,19 +124,16 @@ impl Core {
         };
         let limit_ms = self.shared.patience_ms(transfer_ms(changes.bytes));
         if self.shared.now_ms > began_ms + limit_ms {
-            self.fail_sync(
-                changes.replicas.clone(),
-                format!("a sync takes more than {limit_ms} ms"),
-            );
+            self.fail_sync(changes.replicas.clone(), SyncFault::Overdue { limit_ms });
         }
     }
 
-    fn fail_sync(&mut self, mut keys: BTreeSet<Key>, cause: String) {
+    fn fail_sync(&mut self, mut keys: BTreeSet<Key>, cause: SyncFault) {
         keys.extend(&self.shared.syncs.next.replicas);
         for key in keys {
-            self.replicas
-                .entry(key)
-                .and_modify(|replica| replica.fail(cause.clone(), &mut self.shared));
+            self.replicas.entry(key).and_modify(|replica| {
+                replica.fail(LogFault::Sync(cause.clone()), &mut self.shared)
+            });
         }
         self.shared.syncs.failure = Some(cause);
     }

@@ -17,6 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use crate::cause::Unknown;
 use crate::{Error, Sequence};
 use sender::Sender;
 
@@ -195,7 +196,7 @@ impl Producer {
             tokio::task::unconstrained(async move { queue.lock().await.send(queued).await }).await;
         result
             .await
-            .map_err(|_| Error::unknown("the delivery has panicked"))?
+            .map_err(|_| Unknown::DeliveryPanicked.error())?
     }
 
     /// The queue of the shard that `find` returns. That of a child begins when its ancestors' queues have emptied.

@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::window::{Remedy, Sent, Window};
 use super::{Delivery, Guarantee, Queued, Route, Written};
+use crate::cause::{Unavailable, Unknown};
 use crate::{Error, clock};
 
 /// A larger record is sent alone.
@@ -208,7 +209,7 @@ impl Sender {
             if remedy == Remedy::Drop || self.route.guarantee == Guarantee::AtMostOnce {
                 return;
             }
-            error = Error::unavailable("the record's time has passed behind a batch that failed");
+            error = Unavailable::ExpiredBehindFailure.error();
         }
         let now = Instant::now();
         let late;
@@ -274,11 +275,11 @@ impl Sender {
         async move {
             let address = address
                 .filter(|address| !address.is_empty())
-                .ok_or_else(|| Error::unavailable("the shard has no leader with an address"))?;
+                .ok_or_else(|| Unavailable::NoLeaderAddress.error())?;
             let limit = sequence.map_or(time, |_| time / ATTEMPTS_MIN);
             tokio::select! {
                 result = deliver(Delivery { address, shard, values, sequence }) => result,
-                _ = timeout(limit, replaced) => Err(Error::unknown("the leader has not responded")),
+                _ = timeout(limit, replaced) => Err(Unknown::NoResponse.error()),
             }
         }
     }

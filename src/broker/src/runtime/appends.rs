@@ -9,7 +9,8 @@ use tokio::time::Instant;
 
 use super::Broker;
 use super::driver::State;
-use crate::core::{Payload, Turn};
+use crate::cause::{Unavailable, Unknown};
+use crate::core::{AppenderSlot, Payload};
 use crate::{APPEND_BYTES_MAX, Appended, Error, NewBatch, ShardId, clock};
 
 /// A refusal for overload takes at least this long, so that a client that retries at once does not spin.
@@ -69,7 +70,7 @@ impl Broker {
             // An append that waited here could be overtaken.
             let room = Arc::clone(&requests.queued_bytes)
                 .try_acquire_many_owned(bytes)
-                .map_err(|_| Error::overloaded())?;
+                .map_err(|_| Unavailable::Overloaded.error())?;
             let (sender, result) = oneshot::channel();
             let append = move |state: &mut State| {
                 drop(room);
@@ -90,17 +91,9 @@ impl Broker {
             began,
             result,
         } = submitted;
-        let result = async {
-            result?
-                .await
-                .map_err(|_| Error::unknown("the broker has stopped"))?
-        }
-        .await;
+        let result = async { result?.await.map_err(|_| Unknown::BrokerStopped.error())? }.await;
         self.0.meters.lock().note_append(&result, began.elapsed());
-        if result
-            .as_ref()
-            .is_err_and(|error| *error == Error::overloaded())
-        {
+        if result.as_ref().is_err_and(Error::is_overloaded) {
             self.pause(REFUSAL_TIME.saturating_sub(began.elapsed()))
                 .await;
         }
@@ -156,7 +149,7 @@ impl Broker {
         Appender {
             broker: self.clone(),
             shard,
-            turn: Turn::first(),
+            slot: AppenderSlot::first(),
         }
     }
 }
@@ -165,7 +158,7 @@ impl Broker {
 pub struct Appender {
     broker: Broker,
     shard: ShardId,
-    turn: Turn,
+    slot: AppenderSlot,
 }
 
 impl Appender {
@@ -178,7 +171,7 @@ impl Appender {
         &mut self,
         batch: NewBatch,
     ) -> impl Future<Output = Result<Appended, Error>> + Send + use<> {
-        let payload = Payload::Batch(batch.into(), Some(self.turn.take()));
+        let payload = Payload::Batch(batch.into(), Some(self.slot.take()));
         let submitted = self.broker.submit(self.shard, payload, None).await;
         let broker = self.broker.clone();
         async move { broker.outcome(submitted).await }
@@ -186,6 +179,6 @@ impl Appender {
 
     /// Whether a batch has failed, after which all new ones are refused. Take a new appender once the client knows.
     pub fn has_failed(&self) -> bool {
-        self.turn.follows_failure()
+        self.slot.follows_failure()
     }
 }

@@ -4,6 +4,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::driver::State;
 use crate::Error;
+use crate::cause::Unavailable;
 
 const CALLS_MAX: usize = 1_024;
 
@@ -14,7 +15,7 @@ pub(super) type Call = Box<dyn FnOnce(&mut State) + Send>;
 pub(super) struct Calls(mpsc::Sender<Call>);
 
 pub(super) fn stopped() -> Error {
-    Error::unavailable("the broker has stopped")
+    Unavailable::BrokerStopped.error()
 }
 
 impl Calls {

@@ -7,13 +7,14 @@ use tokio::time::Instant;
 
 use super::Broker;
 use crate::Error;
+use crate::cause::{Unavailable, Unknown};
 
 /// How long a view may take to show what the center has.
 const VIEW_TIME: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 fn lagging() -> Error {
-    Error::unavailable("the center has not sent its state in time")
+    Unavailable::LayoutTimedOut.error()
 }
 
 impl Broker {
@@ -127,7 +128,7 @@ impl Broker {
         loop {
             let is_local = leader.is_none();
             let result = self.0.requests.within(time, attempt(leader.take())).await;
-            match result.ok_or_else(|| Error::unknown("the leader has not responded"))? {
+            match result.ok_or_else(|| Unknown::NoResponse.error())? {
                 Err(Error::NotLeader(Some(address))) if is_local => leader = Some(address),
                 Err(error @ Error::NotFound(_)) if is_local => return Err(error),
                 Err(Error::Sealed) => return Err(Error::Sealed),

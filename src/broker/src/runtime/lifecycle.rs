@@ -18,7 +18,7 @@ use super::driver::{Driver, Inputs};
 use super::options::{LAG, OnBroadcast};
 use super::requests::Requests;
 use super::tls::Identity;
-use super::{Broker, Handle, Options, REPLICATION_LISTENER, Running, limits, reports};
+use super::{Broker, Handle, Options, REPLICATION_LISTENER, Running, reports, settings};
 use crate::core::Core;
 use crate::{Directory, Error, Log};
 
@@ -75,7 +75,7 @@ impl Broker {
             opened.set_clean_shutdown(0)?;
             let lag_ms = options.lag.unwrap_or(LAG).as_millis().min(u32::MAX.into()) as u64;
             let mut core = Core::new(me, Box::new(log), lag_ms);
-            core.limits = limits::read(opened.path()).unwrap_or_default();
+            core.settings = settings::read(opened.path()).unwrap_or_default();
             core.read_in_background();
             if options.lag.is_none() {
                 core.adapt_lag();
@@ -158,7 +158,7 @@ impl Broker {
             calls.clone(),
             view.clone(),
         ));
-        tasks.spawn(limits::store(calls.clone(), directory.path().to_owned()));
+        tasks.spawn(settings::store(calls.clone(), directory.path().to_owned()));
         tasks.spawn(reports::load(
             Arc::clone(&session),
             calls,

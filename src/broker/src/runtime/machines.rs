@@ -17,6 +17,7 @@ use super::Broker;
 use super::appends::Reply;
 use super::driver::{Driver, State};
 use crate::batch::Content;
+use crate::cause::{MachineFault, Unavailable, Unknown};
 use crate::core::{Feed, Fetched, Payload};
 use crate::state_machine::{Applier, Chunks, Factory, Phase, Waiter};
 use crate::{Appended, Error, NewBatch, Record, Sequence, ShardId, StateMachine};
@@ -125,12 +126,12 @@ impl State {
 impl Task {
     async fn run(self, factory: Factory) {
         while let Err(error) = self.serve(Arc::clone(&factory)).await {
-            self.fail(format!("the state machine has failed: {error}"));
+            self.fail(MachineFault::Failed(error.to_string()));
             sleep(STUCK_TIME).await;
         }
     }
 
-    fn fail(&self, cause: String) {
+    fn fail(&self, cause: MachineFault) {
         self.driver
             .with(|state| state.core.fail_machine(self.shard, cause));
     }
@@ -150,9 +151,7 @@ impl Task {
         if let Ok(ended) = timeout(STUCK_TIME, &mut running).await {
             return Ok(ended?);
         }
-        self.fail(format!(
-            "a call of the state machine takes more than {STUCK_TIME:?}"
-        ));
+        self.fail(MachineFault::Stuck(STUCK_TIME));
         let ended = running.await;
         self.driver.with(|state| state.readers.remove(&self.shard));
         Ok(ended?)
@@ -267,9 +266,7 @@ impl Broker {
         match self.0.requests.within(STUCK_TIME, result).await {
             Some(Ok(Some(result))) => Ok(result),
             Some(Ok(None)) if sequence.is_some() => Err(Error::Forgotten),
-            _ => Err(Error::unknown(
-                "the command is committed, but the state machine has not returned its result",
-            )),
+            _ => Err(Unknown::NoResult.error()),
         }
     }
 
@@ -309,7 +306,7 @@ impl Broker {
                 type_name::<M>()
             ))),
             Some(Ok(Err(panic))) => resume_unwind(panic),
-            Some(Err(_)) | None => Err(Error::unavailable("the state machine has not caught up")),
+            Some(Err(_)) | None => Err(Unavailable::QueryTimedOut.error()),
         }
     }
 }

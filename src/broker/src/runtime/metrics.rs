@@ -72,7 +72,7 @@ impl Meters {
             }
             Err(Error::NotLeader(_) | Error::Sealed) => not_leader,
             Err(Error::OutcomeUnknown(_)) => unknown,
-            Err(error) if *error == Error::overloaded() => overloaded,
+            Err(error) if error.is_overloaded() => overloaded,
             Err(_) => refused,
         } += 1;
     }
@@ -124,12 +124,12 @@ fn write_core(page: &mut Page, core: &Snapshot) {
         ("assigned", core.replicas),
         ("leading", core.leaders),
         ("failing", core.failing),
-        ("damaged", core.damaged),
+        ("damaged", core.corrupt),
     ];
     family(page, ["local_replicas", "state"], "Replicas here.", states);
     page.gauge(&prefixed("log_bytes"), "Size of the logs.", core.log_bytes);
     let help = "Times that a replica was found corrupt.";
-    page.counter(&prefixed("damages_total"), help, totals.damages);
+    page.counter(&prefixed("damages_total"), help, totals.corruptions);
 
     let followers = || core.followers.iter();
     let records = followers().map(|(node, lag)| (node, lag.records));

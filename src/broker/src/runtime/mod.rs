@@ -8,13 +8,13 @@ mod connections;
 mod driver;
 mod journal;
 mod lifecycle;
-mod limits;
 mod machines;
 mod metrics;
 pub(crate) mod options;
 mod peers;
 mod reports;
 mod requests;
+mod settings;
 mod shutdown;
 mod tls;
 

@@ -53,10 +53,10 @@ pub(super) async fn states(
     let mut reporter = session.shard_reporter();
     let mut refusals = Refusals::default();
     loop {
-        let warning = reference.lock().warning().map(str::to_owned);
+        let skew = reference.lock().skew();
         let answer = timeout(
             STUCK_TIME,
-            calls.ask(|state| (state.revision, state.core.status_with(warning))),
+            calls.ask(move |state| (state.revision, state.core.status_with(skew))),
         )
         .await;
         session.suspend_heartbeats(answer.is_err());

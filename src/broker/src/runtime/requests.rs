@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Broker;
 use super::calls::{Call, Calls};
 use super::driver::State;
+use crate::cause::Unavailable;
 use crate::core::Read;
 use crate::storage::{end_of, numbered};
 use crate::{APPEND_BYTES_MAX, Batch, Error, ShardId, StoredBatch};
@@ -117,7 +118,7 @@ impl Requests {
         });
         let fetched = fetched
             .await
-            .map_err(|_| Error::unavailable("the read has panicked, or the broker has stopped"))?;
+            .map_err(|_| Unavailable::ReadAborted.error())?;
         self.reads
             .ask(move |state| state.core.read_fetched(fetched, bytes, state.lease.holds()))
             .await?

@@ -40,7 +40,7 @@ impl Digest {
             metrics.replicas,
             metrics.leaders,
             metrics.failing,
-            metrics.damaged,
+            metrics.corrupt,
         ];
         let queued = [
             metrics.waiting_bytes,

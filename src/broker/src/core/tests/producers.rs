@@ -10,7 +10,8 @@ use super::center::{GROUP, shard_id};
 use super::elastic::Place;
 use super::world::{BROKERS, Process, SHARDS, World};
 use crate::batch::Content;
-use crate::core::{Payload, Turn};
+use crate::cause::Unknown;
+use crate::core::{AppenderSlot, Payload};
 use crate::producer::window::{Remedy, Window};
 use crate::{Appended, Error, NewBatch, Sequence, ShardId};
 
@@ -63,7 +64,7 @@ pub(super) enum Origin {
 pub(super) struct Pending {
     by_ticket: BTreeMap<u64, Request>,
     /// Its id and shard.
-    appender: Option<(u64, u32, Turn)>,
+    appender: Option<(u64, u32, AppenderSlot)>,
     /// The first refused batch of each appender.
     refused: BTreeMap<u64, u64>,
 }
@@ -198,8 +199,7 @@ impl World {
 
     fn response(&self, (attempt, deadline_ms): &(u64, u64)) -> Option<Result<Appended, Error>> {
         let response = self.producers.responses.get(attempt).cloned();
-        response
-            .or_else(|| (self.now() >= *deadline_ms).then(|| Err(Error::unknown("no response"))))
+        response.or_else(|| (self.now() >= *deadline_ms).then(|| Err(Unknown::NoResponse.error())))
     }
 
     fn take_responses(&mut self, client: &mut Client) -> Checked {
@@ -272,7 +272,7 @@ impl World {
         let (id, shard, turn) = process
             .batches
             .appender
-            .get_or_insert_with(|| (serial, self.pick_shard(), Turn::first()));
+            .get_or_insert_with(|| (serial, self.pick_shard(), AppenderSlot::first()));
         let request = Request {
             shard: *shard,
             values: self.new_values(),

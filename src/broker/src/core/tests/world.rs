@@ -486,8 +486,8 @@ impl World {
         } else {
             process.reference.earliest(own_ms)
         });
-        let warning = process.reference.warning().map(str::to_owned);
-        let status = process.core.status_with(warning);
+        let skew = process.reference.skew();
+        let status = process.core.status_with(skew);
         self.digest.add(now, node, &status);
         self.digest.add_reports(now, node, &mut process.core);
         if self.reports_shards {

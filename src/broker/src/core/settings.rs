@@ -5,18 +5,20 @@ use std::collections::BTreeMap;
 use input::retention::{Limit, RETENTION};
 use placement_client::cluster::Layout;
 
+use super::condition::Warning;
+
 /// What this broker has seen of the groups that have settings, and of its peers. It outlasts restarts.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Limits {
+pub(crate) struct Settings {
     #[prost(btree_map = "uint32, message", tag = "1")]
-    groups: BTreeMap<u32, Setting>,
+    groups: BTreeMap<u32, RetentionSetting>,
     /// What each broker has last said, so that one that is down does not hold up a shard's first batch.
     #[prost(btree_map = "uint32, bool", tag = "2")]
     pub(super) keeps_batches: BTreeMap<u32, bool>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Setting {
+pub(crate) struct RetentionSetting {
     /// The value in effect; empty if there is none.
     #[prost(string, tag = "1")]
     value: String,
@@ -35,7 +37,7 @@ fn may_delete_more(offered: &str, current: &str) -> bool {
     is_lower(offered.age_ms, current.age_ms) || is_lower(offered.bytes, current.bytes)
 }
 
-impl Setting {
+impl RetentionSetting {
     fn offer(&mut self, value: &str, version: u64) {
         let is_older = version < self.version || self.outdated.as_deref() == Some(value);
         self.outdated = (is_older && may_delete_more(value, &self.value)).then(|| value.to_owned());
@@ -46,9 +48,9 @@ impl Setting {
     }
 }
 
-impl Limits {
+impl Settings {
     /// Returns a warning if it ignores a value of the center.
-    pub(super) fn update(&mut self, layout: &Layout) -> Option<String> {
+    pub(super) fn update(&mut self, layout: &Layout) -> Option<Warning> {
         if layout.revision == 0 {
             return None;
         }
@@ -63,30 +65,23 @@ impl Limits {
                 .offer(value, settings.version);
         }
         self.groups.iter().find_map(|(id, setting)| {
-            let outdated = setting.outdated.as_ref()?;
-            let name = &layout.groups.get(id)?.name;
-            let kept = if setting.value.is_empty() {
-                "all records"
-            } else {
-                &setting.value
-            };
-            Some(format!(
-                "group {name} has its older retention={outdated} again, so it still keeps \
-                 {kept}; remedy: change or remove that value with `placement-ctl group \
-                 settings`"
-            ))
+            Some(Warning::OutdatedRetention {
+                outdated: setting.outdated.clone()?,
+                group: layout.groups.get(id)?.name.clone(),
+                in_effect: setting.value.clone(),
+            })
         })
     }
 
     /// What this broker keeps to in place of the center's value.
-    pub(super) fn dissent(&self, group: u32) -> Option<Box<Setting>> {
+    pub(super) fn dissent(&self, group: u32) -> Option<Box<RetentionSetting>> {
         let setting = self.groups.get(&group)?;
         setting.outdated.as_ref().map(|_| setting.clone().into())
     }
 
     /// Takes over a leader's dissent, because a broker that has joined after the restore knows only the old value.
     /// Returns whether it did.
-    pub(super) fn adopt(&mut self, group: u32, dissent: Setting) -> bool {
+    pub(super) fn adopt(&mut self, group: u32, dissent: RetentionSetting) -> bool {
         let own = self.groups.get_mut(&group);
         own.filter(|own| dissent.outdated.as_ref() == Some(&own.value))
             .map(|own| *own = dissent)
@@ -114,7 +109,7 @@ mod tests {
             ("1h", "7d", "7d"),
             ("1h", "", ""),
         ] {
-            let mut setting = Setting::default();
+            let mut setting = RetentionSetting::default();
             setting.offer(newer, 20);
             // The second version comes from a change of another setting.
             for version in [10, 30] {

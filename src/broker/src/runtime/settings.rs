@@ -1,4 +1,4 @@
-//! Keeps the core's [`Limits`] in a file: `checksum: u32, message`. A broker works without it.
+//! Keeps the core's [`Settings`] in a file: `checksum: u32, message`. A broker works without it.
 
 use std::convert::Infallible;
 use std::fs;
@@ -13,17 +13,17 @@ use tokio::time::sleep;
 use super::calls::Calls;
 use super::lifecycle::blocking;
 use crate::Error;
-use crate::core::Limits;
+use crate::core::Settings;
 use crate::storage::sync_path;
 
 /// With the prefix that a [`Directory`](crate::Directory) reserves.
 const FILE: &str = "placement-identity-retention";
 const INTERVAL: Duration = Duration::from_millis(500);
 
-pub(super) fn read(directory: &Path) -> Option<Limits> {
+pub(super) fn read(directory: &Path) -> Option<Settings> {
     let bytes = fs::read(directory.join(FILE)).ok()?;
     let (checksum, message) = bytes.split_first_chunk()?;
-    Limits::decode(message)
+    Settings::decode(message)
         .ok()
         .filter(|_| crc32c(message).to_be_bytes() == *checksum)
 }
@@ -45,7 +45,9 @@ pub(super) async fn store(calls: Calls, directory: PathBuf) -> Result<Infallible
     let mut stored = Vec::new();
     loop {
         sleep(INTERVAL).await;
-        let message = calls.ask(|state| state.core.limits.encode_to_vec()).await?;
+        let message = calls
+            .ask(|state| state.core.settings.encode_to_vec())
+            .await?;
         if message != stored {
             let directory = directory.clone();
             let writing = move || write(&directory, &message).map(|()| message);

@@ -1,0 +1,183 @@
+//! The causes of [`Error::Unavailable`] and [`Error::OutcomeUnknown`], and the faults of a replica behind them.
+//!
+//! Those two errors were released with a text, so a cause becomes text when it becomes an [`Error`]. Each text is
+//! defined here, once, and programs may match it: do not reword one.
+
+use std::time::Duration;
+
+use crate::Error;
+
+/// The text by which [`Error::is_overloaded`] recognizes its cause.
+pub(crate) const OVERLOADED: &str = "the broker is overloaded, or a replica is not storing records";
+/// The text by which [`Error::is_below_min_isr`] recognizes its cause.
+pub(crate) const BELOW_MIN_ISR: &str = "too few in-sync replicas";
+const BROKER_STOPPED: &str = "the broker has stopped";
+
+/// Why a request was not applied now, although it may succeed later.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Unavailable {
+    #[error("{OVERLOADED}")]
+    Overloaded,
+    #[error("{BELOW_MIN_ISR}")]
+    BelowMinIsr,
+    #[error("the broker's lease has expired")]
+    LeaseExpired,
+    #[error("the leader is recovering")]
+    Recovering,
+    #[error("the new leader has yet to learn from enough in-sync replicas what is committed")]
+    CommitOffsetUnknown,
+    #[error("the shard is sealing")]
+    Sealing,
+    #[error("an earlier batch of this appender has failed")]
+    EarlierBatchFailed,
+    #[error("{0}")]
+    LacksBatches(LacksBatches),
+    #[error("broker {node} has yet to say whether it can keep batches")]
+    BatchSupportUnknown { node: u32 },
+    /// A call of the log has failed with this error.
+    #[error("the replica is failing: {0}")]
+    LogFailed(String),
+    #[error("the replica is being repaired")]
+    Repairing,
+    #[error("{0}")]
+    MachineFailing(MachineFault),
+    #[error("the state machine is behind its log")]
+    MachineBehind,
+    #[error("the state machine has not caught up")]
+    QueryTimedOut,
+    #[error("the read has panicked, or the broker has stopped")]
+    ReadAborted,
+    #[error("{BROKER_STOPPED}")]
+    BrokerStopped,
+    #[error("the center has not sent its state in time")]
+    LayoutTimedOut,
+    #[error("the shard has no leader with an address")]
+    NoLeaderAddress,
+    #[error("the record's time has passed behind a batch that failed")]
+    ExpiredBehindFailure,
+}
+
+/// Why the outcome of a write is unknown: its records may be committed, now or later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Unknown {
+    #[error("timed out waiting for the in-sync replicas")]
+    CommitTimedOut,
+    #[error("the next leader lacks the records")]
+    Truncated,
+    #[error("the leader has changed")]
+    LogDiscarded,
+    #[error("the leader has changed, and this replica is failing")]
+    DeposedAndFailing,
+    #[error("the replica has left this broker")]
+    Unassigned,
+    #[error("the command is committed, but the state machine has not returned its result")]
+    NoResult,
+    #[error("{BROKER_STOPPED}")]
+    BrokerStopped,
+    #[error("the leader has not responded")]
+    NoResponse,
+    #[error("the delivery has panicked")]
+    DeliveryPanicked,
+}
+
+/// A broker whose version or log would take a batch for a single record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", input::detail::Warning::new(&self.finding(), LacksBatches::REMEDY))]
+pub(crate) struct LacksBatches {
+    pub(crate) node: u32,
+}
+
+impl LacksBatches {
+    pub(crate) const REMEDY: &str = "give it version 0.6.0, and a log with `keeps_batches`";
+
+    pub(crate) fn finding(self) -> String {
+        format!("broker {} cannot keep batches", self.node)
+    }
+}
+
+/// Why a replica's state machine cannot serve. The center is told that the replica is failing.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum MachineFault {
+    /// The builder's code has panicked, or has returned this error.
+    #[error("the state machine has failed: {0}")]
+    Failed(String),
+    #[error("a call of the state machine takes more than {0:?}")]
+    Stuck(Duration),
+    #[error("the state machine needs records that are corrupt")]
+    LostRecords,
+    #[error("the log has neither its first records nor a snapshot of the state machine")]
+    NoSnapshot,
+}
+
+/// Why the log cannot make records durable. All replicas with unsynced changes share that fault.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum SyncFault {
+    /// The last sync has failed with this error.
+    #[error("cannot sync: {0}")]
+    Failed(String),
+    #[error("a sync takes more than {limit_ms} ms")]
+    Overdue { limit_ms: u64 },
+}
+
+/// Why one replica cannot write.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum LogFault {
+    /// A call of the log has failed with this error.
+    #[error("{0}")]
+    Call(String),
+    #[error("{0}")]
+    Sync(SyncFault),
+}
+
+/// Why a replica counts as corrupt.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Corruption {
+    /// A read has failed with this error.
+    #[error("the replica is corrupt: {0}")]
+    Unreadable(String),
+    #[error("its table of producers lacks lost records")]
+    IncompleteProducerTable,
+}
+
+// Neither conversion is a `From`: with a second such impl for `Error`, the compiler could no longer infer the error
+// type of a builder's closure or async block that ends in `Ok(..)`.
+impl Unavailable {
+    pub(crate) fn error(self) -> Error {
+        Error::Unavailable(self.to_string())
+    }
+}
+
+impl Unknown {
+    pub(crate) fn error(self) -> Error {
+        Error::OutcomeUnknown(self.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn predicates_tell_the_released_causes_apart() {
+        let overloaded = "the broker is overloaded, or a replica is not storing records";
+        let below_min_isr = "too few in-sync replicas";
+        assert_eq!(
+            Unavailable::Overloaded.error(),
+            Error::Unavailable(overloaded.to_owned())
+        );
+        assert_eq!(
+            Unavailable::BelowMinIsr.error(),
+            Error::Unavailable(below_min_isr.to_owned())
+        );
+        for (error, is_overloaded, is_below_min_isr) in [
+            (Unavailable::Overloaded.error(), true, false),
+            (Unavailable::BelowMinIsr.error(), false, true),
+            (Unavailable::LeaseExpired.error(), false, false),
+            (Error::OutcomeUnknown(overloaded.to_owned()), false, false),
+            (Error::Invalid(below_min_isr.to_owned()), false, false),
+        ] {
+            assert_eq!(error.is_overloaded(), is_overloaded, "{error}");
+            assert_eq!(error.is_below_min_isr(), is_below_min_isr, "{error}");
+        }
+    }
+}
