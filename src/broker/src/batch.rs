@@ -1,6 +1,7 @@
-//! Batches. Each is stored as one [`Record`] that takes many offsets, so no crash, message or commit can tear it.
+//! Batches of records. A batch is stored as one [`Record`] that takes many offsets, so no crash, message or commit can
+//! tear it.
 //!
-//! That record's value is a [`Header`], followed by `(length: u32, value)*`, all in big-endian.
+//! The value of that record is a [`Header`], followed by `(length: u32, value)*`, all in big-endian.
 
 use std::ops::Range;
 
@@ -8,16 +9,17 @@ use bytes::{Buf, BufMut, Bytes};
 
 use crate::{Batch, Error, Record};
 
-/// Stands for an absent number in a header.
+/// Encodes a missing timestamp or sequence number in a [`Header`].
 const ABSENT: u64 = u64::MAX;
 
 /// Identifies a batch, so that a repeat is not appended again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Sequence {
-    /// Unique for each run of a producer. Later ones should have higher ids, like a counter or a UUID of version 7.
+    /// The producer's id, which is unique for each run of a producer. Later runs should have higher ids, like a counter
+    /// or a UUID of version 7.
     pub producer: u128,
-    /// How many offsets that producer's earlier batches have taken in this shard.
+    /// The sequence number: how many offsets the producer's earlier batches have taken in this shard.
     pub number: u64,
 }
 
@@ -32,28 +34,31 @@ impl Sequence {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Appended {
-    /// Its first offset.
+    /// The batch's first offset.
     pub offset: u64,
-    /// The leader's Unix time, which never decreases within a shard.
+    /// The leader's Unix time at the append, which never decreases within a shard.
     pub time_ms: u64,
 }
 
+/// What the values of a batch are. The discriminant is stored in the batch's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub(crate) enum Content {
     Records = 0,
-    /// For a state machine.
+    /// A command for the shard's state machine.
     Command = 1,
-    /// A part of a state machine's snapshot.
+    /// A chunk of a state machine's snapshot.
     Snapshot = 2,
 }
 
+/// The fixed-size prefix of a batch's record. The leader sets `offset` and `time_ms` when it appends the batch.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Header {
     pub(crate) content: Content,
-    /// The number of its offsets.
+    /// The number of offsets that the batch takes.
     pub(crate) span: u32,
     pub(crate) offset: u64,
     pub(crate) time_ms: u64,
+    /// The time given to [`NewBatch::timestamp`], which replaces `time_ms` in lookups by time.
     timestamp_ms: Option<u64>,
     pub(crate) sequence: Option<Sequence>,
 }
@@ -99,12 +104,12 @@ impl Header {
 #[must_use]
 pub struct NewBatch {
     pub(crate) header: Header,
-    /// With room for the header.
+    /// The value of the batch's record. The first [`Header::BYTES`] bytes stay zero until the batch is appended.
     pub(crate) bytes: Vec<u8>,
 }
 
 impl NewBatch {
-    /// Each value takes one offset.
+    /// A batch in which each of the `values` takes one offset.
     pub fn new(values: &[impl AsRef<[u8]>]) -> NewBatch {
         let sizes = values
             .iter()
@@ -122,8 +127,8 @@ impl NewBatch {
         NewBatch { header, bytes }
     }
 
-    /// One value that takes this many offsets, such as compressed records. Only
-    /// [`read_batches`](crate::Broker::read_batches) returns it.
+    /// A batch of one value that takes `offsets` offsets, such as compressed records. Only
+    /// [`read_batches`](crate::Broker::read_batches) returns such a batch.
     pub fn opaque(value: impl AsRef<[u8]>, offsets: u32) -> NewBatch {
         let mut batch = NewBatch::new(&[value]);
         batch.header.span = offsets;
@@ -136,20 +141,22 @@ impl NewBatch {
         batch
     }
 
-    /// Has it appended only once, and only directly after that producer's last batch.
+    /// Makes the append idempotent: the batch is appended only once, and only directly after its producer's previous
+    /// batch.
     pub fn sequence(mut self, sequence: impl Into<Option<Sequence>>) -> NewBatch {
         self.header.sequence = sequence.into();
         self
     }
 
-    /// Has [lookups](crate::Broker::offset_at) use this Unix time, such as the highest that its producer gave to any of
-    /// its records. Retention ignores it.
+    /// Sets the Unix time that [lookups](crate::Broker::offset_at) use for the batch, such as the highest that its
+    /// producer gave to any of its records. Retention ignores this time.
     pub fn timestamp(mut self, time_ms: u64) -> NewBatch {
         self.header.timestamp_ms = Some(time_ms);
         self
     }
 
-    /// `retention_ms` is the time by which it expires.
+    /// Encodes the batch as the record that the log stores. `retention_ms` becomes [`Record::time_ms`], by which the
+    /// record expires, and may differ from the append time in the header.
     pub(crate) fn into_record(
         mut self,
         epoch: u64,
@@ -170,18 +177,19 @@ impl NewBatch {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StoredBatch {
-    /// All that it takes.
+    /// All offsets that the batch takes.
     pub offsets: Range<u64>,
-    /// The leader epoch in which it was appended.
+    /// The leader epoch in which the batch was appended.
     pub epoch: u64,
-    /// When the leader appended it.
+    /// When the leader appended the batch, in Unix milliseconds.
     pub time_ms: u64,
-    /// One for each offset, or the only one of an opaque batch. None for a part of a state machine's snapshot.
+    /// One value for each offset, or the single value of an opaque batch. Empty for a chunk of a state machine's
+    /// snapshot.
     pub values: Vec<Bytes>,
 }
 
 impl StoredBatch {
-    /// The record has `offset` among its own.
+    /// Decodes a record of the log. `offset` is any of the record's offsets.
     pub(crate) fn of(offset: u64, record: Record) -> StoredBatch {
         let Record { epoch, time_ms, .. } = record;
         let Some(header) = record.header() else {
@@ -213,8 +221,8 @@ impl StoredBatch {
     }
 }
 
-/// Both take what the log has returned for `offset`.
 impl Batch {
+    /// Decodes the records that the log has returned for a read at `offset`.
     pub(crate) fn into_batches(self, mut offset: u64) -> Batch<StoredBatch> {
         let batches = self.records.into_iter().map(|record| {
             let batch = StoredBatch::of(offset, record);
@@ -228,7 +236,8 @@ impl Batch {
         }
     }
 
-    /// One record for each offset, up to about `bytes` or to the first opaque batch.
+    /// Expands the records that the log has returned for a read at `offset` to one record for each offset. Stops after
+    /// about `bytes`, or before the first opaque batch.
     pub(crate) fn unpack(self, offset: u64, bytes: usize) -> Result<Batch, Error> {
         if !self.records.iter().any(|record| record.is_batch) {
             return Ok(self);

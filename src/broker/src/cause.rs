@@ -34,7 +34,7 @@ pub(crate) enum Unavailable {
     LacksBatches(LacksBatches),
     #[error("broker {node} has yet to say whether it can keep batches")]
     BatchSupportUnknown { node: u32 },
-    /// A call of the log has failed with this error.
+    /// A call of the replica's log has failed with the given error.
     #[error("the replica is failing: {0}")]
     LogFailed(String),
     #[error("the replica is being repaired")]
@@ -80,7 +80,7 @@ pub(crate) enum Unknown {
     DeliveryPanicked,
 }
 
-/// A broker whose version or log would take a batch for a single record.
+/// A broker whose version or log would mistake a batch for a single record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", input::detail::Warning::new(&self.finding(), LacksBatches::REMEDY))]
 pub(crate) struct LacksBatches {
@@ -95,10 +95,10 @@ impl LacksBatches {
     }
 }
 
-/// Why a replica's state machine cannot serve. The center is told that the replica is failing.
+/// Why a replica's state machine cannot serve. The replica is reported to the center as failing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum MachineFault {
-    /// The builder's code has panicked, or has returned this error.
+    /// The state machine has panicked, or has returned the given error.
     #[error("the state machine has failed: {0}")]
     Failed(String),
     #[error("a call of the state machine takes more than {0:?}")]
@@ -109,10 +109,10 @@ pub(crate) enum MachineFault {
     NoSnapshot,
 }
 
-/// Why the log cannot make records durable. All replicas with unsynced changes share that fault.
+/// Why the log cannot make records durable. The fault applies to all replicas with unsynced changes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum SyncFault {
-    /// The last sync has failed with this error.
+    /// The last sync has failed with the given error.
     #[error("cannot sync: {0}")]
     Failed(String),
     #[error("a sync takes more than {limit_ms} ms")]
@@ -122,7 +122,7 @@ pub(crate) enum SyncFault {
 /// Why one replica cannot write.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum LogFault {
-    /// A call of the log has failed with this error.
+    /// A call of the log has failed with the given error.
     #[error("{0}")]
     Call(String),
     #[error("{0}")]
@@ -132,7 +132,7 @@ pub(crate) enum LogFault {
 /// Why a replica counts as corrupt.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Corruption {
-    /// A read has failed with this error.
+    /// A read of the log has failed with the given error.
     #[error("the replica is corrupt: {0}")]
     Unreadable(String),
     #[error("its table of producers lacks lost records")]

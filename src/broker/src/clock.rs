@@ -3,10 +3,10 @@
 //! Either this machine's wall clock or the center's may be wrong. A record is stamped with the later of the two and
 //! expires by the earlier, so one wrong clock deletes nothing early.
 //!
-//! A clock that is ahead of the center's and of all followers' does not count, if the broker has at least two. A
-//! leader also needs the agreement of one follower's clock, since it may share a machine with the center. Without
-//! live followers, or under a center of 0.5.0, its only protection there is that a jump while it runs counts only
-//! after a minute.
+//! A clock that is ahead of the center's clock and of all followers' clocks is ignored, if the broker has at least two
+//! followers. A leader also needs one follower's clock to agree, since the leader may share a machine with the center.
+//! Without live followers, or under a center of 0.5.0, the only protection in that case is that a clock jump at run
+//! time is accepted only after a minute.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -14,38 +14,42 @@ use std::time::{Duration, UNIX_EPOCH};
 
 /// Clocks agree if they are at most this far apart.
 pub(crate) const TOLERANCE_MS: u64 = 10_000;
-/// A jump of the reference counts only after this time, because the center may share this machine's clock.
+/// A jump of the reference clock is accepted only after this time, because the center may share this machine's clock.
 const SETTLE_MS: u64 = 60_000;
-/// A difference is still reported this long after it was seen, so that monitoring catches a brief one.
+/// A clock skew is still reported this long after it was last seen, so that monitoring catches a brief one.
 const WARNING_MS: u64 = 30_000;
-/// One tick counts at most this much, because a virtual machine's monotonic clock can jump too.
+/// One tick advances the reference clock by at most this much, because a virtual machine's monotonic clock can jump
+/// too.
 const TICK_MS_MAX: u64 = 1_000;
 
 pub(crate) fn unix_ms() -> u64 {
     UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
 }
 
-/// A second opinion on the wall clock. It reads no clock itself.
+/// The reference clock against which the wall clock is checked: the center's time, extrapolated between its responses.
+/// The caller passes in all readings.
 #[derive(Default)]
 pub(crate) struct Reference {
     source: Source,
     /// The source's last accepted reading, plus the ticks since.
     time_ms: u64,
-    /// Its last reading, accepted or not, plus the ticks since. During a jump, either of the two may be right.
+    /// The source's last reading, accepted or not, plus the ticks since. During a jump, either this or `time_ms` may be
+    /// right.
     reading_ms: u64,
+    /// The monotonic time of the last tick.
     ticked_ms: u64,
-    /// For how long the readings have differed from `time_ms`.
+    /// For how long the readings have differed from `time_ms` by more than [`TOLERANCE_MS`].
     jump_age_ms: Option<u64>,
     warning: Option<Warning>,
 }
 
-/// Later variants are better.
+/// Where the readings of a [`Reference`] come from. A later variant is more reliable, and replaces an earlier one.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 enum Source {
     /// The center has not responded yet.
     #[default]
     None,
-    /// The center is too old to tell its time, so only jumps of this machine's clock can be found.
+    /// This machine's wall clock, because the center's version does not send its time. Only jumps can be detected.
     Own,
     Center,
 }
@@ -88,7 +92,7 @@ struct Warning {
 }
 
 impl Reference {
-    /// Takes the monotonic time.
+    /// Advances the reference clock to the monotonic time `now_ms`.
     pub(crate) fn tick(&mut self, now_ms: u64) {
         let elapsed_ms = (now_ms - self.ticked_ms).min(TICK_MS_MAX);
         self.ticked_ms = now_ms;
@@ -98,7 +102,8 @@ impl Reference {
         self.warning.take_if(|warning| warning.until_ms <= now_ms);
     }
 
-    /// Takes the center's time, if its response had one, and this machine's before and after the request.
+    /// Records the center's time, if its response had one, and detects a skew. `own` spans this machine's wall clock
+    /// from before the request until after the response.
     pub(crate) fn compare(&mut self, own: RangeInclusive<u64>, center_ms: Option<u64>) {
         let Some(center_ms) = center_ms else {
             return self.follow(Source::Own, *own.end());
@@ -114,8 +119,8 @@ impl Reference {
         }
         self.warning
             .take_if(|warning| warning.skew.direction != direction);
-        // A skew in the same direction keeps its first figure, because each change of a warning sends the states of
-        // all shards again.
+        // A skew in the same direction keeps its first measurement, because each change of a warning sends the states
+        // of all shards again.
         let warning = self.warning.get_or_insert_with(|| {
             let skew = Skew {
                 direction,
@@ -127,6 +132,7 @@ impl Reference {
         warning.until_ms = self.ticked_ms + WARNING_MS;
     }
 
+    /// Records a reading, unless a better source is known. A jump is accepted only after [`SETTLE_MS`].
     fn follow(&mut self, source: Source, reading_ms: u64) {
         if source < self.source {
             return;
@@ -141,13 +147,15 @@ impl Reference {
         self.jump_age_ms = None;
     }
 
-    /// What the reference may show now.
+    /// The range in which the reference time lies now, which is wide only during a jump. `None` until the center has
+    /// responded.
     pub(crate) fn times(&self) -> Option<RangeInclusive<u64>> {
         (self.source != Source::None)
             .then(|| self.time_ms.min(self.reading_ms)..=self.time_ms.max(self.reading_ms))
     }
 
-    /// The time by which records expire. It lies in 1970 until the center has responded.
+    /// The time by which records expire: the earliest of the wall clock `own_ms` and the reference clock. It lies in
+    /// 1970 until the center has responded.
     pub(crate) fn earliest(&self, own_ms: u64) -> u64 {
         own_ms.min(self.time_ms).min(self.reading_ms)
     }

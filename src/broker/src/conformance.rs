@@ -25,14 +25,14 @@ const SHARDS: [ShardId; 3] = [
         number: 1,
     },
 ];
-/// Real epochs and times need more than 32 bits.
+/// Added to epochs and times, because real ones need more than 32 bits.
 const LARGE: u64 = 1 << 40;
 const STEPS_PER_EPOCH: u64 = 10;
 
 /// Runs random appends, truncations, resets, commits, expiries, syncs and restarts on a log in a new `directory`, and
-/// compares it with a model. `value` makes a record's value from a number, in a form that the log accepts.
+/// compares the log with a model. `value` makes a record's value from a number, in a form that the log accepts.
 ///
-/// A restart here only drops the log. That finds a missing write, but not a missing `fsync`.
+/// A restart in this test only drops and reopens the log, which finds a missing write, but not a missing `fsync`.
 ///
 /// # Errors
 /// The first difference, with the step that caused it.
@@ -50,7 +50,7 @@ pub fn check<L: Log>(
     }
     let directory = Directory::open(directory.as_ref()).map_err(|error| error.to_string())?;
     let open = || open(&directory).map_err(|error| format!("cannot open the log: {error}"));
-    // Reporting a loss removes this mark.
+    // `Directory::report_loss` removes this mark, which shows whether the log has called it.
     directory
         .set_clean_shutdown(1)
         .map_err(|error| error.to_string())?;
@@ -137,11 +137,12 @@ pub fn check<L: Log>(
     Ok(())
 }
 
+/// The state of one shard's log, as the model expects it or as the log returns it.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Content {
     start: u64,
     records: Vec<Record>,
-    /// By the table of producers, which outlasts the records.
+    /// The next sequence number of producer 0, by the table of producers, which outlasts the records.
     next_sequence: u64,
 }
 
@@ -156,6 +157,7 @@ impl Content {
             .count()
     }
 
+    /// The first offset of the record that contains `offset`, or the end if `offset` lies beyond it.
     fn start_of(&self, offset: u64) -> u64 {
         end_of(self.start, &self.records[..self.count_before(offset)])
     }
@@ -196,6 +198,7 @@ impl Content {
     }
 }
 
+/// The sequence number that the log's table of producers expects next from producer 0.
 fn next_sequence(log: &impl Log, id: ShardId) -> u64 {
     match log
         .producers(id)
@@ -215,9 +218,10 @@ fn batch_offsets(records: &[Record]) -> u64 {
         .sum()
 }
 
+/// What the log must hold for one shard.
 struct Model {
     id: ShardId,
-    /// Every state since the last sync, to any of which a restart may lead.
+    /// Every state of the shard since the last sync, oldest first. A restart may lead to any of them.
     states: Vec<Content>,
     committed: u64,
     /// The highest commit offset before any reset since the last sync.

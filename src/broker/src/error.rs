@@ -1,4 +1,4 @@
-//! The errors of a broker. Each says whether an append took effect.
+//! The errors of a broker. Each error says whether an append took effect.
 
 use placement_client::Outcome;
 
@@ -8,32 +8,33 @@ use crate::cause::{BELOW_MIN_ISR, OVERLOADED};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// This broker does not lead the shard. Has the leader's default address, if there is a leader and it is known.
+    /// This broker does not lead the shard. Contains the leader's default address, if there is a leader and it is
+    /// known.
     #[error("not applied: this broker does not lead the shard{}", if .0.is_none() { ", and knows of no leader" } else { "" })]
     NotLeader(Option<String>),
     /// The shard cannot serve the request now, but may soon.
     #[error("not applied: {0}")]
     Unavailable(String),
-    /// The broker knows no such group or shard. A new one reaches it within milliseconds.
+    /// The broker knows no such group or shard. A newly created one reaches the broker within milliseconds.
     #[error("not applied: there is no {0}")]
     NotFound(String),
     /// The shard of an elastic group is being replaced, or has been. Look up the shard of the key again.
     #[error("not applied: the shard is sealed or sealing, so look up the key again")]
     Sealed,
-    /// The request would fail again.
+    /// The request is invalid, and would fail again.
     #[error("not applied: {0}")]
     Invalid(String),
-    /// The offset is outside this range of committed records, and is not its end.
+    /// The requested offset is outside the given range of committed offsets, and is not the end of that range.
     #[error("the offset is outside the committed records {0:?}")]
     OutOfRange(std::ops::Range<u64>),
-    /// The records may be committed now or later: a batch in whole, and those of `append` also in part. A retry without
-    /// a [`Sequence`](crate::Sequence) can duplicate them.
+    /// The records may be committed now or later: a batch only as a whole, the records of `append` also in part. A
+    /// retry without a [`Sequence`](crate::Sequence) can duplicate them.
     #[error("outcome unknown: {0}")]
     OutcomeUnknown(String),
-    /// The broker cannot start or go on.
+    /// The broker cannot start or keep running.
     #[error("{0}")]
     Fatal(String),
-    /// An earlier batch of this producer is missing. Has the sequence number from which to send again.
+    /// An earlier batch of the producer is missing. Contains the sequence number from which to send again.
     #[error("not applied: the producer's next sequence is {0}")]
     OutOfSequence(u64),
     /// The batch or its producer is too old to check, so an earlier attempt may or may not have been committed.
@@ -71,6 +72,7 @@ impl Error {
         matches!(self, Error::Unavailable(cause) if cause == OVERLOADED)
     }
 
+    /// Converts the error of a request to the center, and keeps whether its outcome is unknown.
     pub(crate) fn of_center(error: placement_client::Error) -> Error {
         match (error.outcome(), error) {
             (Outcome::Unknown, error) => Error::OutcomeUnknown(error.to_string()),
@@ -85,6 +87,7 @@ impl Error {
         }
     }
 
+    /// Returns a function for `map_err` that makes the [`Error::Fatal`] "cannot `action`: cause".
     pub(crate) fn cannot<E: std::fmt::Display>(
         action: impl std::fmt::Display,
     ) -> impl FnOnce(E) -> Error {

@@ -103,7 +103,7 @@ pub use crate::core::Batch;
 /// The most bytes in one append, with 24 counted for each record's header.
 pub const APPEND_BYTES_MAX: usize = 32 << 20;
 
-/// A shard recognizes the repeats of this many last batches of each producer.
+/// How many of each producer's latest batches a shard recognizes when they are repeated.
 pub const BATCHES_IN_FLIGHT_MAX: usize = 5;
 
 /// Compiles the examples of the guide.

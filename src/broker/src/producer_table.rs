@@ -1,4 +1,4 @@
-//! What a shard remembers of its producers, so that it appends each batch once and in order.
+//! The producer state of a shard, by which the shard appends each batch once and in order.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -11,33 +11,38 @@ use crate::batch::Content;
 use crate::core::mistake;
 use crate::{Appended, BATCHES_IN_FLIGHT_MAX, Error, Record, Sequence};
 
-/// The most recent ones are kept.
+/// How many producers a sweep keeps. It evicts those whose last batch is the oldest.
 const PRODUCERS_MAX: usize = if cfg!(test) { 16 } else { 10_000 };
-/// One that has been idle for this long is forgotten.
+/// A producer that has been idle for this long is evicted.
 const IDLE_MS: u64 = 7 * 24 * SWEEP_MS;
-/// Producers are forgotten this often, and whenever this many have come beyond the limit.
+/// The interval between two sweeps, by the times of the batches, so that it needs no clock.
 const SWEEP_MS: u64 = 3_600_000;
+/// A sweep also runs whenever the table has grown by this many producers beyond [`PRODUCERS_MAX`].
 const SWEEP_PRODUCERS: usize = PRODUCERS_MAX / 8;
+/// Beyond this many ranges of evicted producer ids, the closest two are merged.
 const FORGOTTEN_RANGES_MAX: usize = if cfg!(test) { 4 } else { 256 };
-/// Of the encoding.
+/// The version of the table's encoding, which is its first byte.
 const VERSION: u8 = 1;
 
 /// The last batches of each producer of one shard. Only a [`Log`](crate::Log) that keeps batches needs it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerTable {
-    /// Each with its uncommitted batches, and enough committed ones to outlast a truncation. In order, and never empty.
+    /// The batches of each producer: the uncommitted ones, and enough committed ones to outlast a truncation. Each
+    /// queue is ordered by sequence number, and is never empty.
     producers: BTreeMap<u128, VecDeque<Entry>>,
-    /// In order. They cover every forgotten producer, whose first batch could otherwise be appended again.
+    /// Sorted ranges that cover the id of every evicted producer, whose first batch could otherwise be appended again.
     forgotten: Vec<RangeInclusive<u128>>,
-    /// Of the last batch.
+    /// The append time of the last batch.
     pub(crate) time_ms: u64,
+    /// The offset after the last batch, or the end of the log after a truncation below that.
     pub(crate) end: u64,
-    /// The log feeds a state machine, so only a snapshot can replace its records.
+    /// Whether the log feeds a state machine, so that only a snapshot can replace its records.
     pub(crate) has_state: bool,
-    /// How many offsets it has not seen, because their records were lost.
+    /// How many offsets the table has not seen, because their records were lost.
     pub(crate) missing: u64,
 }
 
+/// One batch of a producer: its sequence number, how many offsets it takes, and where it was appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Entry {
     number: u64,
@@ -46,7 +51,7 @@ struct Entry {
 }
 
 impl ProducerTable {
-    /// Takes a record that was appended or repaired. `committed` is the last `end` of
+    /// Adds a record that was appended or repaired to the table. `committed` is the last `end` of
     /// [`Log::commit`](crate::Log::commit), or less.
     pub fn record(&mut self, record: &Record, committed: u64) {
         let Some(header) = record.header() else {
@@ -88,7 +93,7 @@ impl ProducerTable {
         }
     }
 
-    /// Takes back the records from `end` on.
+    /// Removes the batches from the offset `end` on, after a truncation of the log.
     pub fn truncate(&mut self, end: u64) {
         let mut lost = Vec::new();
         self.end = self.end.min(end);
@@ -101,6 +106,7 @@ impl ProducerTable {
         self.forget(lost);
     }
 
+    /// Evicts the producers that are idle or exceed [`PRODUCERS_MAX`]. A producer with an uncommitted batch stays.
     fn sweep(&mut self, committed: u64) {
         let latest = self
             .producers
@@ -120,7 +126,7 @@ impl ProducerTable {
                 self.forgotten.insert(index, producer..=producer);
             }
             let ranges = &mut self.forgotten;
-            // Joining the closest two refuses the fewest new producers.
+            // Merging the closest two ranges rejects the fewest new producers.
             if ranges.len() > FORGOTTEN_RANGES_MAX
                 && let Some(index) = (1..ranges.len())
                     .min_by_key(|index| ranges[*index].start() - ranges[index - 1].end())
@@ -137,7 +143,8 @@ impl ProducerTable {
         })
     }
 
-    /// The first result if a batch is a repeat, and `None` if it is its producer's next.
+    /// Checks the sequence of a batch that takes `span` offsets. Returns the result of the first append if the batch is
+    /// a repeat, and `None` if it is its producer's next batch.
     pub(crate) fn check(&self, sequence: Sequence, span: u64) -> Result<Option<Appended>, Error> {
         let Sequence { producer, number } = sequence;
         let entries = self.producers.get(&producer);
@@ -169,7 +176,7 @@ impl ProducerTable {
         }
     }
 
-    /// Its bytes, which every later version decodes.
+    /// Encodes the table for storage. Every later version decodes these bytes.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![VERSION, self.has_state.into()];
         for number in [

@@ -12,25 +12,25 @@ use placement_client::broker::DataDirectory;
 use crate::batch::Header;
 use crate::{ProducerTable, ShardId};
 
-/// What a record takes besides its value.
+/// The bytes that a record takes besides its value.
 pub(crate) const HEADER_BYTES: usize = 24;
-/// The error for a [`Log`] that returns nothing at an offset that it has.
+/// The error text for a [`Log`] that returns no record at an offset within its extent.
 pub(crate) const NO_RECORD: &str = "a read returned no record";
-/// Holds the broker epoch of the last run, if that run closed its log.
+/// The file that holds the broker epoch of the last run, if that run closed its log.
 const CLEAN_SHUTDOWN_FILE: &str = "stopped";
 const EPOCH_DIGITS_MAX: usize = 20;
 
-/// An entry of a shard's log. A [`Log`] must return it exactly as it got it.
+/// An entry of a shard's log. A [`Log`] must return each record exactly as it was appended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Record {
-    /// The leader epoch in which it was appended, by which replicas find where they diverge.
+    /// The leader epoch in which the record was appended. Replicas compare epochs to find where their logs diverge.
     pub epoch: u64,
-    /// When the leader appended it, in Unix milliseconds.
+    /// When the leader appended the record, in Unix milliseconds.
     pub time_ms: u64,
-    /// What was passed to [`Broker::append`](crate::Broker::append).
+    /// The value that was passed to [`Broker::append`](crate::Broker::append), or an encoded batch.
     pub value: Bytes,
-    /// The value encodes a whole batch. Only a log that [keeps batches](Log::keeps_batches) sees such a record.
+    /// Whether the value encodes a whole batch. Only a log that [keeps batches](Log::keeps_batches) sees such a record.
     pub is_batch: bool,
 }
 
@@ -51,12 +51,12 @@ impl Record {
         Record { is_batch, ..self }
     }
 
-    /// How many offsets it takes.
+    /// How many offsets the record takes: one, unless it is a batch.
     pub fn span(&self) -> u64 {
         self.header().map_or(1, |header| header.span.into())
     }
 
-    /// The time by which [`Log::seek`] finds it.
+    /// The time by which [`Log::seek`] finds the record. For a batch, that is its timestamp, if it has one.
     pub fn lookup_ms(&self) -> u64 {
         self.header().map_or(self.time_ms, Header::lookup_ms)
     }
@@ -74,7 +74,7 @@ pub(crate) fn bytes_of(records: &[Record]) -> u64 {
     records.iter().map(Record::bytes).sum()
 }
 
-/// Each record with its offsets, where the first one has `offset` among its own.
+/// Pairs each of the consecutive `records` with its offsets. `offset` is any offset of the first record.
 pub(crate) fn numbered(
     mut offset: u64,
     records: &[Record],
@@ -88,27 +88,27 @@ pub(crate) fn numbered(
     })
 }
 
-/// The offset after such records.
+/// The offset after the consecutive `records`, the first of which contains `offset`.
 pub(crate) fn end_of(offset: u64, records: &[Record]) -> u64 {
     numbered(offset, records)
         .last()
         .map_or(offset, |(offsets, _)| offsets.end)
 }
 
-/// What a [`Log`] has of one shard. The default is an empty log at offset 0.
+/// The offsets and the size of one shard in a [`Log`]. The default is an empty log at offset 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Extent {
-    /// From the first record to the one that is appended next.
+    /// The offsets from the first record up to the one that is appended next.
     pub offsets: Range<u64>,
     /// About how much space the records take.
     pub bytes: u64,
-    /// Set if some of them are known to be unreadable. It counts when the broker starts.
+    /// The cause, if some records are known to be unreadable. The broker checks this field when it starts.
     pub damage: Option<String>,
 }
 
 impl Extent {
-    /// An undamaged log.
+    /// The extent of a log without corrupt records.
     pub fn new(offsets: Range<u64>, bytes: u64) -> Extent {
         Extent {
             offsets,
@@ -122,21 +122,22 @@ impl Extent {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Retention {
-    /// The records from this offset on must stay, whatever the other fields say.
+    /// The records from this offset on must stay, regardless of the other fields.
     pub keep_from: u64,
-    /// Records with an earlier time have expired. 0 if there is no limit on their age.
+    /// Records with a time before this one have expired. 0 if there is no limit on their age.
     pub oldest_ms: u64,
-    /// Older records have expired if the newer ones take this much. `u64::MAX` if there is no such limit.
+    /// A record has expired if the newer records take at least this many bytes. `u64::MAX` if there is no such limit.
     pub bytes_max: u64,
-    /// A later time lies in the future, and so is wrong. Such a record has expired if one after it has.
+    /// A time after this one lies in the future, and so is wrong. A record with such a time has expired if a later
+    /// record has.
     pub newest_ms: u64,
 }
 
 impl Retention {
-    /// After every real time, and still positive for a log that stores times with a sign.
+    /// A time after every real time that is still positive for a log that stores times with a sign.
     pub(crate) const END_OF_TIME_MS: u64 = i64::MAX as u64;
 
-    /// The records before `keep_from` that are older than `oldest_ms`.
+    /// A retention that expires the records before `keep_from` that are older than `oldest_ms`.
     pub(crate) fn older_than(oldest_ms: u64, keep_from: u64) -> Retention {
         Retention {
             keep_from,
@@ -155,7 +156,8 @@ pub type ReadJob = Box<dyn FnOnce() -> io::Result<Vec<Record>> + Send>;
 
 /// The logs of all shards of one broker. Test an implementation with [`conformance::check`](crate::conformance::check).
 ///
-/// One thread calls it, and all shards wait while a call blocks. A shard that it does not have is empty at offset 0.
+/// One thread calls the log, and all shards wait while a call blocks. A shard that the log does not have counts as
+/// empty at offset 0.
 ///
 /// * A change is visible at once, and durable after the next sync. A crash may undo each shard's latest unsynced
 ///   changes, but not an earlier one alone.
@@ -163,27 +165,27 @@ pub type ReadJob = Box<dyn FnOnce() -> io::Result<Vec<Record>> + Send>;
 /// * A read of corrupt data fails with [`ErrorKind::InvalidData`]. The replica is then [repaired](Log::repair), or
 ///   else copied anew from another broker.
 pub trait Log: Send + 'static {
-    /// The shards that it has.
+    /// The shards that the log has.
     fn shards(&self) -> Vec<ShardId>;
 
-    /// The offsets and the size of a shard. It is called often, so answer from memory.
+    /// The offsets and the size of a shard. This method is called often, so serve it from memory.
     fn extent(&self, shard: ShardId) -> Extent;
 
     /// Reads at least the record at `offset`, which exists, and the following ones until they have about `bytes`.
     fn read(&mut self, shard: ShardId, offset: u64, bytes: usize) -> io::Result<Vec<Record>>;
 
-    /// Adds records at the end. They are not committed yet.
+    /// Appends records to the end of a shard. The records are not committed yet.
     fn append(&mut self, shard: ShardId, records: &[Record]) -> io::Result<()>;
 
     /// Removes the records from `end` on, which is within the shard's offsets.
     fn truncate(&mut self, shard: ShardId, end: u64) -> io::Result<()>;
 
-    /// Removes all records of a shard, whose next one gets the offset `start`. With 0, the shard is deleted.
+    /// Removes all records of a shard, so that its next record gets the offset `start`. With 0, the shard is deleted.
     fn reset(&mut self, shard: ShardId, start: u64) -> io::Result<()>;
 
-    /// Makes all changes so far durable, and also what was found when the log was opened. It is retried after a
-    /// failure, and must not succeed unless the changes before that are durable too: a repeated `fsync` does not prove
-    /// that.
+    /// Makes all changes so far durable, and also what was found when the log was opened. A failed sync is retried. The
+    /// retry must not succeed unless the changes before the failure are durable too, which a repeated `fsync` does not
+    /// prove.
     fn sync(&mut self) -> io::Result<()>;
 
     /// Like [`Log::sync`], but leaves the waiting to a job, during which the other methods are called. One job runs at
@@ -193,13 +195,15 @@ pub trait Log: Send + 'static {
         Box::new(|| result)
     }
 
-    /// Like [`Log::read`], as a job, if the records are not in memory. Jobs run beside each other and beside the other
-    /// methods, or are dropped. If one fails, as it may when its records were deleted meanwhile, `read` is called.
+    /// Like [`Log::read`], as a job, if the records are not in memory. Jobs run concurrently with each other and with
+    /// the other methods, or are dropped. If a job fails, as it may when its records were deleted meanwhile, `read` is
+    /// called.
     fn start_read(&mut self, _shard: ShardId, _offset: u64, _bytes: usize) -> Option<ReadJob> {
         None
     }
 
-    /// Like [`Log::start_read`], past any cache, for the search for damage in the background. `None` ends the shard.
+    /// Like [`Log::start_read`], but bypasses any cache, for the background search for corrupt records. `None` ends the
+    /// search in this shard.
     fn start_scrub(&mut self, _shard: ShardId, _offset: u64, _bytes: usize) -> Option<ReadJob> {
         None
     }
@@ -213,9 +217,9 @@ pub trait Log: Send + 'static {
             .ok_or_else(|| corrupt(NO_RECORD))
     }
 
-    /// Says that the records below `end` are committed, before any of them is acknowledged. Apply them to a state of
-    /// your own here. After a restart, `end` begins anew. Only a `reset`, or a `truncate` after an unclean election,
-    /// takes such records back.
+    /// Notifies the log that the records below `end` are committed, before any of them is acknowledged. Apply them to a
+    /// state of your own here. After a restart, `end` begins anew. Only a `reset`, or a `truncate` after an unclean
+    /// election, removes committed records.
     fn commit(&mut self, _shard: ShardId, _end: u64) {}
 
     /// The `end` of a recent [`Log::commit`], if the log stores that with its syncs. A `truncate` or `reset` must lower
@@ -225,13 +229,13 @@ pub trait Log: Send + 'static {
     }
 
     /// The ranges of a shard that are known to be unreadable, in order, if the log can [repair](Log::repair) them.
-    /// [`Log::epoch_at`] must still work there. It is called often, so answer from memory.
+    /// [`Log::epoch_at`] must still work within these ranges. This method is called often, so serve it from memory.
     fn damaged_ranges(&self, _shard: ShardId) -> Vec<Range<u64>> {
         Vec::new()
     }
 
-    /// Replaces the first records of the [damaged range](Log::damaged_ranges) that begins at `offset` with another
-    /// replica's, durably. If it fails for another reason than a full disk, the replica is copied anew.
+    /// Durably replaces the first records of the [corrupt range](Log::damaged_ranges) that begins at `offset` with
+    /// another replica's records. If the repair fails for another reason than a full disk, the replica is copied anew.
     fn repair(&mut self, _shard: ShardId, _offset: u64, _records: &[Record]) -> io::Result<()> {
         Err(ErrorKind::Unsupported.into())
     }
@@ -242,32 +246,34 @@ pub trait Log: Send + 'static {
         Ok(())
     }
 
-    /// The time of the last record of a shard that has one, or the highest of its last few.
+    /// The time of a shard's last record, or the highest time of its last few. It is called only for a shard with
+    /// records.
     fn last_time_ms(&mut self, shard: ShardId) -> io::Result<u64> {
         let last = self.read(shard, self.extent(shard).offsets.end - 1, 1)?;
         Ok(last.first().map_or(0, |record| record.time_ms))
     }
 
-    /// Where a lookup by time goes on reading: as far behind `from` as the log knows from memory that no record has a
-    /// [`Record::lookup_ms`] of at least `time_ms`. With `None`, lookups are refused.
+    /// The offset at which a lookup by time continues to read: as far after `from` as the log knows from memory that no
+    /// record has a [`Record::lookup_ms`] of at least `time_ms`. With `None`, lookups are rejected.
     fn seek(&mut self, _shard: ShardId, _from: u64, _time_ms: u64) -> Option<u64> {
         None
     }
 
-    /// Whether it stores [`Record::is_batch`], gives each record its [`Record::span`] of offsets, reads it at any of
-    /// them, and implements [`Log::stored_commit`], [`Log::expire`] and the next two methods. Without that, batches and
-    /// state machines are refused.
+    /// Whether the log supports batches. Such a log stores [`Record::is_batch`], gives each record its [`Record::span`]
+    /// of offsets, reads a record at any of them, and implements [`Log::stored_commit`], [`Log::expire`],
+    /// [`Log::producers`] and [`Log::reset_with`]. On any other log, batches and state machines are rejected.
     fn keeps_batches(&self) -> bool {
         false
     }
 
-    /// The table of a shard that has had a batch since its last `reset`. Pass it every append, repair and truncation,
-    /// and store it so that it outlasts restarts and expired records. It is called often, so answer from memory.
+    /// The table of producers of a shard that has had a batch since its last `reset`. Pass every append, repair and
+    /// truncation to the table, and store it so that it outlasts restarts and expired records. This method is called
+    /// often, so serve it from memory.
     fn producers(&self, _shard: ShardId) -> Option<Arc<ProducerTable>> {
         None
     }
 
-    /// Like [`Log::reset`] with a `start` above 0, and sets the shard's table in the same change.
+    /// Like [`Log::reset`] with a `start` above 0, and sets the shard's table of producers in the same change.
     fn reset_with(
         &mut self,
         _shard: ShardId,
@@ -300,7 +306,7 @@ impl Directory {
     /// Opens a directory, and creates it if necessary. [`Broker::start`](crate::Broker::start) does that itself.
     ///
     /// # Errors
-    /// If it cannot be created or read, or if another process has locked it.
+    /// If the directory cannot be created or read, or if another process has locked it.
     pub fn open(path: impl Into<PathBuf>) -> io::Result<Directory> {
         let path = std::path::absolute(path.into())?;
         let missing = path
@@ -316,7 +322,7 @@ impl Directory {
         Ok(Directory { path, identity })
     }
 
-    /// Where it is.
+    /// The absolute path of the directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -340,7 +346,8 @@ impl Directory {
             .unwrap_or(0)
     }
 
-    /// Overwrites the file in place, which works on a full disk.
+    /// Marks the run with the broker `epoch` as cleanly shut down, or removes the mark with 0. The file is overwritten
+    /// in place, which works on a full disk.
     pub(crate) fn set_clean_shutdown(&self, epoch: u64) -> io::Result<()> {
         let write = || {
             let mut file = File::options()

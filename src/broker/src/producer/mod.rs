@@ -21,9 +21,10 @@ use crate::cause::Unknown;
 use crate::{Error, Sequence};
 use sender::Sender;
 
-/// The records that wait for one shard, and the most in one batch.
+/// The capacity of one shard's queue, and the most records in one batch, for a producer without sequences.
 const RECORDS_MAX: usize = 1_024;
-/// The same where they share one entry of the log, and so cost the brokers less.
+/// Replaces [`RECORDS_MAX`] for an idempotent producer. The records of its batches share one entry of the log, and so
+/// cost the brokers less.
 const BATCHED_RECORDS_MAX: usize = 4_096;
 
 /// A batch that your protocol has to pass to the broker.
@@ -34,9 +35,9 @@ pub struct Delivery {
     pub address: String,
     /// The shard's number in its group.
     pub shard: u32,
-    /// In order.
+    /// The values of the batch's records, in order.
     pub values: Vec<Bytes>,
-    /// Set by [`Producer::idempotent`].
+    /// The batch's sequence. Only a producer from [`Producer::idempotent`] sets it.
     pub sequence: Option<Sequence>,
 }
 
@@ -50,8 +51,8 @@ pub struct Written {
     pub offset: u64,
 }
 
-/// Sends records to the leaders of one group, and never duplicates one. It batches those that arrive while earlier
-/// batches are on their way. Cheap to clone.
+/// Sends records to the leaders of one group, and never duplicates a record. Records that arrive while earlier batches
+/// are in flight are batched. Cheap to clone.
 #[derive(Clone)]
 pub struct Producer {
     route: Route,
@@ -64,28 +65,34 @@ enum Guarantee {
     ExactlyOnce,
 }
 
+/// How a producer reaches the leaders. The [`Sender`] of each shard has a clone.
 #[derive(Clone)]
 struct Route {
     guarantee: Guarantee,
     leaders: Leaders,
+    /// For how long a record is retried.
     time: Duration,
     deliver: Arc<dyn Fn(Delivery) -> BoxFuture<'static, Result<u64, Error>> + Send + Sync>,
 }
 
 #[derive(Default)]
 struct Queues {
+    /// The queue of each shard by its number, with the key range of an elastic shard.
     by_shard: HashMap<u32, (Option<KeyRange>, Queue)>,
-    /// The tasks for elastic shards. Each closes its channel when it has ended.
+    /// The key range of each task that sends to an elastic shard, with a channel that closes when the task has ended.
     ranges: Vec<(KeyRange, watch::Receiver<()>)>,
     tasks: JoinSet<()>,
 }
 
-/// The channel alone would let a record overtake one that has waited for room. The mutex is fair.
+/// The queue of one shard. The channel alone would let a record overtake one that has waited for room, which the fair
+/// mutex prevents.
 type Queue = Arc<tokio::sync::Mutex<mpsc::Sender<Queued>>>;
 
+/// A record that waits for its result.
 struct Queued {
     value: Bytes,
-    /// Of its key, which it follows to the children of an elastic shard.
+    /// The hash of the record's key, by which the record follows its key to the children of an elastic shard. `None` if
+    /// the caller has chosen the shard.
     hash: Option<u64>,
     deadline: Instant,
     reply: oneshot::Sender<Result<Written, Error>>,
@@ -116,8 +123,8 @@ impl Producer {
         }
     }
 
-    /// Like [`Producer::new`], but it keeps five batches in flight for each shard, and retries unknown outcomes too.
-    /// One attempt may take a third of `time`.
+    /// Like [`Producer::new`], but the producer keeps five batches in flight for each shard, and retries unknown
+    /// outcomes too. One attempt may take a third of `time`.
     ///
     /// Your protocol must pass [`Delivery::sequence`] to [`append_batch`](crate::Broker::append_batch) on exactly
     /// [`Delivery::shard`], and return the kind of its error, with the address of [`Error::NotLeader`].
@@ -160,8 +167,8 @@ impl Producer {
         self.enqueue(queue, Some(hash), value.into()).await
     }
 
-    /// Like [`Producer::send`], to the shard with this number. Its records keep the order in which their futures were
-    /// first polled, and it cancels in the same way.
+    /// Like [`Producer::send`], to the shard with the number `shard`. The records of a shard keep the order in which
+    /// their futures were first polled. Cancellation works as for `send`.
     ///
     /// # Errors
     /// Those of [`Producer::send`]. [`Error::NotFound`] if there is no such open shard, and [`Error::Sealed`] if it
@@ -199,7 +206,8 @@ impl Producer {
             .map_err(|_| Unknown::DeliveryPanicked.error())?
     }
 
-    /// The queue of the shard that `find` returns. That of a child begins when its ancestors' queues have emptied.
+    /// The queue of the shard that `find` returns, which is created on first use. The task of an elastic shard starts
+    /// to send only when its ancestors' queues have emptied, so that each key keeps its order.
     fn queue(
         &self,
         find: impl FnOnce(&Leaders) -> Option<(u32, Option<KeyRange>)>,

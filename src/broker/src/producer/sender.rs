@@ -14,28 +14,36 @@ use super::{Delivery, Guarantee, Queued, Route, Written};
 use crate::cause::{Unavailable, Unknown};
 use crate::{Error, clock};
 
-/// A larger record is sent alone.
+/// The most bytes of values in one batch. A larger record is sent alone.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
-/// A deposed leader still acknowledges the records that its successor commits.
+/// How long an attempt still waits after the leader has changed. A deposed leader still acknowledges the records that
+/// its successor commits.
 const DEPOSED_GRACE: Duration = Duration::from_secs(1);
-/// Where a repeat is safe, this many attempts without a response fit into a record's time.
+/// An idempotent producer times its attempts out so that this many fit into a record's time.
 const ATTEMPTS_MIN: u32 = 3;
 /// A producer id has the Unix time in milliseconds above this many random bits.
 const RANDOM_BITS: u32 = 80;
-/// While new ids pass for forgotten ones, their time runs ahead by this factor more each time.
+/// While new producer ids are rejected as forgotten, the time in them runs ahead of the clock. Each rejection
+/// multiplies that lead by this factor.
 const LEAD_FACTOR: u64 = 4;
 
+/// Sends the records of one queue in batches, and retries them.
 pub(super) struct Sender {
     route: Route,
+    /// The number of the shard for which the queue was created.
     own: u32,
     queue: mpsc::Receiver<Queued>,
+    /// The records that have left the queue, and are in no batch in flight.
     waiting: VecDeque<Queued>,
     pause: Duration,
+    /// How far the time in the next producer id is ahead of the clock; see [`LEAD_FACTOR`].
     lead_ms: u64,
-    /// Where to ask a sealed shard, which the table of leaders lacks.
+    /// The broker to which a batch in doubt is sent once its shard is sealed, because the table of leaders lacks sealed
+    /// shards.
     sealed_address: Option<String>,
+    /// Counts the failures without a redirect, to rotate `sealed_address` through the leaders of the open shards.
     failures: usize,
 }
 
@@ -45,6 +53,7 @@ fn fail(records: impl IntoIterator<Item = Queued>, error: &Error) {
     }
 }
 
+/// The open shard that has the record's key now. A record without a key, or of a fixed group, stays in the shard `own`.
 fn shard_of(queued: &Queued, ranges: &KeyRanges, own: u32) -> u32 {
     queued
         .hash
@@ -82,7 +91,7 @@ impl Sender {
         }
     }
 
-    /// Returns whether the queue is still open. Cancel-safe.
+    /// Moves records from the queue to `waiting`, and returns whether the queue is still open. Cancel-safe.
     async fn receive(&mut self) -> bool {
         let mut received = Vec::new();
         let count = self
@@ -97,6 +106,8 @@ impl Sender {
         self.route.leaders.shard(shard).is_some() || self.route.leaders.ranges().is_empty()
     }
 
+    /// Draws a producer id, or returns `None` for a producer without sequences. An id begins with the time, so that a
+    /// later one is higher than the ids that a shard has forgotten.
     fn new_producer(&self) -> Result<Option<u128>, Error> {
         if self.route.guarantee == Guarantee::AtMostOnce {
             return Ok(None);
@@ -109,7 +120,7 @@ impl Sender {
         ))
     }
 
-    /// Empty if the next record belongs to another shard.
+    /// Takes the next batch for `shard` from `waiting`. The batch is empty if the next record belongs to another shard.
     fn next_batch(&mut self, shard: u32) -> Vec<Queued> {
         let ranges = self.route.leaders.ranges();
         let mut bytes = 0;
@@ -126,7 +137,7 @@ impl Sender {
         self.waiting.drain(..count).collect()
     }
 
-    /// Sends under one producer id, for as long as that works and the records belong to this shard.
+    /// Sends batches under one producer id, until the id must change or no more records belong to `shard`.
     async fn send(&mut self, shard: u32, mut window: Window<Queued>) {
         let mut attempts = FuturesOrdered::new();
         loop {
@@ -162,7 +173,8 @@ impl Sender {
             };
             let later: Vec<_> = std::mem::take(&mut attempts).collect().await;
             let remedy = window.fail(&error, &later, self.is_open(shard));
-            // A batch in doubt cannot change, so it stays until the last of its records is late.
+            // A batch in doubt must be repeated unchanged, so it stays until the deadline of its last record has
+            // passed.
             let Sent {
                 records,
                 is_in_doubt,
@@ -185,6 +197,8 @@ impl Sender {
         }
     }
 
+    /// Gives up a window after `error`. The records in doubt fail with an unknown outcome, and those that were not
+    /// applied return to `waiting`.
     async fn close(&mut self, mut window: Window<Queued>, remedy: Remedy, mut error: Error) {
         if remedy == Remedy::Drop {
             fail(window.batches[0].records.drain(..), &error);
@@ -221,6 +235,7 @@ impl Sender {
         self.rest(error).await;
     }
 
+    /// Waits for the backoff or for a change of the leaders, and chooses the next `sealed_address`.
     async fn rest(&mut self, error: Error) {
         let leaders = &mut self.route.leaders;
         let before = leaders.ranges();
@@ -233,7 +248,7 @@ impl Sender {
         };
         self.sealed_address = match error {
             Error::NotLeader(Some(address)) => Some(address),
-            // Any broker redirects.
+            // Any broker redirects to the leader of a sealed shard, so try the leaders of the open shards in turn.
             _ => {
                 self.failures += 1;
                 let open = ranges.get(self.failures % ranges.len().max(1));
@@ -265,7 +280,7 @@ impl Sender {
             .map(|queued| queued.value.clone())
             .collect();
         let sequence = batch.sequence;
-        // A leader that hangs or is cut off never responds.
+        // A leader that hangs or is cut off never responds, so the attempt ends soon after another broker leads.
         let replaced = async move {
             while [node, Some(0)].contains(&leaders.shard(shard).map(|now| now.node))
                 && leaders.changed().await.is_ok()

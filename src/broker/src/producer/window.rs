@@ -1,34 +1,40 @@
-//! The batches that a producer has in flight to one shard, and what it does after an error. It does no I/O.
+//! The batches that a producer has in flight to one shard, and the retry decision after an error. This module does no
+//! I/O.
 
 use std::collections::VecDeque;
 
 use crate::core::mistake;
 use crate::{BATCHES_IN_FLIGHT_MAX, Error, Sequence};
 
+/// The batches in flight under one producer id, oldest first.
 pub(crate) struct Window<T> {
-    /// `None` if the protocol would drop it.
+    /// The sequence of the next batch. `None` for a producer that is not idempotent, whose protocol would drop a
+    /// sequence.
     next: Option<Sequence>,
     pub(crate) batches: VecDeque<Sent<T>>,
 }
 
+/// A batch in flight.
 pub(crate) struct Sent<T> {
     pub(crate) sequence: Option<Sequence>,
     pub(crate) records: Vec<T>,
-    /// An attempt may have been committed.
+    /// Whether an attempt to append the batch may have been committed.
     pub(crate) is_in_doubt: bool,
-    /// Its last attempt may have overtaken an earlier batch.
+    /// Whether the batch was first sent while an earlier one was in flight. It may have overtaken that one, so its
+    /// first failure proves nothing.
     was_early: bool,
 }
 
-/// What follows the failure of the first batch.
+/// What a producer does after the first batch of its window has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Remedy {
-    /// Send all batches again.
+    /// Send all batches again at once.
     RepeatNow,
+    /// Send all batches again after a backoff.
     RepeatLater,
     /// [Close](Window::close) the window, and go on under a new producer id, perhaps in another shard.
     Close,
-    /// The same, but the first batch would fail again.
+    /// Fail the first batch, which would fail again, and then [close](Window::close) the window.
     Drop,
 }
 
@@ -63,7 +69,8 @@ impl<T> Window<T> {
         });
     }
 
-    /// Takes the first batch's error, and the results of the later ones. `is_open` is whether the shard still has keys.
+    /// Decides how to go on after the first batch has failed with `error`. `later` has the results of the later
+    /// batches, and `is_open` is whether the shard still has keys.
     pub(crate) fn fail<R>(
         &mut self,
         error: &Error,
@@ -83,7 +90,7 @@ impl<T> Window<T> {
             _ if std::mem::take(&mut first.was_early) => Remedy::RepeatNow,
             Error::OutcomeUnknown(_) if first.sequence.is_some() => Remedy::RepeatLater,
             Error::OutOfSequence(_) | Error::Forgotten if first.sequence.is_some() => Remedy::Close,
-            // A sealed shard that is deleted can no longer tell.
+            // A sealed shard that was deleted can no longer report whether it had committed the batch.
             Error::NotFound(_) if !is_open => Remedy::Close,
             _ if error.may_retry() && (is_open || first.is_in_doubt) => Remedy::RepeatLater,
             _ if error.may_retry() || first.is_in_doubt => Remedy::Close,
@@ -91,7 +98,8 @@ impl<T> Window<T> {
         }
     }
 
-    /// No batch can be committed behind one that never is.
+    /// Splits the records into those with an unknown outcome and those that were not applied. Only the leading batches
+    /// in doubt are unknown, because no batch can be committed after one that never is.
     pub(crate) fn close(mut self) -> Remains<T> {
         let doubtful = self
             .batches

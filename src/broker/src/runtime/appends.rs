@@ -13,18 +13,19 @@ use crate::cause::{Unavailable, Unknown};
 use crate::core::{AppenderSlot, Payload};
 use crate::{APPEND_BYTES_MAX, Appended, Error, NewBatch, ShardId, clock};
 
-/// A refusal for overload takes at least this long, so that a client that retries at once does not spin.
+/// A rejection for overload takes at least this long, so that a client that retries at once does not spin.
 const REFUSAL_TIME: Duration = Duration::from_millis(500);
 
-/// Runs on the driver's thread, before any reader learns of the commit.
+/// A callback for a committed append. It runs on the driver's thread, before any reader learns of the commit.
 type OnCommit = Box<dyn FnOnce(&mut State, Appended) + Send>;
 
+/// Where the result of an append goes.
 pub(super) struct Reply {
     pub(super) sender: oneshot::Sender<Result<Appended, Error>>,
     pub(super) on_commit: Option<OnCommit>,
 }
 
-/// An append that has its place in the driver's queue, or was refused one.
+/// An append that has entered the driver's queue, or was rejected before that.
 pub(super) struct Submitted {
     shard: ShardId,
     began: Instant,
@@ -45,6 +46,7 @@ impl State {
         }
     }
 
+    /// Delivers the result of the append with this `ticket`.
     pub(super) fn answer(&mut self, ticket: u64, result: Result<Appended, Error>) {
         let Some(reply) = self.appends.remove(&ticket) else {
             return;
@@ -57,6 +59,7 @@ impl State {
 }
 
 impl Broker {
+    /// Queues an append for the driver. Its order among other appends is fixed once this call has returned.
     pub(super) async fn submit(
         &self,
         shard: ShardId,
@@ -67,7 +70,7 @@ impl Broker {
         let requests = &self.0.requests;
         let bytes = payload.bytes().min(APPEND_BYTES_MAX as u64) as u32;
         let queueing = async {
-            // An append that waited here could be overtaken.
+            // A full queue rejects the append, because an append that waited here could be overtaken.
             let room = Arc::clone(&requests.queued_bytes)
                 .try_acquire_many_owned(bytes)
                 .map_err(|_| Unavailable::Overloaded.error())?;
@@ -85,6 +88,7 @@ impl Broker {
         }
     }
 
+    /// Waits for the result of an append, records it in the metrics, and adds the leader's address to a redirect.
     pub(super) async fn outcome(&self, submitted: Submitted) -> Result<Appended, Error> {
         let Submitted {
             shard,
@@ -123,8 +127,8 @@ impl Broker {
         Ok(self.outcome(submitted).await?.offset)
     }
 
-    /// Like [`Broker::append`], but the batch is committed whole or not at all. It is refused until the logs of all the
-    /// shard's replicas [keep batches](crate::Log::keeps_batches).
+    /// Like [`Broker::append`], but the batch is committed whole or not at all. A batch is rejected until the logs of
+    /// all the shard's replicas [keep batches](crate::Log::keeps_batches).
     ///
     /// With a [sequence](NewBatch::sequence), a repeat returns the first result, also from a sealed shard.
     /// [`Error::Sealed`] then says that no attempt is or will be committed there.
@@ -144,7 +148,7 @@ impl Broker {
 
     /// An appender for a client that sends further batches before it has the response to the first.
     ///
-    /// It checks nothing yet, and has no order with other appenders or calls.
+    /// Creating an appender checks nothing. Its batches have no order with those of other appenders or calls.
     pub fn appender(&self, shard: ShardId) -> Appender {
         Appender {
             broker: self.clone(),

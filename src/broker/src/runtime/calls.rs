@@ -1,4 +1,4 @@
-//! How other threads reach the driver's.
+//! The queues through which other threads run functions on the driver's thread.
 
 use tokio::sync::{mpsc, oneshot};
 
@@ -6,11 +6,13 @@ use super::driver::State;
 use crate::Error;
 use crate::cause::Unavailable;
 
+/// The capacity of each queue. A sender waits while its queue is full.
 const CALLS_MAX: usize = 1_024;
 
 pub(super) type Call = Box<dyn FnOnce(&mut State) + Send>;
 
-/// A queue of functions for the driver's thread. Appends, reads and the rest each have one, and they take turns.
+/// A queue of functions for the driver's thread. Appends, reads and all other calls each have their own queue, and the
+/// driver serves the queues in turn.
 #[derive(Clone)]
 pub(super) struct Calls(mpsc::Sender<Call>);
 
@@ -36,7 +38,8 @@ impl Calls {
         self.0.send(Box::new(call)).await.map_err(|_| stopped())
     }
 
-    /// The call is skipped if its caller has given up.
+    /// Runs `call` on the driver's thread, and returns its result. The call is skipped if this future was dropped
+    /// first.
     pub(super) async fn ask<T: Send + 'static>(
         &self,
         call: impl FnOnce(&mut State) -> T + Send + 'static,

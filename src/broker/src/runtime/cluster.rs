@@ -18,6 +18,7 @@ fn lagging() -> Error {
 }
 
 impl Broker {
+    /// Sleeps on the broker's runtime, because the caller's thread may have none.
     pub(super) async fn pause(&self, time: Duration) {
         self.0
             .requests
@@ -25,7 +26,8 @@ impl Broker {
             .await;
     }
 
-    /// Whether the center has confirmed this broker lately. If not, its views may be stale, and it serves no shard.
+    /// Whether the center has renewed this broker's lease lately. Without a lease, the broker's views may be stale, and
+    /// it serves no shard.
     pub fn has_lease(&self) -> bool {
         self.0
             .session
@@ -54,8 +56,8 @@ impl Broker {
         Ok(view)
     }
 
-    /// Creates a group unless one has its name, and returns once this broker's views show it. The result says whether
-    /// this call has created it. It is safe to cancel and to repeat.
+    /// Creates a group unless one with its name exists, and returns once this broker's views show the group. The result
+    /// says whether this call has created it. The call is safe to cancel and to repeat.
     ///
     /// Of concurrent calls with one name, at most one returns `true`. An existing group keeps its shards and policy.
     ///
@@ -97,7 +99,8 @@ impl Broker {
                 .ok_or_else(lagging)?
                 .map_err(Error::of_center)?;
         }
-        // Otherwise the first request could find this broker named as the leader, but not leading yet.
+        // Wait for the driver to apply the layout. Otherwise the first request could find this broker named as the
+        // leader, but not leading yet.
         let revision = handle.view.layout().revision;
         while !is_known && handle.control.ask(|state| state.revision).await? < revision {
             self.pause(RETRY_PAUSE).await;
@@ -108,13 +111,13 @@ impl Broker {
     /// Forwards a request for a client that follows no redirects. `attempt` gets `None` to serve it here, or the
     /// address of the leader to send it to, which must not forward it again.
     ///
-    /// It retries [what was not applied](Error::may_retry) for `time`, except in a sealed shard. An attempt that takes
-    /// as long has an unknown outcome, and so has a cancelled call.
+    /// The call retries [what was not applied](Error::may_retry) for `time`, except in a sealed shard. An attempt that
+    /// takes as long has an unknown outcome, and so has a cancelled call.
     ///
     /// The attempts of one call run one after another, and concurrent calls have no order.
     ///
     /// # Errors
-    /// That of the last attempt. [`Error::NotFound`] from this broker is returned at once.
+    /// The error of the last attempt. [`Error::NotFound`] from this broker is returned at once.
     pub async fn at_leader<T, F>(
         &self,
         time: Duration,

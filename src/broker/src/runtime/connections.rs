@@ -1,6 +1,7 @@
 //! Accepts connections, and keeps the last file descriptors for the log, the replication and the center.
 //!
-//! The kernel hands out the lowest free descriptor, so closing each connection with a high one keeps those free.
+//! The kernel hands out the lowest free descriptor, so closing each connection that gets a high descriptor keeps the
+//! highest ones free.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -15,21 +16,23 @@ use tokio::time::{sleep, timeout};
 use super::Broker;
 use crate::Error;
 
-/// For the log, the center and name lookups. No connection gets these.
+/// The file descriptors that are reserved for the log, the center and name lookups. No accepted connection gets these.
 const RESERVED: u64 = 64;
-/// Two lanes in each direction.
+/// The file descriptors that clients leave free for each broker of the cluster: two lanes in each direction.
 const RESERVED_PER_BROKER: u64 = 4;
-/// On a shared port, this many connections get [`TRIAL_TIME`] to show that they are another broker's.
+/// When descriptors are short on a shared port, this many connections at a time get [`TRIAL_TIME`] to show that they
+/// come from another broker.
 pub(super) const TRIALS_MAX: usize = 32;
 const TRIAL_TIME: Duration = Duration::from_millis(200);
-/// Of a TLS handshake, and of HTTP/2's preface.
+/// The first bytes that another broker sends: those of a TLS handshake, or of HTTP/2's preface.
 const PEER_PREFIXES: [&[u8]; 2] = [&[0x16], b"PRI"];
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The usual soft limit of 1,024 only serves programs that call `select`.
+/// Raises the soft limit on file descriptors to the hard limit. The usual soft limit of 1,024 only serves programs that
+/// call `select`.
 pub(super) fn raise_descriptor_limit() {
     let maximum = getrlimit(Resource::Nofile).maximum;
-    // The reserve works below any limit.
+    // A failure is ignored, because the reserve works below any limit.
     let _ = setrlimit(
         Resource::Nofile,
         Rlimit {
@@ -39,6 +42,7 @@ pub(super) fn raise_descriptor_limit() {
     );
 }
 
+/// The distance from the connection's file descriptor to the process's limit.
 fn descriptors_above(connection: &TcpStream) -> u64 {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     limit.saturating_sub(connection.as_raw_fd() as u64)
@@ -63,8 +67,8 @@ pub(super) async fn accept_peers(
 }
 
 impl Broker {
-    /// Accepts a client of your protocol. Unlike [`TcpListener::accept`], it closes those that would take the file
-    /// descriptors that the log and the replication need, and retries after errors. Cancel-safe.
+    /// Accepts a client of your protocol. Unlike [`TcpListener::accept`], this method closes the connections that would
+    /// take the file descriptors that the log and the replication need, and retries after errors. Cancel-safe.
     pub async fn accept(&self, listener: &TcpListener) -> (TcpStream, SocketAddr) {
         loop {
             let (connection, address) = next(listener).await;
@@ -95,13 +99,13 @@ impl Broker {
 
     /// Takes a connection of another broker; see [`Options::shared_port`](super::Options::shared_port).
     ///
-    /// It does not wait. If descriptors are short or too many connections are queued, it closes this one, and the
-    /// other broker connects again.
+    /// The call does not wait. If descriptors are short or too many connections are queued, it closes the connection,
+    /// and the other broker connects again.
     pub fn serve_peer(&self, connection: TcpStream) {
         if descriptors_above(&connection) <= RESERVED.min(connection.as_raw_fd() as u64 / 2) {
             return self.note_refusal();
         }
-        // The peer connects again.
+        // A failure drops the connection, and the peer connects again.
         let _ = connection
             .into_std()
             .map(|connection| self.0.connections.try_send(connection));

@@ -25,45 +25,50 @@ use crate::core::{Core, Event, Lane, Link, Read, Reader, Report};
 use crate::state_machine::Waiter;
 use crate::{Appended, Error, ShardId, clock};
 
-/// Reports about single shards that are in flight. They share a connection with the heartbeats.
+/// The most reports about single shards that are in flight. They share a connection with the heartbeats.
 const REPORTS_MAX: usize = 64;
-/// The reads for followers that wait for the disk at a time.
+/// The most reads for followers that wait for the disk at a time.
 const READS_MAX: usize = 2;
-/// A queue of calls gives way to the other tasks after this time.
+/// How long one queue of calls is served before it yields to the driver's other tasks.
 const TURN: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
-/// With thousands of replicas a layout takes long to apply. The pause after one is this many times as long.
+/// The pause after a layout is this many times as long as applying it took. With thousands of replicas a layout takes
+/// long to apply, and must leave time for the other tasks.
 const LAYOUT_PAUSE_FACTOR: u32 = 10;
 const LAYOUT_PAUSE_MAX: Duration = Duration::from_millis(100);
 
+/// The core and all else that the driver's tasks share. They reach it through [`Driver::with`].
 pub(super) struct State {
     pub(super) core: Core,
     pub(super) lease: LeadershipLease,
     pub(super) reference: Arc<Mutex<clock::Reference>>,
-    /// Of the last layout that was applied.
+    /// The revision of the last layout that was applied.
     pub(super) revision: u64,
-    /// By ticket.
+    /// The replies of the appends that the core has accepted, by ticket.
     pub(super) appends: HashMap<u64, Reply>,
     /// The requests that the state machines have yet to take.
     pub(super) waiters: HashMap<ShardId, Vec<Waiter>>,
-    /// Dropping one wakes the readers that wait at the end of its shard.
+    /// A channel for each shard with waiting readers. Dropping the sender wakes the readers that wait at the shard's
+    /// end.
     pub(super) readers: HashMap<ShardId, watch::Sender<()>>,
     pub(super) outlets: BTreeMap<(Link, Lane), Outlet>,
-    /// When the last sync has ended.
+    /// When the last sync ended.
     pub(super) synced: Instant,
-    /// It takes no more appends.
+    /// Whether the broker is shutting down, and rejects new appends.
     pub(super) is_closing: bool,
-    /// What the heartbeats report.
+    /// The applied revision that was last passed to the heartbeats.
     applied_revision: u64,
+    /// The version of the configuration in the last layout, which the heartbeats report with `applied_revision`.
     config_version: u64,
-    /// Reports and reads.
+    /// The tasks of the reports and the disk reads in flight.
     jobs: JoinSet<()>,
     journal: Journal,
+    /// Set during a call of [`Driver::with`], so that it stays set if the call panics.
     is_poisoned: bool,
 }
 
 pub(super) struct Driver {
-    /// Only this thread locks it, but tonic's streams must be `Send`.
+    /// Only the driver's thread locks the state. The mutex is there because tonic's streams must be `Send`.
     state: Mutex<State>,
     pub(super) session: Arc<Session>,
     pub(super) view: ClusterView,
@@ -72,7 +77,9 @@ pub(super) struct Driver {
     /// The caller's runtime, which has the connections to the center.
     pub(super) outside: tokio::runtime::Handle,
     report_permits: Arc<Semaphore>,
+    /// Limits the disk reads for followers.
     copy_permits: Arc<Semaphore>,
+    /// Limits the core's other disk reads to one at a time.
     check_permits: Arc<Semaphore>,
     pub(super) meters: Arc<Mutex<Meters>>,
     wants_sync: Notify,
@@ -129,7 +136,7 @@ impl Driver {
         }
     }
 
-    /// Blocks until it is stopped, and closes the log.
+    /// Runs the driver on the current thread until it is stopped, and then closes the log.
     pub(super) fn run(self, inputs: Inputs) -> Result<(), Error> {
         let driver = Arc::new(self);
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -155,13 +162,13 @@ impl Driver {
                     return Err(Error::Fatal(format!("a task of the broker has ended: {ended:?}")));
                 }
             }
-            // An append that was dropped from its queue would have an unknown outcome.
+            // Drain the queues, because an append that was dropped from its queue would have an unknown outcome.
             driver.with(|state| state.is_closing = true);
             close.send_replace(());
             close.closed().await;
             Ok(())
         })?;
-        // Waits for the running sync.
+        // Dropping the runtime waits for the running sync.
         drop(runtime);
         let driver = Arc::into_inner(driver)
             .ok_or_else(|| Error::Fatal("the log is still in use".to_owned()))?;
@@ -173,17 +180,18 @@ impl Driver {
             .map_err(Error::cannot("close the log"))
     }
 
-    /// Runs `call`, and carries out what follows from it.
+    /// Runs `call` on the state, and then carries out the core's events, reads and messages, and requests a sync if one
+    /// is due.
     pub(super) fn with<T>(&self, call: impl FnOnce(&mut State) -> T) -> T {
         let state = &mut *self.state.lock();
-        // After a panic in any task, such as in the builder's log, every other one fails too.
+        // After a panic in any task, such as in the builder's log, every other task fails too.
         assert!(
             !std::mem::replace(&mut state.is_poisoned, true),
             "the log or the core has panicked"
         );
         let result = call(state);
         state.is_poisoned = false;
-        // Before the first layout, the warnings of the start would lack their groups' names.
+        // Events wait for the first layout, because the warnings of the start would lack their groups' names.
         let events = (state.revision > 0).then(|| state.core.take_events());
         for event in events.into_iter().flatten() {
             match event {
@@ -250,7 +258,7 @@ impl Driver {
         }
     }
 
-    /// Waits while the disk is behind.
+    /// Waits while the log has too many unsynced bytes to receive more records on `lane`.
     pub(super) async fn has_room(&self, lane: Lane) {
         while !self.state.lock().core.has_room(lane) {
             self.sync_began.notified().await;
@@ -295,10 +303,10 @@ impl Driver {
         let mut version = None;
         while view.changed().await.is_ok() {
             let began = Instant::now();
-            // A copy, because the log may block, and the builder's tasks need the view's lock.
+            // The excerpt is a copy, because the log may block, and the builder's tasks need the view's lock.
             let excerpt = view.excerpt(version);
             let layout = &excerpt.layout;
-            // A member that lags shows a state from before this registration.
+            // A member of the center that lags shows a state from before this broker's registration.
             if layout.revision < self.session.member().epoch {
                 continue;
             }
@@ -345,7 +353,8 @@ impl Driver {
         loop {
             let pause_ms = self.with(|state| {
                 while state.jobs.try_join_next().is_some() {}
-                // While this thread was blocked, no follower was late and no sync was slow.
+                // A tick counts for at most a second. Otherwise, after this thread was blocked, followers would seem
+                // late and syncs slow.
                 time += std::mem::replace(&mut last, Instant::now())
                     .elapsed()
                     .min(SECOND);
@@ -361,7 +370,8 @@ impl Driver {
                     next_second = Instant::now() + SECOND;
                     state.journal.end_second();
                     state.core.probe_log();
-                    // A broker that is cut off may have missed that the retention was extended.
+                    // Records expire only under a lease. A broker that is cut off may have missed that the retention
+                    // was extended.
                     if state.lease.holds() {
                         let time_ms = state.reference.lock().earliest(clock::unix_ms());
                         state.core.expire(time_ms);

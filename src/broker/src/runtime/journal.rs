@@ -7,13 +7,14 @@ use placement_client::cluster::Layout;
 
 use crate::ShardId;
 
-/// Of each level.
+/// The most lines of each log level in one second. Further events are only counted.
 const LINES_PER_SECOND: u32 = 20;
 
 #[derive(Default)]
 pub(super) struct Journal {
+    /// The names of the groups, by id.
     names: HashMap<u32, String>,
-    /// In this second.
+    /// The number of events of each level in the current second.
     counts: HashMap<Level, u32>,
 }
 
@@ -26,7 +27,8 @@ impl Journal {
         }
     }
 
-    /// Call it after the events of that layout.
+    /// Drops the names of the groups that `layout` lacks. Call it after the events of that layout, which need the
+    /// names.
     pub(super) fn forget_deleted(&mut self, layout: &Layout) {
         self.names.retain(|id, _| layout.groups.contains_key(id));
     }

@@ -1,4 +1,4 @@
-//! Opens the data, registers, and starts the driver and the tasks.
+//! Starts a broker: opens its data directory and log, registers with the center, and starts the driver and the tasks.
 
 use std::convert::Infallible;
 use std::io;
@@ -23,17 +23,17 @@ use crate::core::Core;
 use crate::{Directory, Error, Log};
 
 const ACCEPT_BACKLOG: usize = 256;
-/// After the center has refused the watch for commands.
+/// The backoff after the center has rejected the watch for fleet commands.
 const PAUSE: Duration = Duration::from_millis(500);
 
 impl Broker {
-    /// Locks the data directory, opens the log with `open`, and registers. It waits while the center is unreachable or
-    /// the broker's last run still has its lease, and says so through the crate `log`.
+    /// Starts a broker: locks the data directory, opens the log with `open`, and registers. The call waits while the
+    /// center is unreachable or the broker's last run still has its lease, and says so through the crate `log`.
     ///
     /// If `center` uses TLS, so does the replication, and only the brokers of this cluster can connect.
     ///
-    /// It returns once the broker's view has the groups that existed when it registered. Cancelling it abandons the
-    /// start. The broker may have registered by then, so that the next start waits for its lease.
+    /// The call returns once the broker's view has the groups that existed when it registered. Cancelling the call
+    /// abandons the start. The broker may have registered by then, so that the next start waits for its lease.
     ///
     /// # Errors
     /// [`Error::Fatal`] if the options have both or neither of `replication` and `shared_port`, if the port, the
@@ -171,7 +171,7 @@ impl Broker {
         if let Some(answer) = options.on_broadcast {
             tasks.spawn(obey(Arc::clone(&session), answer, Arc::clone(&restart)));
         }
-        // Otherwise the first requests would not find their groups.
+        // Wait for the first layout, or else the first requests would not find their groups.
         tokio::select! {
             _ = view.wait_for(|layout| layout.revision >= me.epoch) => {}
             reason = session.ended() => return Err(Error::cannot("stay registered")(reason)),
@@ -194,6 +194,7 @@ impl Broker {
     }
 }
 
+/// Runs `work` on the blocking pool. An error or a panic becomes the fatal error "cannot `action`".
 pub(super) async fn blocking<T: Send + 'static>(
     action: impl std::fmt::Display,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
@@ -204,6 +205,7 @@ pub(super) async fn blocking<T: Send + 'static>(
         .map_err(Error::cannot(action))
 }
 
+/// Binds the port for replication. `None` for a shared port.
 async fn listen(options: &Options) -> Result<Option<TcpListener>, Error> {
     if options.replication.is_some() == options.shares_port {
         return Err(Error::Fatal(

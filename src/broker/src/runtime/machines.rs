@@ -1,4 +1,5 @@
-//! Runs the state machines. Each replica has a task on the driver's thread, which calls the builder's code on others.
+//! Runs the state machines. Each replica has a task on the driver's thread, which calls the builder's code on tokio's
+//! blocking pool.
 
 use std::any::{Any, type_name};
 use std::collections::HashMap;
@@ -22,23 +23,27 @@ use crate::core::{Feed, Fetched, Payload};
 use crate::state_machine::{Applier, Chunks, Factory, Phase, Waiter};
 use crate::{Appended, Error, NewBatch, Record, Sequence, ShardId, StateMachine};
 
-/// The state machines that run at a time.
+/// The most state machines that run at a time, not counting those whose call blocks.
 const THREADS_MAX: usize = 16;
-/// With those whose call blocks. Tokio's pool has 512 threads, which the builder needs too.
+/// Limits all running calls of state machines in the process, including those that block. Tokio's pool has 512 threads,
+/// which the builder needs too.
 static BLOCKED: Semaphore = Semaphore::const_new(256);
-/// Then another one gets the thread.
+/// How long one state machine applies records before another one gets the thread.
 const TURN: Duration = Duration::from_millis(20);
-/// A longer call makes its replica failing. A request waits as long, and so does the next attempt after a failure.
+/// A call of a state machine that takes longer makes its replica failing. A request waits as long for the state
+/// machine, and so does the next attempt after a failure.
 const STUCK_TIME: Duration = Duration::from_secs(10);
-/// Before an unreadable record or a refused chunk is tried again.
+/// The backoff before an unreadable record or a rejected snapshot chunk is tried again.
 const PAUSE: Duration = Duration::from_millis(500);
 
+/// One call of [`Options::state_machine`](super::Options::state_machine): which groups get which state machine.
 #[derive(Clone)]
 pub(super) struct Binding {
     pub(super) matches: Arc<dyn Fn(&str) -> bool + Send + Sync>,
     pub(super) factory: Factory,
 }
 
+/// The tasks of all replicas that have a state machine.
 pub(super) struct Tasks {
     bindings: Vec<Binding>,
     threads: Arc<Semaphore>,
@@ -46,6 +51,7 @@ pub(super) struct Tasks {
     by_shard: HashMap<ShardId, AbortHandle>,
 }
 
+/// Runs the state machine of one replica.
 #[derive(Clone)]
 struct Task {
     driver: Arc<Driver>,
@@ -63,6 +69,7 @@ impl Tasks {
         }
     }
 
+    /// Starts a task for each replica in `layout` that needs a state machine and has none.
     pub(super) fn update(&mut self, driver: &Arc<Driver>, layout: &Layout) {
         while self.running.try_join_next().is_some() {}
         self.by_shard.retain(|_, task| !task.is_finished());
@@ -82,7 +89,7 @@ impl Tasks {
                     threads: Arc::clone(&self.threads),
                 };
                 let running = self.running.spawn(task.run(Arc::clone(&binding.factory)));
-                // That of a deleted replica may not have noticed yet.
+                // Abort the shard's previous task, which may not have noticed yet that its replica was deleted.
                 self.by_shard
                     .insert(shard, running)
                     .inspect(AbortHandle::abort);
@@ -105,6 +112,7 @@ impl State {
         self.readers.remove(&shard);
     }
 
+    /// Hands the new waiters to `applier`, and gets its next step from the core.
     fn feed(&mut self, shard: ShardId, applier: &mut Applier, fetched: Option<Fetched>) -> Feed {
         let was_new = applier.cursor.phase == Phase::New;
         let feed = self.core.feed(shard, &mut applier.cursor, fetched);
@@ -115,7 +123,7 @@ impl State {
             .waiters
             .make_contiguous()
             .sort_by_key(|waiter| waiter.end);
-        // Their offsets may have other records now.
+        // The applier starts over, so its waiters are dropped: their offsets may have other records now.
         if applier.cursor.phase == Phase::New && !was_new {
             applier.waiters.clear();
         }
@@ -136,6 +144,7 @@ impl Task {
             .with(|state| state.core.fail_machine(self.shard, cause));
     }
 
+    /// Runs the builder's code on the blocking pool, and reports the replica as failing if the call is stuck.
     async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -157,7 +166,8 @@ impl Task {
         Ok(ended?)
     }
 
-    /// Ends when the replica has left this broker.
+    /// Feeds the log to a new state machine, and writes its snapshots. Returns `Ok` when the replica has left this
+    /// broker.
     async fn serve(&self, factory: Factory) -> io::Result<()> {
         let shard = self.shard;
         let mut applier = self.blocking(|| Box::new(Applier::new(factory))).await?;
@@ -171,7 +181,7 @@ impl Task {
                     state.readers.entry(shard).or_default().subscribe(),
                 )
             });
-            // The snapshot is of a state that the log may have taken back.
+            // Abandon the snapshot that is being written, because the log may have lost records that it covers.
             if applier.cursor.phase == Phase::New {
                 writer.shutdown().await;
             }
@@ -200,7 +210,8 @@ impl Task {
         }
     }
 
-    /// Gives up if another broker leads, or a chunk may be missing.
+    /// Appends the chunks of a snapshot, each after the commit of the previous one. Gives up if another broker leads,
+    /// or if a chunk may be missing.
     async fn write(self, mut chunks: Chunks) -> io::Result<()> {
         while let (Some(chunk), rest) = self.blocking(|| (chunks.next(), chunks)).await? {
             chunks = rest;
@@ -228,6 +239,7 @@ impl Task {
     }
 }
 
+/// Passes `records` to the applier for one time slice. The core feeds the remaining records again.
 fn take_turn(mut applier: Box<Applier>, records: Vec<Record>) -> io::Result<Box<Applier>> {
     let mut began = None;
     applier.take(
@@ -240,12 +252,13 @@ fn take_turn(mut applier: Box<Applier>, records: Vec<Record>) -> io::Result<Box<
 
 impl Broker {
     /// Appends a command for the shard's [`StateMachine`], and returns what `apply` has returned. With a `sequence`, a
-    /// repeat is not applied again and returns the same. It orders, fails and cancels like [`Broker::append_batch`].
+    /// repeat is not applied again and returns the same result. Order, failure and cancellation are as for
+    /// [`Broker::append_batch`].
     ///
     /// # Errors
-    /// Besides those of a batch: [`Error::Invalid`] if the group has no state machine, and [`Error::Unavailable`]
-    /// while that is failing or far behind. [`Error::OutcomeUnknown`] if the command is committed but has no result
-    /// after ten seconds, and [`Error::Forgotten`] if the result of a repeat is no longer kept.
+    /// Besides the errors of a batch: [`Error::Invalid`] if the group has no state machine, and [`Error::Unavailable`]
+    /// while the state machine is failing or far behind. [`Error::OutcomeUnknown`] if the command is committed but has
+    /// no result after ten seconds, and [`Error::Forgotten`] if the result of a repeat is no longer kept.
     pub async fn propose(
         &self,
         shard: ShardId,
@@ -275,7 +288,7 @@ impl Broker {
     ///
     /// # Errors
     /// Those of [`Broker::committed`]. [`Error::Invalid`] if the group has no state machine of the type `M`, and
-    /// [`Error::Unavailable`] if that is failing, is far behind, or has not caught up within ten seconds.
+    /// [`Error::Unavailable`] if the state machine is failing, is far behind, or has not caught up within ten seconds.
     ///
     /// # Panics
     /// If `read` panics. The state machine goes on.

@@ -21,9 +21,10 @@ const OUTCOMES: [&str; 5] = [
     "unknown",
 ];
 
-/// What is measured outside the core.
+/// The metrics that the runtime measures itself, outside the core.
 #[derive(Clone, Default)]
 pub(super) struct Meters {
+    /// The number of appends with each of the [`OUTCOMES`].
     outcomes: [u64; OUTCOMES.len()],
     appends: Histogram,
     pub(super) syncs: Histogram,
@@ -78,7 +79,7 @@ impl Meters {
     }
 }
 
-/// A metric with one label. It is a counter if its name says so.
+/// Writes a metric family with one label. The family is a counter if its name ends in `_total`, and otherwise a gauge.
 fn family<L: ToString, V: std::fmt::Display>(
     page: &mut Page,
     [name, label]: [&str; 2],
@@ -145,10 +146,10 @@ fn write_core(page: &mut Page, core: &Snapshot) {
 }
 
 impl Broker {
-    /// The metrics in Prometheus's text format. Serve them as `text/plain`. While the log blocks, those about it are
-    /// absent.
+    /// The metrics in Prometheus's text format. Serve them as `text/plain`. While the log blocks, the metrics about
+    /// replicas and records are absent.
     ///
-    /// It waits for the log for at most a second, and does not fail. Cancel-safe.
+    /// The call waits for the log for at most a second, and does not fail. Cancel-safe.
     pub async fn metrics(&self) -> String {
         let handle = &self.0;
         let snapshot = handle.control.ask(|state| state.core.snapshot());

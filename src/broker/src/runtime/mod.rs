@@ -38,11 +38,11 @@ pub use shutdown::{Exit, Running};
 
 use crate::{Error, ShardId};
 
-/// The listener at which other brokers replicate. Without it they use the default address.
+/// The name of the listener at which other brokers replicate. Without that listener, they use the default address.
 const REPLICATION_LISTENER: &str = "replication";
-/// How long an error waits for the leader of a shard that has no replica here.
+/// The timeout of a lookup of the leader for [`Error::NotLeader`], if the shard has no replica on this broker.
 const LOOKUP_TIME: Duration = Duration::from_millis(500);
-/// The groups whose leaders are followed for that.
+/// The most groups whose tables of leaders are cached for redirects. A full cache is cleared.
 const LOOKUPS_MAX: usize = 10_000;
 
 /// A running broker, for the handlers of your protocol. Cheap to clone. See [`Broker::start`].
@@ -50,26 +50,28 @@ const LOOKUPS_MAX: usize = 10_000;
 pub struct Broker(Arc<Handle>);
 
 struct Handle {
+    /// The driver's queue for all calls other than appends and reads.
     control: calls::Calls,
     requests: requests::Requests,
     meters: Arc<Mutex<metrics::Meters>>,
-    /// Set for a shared port.
+    /// The permits to check whether a connection comes from another broker. `None` unless the port is shared.
     trials: Option<Arc<Semaphore>>,
-    /// Closed once the builder is to finish its requests.
+    /// A channel that closes once the builder's servers are to finish their requests; see [`Broker::stopping`].
     serving: watch::Receiver<()>,
     connections: mpsc::Sender<std::net::TcpStream>,
     view: ClusterView,
-    /// Weak, so that the heartbeats end with [`Running`].
+    /// The broker's registration. The reference is weak, so that the heartbeats end with [`Running`].
     session: Weak<Session>,
     center: Client,
     cluster: ClusterName,
     cluster_view: OnceLock<ClusterView>,
     tables: OnceLock<LeaderTables>,
+    /// The cached tables of leaders for redirects, by group id.
     leaders: Mutex<HashMap<u32, Leaders>>,
 }
 
 impl Broker {
-    /// The shard of a group with this number, from this broker's view. It does not wait for the center.
+    /// The shard of `group` with this `number`, from this broker's view. The call does not wait for the center.
     ///
     /// # Errors
     /// [`Error::NotFound`] if the view lacks the group or the number, and [`Error::Invalid`] for an assignment group.
@@ -78,8 +80,8 @@ impl Broker {
         self.find(group, |_| number)
     }
 
-    /// The shard of a group that has this key. It fails like [`Broker::shard`]. The result changes when the group
-    /// gains shards, or when an elastic shard is replaced.
+    /// The shard of `group` that has `key`. The errors are those of [`Broker::shard`]. The result changes when the
+    /// group gains shards, or when an elastic shard is replaced.
     pub fn shard_of(&self, group: &str, key: impl AsRef<[u8]>) -> Result<ShardId, Error> {
         self.find(group, |layout| {
             layout
@@ -128,8 +130,8 @@ impl Broker {
     /// Waits while a [`read`](Broker::read) at `offset` would return no records and no error, unless the shard is
     /// sealed. Use a timeout for a long poll.
     ///
-    /// It does not fail: if the broker stops or no longer leads the shard, it returns, and the next read has the
-    /// error. Cancel-safe.
+    /// The call does not fail: if the broker stops or no longer leads the shard, the call returns, and the next read
+    /// has the error. Cancel-safe.
     pub async fn wait_for(&self, shard: ShardId, offset: u64) {
         let subscribe = move |state: &mut driver::State| {
             let is_at_end = state
@@ -151,8 +153,8 @@ impl Broker {
         self.0.view.clone()
     }
 
-    /// Writes keys in the center only while this broker leads the shard, such as its consumers' offsets. Take a new one
-    /// for each write.
+    /// A writer for keys in the center, such as the offsets of the shard's consumers. Its writes succeed only while
+    /// this broker leads the shard. Take a new writer for each write.
     ///
     /// Concurrent writes have no order, and dropping the future of one abandons the reply, not the write.
     ///
@@ -164,8 +166,8 @@ impl Broker {
         Ok(session.shard_writer(&group, shard.number, epoch))
     }
 
-    /// Seals an elastic shard that this broker leads, so that its keys go on in an empty one. Returns that one's
-    /// number, or `None` if the shard is still sealing after a second.
+    /// Seals an elastic shard that this broker leads, so that its keys go on in a new, empty shard. Returns the new
+    /// shard's number, or `None` if the old shard is still sealing after a second.
     ///
     /// A concurrent append is committed before the seal, or is refused. A cancelled call may still seal the shard.
     ///
@@ -183,8 +185,8 @@ impl Broker {
 
     /// Deletes a sealed shard that this broker leads, on all its replicas.
     ///
-    /// It returns when the center has removed the shard, and the replicas delete their records afterwards. It fails
-    /// like [`Broker::roll`], and a cancelled call may still delete the shard.
+    /// The call returns when the center has removed the shard, and the replicas delete their records afterwards. The
+    /// errors are those of [`Broker::roll`], and a cancelled call may still delete the shard.
     pub async fn delete(&self, shard: ShardId) -> Result<(), Error> {
         let (session, _, epoch) = self.with_leader(shard, self.leadership(shard)).await?;
         session
@@ -193,7 +195,7 @@ impl Broker {
             .map_err(Error::of_center)
     }
 
-    /// With the group's name and the leader epoch.
+    /// The session, the group's name and the leader epoch, if the view names this broker as the leader of `shard`.
     fn leadership(&self, shard: ShardId) -> Result<(Arc<Session>, String, u64), Error> {
         let session = self.0.session.upgrade().ok_or_else(calls::stopped)?;
         let layout = self.0.view.layout();
@@ -209,6 +211,7 @@ impl Broker {
         Ok((session, group.name.clone(), led.leader_epoch))
     }
 
+    /// Adds the leader's address to an [`Error::NotLeader`], or makes it [`Error::NotFound`] if the shard is gone.
     async fn with_leader<T>(&self, shard: ShardId, result: Result<T, Error>) -> Result<T, Error> {
         match result {
             Err(Error::NotLeader(_)) => Err(Box::pin(self.redirection(shard))
@@ -218,6 +221,8 @@ impl Broker {
         }
     }
 
+    /// The error that sends a client to the leader of `shard`, or says that the shard is gone. `None` if no other
+    /// broker is known to lead.
     async fn redirection(&self, shard: ShardId) -> Option<Error> {
         let handle = &self.0;
         let hosted = handle
@@ -231,7 +236,7 @@ impl Broker {
             None if let Some(open) = self.leaders(shard.group).await?.shard(shard.number) => {
                 open.node
             }
-            // The tables lack sealed shards.
+            // The tables of leaders lack sealed shards, so query the center.
             None => {
                 let name = handle.view.layout().groups.get(&shard.group)?.name.clone();
                 match timeout(
@@ -248,7 +253,7 @@ impl Broker {
                 }
             }
         };
-        // A client that is sent back to this broker would not pause.
+        // Never redirect to this broker: a client that is sent back here would retry without a pause.
         let me = handle.session.upgrade()?.member().node;
         let layout = handle.view.layout();
         let broker = layout.nodes.get(&leader).filter(|_| leader != me)?;

@@ -1,4 +1,4 @@
-//! What a builder tells the runtime.
+//! The options with which a builder starts a broker.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,12 +10,14 @@ use placement_client::cluster::Resources;
 use super::machines::Binding;
 use crate::StateMachine;
 
+/// The default of [`Options::lag`].
 pub(super) const LAG: Duration = Duration::from_secs(10);
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) type OnBroadcast = Arc<dyn Fn(u64, &str, &str) -> Result<String, String> + Send + Sync>;
 
-/// How to run a broker. It needs [`replication`](Options::replication) or [`shared_port`](Options::shared_port).
+/// How to run a broker. The options need either [`replication`](Options::replication) or
+/// [`shared_port`](Options::shared_port).
 #[derive(Clone)]
 #[must_use]
 pub struct Options {
@@ -29,12 +31,13 @@ pub struct Options {
     pub(super) shutdown_timeout: Duration,
     pub(super) capacity: Resources,
     pub(super) machines: Vec<Binding>,
-    /// `None` ignores fleet commands.
+    /// The handler for broadcasts. With `None`, the broker ignores all fleet commands.
     pub(super) on_broadcast: Option<OnBroadcast>,
 }
 
 impl Options {
-    /// The `registration` has the broker's id, the address for your clients, and its labels.
+    /// The default options for a broker with its data in `directory`. The `registration` has the broker's id, the
+    /// address for your clients, and its labels.
     pub fn new(registration: Registration, directory: impl Into<PathBuf>) -> Options {
         Options {
             registration,
@@ -59,7 +62,8 @@ impl Options {
         self
     }
 
-    /// Listens for replication here instead, such as on `0.0.0.0:9093` behind a NAT.
+    /// Listens for replication on `address` in place of the [advertised one](Options::replication), such as on
+    /// `0.0.0.0:9093` behind a NAT.
     pub fn bind(mut self, address: impl Into<String>) -> Options {
         self.bind = Some(address.into());
         self
@@ -85,8 +89,9 @@ impl Options {
         self
     }
 
-    /// What the broker can sustain, by which the center balances it. A rate of 0, the default, is not balanced. With 0
-    /// for the disk, the broker reports its file system; otherwise its logs and the files beside them.
+    /// The load that the broker can sustain, by which the center balances it. A rate of 0, the default, is not
+    /// balanced. With 0 for the disk, the broker reports the size and the use of its file system; otherwise it reports
+    /// the size of its logs and the files beside them.
     pub fn capacity(mut self, capacity: Resources) -> Options {
         self.capacity = capacity;
         self
@@ -99,9 +104,9 @@ impl Options {
         self
     }
 
-    /// Runs a state machine from `new` on each replica of the groups whose name `matches`, which must not block. The
-    /// first call that matches counts, and all brokers need the same. Snapshots delete the records of such a group,
-    /// whatever its retention. Elastic groups get none.
+    /// Runs a state machine from `new` on each replica of the groups whose name `matches`, which must not block. If
+    /// several calls match a group, the first counts, and all brokers need the same calls. Snapshots delete the records
+    /// of such a group, whatever its retention. Elastic groups get no state machine.
     pub fn state_machine<M: StateMachine>(
         mut self,
         matches: impl Fn(&str) -> bool + Send + Sync + 'static,
@@ -114,7 +119,7 @@ impl Options {
         self
     }
 
-    /// Answers broadcasts, given their id, subject and payload. It may block.
+    /// Sets the handler for broadcasts, which gets their id, subject and payload. The handler may block.
     pub fn on_broadcast(
         mut self,
         answer: impl Fn(u64, &str, &str) -> Result<String, String> + Send + Sync + 'static,

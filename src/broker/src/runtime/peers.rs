@@ -30,7 +30,7 @@ use crate::core::{Envelope, Lane, Link, Message};
 
 const METHOD: &str = "/placement.broker.v1.Replication/Follow";
 const BULK_METHOD: &str = "/placement.broker.v1.Replication/FollowBulk";
-/// Has the follower's public incarnation, which no broker of another cluster has.
+/// The key of the gRPC metadata with the follower's public incarnation, which no broker of another cluster has.
 const FOLLOWER_METADATA: &str = "follower-bin";
 const MESSAGE_BYTES_MAX: usize = 2 * APPEND_BYTES_MAX;
 const WINDOW_BYTES: u32 = 4 << 20;
@@ -38,24 +38,27 @@ const FRAME_BYTES: u32 = 256 << 10;
 const CONNECT_TIME: Duration = Duration::from_secs(2);
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 const PING_TIME: Duration = Duration::from_secs(4);
-/// A leader's ping queues behind its records. It only cleans up, because the follower reconnects.
+/// The timeout of a leader's ping, which is long because the ping queues behind records. It only cleans up dead
+/// connections, since the follower is the side that reconnects.
 const LEADER_PING_TIME: Duration = Duration::from_secs(60);
 const RECONNECT_PAUSE_MIN: Duration = Duration::from_millis(25);
 const RECONNECT_PAUSE_MAX: Duration = Duration::from_secs(2);
+/// How long a follower does without the bulk lane after failing to open it.
 const BULK_PAUSE: Duration = Duration::from_secs(60);
-/// Between two warnings about one leader.
+/// The least time between two warnings about one leader.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
-/// A dead leader is fenced sooner, which needs no warning.
+/// How long a leader must be unreachable before a warning. A dead leader is fenced sooner, which needs no warning.
 const WARNING_DELAY: Duration = Duration::from_secs(8);
 const CONNECTIONS_MAX: usize = 4_096;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// The newest stream of a lane.
+/// The sending end of one lane of a link. Only the lane's newest stream takes messages.
 #[derive(Default)]
 pub(super) struct Outlet {
+    /// The serial number of the newest stream.
     number: u64,
-    /// Its task, if that waits for a message.
+    /// The waker of the newest stream, while that stream waits for a message.
     waker: Option<Waker>,
 }
 
@@ -65,7 +68,7 @@ impl Outlet {
     }
 }
 
-/// The messages of a lane, until a newer stream takes its place.
+/// The outgoing messages of a lane, until a newer stream replaces this one.
 fn outgoing(driver: Arc<Driver>, link: Link, lane: Lane) -> impl Stream<Item = Envelope> + Send {
     let number = driver.with(|state| {
         // A follower opens its bulk lane after the main one, and gives up both together.
@@ -106,7 +109,7 @@ pub(super) async fn serve(
     }
 }
 
-/// The follower reports why a connection has failed.
+/// Serves one follower's connection. The caller drops the error, because the follower logs why a connection has failed.
 async fn accept(driver: Arc<Driver>, connection: std::net::TcpStream) -> Result<(), Failure> {
     let connection = TcpStream::from_std(connection)?;
     connection.set_nodelay(true)?;
@@ -167,6 +170,7 @@ async fn respond(
     Ok(grpc.streaming(follow, request).await)
 }
 
+/// Authenticates a follower's stream, passes its positions to the core, and responds with the messages of `lane`.
 fn lead(
     driver: Arc<Driver>,
     key: Option<&String>,
@@ -181,7 +185,7 @@ fn lead(
         .ok_or_else(|| Status::permission_denied("the caller is not a broker of this cluster"))?;
     let mut positions = request.into_inner();
     let mut updates = outgoing(Arc::clone(&driver), Link::ToFollower(follower.node), lane);
-    // In a task of its own, because the response is not polled while the link is full.
+    // The positions are received in a task of their own, because the response is not polled while the link is full.
     let mut receiving = JoinSet::from_iter([async move {
         while let Some(envelope) = positions.message().await? {
             driver.with(|state| state.core.receive(follower, Message(envelope)));
@@ -215,6 +219,7 @@ fn member(layout: &Layout, incarnation: Option<&Bytes>, key: Option<&String>) ->
     )
 }
 
+/// A leader of this broker, with all that a connection to it depends on. Any change makes the follower reconnect.
 #[derive(Clone, PartialEq)]
 struct Upstream {
     member: IsrMember,
@@ -245,7 +250,7 @@ impl Upstream {
     }
 }
 
-/// The follower's side: a task for each leader, which ends when it is dropped.
+/// The follower's side: one task for each leader, by the leader's id. Removing an entry aborts its task.
 #[derive(Default)]
 pub(super) struct Upstreams(HashMap<u32, (Upstream, JoinSet<Infallible>)>);
 
@@ -271,6 +276,7 @@ impl Upstreams {
     }
 }
 
+/// Replicates from one leader, and reconnects with a backoff after each failure.
 async fn follow(driver: Arc<Driver>, leader: Upstream) -> Infallible {
     let mut pause = RECONNECT_PAUSE_MIN;
     let mut connected = Instant::now();
@@ -312,7 +318,8 @@ async fn follow(driver: Arc<Driver>, leader: Upstream) -> Infallible {
     }
 }
 
-/// Without this lane, the main one carries everything.
+/// Opens the bulk lane once it is `due`, and receives on it until it fails. Without the bulk lane, the main lane
+/// carries everything.
 async fn follow_bulk(driver: &Arc<Driver>, leader: &Upstream, due: &mut Instant) -> Failure {
     sleep_until(*due).await;
     match Box::pin(connect(driver, leader, Lane::Bulk)).await {
@@ -320,7 +327,8 @@ async fn follow_bulk(driver: &Arc<Driver>, leader: &Upstream, due: &mut Instant)
         Err(error) if error.downcast_ref().map(Status::code) == Some(Code::Unimplemented) => {
             future::pending().await
         }
-        // The leader may count on the lane, until the main one connects anew.
+        // The leader may count on the bulk lane by now. Returning the error reconnects the main lane, which resets
+        // that.
         Err(error) => {
             *due = Instant::now() + BULK_PAUSE;
             error

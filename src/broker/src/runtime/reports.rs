@@ -18,19 +18,22 @@ use super::calls::Calls;
 use crate::{Error, clock};
 
 const STATES_INTERVAL: Duration = Duration::from_millis(100);
-/// The states of each this many shards add an interval to the pause, because each report goes through all replicas.
+/// The pause between reports of states grows by one interval for every this many shards, because each report goes
+/// through all replicas.
 const STATES_PER_INTERVAL: usize = 4_000;
-/// Half the time after which a report is repeated.
+/// The longest pause between reports of states: half the time after which a report is repeated.
 const STATES_PAUSE_MAX: Duration = Duration::from_millis(500);
 const LOGS_INTERVAL: Duration = Duration::from_secs(1);
-/// Unless consumer groups need them, the offsets of each this many shards add an interval to the pause.
+/// The pause between reports of offsets grows by one interval for every this many shards, unless consumer groups need
+/// the offsets.
 const OFFSETS_PER_INTERVAL: usize = 500;
-/// The center keeps them for twice as long.
+/// The longest pause between reports of offsets. The center keeps the offsets for twice as long.
 const OFFSETS_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// A driver that does not respond for this long is stuck in its log.
 const STUCK_TIME: Duration = Duration::from_secs(10);
 
-/// Warns once about each new refusal. The heartbeats already warn if the center is unreachable.
+/// The center's last rejection of a report, so that each new rejection is logged once. Other errors are not logged,
+/// because the heartbeats already warn if the center is unreachable.
 #[derive(Default)]
 struct Refusals(Option<placement_client::Error>);
 
@@ -45,6 +48,8 @@ impl Refusals {
     }
 }
 
+/// Reports the states of the replicas, and compares this machine's clock with the center's. The task is also the
+/// watchdog that suspends the heartbeats while the driver is stuck.
 pub(super) async fn states(
     session: Arc<Session>,
     calls: Calls,
@@ -78,7 +83,8 @@ pub(super) async fn states(
     }
 }
 
-/// Reports the committed offsets, the followers' lag, and the offsets of the times that the center asks for.
+/// Reports the committed offsets and the followers' lag, and looks up the offsets of the times that the center
+/// requests.
 pub(super) async fn offsets(
     session: Arc<Session>,
     broker: crate::Broker,
@@ -139,7 +145,7 @@ pub(super) async fn logs(
             continue;
         };
         let removed: HashSet<_> = removed.into_iter().collect();
-        // By group: how many are kept, and the highest shard number.
+        // For each group with strays that stay: their number, and the highest shard number among them.
         let mut kept: BTreeMap<u32, (usize, u32)> = BTreeMap::new();
         for id in strays
             .iter()
@@ -176,6 +182,7 @@ pub(super) async fn logs(
     }
 }
 
+/// Reports the load of each replica and the use of the disk, by which the center balances the brokers.
 pub(super) async fn load(
     session: Arc<Session>,
     calls: Calls,
@@ -219,7 +226,7 @@ fn cpu_time() -> Duration {
         .unwrap_or_default()
 }
 
-/// What `broker show` prints.
+/// The broker's total load for the heartbeats, which `broker show` prints.
 fn totals(report: &LoadReport, busy_cores: f64) -> Load {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let sum = |rate: fn(&Resources) -> u64| report.shards.values().map(rate).sum();
@@ -232,6 +239,7 @@ fn totals(report: &LoadReport, busy_cores: f64) -> Load {
     }
 }
 
+/// Adds the disk's use to `report`: that of the file system, or of the broker's own files if a capacity is configured.
 fn with_disk(mut report: LoadReport, directory: &Path) -> io::Result<LoadReport> {
     if report.capacity.disk_bytes == 0 {
         let disk = rustix::fs::statvfs(directory)?;

@@ -15,15 +15,16 @@ use crate::core::Read;
 use crate::storage::{end_of, numbered};
 use crate::{APPEND_BYTES_MAX, Batch, Error, ShardId, StoredBatch};
 
-/// Of the appends that the driver has yet to see. They pile up only while the log blocks.
+/// The most bytes of appends that the driver has yet to see. Appends pile up only while the log blocks.
 const QUEUED_BYTES_MAX: usize = 4 * APPEND_BYTES_MAX;
-/// A lookup by time reads this much at a time.
+/// A lookup by time reads this many bytes at a time.
 const LOOKUP_BYTES: usize = 128 << 10;
-/// The reads of clients that wait for the disk at a time.
+/// The most reads of clients that wait for the disk at a time.
 const DISK_READS_MAX: usize = 2;
-/// For this long after a sync, each of them is followed by a pause of its own length, which leaves room for syncs.
+/// For this long after a sync, each disk read of a client is followed by a pause of its own length, which leaves the
+/// disk time for syncs.
 const WRITING_TIME: Duration = Duration::from_secs(1);
-/// The timer would lengthen a shorter pause too much.
+/// A disk read that is faster than this gets no pause, because the timer would lengthen so short a pause too much.
 const PAUSE_MIN: Duration = Duration::from_micros(300);
 
 pub(super) struct Requests {
@@ -31,7 +32,7 @@ pub(super) struct Requests {
     pub(super) reads: Calls,
     pub(super) queued_bytes: Arc<Semaphore>,
     disk_reads: Arc<Semaphore>,
-    /// A builder may poll its requests on threads without one.
+    /// The runtime on which the broker was started. A builder may poll its requests on threads without a runtime.
     pub(super) runtime: tokio::runtime::Handle,
 }
 
@@ -46,6 +47,7 @@ impl Requests {
         }
     }
 
+    /// Runs `work` with a timeout on the broker's runtime. `None` if it times out.
     pub(super) async fn within<T>(
         &self,
         time: Duration,
@@ -68,7 +70,7 @@ impl Requests {
                 return Ok(rest.end);
             }
             let records = match self.read(shard, rest.start, LOOKUP_BYTES).await {
-                // They have just expired.
+                // The records have just expired, so seek again.
                 Err(Error::OutOfRange(_)) => continue,
                 result => result?.records,
             };
@@ -84,7 +86,8 @@ impl Requests {
         }
     }
 
-    /// The records as the log has them.
+    /// Reads committed records as the log stores them, with batches still encoded. A read from the disk runs outside
+    /// the driver's thread.
     async fn read(&self, shard: ShardId, offset: u64, bytes: usize) -> Result<Batch, Error> {
         enum Start {
             Done(Result<Batch, Error>),
@@ -127,10 +130,11 @@ impl Requests {
 
 impl Broker {
     /// Reads up to about `bytes` of committed records, one for each offset, and at least one unless `offset` is their
-    /// end. It stops before an opaque batch, and is [`Error::Invalid`] within one. Only the leader reads. Cancel-safe.
+    /// end. The read stops before an opaque batch, and fails with [`Error::Invalid`] within one. Only the leader reads.
+    /// Cancel-safe.
     ///
     /// The records come in the order of their offsets, and any record that was acknowledged before the call can be
-    /// read. It does not wait for new ones; see [`Broker::wait_for`].
+    /// read. The call does not wait for new records; see [`Broker::wait_for`].
     ///
     /// # Errors
     /// Those of [`Broker::committed`]. [`Error::OutOfRange`] if `offset` has expired or lies beyond the end, and
@@ -140,8 +144,8 @@ impl Broker {
         self.with_leader(shard, read).await?.unpack(offset, bytes)
     }
 
-    /// Like [`Broker::read`], in whole batches, also opaque ones. The first one may begin before `offset`. It has the
-    /// same order and the same errors. Cancel-safe.
+    /// Like [`Broker::read`], but returns whole batches, including opaque ones. The first batch may begin before
+    /// `offset`. The order and the errors are the same. Cancel-safe.
     pub async fn read_batches(
         &self,
         shard: ShardId,
@@ -152,9 +156,9 @@ impl Broker {
         Ok(self.with_leader(shard, read).await?.into_batches(offset))
     }
 
-    /// The offset of the first committed record or batch with at least this Unix time, or else their end. A batch's
-    /// [timestamp](crate::NewBatch::timestamp) counts in place of the leader's time. It fails like a read.
-    /// Cancel-safe.
+    /// The offset of the first committed record or batch with at least the Unix time `time_ms`, or else the end of the
+    /// committed records. A batch's [timestamp](crate::NewBatch::timestamp) counts in place of the leader's time. The
+    /// errors are those of [`Broker::read`]. Cancel-safe.
     pub async fn offset_at(&self, shard: ShardId, time_ms: u64) -> Result<u64, Error> {
         let found = self.0.requests.offset_at(shard, time_ms).await;
         self.with_leader(shard, found).await

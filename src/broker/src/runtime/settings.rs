@@ -1,4 +1,4 @@
-//! Keeps the core's [`Settings`] in a file: `checksum: u32, message`. A broker works without it.
+//! Keeps the core's [`Settings`] in a file: `checksum: u32, message`. A broker also works without the file.
 
 use std::convert::Infallible;
 use std::fs;
@@ -16,7 +16,7 @@ use crate::Error;
 use crate::core::Settings;
 use crate::storage::sync_path;
 
-/// With the prefix that a [`Directory`](crate::Directory) reserves.
+/// The name of the settings file, which has the prefix that a [`Directory`](crate::Directory) reserves.
 const FILE: &str = "placement-identity-retention";
 const INTERVAL: Duration = Duration::from_millis(500);
 
@@ -40,7 +40,8 @@ fn write(directory: &Path, message: &[u8]) -> io::Result<()> {
     sync_path(directory)
 }
 
-/// Writes each change. A failed write is repeated; the log reports the disk's faults.
+/// Writes the settings to the file whenever they have changed. A failed write is retried without a warning, because the
+/// log reports the disk's faults.
 pub(super) async fn store(calls: Calls, directory: PathBuf) -> Result<Infallible, Error> {
     let mut stored = Vec::new();
     loop {

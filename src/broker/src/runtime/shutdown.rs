@@ -17,10 +17,12 @@ use super::driver::State;
 use super::lifecycle::blocking;
 use crate::{Directory, Error};
 
+/// How long a shutdown waits for the driver to close the log.
 const CLOSE_TIME: Duration = Duration::from_secs(30);
-/// For the appends in flight, and again for the builder's servers.
+/// How long a shutdown waits for the appends in flight, and then again for the builder's servers.
 const FINISH_TIME: Duration = Duration::from_secs(5);
-/// In this time, clients get their last responses and learn of the new leaders, and records on their way arrive.
+/// How long a broker keeps running once no append waits for it. In this time, clients get their last responses and
+/// learn of the new leaders, and records in flight arrive.
 const LINGER: Duration = Duration::from_millis(250);
 
 /// Why a broker has shut down.
@@ -28,9 +30,9 @@ const LINGER: Duration = Duration::from_millis(250);
 #[non_exhaustive]
 #[must_use]
 pub enum Exit {
-    /// A signal or the caller has stopped it.
+    /// A signal or the caller has stopped the broker.
     Stop,
-    /// It is its turn in a rolling restart, which waits until it is back.
+    /// A rolling restart has reached this broker, and waits until the broker is back.
     Restart,
 }
 
@@ -52,7 +54,7 @@ impl Exit {
     }
 }
 
-/// Keeps a broker running. Dropping it stops the broker without a handover.
+/// Keeps a broker running. Dropping this value stops the broker without transferring its leaderships.
 #[must_use]
 pub struct Running {
     pub(super) session: Arc<Session>,
@@ -61,7 +63,8 @@ pub struct Running {
     pub(super) tasks: JoinSet<Result<Infallible, Error>>,
     pub(super) restart: Arc<Notify>,
     pub(super) stop: oneshot::Sender<Infallible>,
-    /// The result of the driver's thread, which is not joined, because a disk that hangs would then block the runtime.
+    /// The result of the driver's thread. The thread is not joined, because a disk that hangs would then block the
+    /// runtime.
     pub(super) closed: oneshot::Receiver<Result<(), Error>>,
     pub(super) broker: Broker,
     pub(super) serving: watch::Sender<()>,
@@ -69,16 +72,17 @@ pub struct Running {
 }
 
 impl Broker {
-    /// Ends when the leaderships have moved in a shutdown. Your [server](Running::with_server) should then accept no
-    /// more requests, and answer those in flight.
+    /// Returns a future that ends when the leaderships have moved in a shutdown. Your [server](Running::with_server)
+    /// should then accept no more requests, and complete those in flight.
     ///
-    /// It also ends if the broker fails or [`Running`] is dropped, and at once if it has already stopped.
-    /// Cancel-safe.
+    /// The future also ends if the broker fails or [`Running`] is dropped, and at once if the broker has already
+    /// stopped. Cancel-safe.
     pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut serving = self.0.serving.clone();
         async move { _ = serving.changed().await }
     }
 
+    /// Rejects new appends, and waits until two checks in a row find no append that waits for this broker.
     async fn finish_appends(&self) {
         let is_awaited = |state: &mut State| {
             state.is_closing = true;
@@ -95,9 +99,9 @@ impl Broker {
 }
 
 impl Running {
-    /// Runs your protocol's server as a task. It should end once the broker is [stopping](Broker::stopping), and gets
-    /// five seconds for that before the log closes. Its output is dropped, and the broker goes on if it ends early.
-    /// If it panics, the broker stops with an error, so that others take over.
+    /// Runs your protocol's server as a task. The server should end once the broker is [stopping](Broker::stopping),
+    /// and gets five seconds for that before the log closes. Its output is dropped, and the broker goes on if the
+    /// server ends early. If the server panics, the broker stops with an error, so that other brokers take over.
     pub fn with_server(
         mut self,
         server: impl IntoFuture<Output: 'static, IntoFuture: Send + 'static>,
@@ -129,7 +133,7 @@ impl Running {
         .await
     }
 
-    /// Like [`Running::until_signal`], with `stop` in place of the signals. It fails and cancels in the same way.
+    /// Like [`Running::until_signal`], with `stop` in place of the signals. Errors and cancellation are the same.
     pub async fn until(self, stop: impl Future<Output = ()>) -> Result<Exit, Error> {
         self.run(std::pin::pin!(stream::once(stop).chain(stream::pending())))
             .await
@@ -138,7 +142,7 @@ impl Running {
     /// Like [`Running::until_signal`], for a program that listens for the signals itself, as it must to handle one during
     /// [`Broker::start`]. `signal` waits for the next one. A new listener would miss a signal that has come already.
     ///
-    /// It fails and cancels like [`Running::until_signal`].
+    /// Errors and cancellation are those of [`Running::until_signal`].
     pub async fn until_each(self, signal: impl AsyncFnMut()) -> Result<Exit, Error> {
         let signals = stream::unfold(signal, |mut signal| async {
             signal().await;
@@ -164,7 +168,8 @@ impl Running {
                 log::warn!("the server has not finished its requests within {FINISH_TIME:?}");
             }
         };
-        // A rolling restart takes a signal as the first one, and so finishes in order.
+        // A second signal skips the wait. In a rolling restart a signal is the first one, so the shutdown stays
+        // orderly.
         tokio::select! {
             () = finishing => {}
             _ = stops.next(), if exit != Ok(Exit::Restart) => {}
@@ -197,6 +202,7 @@ async fn panicked(servers: &mut JoinSet<()>) -> tokio::task::JoinError {
     std::future::pending().await
 }
 
+/// Waits for a signal or a rolling restart, and then has the center move the broker's leaderships within `limit`.
 async fn hand_over(
     session: &Session,
     restart: &Notify,

@@ -1,6 +1,6 @@
-//! Mutual TLS between brokers without certificates to distribute. Each run makes one of its own, and registers its hash
-//! with the center. A peer is therefore trusted exactly if the center has admitted it to this cluster, which a
-//! certificate authority that several clusters share could not tell.
+//! Mutual TLS between brokers without certificates to distribute. Each run of a broker generates a certificate, and
+//! registers its hash with the center. A peer is therefore trusted exactly if the center has admitted it to this
+//! cluster, which a certificate authority (CA) that several clusters share could not establish.
 
 use std::io;
 use std::sync::Arc;
@@ -23,7 +23,9 @@ use tokio_rustls::server::TlsStream;
 
 const NAME: &str = "broker";
 
+/// The self-signed certificate of one run of a broker.
 pub(super) struct Identity {
+    /// The SHA-256 hash of the certificate in hexadecimal, which is registered with the center.
     pub(super) key: String,
     certificate: Arc<SingleCertAndKey>,
     acceptor: TlsAcceptor,
@@ -57,7 +59,8 @@ impl Identity {
         })
     }
 
-    /// Returns the key that the client has proven to have. The caller must check it.
+    /// Performs the server's handshake, and returns the connection with the key that the client has proven to have. The
+    /// caller must check that key.
     pub(super) async fn accept(
         &self,
         connection: TcpStream,
@@ -84,7 +87,7 @@ impl Identity {
     }
 }
 
-/// The proof that the other side has the private key of its certificate.
+/// The methods that both verifiers share. They check that the peer has the private key of its certificate.
 macro_rules! handshake_signatures {
     () => {
         fn verify_tls12_signature(
@@ -118,7 +121,8 @@ macro_rules! handshake_signatures {
     };
 }
 
-/// The handshake only proves the key. It is checked once the follower has named its registration.
+/// Accepts any client certificate, so that the handshake only proves the key. The key is checked against the layout
+/// afterwards, and again once the follower has named its registration.
 #[derive(Debug)]
 struct AnyKey;
 
@@ -139,6 +143,7 @@ impl ClientCertVerifier for AnyKey {
     handshake_signatures!();
 }
 
+/// Accepts only the server certificate with this key.
 #[derive(Debug)]
 struct OneKey(String);
 

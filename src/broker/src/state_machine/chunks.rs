@@ -11,12 +11,13 @@ use crate::{NewBatch, Record};
 
 const CHUNK_BYTES: usize = if cfg!(test) { 200 } else { 1 << 20 };
 
+/// The value of one snapshot batch in the log.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Chunk {
-    /// The snapshot covers the records before this one.
+    /// The snapshot covers the records before this offset.
     #[prost(uint64, tag = "1")]
     pub(super) end: u64,
-    /// The bytes of the earlier chunks.
+    /// The chunk's position in the snapshot, which is the size of all earlier chunks.
     #[prost(uint64, tag = "2")]
     pub(super) position: u64,
     #[prost(bool, tag = "3")]
@@ -25,7 +26,7 @@ pub(super) struct Chunk {
     pub(super) bytes: Bytes,
 }
 
-/// Cuts a snapshot.
+/// Cuts a snapshot into chunks, each as a batch to append.
 pub(crate) struct Chunks {
     pieces: Snapshot,
     unsent: BytesMut,
@@ -66,8 +67,8 @@ impl Iterator for Chunks {
     }
 }
 
-/// Follows the last snapshot that has begun. Two leaders may encode one state differently, so a snapshot counts only if
-/// all its chunks are of one leader epoch.
+/// Reassembles the last snapshot that has begun in the log. Two leaders may encode one state differently, so a snapshot
+/// counts only if all its chunks are of one leader epoch.
 #[derive(Default)]
 pub(super) struct Assembly {
     epoch: u64,
@@ -78,7 +79,7 @@ pub(super) struct Assembly {
 }
 
 impl Assembly {
-    /// `None` for a chunk of an abandoned snapshot.
+    /// Decodes the next chunk from a snapshot batch. Returns `None` for a chunk of an abandoned snapshot.
     pub(super) fn accept(&mut self, record: &Record) -> io::Result<Option<Chunk>> {
         let chunk = Chunk::decode(record.value.slice(Header::BYTES + size_of::<u32>()..))?;
         if chunk.position == 0 {
@@ -95,7 +96,8 @@ impl Assembly {
         Ok(Some(chunk))
     }
 
-    /// With its index. It is a copy, so that a state that keeps it does not keep a whole chunk.
+    /// The next complete piece of the snapshot, with its index. The piece is a copy, so that a state machine that keeps
+    /// it does not keep a whole chunk in memory.
     pub(super) fn next_piece(&mut self) -> Option<(u64, Bytes)> {
         let mut rest = &self.unparsed[..];
         let length = rest.try_get_u64().ok()? as usize;

@@ -24,16 +24,17 @@ use results::Results;
 /// A snapshot is due after this many bytes of commands, and after this many times the size of the last one.
 const SNAPSHOT_BYTES: u64 = if cfg!(test) { 2 << 10 } else { 1 << 20 };
 const SNAPSHOT_FACTOR: u64 = 2;
-/// Snapshots count as stopped after this many times as many bytes.
+/// Snapshots count as overdue once the commands since the last complete one take this many snapshot intervals.
 const OVERDUE_FACTOR: u64 = 64;
 
-/// The pieces of a state, of any size. They are taken on another thread while commands are applied.
+/// A snapshot of a state machine, as pieces of any size. The pieces are taken on another thread while commands are
+/// applied.
 pub type Snapshot = Box<dyn Iterator<Item = Bytes> + Send>;
 
 /// The state of one shard. See [`Options::state_machine`](crate::Options::state_machine).
 ///
-/// Its methods may block, which delays only this shard. After a panic, an error, or a call of more than ten seconds,
-/// the replica is reported as failing.
+/// The methods of a state machine may block, which delays only its shard. After a panic, an error, or a call of more
+/// than ten seconds, the replica is reported as failing.
 pub trait StateMachine: Any + Send {
     /// Applies a committed record, and returns the result for its proposer. Every replica must come to the same state
     /// and result, so use no clock but the record's. Return a result for a malformed command too.
@@ -42,27 +43,30 @@ pub trait StateMachine: Any + Send {
     /// A view of the current state. The shard waits for this call, so leave the encoding to the iterator.
     fn snapshot(&self) -> Snapshot;
 
-    /// Adds a piece of a snapshot. A new state machine gets all of them in order, perhaps from another version of your
-    /// program, before any other call.
+    /// Restores one piece of a snapshot. A new state machine gets all pieces in order before any other call. The
+    /// snapshot may come from another version of your program.
     fn restore(&mut self, piece: Bytes) -> io::Result<()>;
 }
 
 pub(crate) type Factory = Arc<dyn Fn() -> Box<dyn StateMachine> + Send + Sync>;
 
-/// How far an [`Applier`] is.
+/// The position of an [`Applier`] in its log.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Cursor {
+    /// The offset of the next record that the applier takes.
     pub(crate) next: u64,
     pub(crate) phase: Phase,
-    /// No record before this one is needed.
+    /// The end of the last complete snapshot, or the offset at which the applier began. No record before it is needed.
     pub(crate) snapshot: u64,
     pub(crate) is_snapshot_overdue: bool,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Phase {
+    /// The state is discarded before the next record is taken.
     #[default]
     New,
+    /// The log does not begin at 0, so the applier skips commands until it has restored a snapshot.
     Restoring,
     Applying,
 }
@@ -78,7 +82,7 @@ impl Cursor {
     }
 }
 
-/// A request that is answered once the records below `end` are applied.
+/// A request whose callback runs once the records below `end` are applied.
 pub(crate) struct Waiter {
     pub(crate) end: u64,
     pub(crate) answer: Box<dyn FnOnce(&Applier) + Send>,
@@ -89,14 +93,15 @@ pub(crate) struct Applier {
     factory: Factory,
     pub(crate) machine: Box<dyn StateMachine>,
     pub(crate) cursor: Cursor,
-    /// In order.
+    /// The waiting requests, ordered by their `end`.
     pub(crate) waiters: VecDeque<Waiter>,
     pub(crate) results: Results,
     assembly: Assembly,
-    /// Of the last snapshot, and of the commands since one was begun.
+    /// The size of the last complete snapshot.
     snapshot_bytes: u64,
+    /// The size of the commands since the last snapshot began, which decides when the next one is due.
     command_bytes: u64,
-    /// Of the commands since one has ended.
+    /// The size of the commands since the last snapshot was completed, which decides when snapshots are overdue.
     uncovered_bytes: u64,
 }
 
@@ -120,7 +125,8 @@ impl Applier {
         self.results = Results::default();
     }
 
-    /// Takes records from the cursor on. It may stop before their end.
+    /// Applies or restores `records`, which begin at the cursor. Stops early when a snapshot has been restored, because
+    /// the cursor then moves back to that snapshot's end.
     pub(crate) fn take(&mut self, records: impl IntoIterator<Item = Record>) -> io::Result<()> {
         if self.cursor.phase == Phase::New {
             self.clear();
@@ -220,7 +226,7 @@ impl Applier {
         self.cursor.phase == Phase::Applying && self.command_bytes >= self.snapshot_interval()
     }
 
-    /// The batches that a leader appends, each after the commit of the last.
+    /// Takes a snapshot at the cursor, as the batches that a leader appends, each after the commit of the previous one.
     pub(crate) fn snapshot(&mut self) -> Chunks {
         self.command_bytes = 0;
         let pieces = std::iter::once(self.results.encode()).chain(self.machine.snapshot());

@@ -1,4 +1,5 @@
-//! The results of each producer's last commands, for their repeats. They are a part of every snapshot.
+//! The results of each producer's last commands, which are returned when a command is repeated. They are a part of
+//! every snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -8,18 +9,19 @@ use bytes::{Buf, BufMut, Bytes};
 use crate::BATCHES_IN_FLIGHT_MAX;
 use crate::storage::corrupt;
 
-/// Beyond this, the oldest are forgotten.
+/// The most bytes of results that are kept. Beyond this size, the oldest results are evicted.
 const BYTES_MAX: usize = if cfg!(test) { 1 << 10 } else { 4 << 20 };
-/// What precedes a result: `offset: u64, producer: u128, length: u64`.
+/// The size of the header before each encoded result: `offset: u64, producer: u128, length: u64`.
 const HEADER_BYTES: usize = 32;
 
 #[derive(Default)]
 pub(crate) struct Results {
-    /// Each with its producer.
+    /// The producer and the result of each remembered command, by the command's offset.
     by_offset: BTreeMap<u64, (u128, Bytes)>,
+    /// An index of `by_offset`, as pairs of producer and offset.
     by_producer: BTreeSet<(u128, u64)>,
     bytes: usize,
-    /// That of the last command, with its offset.
+    /// The offset and the result of the last command, even if that has no producer. Snapshots omit this field.
     last: Option<(u64, Bytes)>,
 }
 
@@ -34,7 +36,7 @@ impl Results {
     pub(super) fn insert(&mut self, offset: u64, producer: Option<u128>, result: Bytes) {
         if let Some(producer) = producer.filter(|_| result.len() < BYTES_MAX) {
             self.bytes += HEADER_BYTES + result.len();
-            // A slice could keep a much larger buffer.
+            // The result is copied, because a slice could keep a much larger buffer in memory.
             self.by_offset
                 .insert(offset, (producer, Bytes::copy_from_slice(&result)));
             self.by_producer.insert((producer, offset));
