@@ -19,14 +19,17 @@ use crate::ProducerTable;
 use crate::storage::{corrupt, sync_path};
 
 pub(super) const FILE: &str = "manifest";
+/// The manifest's format for a log without batches.
 const FORMAT: u32 = 1;
-/// That of a log with batches, which version 0.5.0 would take for corrupt.
+/// The manifest's format for a log with batches. Version 0.5.0 rejects this format, and would otherwise take the
+/// batches for corrupt.
 const BATCHES_FORMAT: u32 = 2;
-/// Every shard depends on the manifest, so the file has it twice, each followed by its checksum.
+/// How many copies of the manifest its file has, each followed by a checksum. Every shard depends on the manifest.
 pub(super) const COPIES: usize = 2;
-/// The copies share no block of this size, because a disk loses whole ones.
+/// Each copy of the manifest is padded to a multiple of this size. A disk loses whole blocks, so the copies share none.
 const BLOCK_BYTES: usize = 4_096;
-/// From this size on, and for more than a block, the length of the padding is encoded in two bytes.
+/// The least padding of the manifest. From this size on, and for more than a block, the padding's length is encoded in
+/// two bytes, so that adding padding changes the size by exactly that much.
 const PADDING_BYTES_MIN: usize = 128;
 /// This many segments are written before the first is synced, so that they share a commit of the file system's journal.
 const OPEN_FILES_MAX: usize = 32;
@@ -36,11 +39,13 @@ const OPEN_FILES_MAX: usize = 32;
 pub(crate) struct Manifest {
     #[prost(uint32, tag = "1")]
     pub(super) format: u32,
-    /// Random, so that no value of a record can pass for a batch of the write-ahead log.
+    /// A random number in the mark of each batch of the write-ahead log, so that no record's value can pass for a
+    /// batch.
     #[prost(uint64, tag = "2")]
     pub(super) salt: u64,
     #[prost(uint64, tag = "3")]
     pub(super) generation: u64,
+    /// The highest segment number that has been assigned.
     #[prost(uint64, tag = "4")]
     pub(super) last_segment: u64,
     #[prost(message, repeated, tag = "5")]
@@ -57,7 +62,7 @@ impl Manifest {
         })
     }
 
-    /// `None` for a new log.
+    /// Reads the first intact copy of the manifest in `directory`. Returns `None` for a new log.
     pub(super) fn read(directory: &Path) -> io::Result<Option<Manifest>> {
         let path = directory.join(FILE);
         if !path.try_exists()? && (!directory.exists() || segment::list(directory)?.is_empty()) {
@@ -88,23 +93,26 @@ impl Manifest {
     }
 }
 
+/// The planned writes of one checkpoint, and the progress of the thread that performs them.
 pub(super) struct Checkpoint {
     pub(super) path: PathBuf,
     pub(super) chunks: Vec<Chunk>,
     manifest: Manifest,
-    /// Of each shard of the manifest.
+    /// The table of producers of each shard, in the order of the manifest's shards.
     producers: Vec<Option<Arc<ProducerTable>>>,
-    /// Their size, once they are encoded.
+    /// The size of the tables of producers, once they are encoded.
     pub(super) producers_bytes: AtomicU64,
-    /// The chunks that this attempt has synced, and `usize::MAX` once it has ended.
+    /// How many chunks the current attempt has synced, and `usize::MAX` once the attempt has ended.
     progress: Mutex<usize>,
     advanced: Condvar,
-    /// The start or the next checkpoint waits. Only then are segments synced side by side, which delays other syncs.
+    /// Whether the broker's start or the next checkpoint waits for this one. Only then are segments synced in parallel,
+    /// which delays other syncs.
     is_late: AtomicBool,
 }
 
 impl Checkpoint {
-    /// Assigns the records in memory to segments. Later changes belong to this `generation` of the write-ahead log.
+    /// Plans a checkpoint, which assigns the records in memory to segments. Later changes belong to the given
+    /// `generation` of the write-ahead log.
     pub(super) fn plan(
         path: &Path,
         shards: &mut Shards,
@@ -158,7 +166,8 @@ impl Checkpoint {
         manifest.encode_to_vec()
     }
 
-    /// Can be repeated after a failure, because it writes everything again.
+    /// Writes and syncs the segments, and then replaces the manifest. The call can be repeated after a failure, because
+    /// it writes everything again.
     pub(super) fn write(&self) -> io::Result<()> {
         self.chunks
             .chunks(OPEN_FILES_MAX)
@@ -198,7 +207,7 @@ impl Checkpoint {
         })
     }
 
-    /// Blocks until this part of the work is done, or the attempt has failed.
+    /// Blocks until the fraction `part` of the checkpoint is done, or the attempt has ended.
     pub(super) fn wait_for(&self, part: f64) {
         self.is_late.store(part > 0.0, Relaxed);
         let wanted = ((self.chunks.len() + 1) as f64 * part) as usize;
@@ -211,7 +220,8 @@ fn panicked<P>(_: P) -> io::Result<()> {
     Err(io::Error::other("the checkpoint has panicked"))
 }
 
-/// Wakes those who wait, also after a panic or without a thread.
+/// A guard that marks an attempt at a checkpoint as ended and wakes its waiters, even if the thread panics or cannot be
+/// spawned.
 struct Attempt(Arc<Checkpoint>);
 
 impl Drop for Attempt {
@@ -221,6 +231,7 @@ impl Drop for Attempt {
     }
 }
 
+/// An attempt at a checkpoint on a background thread.
 pub(super) struct Running {
     pub(super) checkpoint: Arc<Checkpoint>,
     thread: io::Result<JoinHandle<io::Result<()>>>,

@@ -1,4 +1,4 @@
-//! Continues a shard behind lost batches of the write-ahead log. Their records become a missing segment, which is
+//! Continues a shard after lost batches of the write-ahead log. Their records become a missing segment, which is
 //! repaired like any other.
 
 use std::io;
@@ -9,7 +9,8 @@ use super::segment::Segment;
 use super::shard::{EpochStart, ShardLog};
 use crate::clock;
 
-/// A shard's log before a batch.
+/// The state of a shard's log just before a batch of the write-ahead log. Recovery continues from it if earlier batches
+/// are lost.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Anchor {
     #[prost(uint64, tag = "1")]
@@ -47,7 +48,8 @@ impl ShardLog {
         has_same_history && self.start <= anchor.start && self.end <= anchor.end
     }
 
-    /// Makes the log end at an anchor that it leads to.
+    /// Extends the log to an anchor that it [leads to](ShardLog::leads_to). A segment without a file stands for the
+    /// lost records.
     pub(super) fn bridge(
         &mut self,
         anchor: Anchor,

@@ -41,14 +41,15 @@ use shard::ShardLog;
 use wal::{Change, Wal};
 
 const SUBDIRECTORY: &str = "logs";
-/// A checkpoint begins when the write-ahead log has this size, and as much again for this many shards.
+/// A checkpoint begins when the write-ahead log has this size, plus as much again for every [`CHECKPOINT_SHARDS`]
+/// shards.
 const CHECKPOINT_BYTES: u64 = 8 << 20;
 const CHECKPOINT_SHARDS: u64 = 1_000;
 /// Syncs slow down so that a checkpoint ends before this many further ones are due, which bounds the memory.
 const CHECKPOINTS_BEHIND_MAX: u64 = 3;
 /// Records stay in memory for this long after their checkpoint, for the readers that are just behind.
 const LINGER: Duration = Duration::from_millis(500);
-/// A small value is copied, because it would keep its whole network buffer in memory until the checkpoint.
+/// A value up to this size is copied, because it would keep its whole network buffer in memory until the checkpoint.
 const COPIED_BYTES_MAX: usize = 64 << 10;
 /// Appends leave this much of the disk free, besides what the next checkpoint needs.
 const RESERVED_BYTES: u64 = 8 << 20;
@@ -71,23 +72,26 @@ pub struct FileLog {
     release: Option<Instant>,
     /// Why the last attempt at the checkpoint failed.
     checkpoint_failure: Option<String>,
+    /// The value of [`CHECKPOINT_BYTES`], which tests lower.
     checkpoint_bytes: u64,
-    /// What the last checkpoint has written of producers. That makes checkpoints rarer, which bounds their cost.
+    /// The size of the tables of producers in the last checkpoint. It is added to the size at which a checkpoint
+    /// begins, so that large tables are written less often.
     producers_bytes: u64,
+    /// The highest segment number that has been assigned.
     last_segment: u64,
     /// Bytes that can be appended before the free space is checked.
     unchecked_bytes: u64,
-    /// The size of the last append that did not fit.
+    /// The size of the last append that did not fit. An append without records succeeds only once that much fits.
     refused_bytes: u64,
 }
 
 impl FileLog {
     /// Opens or creates the log in the subdirectory `logs`.
     ///
-    /// It blocks while it replays the write-ahead log. It [reports](Directory::report_loss) a loss itself.
+    /// The call blocks while it replays the write-ahead log, and [reports](Directory::report_loss) a loss itself.
     ///
     /// # Errors
-    /// If its files cannot be read or written, or if an existing log has no intact manifest.
+    /// If the log's files cannot be read or written, or if an existing log has no intact manifest.
     pub fn open(directory: &Directory) -> io::Result<FileLog> {
         recovery::open(directory)
     }
@@ -110,6 +114,8 @@ impl FileLog {
         }
     }
 
+    /// Adds a change to the write-ahead log and applies it in memory. The segments that it drops are deleted after the
+    /// next sync.
     fn change(&mut self, id: ShardId, change: Change) {
         let anchor = || {
             self.shards
@@ -172,7 +178,7 @@ impl FileLog {
         checkpoint
     }
 
-    /// Takes the result of a checkpoint that has ended, and repeats one that has failed.
+    /// Takes the result of a checkpoint that has ended, and restarts the checkpoint if it has failed.
     fn poll_checkpoint(&mut self) {
         if self.release.is_some_and(|due| due <= Instant::now()) {
             self.release_memory();
@@ -190,7 +196,7 @@ impl FileLog {
         }
         self.release = Some(Instant::now() + LINGER);
         self.producers_bytes = checkpoint::COPIES as u64 * checkpoint.producers_bytes.load(Relaxed);
-        // It may have created a file again that was deleted meanwhile.
+        // The checkpoint may have recreated the file of a segment that was deleted meanwhile.
         for chunk in &checkpoint.chunks {
             let is_listed = |shard: &ShardLog| {
                 shard
@@ -208,13 +214,15 @@ impl FileLog {
         }
     }
 
+    /// The size of the write-ahead log at which a checkpoint is due.
     fn checkpoint_size(&self) -> u64 {
         self.checkpoint_bytes
             + self.checkpoint_bytes * self.shards.len() as u64 / CHECKPOINT_SHARDS
             + self.producers_bytes
     }
 
-    /// A full disk must not stop checkpoints and deletions, so appends end earlier.
+    /// Checks that an append of `bytes` may proceed. A full disk must not stop checkpoints and deletions, so appends
+    /// are rejected before the disk is full.
     fn admit(&mut self, bytes: u64) -> io::Result<()> {
         self.poll_checkpoint();
         if let Some(cause) = &self.checkpoint_failure {
@@ -252,7 +260,7 @@ impl FileLog {
     }
 }
 
-/// Changes a shard in memory, and returns the segments that it has lost.
+/// Applies a change to a shard in memory, and returns the segments that the shard has dropped.
 fn apply(shards: &mut Shards, id: ShardId, change: Change) -> Vec<Segment> {
     let shard = shards.entry(id).or_insert_with(|| ShardLog::empty(id, 0));
     let dropped = match change {
@@ -304,7 +312,7 @@ impl Log for FileLog {
             self.reader.forget(segment.number);
             log.examine(&self.path, segment.start, 0)?;
             let segment = log.segment_of(offset)?;
-            // The error may have been a passing one.
+            // Read again, because the error may have been transient.
             return self
                 .reader
                 .read(&path, &segment, offset, bytes as u64, Cache::Use);
@@ -449,6 +457,7 @@ impl Log for FileLog {
     }
 }
 
+/// The log of shard `id`, or an error unless it has a record at `offset`.
 fn holding(shards: &mut Shards, id: ShardId, offset: u64) -> io::Result<&mut ShardLog> {
     let found = shards
         .get_mut(&id)
@@ -462,7 +471,7 @@ fn holding(shards: &mut Shards, id: ShardId, offset: u64) -> io::Result<&mut Sha
 }
 
 impl Drop for FileLog {
-    /// The checkpoint must not outlive the lock on the directory.
+    /// Waits for the running checkpoint, which must not outlive the lock on the directory.
     fn drop(&mut self) {
         self.checkpoint.take().map(Running::join);
     }

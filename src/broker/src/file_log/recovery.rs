@@ -1,4 +1,4 @@
-//! Opens the file log after any kind of stop, also on a full or damaged disk.
+//! Opens the file log after any kind of stop, even on a disk that is full or has corrupt sectors.
 
 use std::collections::HashSet;
 use std::fs;
@@ -14,7 +14,7 @@ use super::{FileLog, SUBDIRECTORY, Shards, apply};
 use crate::storage::{is_full, sync_path};
 use crate::{Directory, ShardId};
 
-/// Of the files that are kept after a loss.
+/// The extension of the corrupt files that are kept after a loss.
 pub(super) const DAMAGED_EXTENSION: &str = "damaged";
 
 pub(super) fn open(directory: &Directory) -> io::Result<FileLog> {
@@ -27,7 +27,7 @@ pub(super) fn open(directory: &Directory) -> io::Result<FileLog> {
         log::warn!("{}: the disk is full", found.path.display());
         found.resume()
     } else if is_corruption(&error) {
-        // A segment may end in a bad sector.
+        // A segment may end in a bad sector, so write the replayed records to new segments.
         found.shards.values_mut().for_each(ShardLog::close_segment);
         found.checkpoint()
     } else {
@@ -91,7 +91,7 @@ impl Found {
             self.apply(batch);
         }
         self.check_files()?;
-        // A generation that neither file has seen, so that nothing behind a corrupt batch can count later.
+        // Skip to a generation that neither file has seen, so that nothing after a corrupt batch can be replayed later.
         let generation = self.manifest.generation + 2;
         self.plan(generation).write()?;
         self.shards.values_mut().for_each(ShardLog::release_memory);
@@ -107,7 +107,7 @@ impl Found {
         ))
     }
 
-    /// Goes on where the last run has stopped, which needs no free space.
+    /// Opens the log without a checkpoint and continues the last run's write-ahead log, which needs no free space.
     fn resume(mut self) -> io::Result<FileLog> {
         let mut wal = Wal::open(&self.path, self.manifest.salt, self.manifest.generation)?;
         if let Some(last) = self.replay.batches.last() {
@@ -127,7 +127,8 @@ impl Found {
         Ok(log)
     }
 
-    /// Prepares for a batch behind a gap, and removes its changes of the shards that cannot be continued.
+    /// Prepares for a batch that follows a gap: extends each shard to its anchor, and removes the batch's changes of
+    /// the shards that cannot be continued. `bridged` has the shards that were continued since the gap.
     fn bridge(&mut self, batch: &mut Replayed, bridged: &mut HashSet<ShardId>) -> io::Result<()> {
         for (id, anchor) in batch.anchors.drain(..) {
             let empty = ShardLog::empty(id, 0);
@@ -179,7 +180,8 @@ impl Found {
     }
 }
 
-/// What cannot be replayed may be the only copy of its records.
+/// Keeps hard links to the manifest and the write-ahead log after a loss. What cannot be replayed may be the only copy
+/// of its records.
 fn keep_damaged_files(directory: &Path, incident: u64) {
     let paths = wal::FILES
         .into_iter()

@@ -1,4 +1,4 @@
-//! Reads what is left of a file on a damaged disk.
+//! Reads what is left of a file on a disk with bad sectors.
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -8,7 +8,8 @@ use std::path::Path;
 use rustix::io::Errno;
 
 const SECTOR_BYTES: usize = 512;
-/// A bad sector, and how ext4 and XFS report a wrong checksum and a corrupt structure.
+/// The errors that mean corruption: that of a bad sector, and those by which ext4 and XFS report a wrong checksum and a
+/// corrupt structure.
 const CORRUPTION: &[Errno] = &[
     Errno::IO,
     Errno::BADMSG,
@@ -22,12 +23,12 @@ pub(super) fn is_corruption(error: &io::Error) -> bool {
 
 #[derive(Default)]
 pub(super) struct Salvaged {
-    /// With zeros for each bad sector, so that the checksums show what is lost.
+    /// The file's content, with zeros for each bad sector, so that the checksums show what is lost.
     pub(super) bytes: Vec<u8>,
     pub(super) has_bad_sectors: bool,
 }
 
-/// Reads a file from `position` on. A missing one is empty.
+/// Reads a file from `position` on, despite bad sectors. A missing file counts as empty.
 pub(super) fn salvage(path: &Path, position: u64) -> io::Result<Salvaged> {
     let (length, file) = match File::open(path).and_then(|file| Ok((file.metadata()?.len(), file)))
     {

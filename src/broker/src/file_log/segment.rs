@@ -22,19 +22,20 @@ use crate::{Record, ShardId};
 const EXTENSION: &str = "log";
 const CHECKSUM_BYTES: usize = size_of::<u32>();
 const BATCH_BIT: u32 = 1 << 31;
-/// The distance between remembered positions.
+/// The distance in bytes between two positions that a [`Reader`] remembers.
 const STRIDE_BYTES: usize = 64 << 10;
-/// About this much is read or written at a time.
+/// About this many bytes of a segment are read or written at a time.
 const BUFFER_BYTES_MAX: u64 = 256 << 10;
-/// The scrubber leaves a younger segment in the page cache, for the consumers.
+/// The scrubber leaves a segment that is younger than this in the page cache, for the consumers.
 const HOT_MS: u64 = 3_600_000;
-/// About 6 MiB of them.
+/// The most positions that a [`Reader`] remembers, which take about 6 MiB. Beyond that, it drops them all.
 const POSITIONS_MAX: usize = 100_000;
 
-/// The part of a file that counts.
+/// The manifest's entry for a segment file. The file may be longer, but only the offsets and bytes given here are
+/// valid.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Segment {
-    /// Unique among all shards.
+    /// The number in the file's name, which is unique among all shards.
     #[prost(uint64, tag = "1")]
     pub(super) number: u64,
     #[prost(uint64, tag = "2")]
@@ -45,16 +46,17 @@ pub(crate) struct Segment {
     pub(super) bytes: u64,
     #[prost(uint64, tag = "5")]
     pub(super) first_ms: u64,
-    /// The greatest time of its records.
+    /// The greatest time of the segment's records.
     #[prost(uint64, tag = "6")]
     pub(super) last_ms: u64,
-    /// It gets no more records.
+    /// Whether the segment takes no more records.
     #[prost(bool, tag = "7")]
     pub(super) is_closed: bool,
-    /// Of its first record, which tells it from another shard's file. Version 0.5.0 ignores and drops it.
+    /// The checksum of the segment's first record, which distinguishes its file from another shard's. Version 0.5.0
+    /// ignores and drops this field.
     #[prost(fixed32, optional, tag = "8")]
     pub(super) first_checksum: Option<u32>,
-    /// The greatest [`Record::lookup_ms`], once it has a batch.
+    /// The greatest [`Record::lookup_ms`] of the segment's records. `None` until the segment has a batch.
     #[prost(uint64, optional, tag = "9")]
     pub(super) batches_ms: Option<u64>,
 }
@@ -88,7 +90,7 @@ impl Segment {
     }
 }
 
-/// What precedes a record's value.
+/// The header that precedes the value of the record at `offset` in a segment.
 pub(super) fn header(offset: u64, record: &Record) -> [u8; HEADER_BYTES] {
     let mut header = [0; HEADER_BYTES];
     let mut fields = &mut header[CHECKSUM_BYTES..];
@@ -115,13 +117,13 @@ pub(super) fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
 /// Records that a checkpoint appends to a segment, or with which a repair overwrites a part of it.
 pub(super) struct Chunk {
     pub(super) shard: ShardId,
-    /// As it is without them.
+    /// The segment as it is before these records, so that its end is where they are written.
     pub(super) segment: Segment,
     pub(super) records: Vec<Record>,
 }
 
 impl Chunk {
-    /// Returns the file, which is not synced yet.
+    /// Writes the records, and returns the segment's file, which is not synced yet.
     pub(super) fn write(&self, directory: &Path) -> io::Result<File> {
         let file = File::options()
             .write(true)
@@ -144,16 +146,16 @@ impl Chunk {
     }
 }
 
-/// Records of one segment that cannot be read.
+/// Consecutive records of one segment that cannot be read.
 #[derive(Clone)]
 pub(super) struct Flaw {
     pub(super) offsets: Range<u64>,
-    /// Where the first one belongs in the file.
+    /// The position in the segment's file at which the first of the records belongs.
     pub(super) position: u64,
 }
 
-/// The flaws among these records of a segment, of which the first is at `position`. A wrong length hides all later
-/// records until it is repaired. Also returns where the last intact record ends.
+/// Finds the corrupt ranges among the `offsets` of a segment, whose first record is at `position`. A wrong length hides
+/// all later records until it is repaired. Also returns the position at which the last intact record ends.
 pub(super) fn find_flaws(
     path: &Path,
     offsets: Range<u64>,
@@ -198,15 +200,16 @@ pub(super) fn find_flaws(
     Ok((flaws, intact_bytes))
 }
 
-/// Reads segments. It remembers where it has seen records, by segment and offset, in place of an index on disk.
+/// Reads segments. In place of an index on disk, the reader remembers the positions of records that it has seen, by
+/// segment number and offset.
 #[derive(Clone, Default)]
 pub(super) struct Reader(Arc<Mutex<BTreeMap<(u64, u64), Mark>>>);
 
-/// The place of a record in its segment.
+/// The position of a record in its segment's file.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Mark {
     pub(super) position: u64,
-    /// The greatest [`Record::lookup_ms`] before it.
+    /// The greatest [`Record::lookup_ms`] among the segment's earlier records.
     pub(super) highest_ms: u64,
 }
 
@@ -234,11 +237,13 @@ impl Reader {
             .map_or(segment.start, |((_, offset), _)| *offset)
     }
 
-    /// Positions that were derived from a corrupt length are wrong.
+    /// Drops the remembered positions in a segment, because those that were derived from a corrupt length are wrong.
     pub(super) fn forget(&self, segment: u64) {
         self.0.lock().retain(|(number, _), _| *number != segment);
     }
 
+    /// Reads about `bytes` of records from the offset `start` on. An error is returned only if no record could be read,
+    /// and lost data is reported as [`ErrorKind::InvalidData`].
     pub(super) fn read(
         &self,
         path: &Path,
@@ -316,7 +321,8 @@ impl Reader {
 }
 
 impl Mark {
-    /// Moves behind the record at `offset`. Returns its span, and the record itself if that span `is_wanted`.
+    /// Advances the mark and `file` past the record at `offset`. Returns the record's span, and the record itself if
+    /// that span `is_wanted`.
     fn pass(
         &mut self,
         file: &mut BufReader<File>,

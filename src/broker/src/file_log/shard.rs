@@ -15,7 +15,8 @@ use crate::storage::{corrupt, sync_path};
 use crate::{Extent, ProducerTable, Record, Retention, ShardId};
 
 const SEGMENT_BYTES: u64 = 16 << 20;
-/// A segment is closed at this part of the retention, which bounds how long expired records stay.
+/// A segment is closed once it spans the retention divided by this number, in time or in bytes. That bounds how long
+/// expired records stay.
 const SEGMENTS_PER_RETENTION: u64 = 4;
 
 /// A shard in the manifest.
@@ -31,10 +32,10 @@ pub(crate) struct StoredShard {
     pub(super) segments: Vec<Segment>,
     #[prost(message, repeated, tag = "5")]
     pub(super) epochs: Vec<EpochStart>,
-    /// Version 0.5.0 ignores and drops it.
+    /// The commit offset. Version 0.5.0 ignores and drops this field.
     #[prost(uint64, tag = "6")]
     pub(super) committed: u64,
-    /// Encoded. Only format 2 has it.
+    /// The encoded [`ProducerTable`]. Only a manifest of format 2 has this field.
     #[prost(bytes = "vec", optional, tag = "7")]
     pub(super) producers: Option<Vec<u8>>,
 }
@@ -53,16 +54,16 @@ pub(super) struct ShardLog {
     pub(super) id: ShardId,
     pub(super) start: u64,
     pub(super) end: u64,
-    /// Including what the running checkpoint writes.
+    /// The segments in the order of their offsets, including the records that the running checkpoint has yet to write.
     pub(super) segments: Vec<Segment>,
     pub(super) epochs: Vec<EpochStart>,
     /// The records that no finished checkpoint has written, each with its first offset.
     memory: VecDeque<(u64, Record)>,
-    /// Shared with the running checkpoint until it changes.
+    /// The table of producers, which is shared with the running checkpoint and copied on the first change.
     pub(super) producers: Option<Arc<ProducerTable>>,
     bytes: u64,
     pub(super) committed: u64,
-    /// In order.
+    /// The ranges that are known to be unreadable, in the order of their offsets.
     flaws: Vec<Flaw>,
 }
 
@@ -90,7 +91,8 @@ impl ShardLog {
         }
     }
 
-    /// Without the producers, which the checkpoint encodes on its own thread.
+    /// The shard's entry in the manifest, without the table of producers, which the checkpoint encodes on its own
+    /// thread.
     pub(super) fn stored(&self) -> StoredShard {
         StoredShard {
             id: self.id,
@@ -174,7 +176,8 @@ impl ShardLog {
             .map(|flaw| flaw.offsets.start.max(self.start)..flaw.offsets.end)
     }
 
-    /// The segment of a record that is not in memory, up to the first one that is.
+    /// The segment that has the record at `offset`, which is not in memory. The returned segment ends before the first
+    /// record in memory, because a checkpoint may not have written the rest.
     pub(super) fn segment_of(&self, offset: u64) -> io::Result<Segment> {
         let index = self
             .segments
@@ -189,7 +192,7 @@ impl ShardLog {
         })
     }
 
-    /// Finds the flaws of the segments that are missing or too short.
+    /// Finds the corrupt ranges of the segments whose files are missing or too short.
     pub(super) fn check_segments(&mut self, directory: &Path) -> io::Result<()> {
         for segment in self.segments.clone() {
             let metadata = segment.path(directory, self.id).metadata();
@@ -200,7 +203,7 @@ impl ShardLog {
         Ok(())
     }
 
-    /// Finds the flaws anew, from the record at `offset` and `position` to the end of its segment.
+    /// Finds the corrupt ranges anew, from the record at `offset` and `position` to the end of its segment.
     pub(super) fn examine(
         &mut self,
         directory: &Path,
@@ -210,7 +213,7 @@ impl ShardLog {
         let segment = self.segment_of(offset)?;
         let offsets = offset..segment.end;
         let path = segment.path(directory, self.id);
-        // Its later records would pass for intact once the first was repaired.
+        // Move another segment's file away. Its later records would pass for intact once the first was repaired.
         if File::open(&path).is_ok_and(|file| segment.is_foreign(&file, &path)) {
             fs::rename(&path, path.with_extension(DAMAGED_EXTENSION))?;
         }
@@ -233,7 +236,7 @@ impl ShardLog {
         Ok(())
     }
 
-    /// Forgets the flaws of records that are gone.
+    /// Drops the parts of corrupt ranges whose records were truncated or have expired.
     fn clip_flaws(&mut self) {
         self.flaws.retain_mut(|flaw| {
             flaw.offsets.end = flaw.offsets.end.min(self.end);
@@ -241,14 +244,15 @@ impl ShardLog {
         });
     }
 
-    /// Sends later records to a new file.
+    /// Closes the last segment, so that later records go to a new file.
     pub(super) fn close_segment(&mut self) {
         if let Some(last) = self.segments.last_mut() {
             last.is_closed = true;
         }
     }
 
-    /// Writes the bytes that belong there, so a crash meanwhile damages nothing more.
+    /// Overwrites the corrupt range that begins at `offset` with `records`. Only the bytes that belong there are
+    /// written, so a crash during the repair corrupts nothing more.
     pub(super) fn repair(
         &mut self,
         directory: &Path,
@@ -275,7 +279,8 @@ impl ShardLog {
         if self.damaged_ranges().any(|range| range.contains(&offset)) {
             return Err(corrupt("the rewritten records are unreadable too"));
         }
-        // The records of lost batches of the write-ahead log are seen for the first time.
+        // A segment without a first checksum may stand for lost batches of the write-ahead log, whose records are seen
+        // here for the first time.
         let index = self
             .segments
             .partition_point(|segment| segment.end <= offset);
@@ -329,6 +334,7 @@ impl ShardLog {
         self.memory.push_back((offset, record));
     }
 
+    /// Removes the records from `end` on, and returns the segments that are no longer needed.
     pub(super) fn truncate(&mut self, end: u64) -> Vec<Segment> {
         self.memory.truncate(self.memory_before(end));
         if let Some(producers) = &mut self.producers {
@@ -349,11 +355,12 @@ impl ShardLog {
         dropped
     }
 
+    /// Removes the records before `start`, and returns the segments that are no longer needed.
     pub(super) fn trim(&mut self, start: u64) -> Vec<Segment> {
         self.memory.drain(..self.memory_before(start));
         self.start = start;
         self.clip_flaws();
-        // Otherwise its expired records would take their space for as long as it grows.
+        // Close the last segment, or else its expired records would take their space for as long as it grows.
         if self.segments.last().is_some_and(|last| last.start < start) {
             self.close_segment();
         }
@@ -375,7 +382,7 @@ impl ShardLog {
         dropped
     }
 
-    /// The offset of the first record that stays, if any go. The limits apply to whole segments.
+    /// The offset of the first record that stays, if any records have expired. The limits apply to whole segments.
     pub(super) fn expired_until(&mut self, retention: Retention) -> Option<u64> {
         if retention.oldest_ms == Retention::END_OF_TIME_MS {
             return Some(retention.keep_from.min(self.end)).filter(|start| *start > self.start);
@@ -411,7 +418,7 @@ impl ShardLog {
         start
     }
 
-    /// Adds the records that no segment has to the last one, or to a new one. Returns what has to be written for that.
+    /// Assigns the records that are in no segment to the last segment, or to a new one. Returns the chunk to write.
     pub(super) fn plan(&mut self, last_number: &mut u64) -> Option<Chunk> {
         let start = self.segments_end();
         let records: Vec<Record> = self.memory_from(start).cloned().collect();
@@ -445,7 +452,7 @@ impl ShardLog {
         })
     }
 
-    /// After a checkpoint, forgets the records that it has written.
+    /// Drops the records that a finished checkpoint has written from memory.
     pub(super) fn release_memory(&mut self) {
         self.memory.drain(..self.memory_before(self.segments_end()));
         self.memory.shrink_to_fit();

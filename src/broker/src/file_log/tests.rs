@@ -35,7 +35,7 @@ fn has_reported_loss(directory: &Directory) -> bool {
     directory.clean_shutdown() == 0
 }
 
-/// Changes a file from the first place at which it has `text`.
+/// Changes a file from the first occurrence of `text` on.
 fn edit(path: &Path, text: &str, change: impl FnOnce(&mut [u8])) {
     let mut bytes = fs::read(path).unwrap();
     let start = memchr::memmem::find(&bytes, text.as_bytes()).unwrap();
@@ -194,7 +194,7 @@ fn commit_offset_survives_restarts_but_not_a_truncation() {
     let mut log = FileLog::open(&directory).unwrap();
     log.commit(ONE, 2);
     log.sync().unwrap();
-    // From the write-ahead log, and then from the manifest.
+    // The first restart reads the commit offset from the write-ahead log, and the second from the manifest.
     for _ in 0..2 {
         log = FileLog::open(&directory).unwrap();
         assert_eq!([ONE, OTHER].map(|shard| log.stored_commit(shard)), [2, 0]);

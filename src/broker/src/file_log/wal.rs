@@ -3,7 +3,7 @@
 //! Each sync writes one batch: `mark: u64, checksum: u32, length: u32, changes`. The mark names the generation.
 //! Afterwards the file `synced` gets the end of the batch. That file is not synced itself, so it can be behind but
 //! never ahead. A bad batch is a torn write if it is the last one and begins at or after that end, and otherwise
-//! corruption. The replay goes on behind that, by the [`Anchor`]s of the later batches.
+//! corruption. The replay continues after a corrupt batch, by the [`Anchor`]s of the later batches.
 
 use std::collections::{HashMap, VecDeque};
 use std::fs::{self, File};
@@ -23,48 +23,53 @@ use crate::storage::{corrupt, is_full, sync_path};
 use crate::{ProducerTable, Record, ShardId, SyncJob};
 
 const MARK_BYTES: usize = size_of::<u64>();
-/// What precedes the part of a batch that its checksum covers.
+/// The size of a batch's mark and checksum, which precede the part that the checksum covers.
 const UNCOVERED_BYTES: usize = MARK_BYTES + size_of::<u32>();
 const HEADER_BYTES: usize = UNCOVERED_BYTES + size_of::<u32>();
-/// Of a new batch.
+/// The most memory that is allocated in advance for a new batch.
 const CAPACITY_BYTES_MAX: usize = 4 << 20;
-/// A file grows by this many zeros at a time.
+/// A file of the write-ahead log grows by this many zeros at a time.
 const GROWTH_BYTES: usize = 256 << 10;
-/// It grows when less than this is left, so that deletions and commit offsets still fit once the disk is full.
+/// A file grows when less than this is left, so that deletions and commit offsets still fit once the disk is full.
 const SPARE_BYTES: u64 = 64 << 10;
 
 const SYNCED_FILE: &str = "synced";
 pub(super) const FILES: [&str; 3] = ["wal-0", "wal-1", SYNCED_FILE];
 
-/// Commit offsets and anchors are stored as records of this shard, which the same batch deletes again. Version 0.5.0
-/// replays that without effect, while it would refuse a new kind of change.
+/// A pseudo shard. Commit offsets and anchors are stored as its records, and the same batch deletes it again. Version
+/// 0.5.0 replays that without effect, while it would reject a new kind of change.
 const NOTES: ShardId = ShardId {
     group: u32::MAX,
     number: u32::MAX,
 };
-/// The epoch of such a record with `(group: u32, number: u32, end: u64)*`.
+/// The epoch that marks a record of [`NOTES`] with commit offsets: `(group: u32, number: u32, end: u64)*`.
 const COMMITS: u64 = 0;
-/// That of one with `(group: u32, number: u32, length-delimited anchor)*`.
+/// The epoch that marks a record of [`NOTES`] with anchors: `(group: u32, number: u32, length-delimited anchor)*`.
 const ANCHORS: u64 = 1;
 
 const APPEND: u8 = 1;
 const TRUNCATE: u8 = 2;
 const TRIM: u8 = 3;
 const RESET: u8 = 4;
-/// Ends a generation.
+/// The kind of change that ends a generation.
 const LAST: u8 = 5;
-/// Version 0.5.0 refuses a log with one of these.
+/// The kind of change that appends a batch. Version 0.5.0 rejects a log with this kind or with [`PRODUCERS`].
 const APPEND_BATCH: u8 = 6;
 const PRODUCERS: u8 = 7;
 
+/// A change of one shard, as the write-ahead log records it.
 pub(super) enum Change {
     Append(Record),
+    /// Removes the records from this offset on.
     Truncate(u64),
+    /// Removes the records before this offset.
     Trim(u64),
+    /// Removes all records, and continues at this offset.
     Reset(u64),
     Producers(Arc<ProducerTable>),
 }
 
+/// Collects the changes of all shards in one batch for each sync.
 pub(super) struct Wal {
     pub(super) salt: u64,
     pub(super) generation: u64,
@@ -77,11 +82,12 @@ pub(super) struct Wal {
     writer: Arc<Mutex<Writer>>,
 }
 
+/// The part of the write-ahead log that the sync jobs use on their threads.
 struct Writer {
-    /// Each with its length.
+    /// The files of the even and the odd generations, each with its length.
     files: [(File, u64); 2],
     synced: File,
-    /// A batch stays until it is synced. After a failed sync, only writing it again makes it durable.
+    /// The sealed batches that are not synced yet. After a failed sync, only writing a batch again makes it durable.
     pending: VecDeque<Batch>,
 }
 
@@ -95,13 +101,14 @@ struct Batch {
 /// Segments to delete once a batch is synced.
 #[derive(Default)]
 pub(super) struct Garbage {
-    /// A crash before the sync makes these a part of the log again.
+    /// The segments that were truncated away. A crash before the sync makes them a part of the log again.
     pub(super) truncated: Vec<PathBuf>,
-    /// Their records have expired, or their shard was removed. If the batch does not fit, they go first to make room.
+    /// The segments whose records have expired, or whose shard was reset. If the batch does not fit, they are deleted
+    /// first to make room.
     pub(super) obsolete: Vec<PathBuf>,
 }
 
-/// The next start deletes any that are left.
+/// Deletes files, and ignores errors. The next start deletes any segments that are left.
 pub(super) fn delete(segments: impl IntoIterator<Item = PathBuf>) {
     for segment in segments {
         let _ = fs::remove_file(segment);
@@ -150,7 +157,8 @@ impl Wal {
         })
     }
 
-    /// Goes on behind a replayed batch. It is written again, because its sync may have failed.
+    /// Continues the write-ahead log after a replayed batch. The batch is written again, because its sync may have
+    /// failed.
     pub(super) fn resume_after(&mut self, batch: &Replayed) {
         self.generation = batch.generation;
         self.position = batch.position + batch.bytes.len() as u64;
@@ -165,7 +173,7 @@ impl Wal {
         }
     }
 
-    /// The size of this generation.
+    /// The size of the current generation, including the batch that is not sealed yet.
     pub(super) fn bytes(&self) -> u64 {
         self.position + self.batch.len() as u64
     }
@@ -203,7 +211,7 @@ impl Wal {
         }
     }
 
-    /// Must follow all other changes of its batch.
+    /// Adds the commit offsets and the anchors to the next batch. They must follow all other changes of that batch.
     pub(super) fn push_notes(&mut self, commits: impl Iterator<Item = (ShardId, u64)>) {
         let mut ends = Vec::new();
         for (shard, end) in commits {
@@ -223,13 +231,14 @@ impl Wal {
         self.push(NOTES, &Change::Reset(0));
     }
 
-    /// Returns the job that writes and syncs the changes so far.
+    /// Ends the current batch, and returns the job that writes and syncs it. With `is_last`, the batch ends its
+    /// generation.
     pub(super) fn seal_batch(&mut self, is_last: bool) -> SyncJob {
         if is_last {
             self.batch.put_u8(LAST);
         }
         if self.batch.len() > HEADER_BYTES {
-            // Growing it would copy its records again.
+            // Allocate the next batch in advance, because growing it would copy its records again.
             let mut next = Vec::with_capacity(CAPACITY_BYTES_MAX.min(2 * self.batch.len()));
             next.resize(HEADER_BYTES, 0);
             let bytes = std::mem::replace(&mut self.batch, next);
@@ -292,16 +301,16 @@ impl Writer {
     }
 }
 
-/// What the files hold.
+/// What a replay has found in the files of the write-ahead log.
 #[derive(Default)]
 pub(super) struct Replay {
     pub(super) batches: Vec<Replayed>,
-    /// No synced change is missing.
+    /// Whether no synced change is missing.
     pub(super) is_complete: bool,
     pub(super) has_bad_sectors: bool,
 }
 
-/// An intact batch.
+/// An intact batch that a replay has read.
 #[derive(Default)]
 pub(super) struct Replayed {
     generation: u64,
@@ -310,7 +319,7 @@ pub(super) struct Replayed {
     pub(super) changes: Vec<(ShardId, Change)>,
     pub(super) commits: Vec<(ShardId, u64)>,
     pub(super) anchors: Vec<(ShardId, Anchor)>,
-    /// Batches before it are lost.
+    /// Whether batches directly before this one are lost.
     pub(super) follows_gap: bool,
     pub(super) ends_generation: bool,
 }
@@ -322,7 +331,8 @@ pub(super) fn replay(directory: &Path, salt: u64, first: u64) -> io::Result<Repl
     let mut end = (first, 0);
     let mut next = end;
     for generation in [first, first + 1] {
-        // Segments are deleted on the strength of what is read here. A damaged file is read all the same.
+        // Sync first, because segments are deleted on the strength of what is read here. A file that cannot be synced
+        // is read all the same.
         let _ = sync_path(&path(directory, generation));
         let file = salvage(&path(directory, generation), 0)?;
         replay.has_bad_sectors |= file.has_bad_sectors;
@@ -356,20 +366,20 @@ pub(super) fn replay(directory: &Path, salt: u64, first: u64) -> io::Result<Repl
     let stamp = salvage(&directory.join(SYNCED_FILE), 0)?;
     replay.is_complete = match synced_end(stamp.bytes.into(), salt) {
         Some(synced) => end >= synced,
-        // Nothing tells whether a bad sector has held the last batches.
+        // Without the file `synced`, nothing shows whether a bad sector has held the last batches.
         None => !replay.has_bad_sectors,
     };
     replay.has_bad_sectors |= stamp.has_bad_sectors;
     Ok(replay)
 }
 
-/// A generation, and a position in it up to which it was certainly synced.
+/// Decodes the file `synced`: a generation, and a position up to which that generation was certainly synced.
 fn synced_end(file: Bytes, salt: u64) -> Option<(u64, u64)> {
     let mut stamp = batch_at(file, salt)?;
     stamp.try_get_u64().ok().zip(stamp.try_get_u64().ok())
 }
 
-/// The position and the changes of the first intact batch at or behind `from`.
+/// The position and the changes of the first intact batch at or after `from`.
 fn next_batch(file: &Bytes, from: usize, mark: u64) -> Option<(usize, Bytes)> {
     memchr::memmem::find_iter(&file[from..], &mark.to_be_bytes())
         .map(|distance| from + distance)

@@ -10,27 +10,28 @@ use super::world::World;
 
 #[derive(Default)]
 pub(super) struct History {
-    /// The records that were acknowledged or read, by offset.
+    /// The records that were acknowledged or read, by shard and offset.
     seen: BTreeMap<u32, BTreeMap<u64, Bytes>>,
     pub(super) keys: super::elastic::Keys,
     refused: HashSet<Bytes>,
     places: HashMap<Bytes, super::elastic::Place>,
-    /// Why outcomes were unknown.
+    /// The causes of the unknown outcomes so far.
     pub(super) unknown: Vec<String>,
     /// The longest that an append of each shard took to be acknowledged.
     pub(super) slowest_ms: BTreeMap<u32, u64>,
-    /// Retention deletes records.
+    /// Whether records may be deleted in this run, by retention or by snapshots.
     pub(super) expires: bool,
-    /// The records that were corrupted on one of their replicas.
+    /// The records that were corrupted on at least one of their replicas.
     pub(super) flipped: Vec<super::elastic::Place>,
 }
 
-/// Identifies a value, however large.
+/// The first bytes of a value, which identify it however large it is.
 fn head(value: &Bytes) -> Bytes {
     value.slice(..value.len().min(32))
 }
 
 impl History {
+    /// Records that the append of `values` was rejected, so that none of them may ever be in the log.
     pub(super) fn refuse(&mut self, shard: u32, values: &[Bytes]) -> Checked {
         let heads = Vec::from_iter(values.iter().map(head));
         let mut latest = self.seen.entry(shard).or_default().values().rev().take(20);
@@ -48,6 +49,8 @@ impl History {
             .map_or(0, |(offset, _)| offset + 1)
     }
 
+    /// Records that a client has seen `values` from the offset `first` on, and checks them against all earlier
+    /// observations.
     pub(super) fn note(
         &mut self,
         shard: u32,
@@ -84,7 +87,7 @@ impl History {
 }
 
 impl World {
-    /// No broker has discarded the last readable copy of a record.
+    /// Checks that no broker has discarded the last readable copy of a record.
     pub(super) fn check_last_copies(&self) -> Checked {
         for &(number, offset) in &self.history.flipped {
             let is_kept = self.machines.values().any(|machine| {
@@ -148,11 +151,13 @@ impl World {
             })
     }
 
-    /// Every replica that the center could elect has synced the last record that a client has seen.
+    /// Checks that every replica that the center could elect has synced the last record that a client has seen.
     pub(super) fn check_electable(&self) -> Checked {
         self.check_last(1)
     }
 
+    /// Checks that every replica that the center could elect has synced the last `records` records that clients have
+    /// seen.
     pub(super) fn check_last(&self, records: usize) -> Checked {
         let state = self.center.state();
         for (number, shard) in state.numbered(GROUP) {

@@ -14,11 +14,11 @@ const MEMBERS: usize = 3;
 #[derive(Default)]
 pub(super) struct Consumers {
     members: [Member; MEMBERS],
-    /// Up to where each shard was read since its last reset.
+    /// The offset up to which each shard was read since its last reset.
     delivered: BTreeMap<u32, u64>,
     /// The epoch in which each shard was last reset.
     reset_in: BTreeMap<u32, u64>,
-    /// Of the last reset.
+    /// The center's revision just before the last reset.
     revision: u64,
 }
 
@@ -27,10 +27,12 @@ struct Member {
     incarnation: u128,
     resumes_ms: u64,
     revision: u64,
-    /// The next offset, by number and epoch. It ignores its lease, and relies on the fence.
+    /// The next offset to read in each assigned shard, by shard number and epoch. A member ignores its lease, and
+    /// relies on being fenced.
     held: BTreeMap<(u32, u64), u64>,
 }
 
+/// The consumer group's shard that stands for the topic's shard `number`.
 fn own(number: u32) -> ShardId {
     ShardId {
         group: READERS,

@@ -9,7 +9,7 @@ use crate::Log;
 
 const TARGET: u32 = 4;
 
-/// Three shards of about 750 kB each, on their way from three leaders to one broker.
+/// A world with three shards of about 750 kB each, which move from three leaders to one broker.
 fn draining(limited: Option<u32>, rate: &str) -> World {
     let mut world = World::new(0);
     world.begin(2, None).unwrap();
@@ -44,7 +44,7 @@ fn copied(world: &World) -> u64 {
         .sum()
 }
 
-/// The bytes per second, from a second after a change.
+/// The target's copy rate in bytes per second, measured over ten seconds after one second to settle.
 fn rate(world: &mut World) -> u64 {
     world.run(1_000).unwrap();
     let before = copied(world);
@@ -89,7 +89,7 @@ fn drain_follows_the_rate_of_its_target_and_a_pause_without_timing_out() {
 fn leaders_keep_to_their_own_rates() {
     let mut world = draining(None, "3000");
     world.configure(Some(TARGET), COPY_RATE, Some("unlimited"));
-    // The drained broker has handed its shard to one of the two others.
+    // The drained broker has transferred its leadership to one of the two other leaders.
     assert!(rate(&mut world).abs_diff(6_000) < 600);
 }
 

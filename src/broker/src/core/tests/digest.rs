@@ -1,4 +1,5 @@
-//! A hash of everything that the cores of a run put out. A change that keeps it has kept their behavior in that run.
+//! A hash of everything that the cores of a run put out. A code change that keeps the hash has kept their behavior in
+//! that run.
 
 use std::fmt::{self, Debug, Write};
 use std::time::Duration;

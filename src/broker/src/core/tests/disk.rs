@@ -13,20 +13,21 @@ use crate::{
     Extent, Log, ProducerTable, ReadJob, Record, Retention, ShardId, StoredBatch, SyncJob,
 };
 
-/// The last records of a shard need no disk.
+/// How many of a shard's last records count as in memory, so that reading them needs no disk.
 const MEMORY_RECORDS: u64 = 40;
 
+/// The log of one shard.
 #[derive(Clone, Default)]
 pub(super) struct Stored {
     pub(super) start: u64,
-    /// A batch is here once for each of its offsets.
+    /// One entry for each offset, so a batch appears once for each of its offsets.
     pub(super) records: Vec<Record>,
     pub(super) producers: Option<Arc<ProducerTable>>,
     bytes: u64,
     committed: u64,
     /// The first offsets of the records that cannot be read.
     pub(super) flipped: BTreeSet<u64>,
-    /// Those that a read has found.
+    /// The offsets in `flipped` that a read has run into.
     noticed: BTreeSet<u64>,
 }
 
@@ -56,15 +57,16 @@ impl Stored {
 
 type Change = Box<dyn Fn(&mut Stored) + Send>;
 
+/// The content of a simulated disk: what reads see, what survives a crash, and the unsynced changes between the two.
 #[derive(Default)]
 pub(super) struct Platter {
     pub(super) visible: BTreeMap<Key, Stored>,
     pub(super) durable: BTreeMap<Key, Stored>,
     unsynced: Vec<(Key, Change)>,
     pub(super) is_full: bool,
-    /// It neither stores commit offsets nor repairs, like a log that was written for version 0.5.0.
+    /// Whether the log lacks stored commit offsets, repairs and batches, like a log that was written for version 0.5.0.
     pub(super) is_basic: bool,
-    /// The reads of old records for which the core's thread has waited.
+    /// The number of reads of old records for which the core's thread has waited.
     pub(super) blocking_reads: u64,
 }
 
@@ -75,7 +77,7 @@ impl Platter {
         }
     }
 
-    /// Changes the stored bytes of a shard at once.
+    /// Changes the stored bytes of a shard at once, without a sync.
     pub(super) fn overwrite(&mut self, key: Key, change: impl Fn(&mut Stored)) {
         self.visible.entry(key).and_modify(&change);
         self.durable.entry(key).and_modify(&change);

@@ -1,4 +1,4 @@
-//! Splits, merges, rolls and deletions, with a chance of a leader's death at each of their steps.
+//! Splits, merges, rolls and deletions of elastic shards. The leader may crash at each of their steps.
 
 use super::Checked;
 use super::center::{GROUP, shard_id};
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 const KEYS: u8 = 16;
 const OPEN_MAX: usize = 4;
 
-/// A shard's number, and an offset.
+/// The position of a record: its shard's number, and its offset.
 pub(super) type Place = (u32, u64);
 
 #[derive(Default)]
@@ -26,9 +26,11 @@ pub(super) struct Keys {
 
 #[derive(Default)]
 pub(super) struct Elastic {
+    /// Whether the run has reached its recovery, in which no more shards change and no more faults occur.
     pub(super) is_calm: bool,
     pub(super) consumers: Consumers,
-    /// From the ranges alone, and including those that only deleted shards connect.
+    /// The ancestors of each shard, derived from the key ranges alone. They include ancestors that only deleted shards
+    /// connect.
     pub(super) ancestors: BTreeMap<u32, BTreeSet<u32>>,
     lineages: BTreeMap<u32, Lineage>,
     revision: u64,
@@ -73,7 +75,8 @@ pub(super) fn assert_covered(state: &State) {
 }
 
 impl World {
-    /// Mostly an open shard, and sometimes the choice of a client that is behind.
+    /// Picks a shard for a request. In an elastic group that is mostly an open shard, and sometimes any shard, as a
+    /// client with a stale view would choose.
     pub(super) fn pick_shard(&mut self) -> u32 {
         let state = self.center.state();
         let numbers: Vec<u32> = match state.options(GROUP).is_elastic {

@@ -105,7 +105,7 @@ fn damage_every_basic_log() -> Checked {
     for (node, machine) in &world.machines {
         let mut platter = machine.disk.0.lock();
         platter.is_basic = true;
-        // Only broker 1, which leads, has offset 2.
+        // Only broker 1, which leads, has an intact record at offset 2.
         let offset = if *node == 1 { 1 } else { 2 };
         platter.overwrite((GROUP.0, 0), |stored| _ = stored.flipped.insert(offset));
     }
@@ -236,7 +236,7 @@ fn replica_count_falls_although_the_brokers_report_no_shards() -> Checked {
         }),
         ..GroupChange::default()
     }));
-    // Until then, a report may only be late.
+    // For the first ten seconds the replica count must not fall, because a report may only be late.
     world.run(10_000)?;
     assert_eq!(
         world

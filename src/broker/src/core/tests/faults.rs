@@ -40,7 +40,7 @@ impl World {
             self.start_producers()?;
         }
         self.noise = *self.random.pick(&[0, 10, 100]);
-        // Each record has two copies, so one may be destroyed.
+        // With a minimum ISR of two, each record has two replicas, so one replica may be destroyed in a run.
         let mut may_destroy = min_isr > 1;
         for _ in 0..FAULTS {
             let pause_ms = self.random.exponential(1_500);
@@ -186,7 +186,7 @@ impl World {
         ));
     }
 
-    /// In one run, either the center's clock goes wrong, or any of the brokers'.
+    /// Makes a clock wrong. In one run that is either the center's clock or any of the brokers' clocks, never both.
     fn set_wrong_clock(&mut self, broker: u32, until_ms: u64) {
         let is_center = self.wrong_clocks.contains_key(&CENTER)
             || self.wrong_clocks.is_empty() && self.random.one_in(4);
@@ -199,7 +199,7 @@ impl World {
     }
 
     /// Corrupts committed records on the in-sync replicas, and leaves one good copy of each. A log that cannot repair
-    /// needs one replica without any damage.
+    /// needs one replica without any corrupt record.
     fn flip_bits(&mut self, number: u32) {
         let shard = self
             .center
@@ -208,7 +208,8 @@ impl World {
             .expect("a shard");
         let mut nodes = Vec::from_iter(shard.isr().map(|node| node.0));
         let end = self.history.end(number);
-        // The leader may have read its log for the last time before a surplus replica goes.
+        // Corrupt nothing while the shard has a surplus replica. The leader may have read its log for the last time
+        // before that replica goes.
         let wanted = self
             .center
             .state()

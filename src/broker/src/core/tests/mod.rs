@@ -21,6 +21,7 @@ use std::cell::Cell;
 use digest::Digest;
 use world::World;
 
+/// A mutant: a bug that `mistake!` switches on in the code under test, and that the simulation must find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mistake {
     SkipsTruncation,
@@ -63,7 +64,7 @@ thread_local! {
 
 type Checked = Result<(), String>;
 
-/// Returns the hash of the run, or the violation.
+/// Simulates one seed, and returns the hash of the run, or the violation.
 fn play(seed: u64, is_elastic: bool) -> Result<u64, String> {
     let mut world = World::new(seed);
     world.is_elastic = is_elastic;

@@ -17,10 +17,11 @@ use crate::{APPEND_BYTES_MAX, ShardId};
 
 const MIB: u64 = 1 << 20;
 const LARGEST: u64 = APPEND_BYTES_MAX as u64 - 24;
-/// For what waits for admission, a sync or a commit on one broker.
+/// The most bytes that may wait for admission, a sync or a commit on one broker.
 const MEMORY_BYTES_MAX: u64 = 220 * MIB;
 const COLD_READERS: u64 = 16;
-/// Large values are slices of this, so that they are all different and take no memory.
+/// A buffer that begins with random bytes. Large values are slices of it, so that they are all different and take no
+/// memory.
 static NOISE: LazyLock<Bytes> = LazyLock::new(|| {
     let mut random = Random::scrambled(0);
     let mut bytes = Vec::from_iter((0..MIB).map(|_| random.bits() as u8));
@@ -28,21 +29,21 @@ static NOISE: LazyLock<Bytes> = LazyLock::new(|| {
     bytes.into()
 });
 
-/// Rates are in bytes per second, and 0 is no limit.
+/// The load and the slowness of an episode. Rates are in bytes per second, and a disk or link rate of 0 is no limit.
 #[derive(Default)]
 pub(super) struct Pressure {
     pub(super) lag_ms: Option<u64>,
     pub(super) read_ms: u64,
-    /// The chance in a thousand that a layout is held back for another step, and so may be skipped.
+    /// The probability in thousandths that a layout is held back for another step, and so may be skipped.
     pub(super) late_layouts: u64,
     sync_ms: BTreeMap<u32, u64>,
     disk_rate: u64,
     link_rate: u64,
-    /// Of large records, for shard 0.
+    /// The rate at which large records are appended to shard 0.
     write_rate: u64,
-    /// The size of one more record for it.
+    /// The size of one extra record to append to shard 0.
     single: Option<u64>,
-    /// Likewise for shard 1, which has the same leader then.
+    /// The size of one extra record to append to shard 1, which must have the same leader as shard 0.
     second: Option<u64>,
 }
 
@@ -121,7 +122,7 @@ impl World {
         )
     }
 
-    /// Runs while no broker may lose its lease, and no shard a replica of its ISR.
+    /// Runs for `seconds`, and checks that no broker loses its lease and that no ISR shrinks.
     fn run_steadily(&mut self, seconds: u64) -> Checked {
         for _ in 0..10 * seconds {
             self.run(100)?;
@@ -235,7 +236,7 @@ impl World {
             world.history.slowest_ms.clear();
             world.run(40_000)?;
             world.check_latency(0, 500)?;
-            // The shard may need the slow one now.
+            // With broker 2 stopping, the shard may need the slow follower.
             world.stop(2);
             world.run(20_000)
         })

@@ -21,9 +21,9 @@ const ATTEMPT_MS: u64 = 800;
 #[derive(Default)]
 pub(super) struct Producers {
     clients: Vec<Client>,
-    /// Each with its broker and the time at which it arrives.
+    /// The requests in flight, each with its broker and the time at which it arrives.
     requests: Vec<(u32, u64, Request)>,
-    /// By attempt.
+    /// The responses that have reached the producers, by the id of their attempt.
     responses: BTreeMap<u64, Result<Appended, Error>>,
     acknowledged: Vec<Request>,
     times: BTreeMap<Place, u64>,
@@ -34,7 +34,7 @@ struct Client {
     shard: u32,
     window: Window<Bytes>,
     waiting: VecDeque<Bytes>,
-    /// Of each batch of the window, with its deadline.
+    /// The id and the deadline of the current attempt for each batch of the window.
     attempts: VecDeque<(u64, u64)>,
     last: Option<Place>,
 }
@@ -50,7 +50,7 @@ pub(super) struct Request {
 #[derive(Clone, Copy)]
 pub(super) enum Origin {
     Attempt(u64),
-    /// With the first result.
+    /// A late repeat of an acknowledged batch, with the result of its first append.
     Repeat(Appended),
     Appender {
         id: u64,
@@ -59,13 +59,13 @@ pub(super) enum Origin {
     Snapshot,
 }
 
-/// One broker's batches.
+/// The batches that one broker has accepted and not completed yet, and its appenders.
 #[derive(Default)]
 pub(super) struct Pending {
     by_ticket: BTreeMap<u64, Request>,
-    /// Its id and shard.
+    /// The broker's current appender: its id, its shard and its next slot.
     appender: Option<(u64, u32, AppenderSlot)>,
-    /// The first refused batch of each appender.
+    /// The serial number of the first rejected batch of each appender, by the appender's id.
     refused: BTreeMap<u64, u64>,
 }
 
@@ -85,7 +85,7 @@ impl World {
         Window::new(Some(self.next_serial().into()))
     }
 
-    /// In some runs, an empty broker then has a log of version 0.5.0.
+    /// Starts the producers. In some runs, an empty broker then gets a log of version 0.5.0, which cannot keep batches.
     pub(super) fn start_producers(&mut self) -> Checked {
         for key in 0..PRODUCERS {
             let window = self.new_window();
@@ -238,7 +238,7 @@ impl World {
                 .fail(error, later, self.route(client.key) == client.shard)
             {
                 Remedy::RepeatNow => {}
-                // Otherwise its deadline has passed.
+                // Once in a hundred times, the batch's deadline counts as passed.
                 Remedy::RepeatLater if !self.random.one_in(100) => {}
                 _ => {
                     let remains = std::mem::replace(&mut client.window, self.new_window()).close();
@@ -320,6 +320,7 @@ impl World {
         self.judge(process, request, result)
     }
 
+    /// Checks the result of a batch against the history, and passes it to the batch's sender.
     fn judge(
         &mut self,
         process: &mut Process,
