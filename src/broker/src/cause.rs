@@ -1,6 +1,6 @@
 //! The causes of [`Error::Unavailable`] and [`Error::OutcomeUnknown`], and the faults of a replica behind them.
 //!
-//! Those two errors were released with a text, so a cause becomes text when it becomes an [`Error`]. Each text is
+//! Both errors were released with a text, so a cause becomes text when it becomes an [`Error`]. Each text is
 //! defined here, once, and programs may match it: do not reword one.
 
 use std::time::Duration;

@@ -211,13 +211,13 @@ mod tests {
 
     #[test]
     fn jump_of_the_only_clock_counts_once_it_has_lasted() {
-        for center_tells_time in [true, false] {
+        for center_sends_time in [true, false] {
             let mut reference = Reference::default();
-            reference.compare(NOW_MS..=NOW_MS, center_tells_time.then_some(NOW_MS));
+            reference.compare(NOW_MS..=NOW_MS, center_sends_time.then_some(NOW_MS));
             for elapsed_ms in (0..=SETTLE_MS).step_by(1_000) {
                 let own_ms = NOW_MS + DAY_MS + elapsed_ms;
                 reference.tick(elapsed_ms);
-                reference.compare(own_ms..=own_ms, center_tells_time.then_some(own_ms));
+                reference.compare(own_ms..=own_ms, center_sends_time.then_some(own_ms));
                 assert_eq!(
                     reference.earliest(own_ms) == own_ms,
                     elapsed_ms == SETTLE_MS

@@ -307,7 +307,7 @@ impl Log for FileLog {
         if result
             .as_ref()
             .is_err_and(|error| error.kind() == ErrorKind::InvalidData)
-            && !log.damaged_ranges().any(|range| range.contains(&offset))
+            && !log.corrupt_offsets().any(|range| range.contains(&offset))
         {
             self.reader.forget(segment.number);
             log.examine(&self.path, segment.start, 0)?;
@@ -330,7 +330,9 @@ impl Log for FileLog {
 
     fn damaged_ranges(&self, shard: ShardId) -> Vec<Range<u64>> {
         let log = self.shards.get(&shard);
-        log.into_iter().flat_map(ShardLog::damaged_ranges).collect()
+        log.into_iter()
+            .flat_map(ShardLog::corrupt_offsets)
+            .collect()
     }
 
     fn repair(&mut self, shard: ShardId, offset: u64, records: &[Record]) -> io::Result<()> {

@@ -15,36 +15,39 @@ use crate::storage::{is_full, sync_path};
 use crate::{Directory, ShardId};
 
 /// The extension of the corrupt files that are kept after a loss.
-pub(super) const DAMAGED_EXTENSION: &str = "damaged";
+pub(super) const CORRUPT_EXTENSION: &str = "damaged";
 
 pub(super) fn open(directory: &Directory) -> io::Result<FileLog> {
-    let error = match Found::read(directory)?.checkpoint() {
+    let error = match Recovery::read(directory)?.checkpoint() {
         Err(error) => error,
         opened => return opened,
     };
-    let mut found = Found::read(directory)?;
-    if is_full(&error) && found.replay.is_complete {
-        log::warn!("{}: the disk is full", found.path.display());
-        found.resume()
+    let mut recovery = Recovery::read(directory)?;
+    if is_full(&error) && recovery.replay.is_complete {
+        log::warn!("{}: the disk is full", recovery.path.display());
+        recovery.resume()
     } else if is_corruption(&error) {
         // A segment may end in a bad sector, so write the replayed records to new segments.
-        found.shards.values_mut().for_each(ShardLog::close_segment);
-        found.checkpoint()
+        recovery
+            .shards
+            .values_mut()
+            .for_each(ShardLog::close_segment);
+        recovery.checkpoint()
     } else {
         Err(error)
     }
 }
 
 /// The state of the last checkpoint, and the changes since.
-struct Found {
+struct Recovery {
     path: PathBuf,
     manifest: Manifest,
     shards: Shards,
     replay: Replay,
 }
 
-impl Found {
-    fn read(directory: &Directory) -> io::Result<Found> {
+impl Recovery {
+    fn read(directory: &Directory) -> io::Result<Recovery> {
         let path = directory.path().join(SUBDIRECTORY);
         let stored = Manifest::read(&path)?;
         let replay = match &stored {
@@ -64,13 +67,13 @@ impl Found {
         sync_path(directory.path())?;
         let mut manifest = stored.map_or_else(Manifest::create, Ok)?;
         if !replay.is_complete {
-            keep_damaged_files(&path, manifest.salt ^ manifest.generation);
+            keep_corrupt_files(&path, manifest.salt ^ manifest.generation);
         }
         let mut shards = Shards::new();
         for stored in manifest.shards.drain(..) {
             shards.insert(stored.id, ShardLog::load(stored)?);
         }
-        Ok(Found {
+        Ok(Recovery {
             path,
             manifest,
             shards,
@@ -182,13 +185,13 @@ impl Found {
 
 /// Keeps hard links to the manifest and the write-ahead log after a loss. What cannot be replayed may be the only copy
 /// of its records.
-fn keep_damaged_files(directory: &Path, incident: u64) {
+fn keep_corrupt_files(directory: &Path, incident: u64) {
     let paths = wal::FILES
         .into_iter()
         .chain([checkpoint::FILE])
         .map(|name| directory.join(name));
     for path in paths.filter(|path| path.exists()) {
-        let kept = path.with_extension(format!("{incident:x}.{DAMAGED_EXTENSION}"));
+        let kept = path.with_extension(format!("{incident:x}.{CORRUPT_EXTENSION}"));
         if !kept.exists()
             && let Err(error) = fs::hard_link(&path, &kept)
         {

@@ -85,8 +85,8 @@ impl Segment {
         let mut found = [0; CHECKSUM_BYTES];
         self.first_checksum.is_some_and(|expected| {
             file.read_exact_at(&mut found, 0).is_ok() && found != expected.to_be_bytes()
-        }) && find_flaws(path, self.start..self.start + 1, 0)
-            .is_ok_and(|(flaws, _)| flaws.is_empty())
+        }) && find_corrupt_ranges(path, self.start..self.start + 1, 0)
+            .is_ok_and(|(ranges, _)| ranges.is_empty())
     }
 }
 
@@ -148,7 +148,7 @@ impl Chunk {
 
 /// Consecutive records of one segment that cannot be read.
 #[derive(Clone)]
-pub(super) struct Flaw {
+pub(super) struct CorruptRange {
     pub(super) offsets: Range<u64>,
     /// The position in the segment's file at which the first of the records belongs.
     pub(super) position: u64,
@@ -156,14 +156,14 @@ pub(super) struct Flaw {
 
 /// Finds the corrupt ranges among the `offsets` of a segment, whose first record is at `position`. A wrong length hides
 /// all later records until it is repaired. Also returns the position at which the last intact record ends.
-pub(super) fn find_flaws(
+pub(super) fn find_corrupt_ranges(
     path: &Path,
     offsets: Range<u64>,
     mut position: u64,
-) -> io::Result<(Vec<Flaw>, u64)> {
+) -> io::Result<(Vec<CorruptRange>, u64)> {
     let bytes = salvage(path, position)?.bytes;
     let mut rest = &bytes[..];
-    let mut flaws: Vec<Flaw> = Vec::new();
+    let mut ranges: Vec<CorruptRange> = Vec::new();
     let mut intact_bytes = 0;
     let mut offset = offsets.start;
     while offset < offsets.end {
@@ -185,10 +185,10 @@ pub(super) fn find_flaws(
                 .end
                 .min(offset + batch.map_or(1, |batch| batch.span.into()))
         });
-        match flaws.last_mut() {
+        match ranges.last_mut() {
             _ if is_intact => intact_bytes = position + record.len() as u64,
             Some(last) if last.offsets.end == offset => last.offsets.end = end,
-            _ => flaws.push(Flaw {
+            _ => ranges.push(CorruptRange {
                 offsets: offset..end,
                 position,
             }),
@@ -197,7 +197,7 @@ pub(super) fn find_flaws(
         rest = after;
         offset = end;
     }
-    Ok((flaws, intact_bytes))
+    Ok((ranges, intact_bytes))
 }
 
 /// Reads segments. In place of an index on disk, the reader remembers the positions of records that it has seen, by

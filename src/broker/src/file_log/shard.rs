@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use bytes::Buf;
 
-use super::recovery::DAMAGED_EXTENSION;
-use super::segment::{Chunk, Flaw, Reader, Segment, find_flaws, header};
+use super::recovery::CORRUPT_EXTENSION;
+use super::segment::{Chunk, CorruptRange, Reader, Segment, find_corrupt_ranges, header};
 use crate::storage::{corrupt, sync_path};
 use crate::{Extent, ProducerTable, Record, Retention, ShardId};
 
@@ -64,7 +64,7 @@ pub(super) struct ShardLog {
     bytes: u64,
     pub(super) committed: u64,
     /// The ranges that are known to be unreadable, in the order of their offsets.
-    flaws: Vec<Flaw>,
+    corrupt_ranges: Vec<CorruptRange>,
 }
 
 impl ShardLog {
@@ -110,7 +110,7 @@ impl ShardLog {
             offsets: self.start..self.end,
             bytes: self.bytes,
             damage: self
-                .damaged_ranges()
+                .corrupt_offsets()
                 .next()
                 .map(|offsets| format!("a segment lacks the records {offsets:?}")),
         }
@@ -170,10 +170,10 @@ impl ShardLog {
             .sum();
     }
 
-    pub(super) fn damaged_ranges(&self) -> impl Iterator<Item = Range<u64>> {
-        self.flaws
+    pub(super) fn corrupt_offsets(&self) -> impl Iterator<Item = Range<u64>> {
+        self.corrupt_ranges
             .iter()
-            .map(|flaw| flaw.offsets.start.max(self.start)..flaw.offsets.end)
+            .map(|range| range.offsets.start.max(self.start)..range.offsets.end)
     }
 
     /// The segment that has the record at `offset`, which is not in memory. The returned segment ends before the first
@@ -215,9 +215,9 @@ impl ShardLog {
         let path = segment.path(directory, self.id);
         // Move another segment's file away. Its later records would pass for intact once the first was repaired.
         if File::open(&path).is_ok_and(|file| segment.is_foreign(&file, &path)) {
-            fs::rename(&path, path.with_extension(DAMAGED_EXTENSION))?;
+            fs::rename(&path, path.with_extension(CORRUPT_EXTENSION))?;
         }
-        let (found, intact_bytes) = find_flaws(&path, offsets.clone(), position)?;
+        let (found, intact_bytes) = find_corrupt_ranges(&path, offsets.clone(), position)?;
         // The size of a segment that stands for lost batches shows only as it is repaired.
         if let Some(listed) = self
             .segments
@@ -227,20 +227,20 @@ impl ShardLog {
             listed.bytes = listed.bytes.max(intact_bytes);
         }
         self.recount();
-        self.flaws
-            .retain(|flaw| !offsets.contains(&flaw.offsets.start));
-        self.flaws.extend(found);
-        self.flaws.sort_by_key(|flaw| flaw.offsets.start);
-        self.clip_flaws();
+        self.corrupt_ranges
+            .retain(|range| !offsets.contains(&range.offsets.start));
+        self.corrupt_ranges.extend(found);
+        self.corrupt_ranges.sort_by_key(|range| range.offsets.start);
+        self.clip_corrupt_ranges();
         self.close_segment();
         Ok(())
     }
 
     /// Drops the parts of corrupt ranges whose records were truncated or have expired.
-    fn clip_flaws(&mut self) {
-        self.flaws.retain_mut(|flaw| {
-            flaw.offsets.end = flaw.offsets.end.min(self.end);
-            flaw.offsets.end > flaw.offsets.start.max(self.start)
+    fn clip_corrupt_ranges(&mut self) {
+        self.corrupt_ranges.retain_mut(|range| {
+            range.offsets.end = range.offsets.end.min(self.end);
+            range.offsets.end > range.offsets.start.max(self.start)
         });
     }
 
@@ -259,10 +259,10 @@ impl ShardLog {
         offset: u64,
         records: &[Record],
     ) -> io::Result<()> {
-        let Flaw { position, .. } = *self
-            .flaws
+        let CorruptRange { position, .. } = *self
+            .corrupt_ranges
             .iter()
-            .find(|flaw| flaw.offsets.start == offset)
+            .find(|range| range.offsets.start == offset)
             .ok_or_else(|| corrupt("the damage begins in records that have expired"))?;
         let chunk = Chunk {
             shard: self.id,
@@ -276,7 +276,7 @@ impl ShardLog {
         chunk.write(directory)?.sync_data()?;
         sync_path(directory)?;
         self.examine(directory, offset, position)?;
-        if self.damaged_ranges().any(|range| range.contains(&offset)) {
+        if self.corrupt_offsets().any(|range| range.contains(&offset)) {
             return Err(corrupt("the rewritten records are unreadable too"));
         }
         // A segment without a first checksum may stand for lost batches of the write-ahead log, whose records are seen
@@ -342,7 +342,7 @@ impl ShardLog {
         }
         self.end = end;
         self.committed = self.committed.min(end);
-        self.clip_flaws();
+        self.clip_corrupt_ranges();
         self.epochs.retain(|start| start.offset < end);
         let dropped = self
             .segments
@@ -359,7 +359,7 @@ impl ShardLog {
     pub(super) fn trim(&mut self, start: u64) -> Vec<Segment> {
         self.memory.drain(..self.memory_before(start));
         self.start = start;
-        self.clip_flaws();
+        self.clip_corrupt_ranges();
         // Close the last segment, or else its expired records would take their space for as long as it grows.
         if self.segments.last().is_some_and(|last| last.start < start) {
             self.close_segment();

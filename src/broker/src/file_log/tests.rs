@@ -76,11 +76,11 @@ fn conformance_finds_a_log_that_forgets() {
 }
 
 #[test]
-fn torn_tail_is_no_loss_but_damage_to_a_synced_batch_is() {
-    let damages: [fn(&mut [u8]); 2] = [|rest| rest.fill(0), |rest| rest[0] ^= 1];
-    for (is_torn, damage) in [true, false]
+fn torn_tail_is_no_loss_but_corruption_of_a_synced_batch_is() {
+    let corruptions: [fn(&mut [u8]); 2] = [|rest| rest.fill(0), |rest| rest[0] ^= 1];
+    for (is_torn, corruption) in [true, false]
         .into_iter()
-        .flat_map(|is_torn| damages.map(|damage| (is_torn, damage)))
+        .flat_map(|is_torn| corruptions.map(|corruption| (is_torn, corruption)))
     {
         let (_kept, directory) = written(&[]);
         let mut log = FileLog::open(&directory).unwrap();
@@ -90,7 +90,7 @@ fn torn_tail_is_no_loss_but_damage_to_a_synced_batch_is() {
             log.sync().unwrap();
             fs::read(&synced).unwrap()
         });
-        edit(&log.path.join("wal-0"), "second", damage);
+        edit(&log.path.join("wal-0"), "second", corruption);
         if is_torn {
             fs::write(synced, stamp).unwrap();
         }
@@ -172,8 +172,8 @@ fn any_flipped_byte_and_any_cut_of_a_segment_is_repaired() {
     for index in 0..intact.len() {
         let mut flipped = intact.clone();
         flipped[index] ^= 1;
-        for damaged in [&flipped, &intact[..index]] {
-            fs::write(&path, damaged).unwrap();
+        for corrupted in [&flipped, &intact[..index]] {
+            fs::write(&path, corrupted).unwrap();
             assert!((0..3).rev().any(|offset| log.read(ONE, offset, 1).is_err()));
             let range = log.damaged_ranges(ONE).remove(0);
             log.repair(
@@ -242,14 +242,14 @@ fn records_behind_a_corrupt_batch_stay_on_disk() {
     let (_kept, directory) = written(&["first", "second", "third"]);
     let logs = directory.path().join(SUBDIRECTORY);
     edit(&logs.join("wal-0"), "second", |rest| rest[0] ^= 1);
-    let damaged = fs::read(logs.join("wal-0")).unwrap();
+    let corrupted = fs::read(logs.join("wal-0")).unwrap();
     let mut log = FileLog::open(&directory).unwrap();
     log.append(ONE, &[Record::new(6, 0, "later")]).unwrap();
     log.sync().unwrap();
     edit(&logs.join("wal-0"), "later", |rest| rest[0] ^= 1);
     FileLog::open(&directory).unwrap();
     let mut files = logs.read_dir().unwrap().flatten();
-    assert!(files.any(|file| fs::read(file.path()).unwrap() == damaged));
+    assert!(files.any(|file| fs::read(file.path()).unwrap() == corrupted));
 }
 
 #[test]

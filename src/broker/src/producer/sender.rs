@@ -9,15 +9,15 @@ use placement_client::cluster::KeyRanges;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::window::{Remedy, Sent, Window};
+use super::window::{RetryDecision, Sent, Window};
 use super::{Delivery, Guarantee, Queued, Route, Written};
 use crate::cause::{Unavailable, Unknown};
 use crate::{Error, clock};
 
 /// The most bytes of values in one batch. A larger record is sent alone.
 const BATCH_BYTES_MAX: usize = 1 << 20;
-const FIRST_PAUSE: Duration = Duration::from_millis(5);
-const PAUSE_MAX: Duration = Duration::from_millis(250);
+const BACKOFF_MIN: Duration = Duration::from_millis(5);
+const BACKOFF_MAX: Duration = Duration::from_millis(250);
 /// How long an attempt still waits after the leader has changed. A deposed leader still acknowledges the records that
 /// its successor commits.
 const DEPOSED_GRACE: Duration = Duration::from_secs(1);
@@ -37,7 +37,7 @@ pub(super) struct Sender {
     queue: mpsc::Receiver<Queued>,
     /// The records that have left the queue, and are in no batch in flight.
     waiting: VecDeque<Queued>,
-    pause: Duration,
+    backoff: Duration,
     /// How far the time in the next producer id is ahead of the clock; see [`LEAD_FACTOR`].
     lead_ms: u64,
     /// The broker to which a batch in doubt is sent once its shard is sealed, because the table of leaders lacks sealed
@@ -68,7 +68,7 @@ impl Sender {
             own,
             queue,
             waiting: VecDeque::new(),
-            pause: FIRST_PAUSE,
+            backoff: BACKOFF_MIN,
             lead_ms: 0,
             sealed_address: None,
             failures: 0,
@@ -166,13 +166,13 @@ impl Sender {
                     for (offset, queued) in (first..).zip(records) {
                         let _ = queued.reply.send(Ok(Written { shard, offset }));
                     }
-                    (self.pause, self.lead_ms) = (FIRST_PAUSE, 0);
+                    (self.backoff, self.lead_ms) = (BACKOFF_MIN, 0);
                     continue;
                 }
                 Err(error) => error,
             };
             let later: Vec<_> = std::mem::take(&mut attempts).collect().await;
-            let remedy = window.fail(&error, &later, self.is_open(shard));
+            let decision = window.fail(&error, &later, self.is_open(shard));
             // A batch in doubt must be repeated unchanged, so it stays until the deadline of its last record has
             // passed.
             let Sent {
@@ -185,22 +185,27 @@ impl Sender {
             } else {
                 records.first()
             };
-            match remedy {
-                Remedy::RepeatNow => {}
-                Remedy::RepeatLater
+            match decision {
+                RetryDecision::RetryNow => {}
+                RetryDecision::RetryLater
                     if decisive.is_some_and(|queued| Instant::now() < queued.deadline) =>
                 {
-                    self.rest(error).await
+                    self.back_off(error).await
                 }
-                _ => return self.close(window, remedy, error).await,
+                _ => return self.close(window, decision, error).await,
             }
         }
     }
 
     /// Gives up a window after `error`. The records in doubt fail with an unknown outcome, and those that were not
     /// applied return to `waiting`.
-    async fn close(&mut self, mut window: Window<Queued>, remedy: Remedy, mut error: Error) {
-        if remedy == Remedy::Drop {
+    async fn close(
+        &mut self,
+        mut window: Window<Queued>,
+        decision: RetryDecision,
+        mut error: Error,
+    ) {
+        if decision == RetryDecision::Drop {
             fail(window.batches[0].records.drain(..), &error);
         }
         let remains = window.close();
@@ -220,7 +225,7 @@ impl Sender {
             self.lead_ms = self.lead_ms.saturating_mul(LEAD_FACTOR).max(1);
         }
         if !error.may_retry() {
-            if remedy == Remedy::Drop || self.route.guarantee == Guarantee::AtMostOnce {
+            if decision == RetryDecision::Drop || self.route.guarantee == Guarantee::AtMostOnce {
                 return;
             }
             error = Unavailable::ExpiredBehindFailure.error();
@@ -232,19 +237,19 @@ impl Sender {
             .drain(..)
             .partition(|queued| queued.deadline <= now);
         fail(late, &error);
-        self.rest(error).await;
+        self.back_off(error).await;
     }
 
     /// Waits for the backoff or for a change of the leaders, and chooses the next `sealed_address`.
-    async fn rest(&mut self, error: Error) {
+    async fn back_off(&mut self, error: Error) {
         let leaders = &mut self.route.leaders;
         let before = leaders.ranges();
-        let _ = timeout(self.pause, leaders.changed()).await;
+        let _ = timeout(self.backoff, leaders.changed()).await;
         let ranges = leaders.ranges();
-        self.pause = if ranges == before {
-            PAUSE_MAX.min(2 * self.pause)
+        self.backoff = if ranges == before {
+            BACKOFF_MAX.min(2 * self.backoff)
         } else {
-            FIRST_PAUSE
+            BACKOFF_MIN
         };
         self.sealed_address = match error {
             Error::NotLeader(Some(address)) => Some(address),

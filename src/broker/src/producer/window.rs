@@ -27,11 +27,11 @@ pub(crate) struct Sent<T> {
 
 /// What a producer does after the first batch of its window has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Remedy {
+pub(crate) enum RetryDecision {
     /// Send all batches again at once.
-    RepeatNow,
+    RetryNow,
     /// Send all batches again after a backoff.
-    RepeatLater,
+    RetryLater,
     /// [Close](Window::close) the window, and go on under a new producer id, perhaps in another shard.
     Close,
     /// Fail the first batch, which would fail again, and then [close](Window::close) the window.
@@ -76,7 +76,7 @@ impl<T> Window<T> {
         error: &Error,
         later: &[Result<R, Error>],
         is_open: bool,
-    ) -> Remedy {
+    ) -> RetryDecision {
         for (batch, result) in self.batches.iter_mut().skip(1).zip(later) {
             batch.is_in_doubt |= matches!(result, Ok(_) | Err(Error::OutcomeUnknown(_)));
         }
@@ -84,17 +84,19 @@ impl<T> Window<T> {
         first.is_in_doubt |= matches!(error, Error::OutcomeUnknown(_));
         if *error == Error::Sealed || !is_open && mistake!(RetriesInChild) {
             first.is_in_doubt = false;
-            return Remedy::Close;
+            return RetryDecision::Close;
         }
         match error {
-            _ if std::mem::take(&mut first.was_early) => Remedy::RepeatNow,
-            Error::OutcomeUnknown(_) if first.sequence.is_some() => Remedy::RepeatLater,
-            Error::OutOfSequence(_) | Error::Forgotten if first.sequence.is_some() => Remedy::Close,
+            _ if std::mem::take(&mut first.was_early) => RetryDecision::RetryNow,
+            Error::OutcomeUnknown(_) if first.sequence.is_some() => RetryDecision::RetryLater,
+            Error::OutOfSequence(_) | Error::Forgotten if first.sequence.is_some() => {
+                RetryDecision::Close
+            }
             // A sealed shard that was deleted can no longer report whether it had committed the batch.
-            Error::NotFound(_) if !is_open => Remedy::Close,
-            _ if error.may_retry() && (is_open || first.is_in_doubt) => Remedy::RepeatLater,
-            _ if error.may_retry() || first.is_in_doubt => Remedy::Close,
-            _ => Remedy::Drop,
+            Error::NotFound(_) if !is_open => RetryDecision::Close,
+            _ if error.may_retry() && (is_open || first.is_in_doubt) => RetryDecision::RetryLater,
+            _ if error.may_retry() || first.is_in_doubt => RetryDecision::Close,
+            _ => RetryDecision::Drop,
         }
     }
 

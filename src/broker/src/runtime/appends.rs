@@ -14,7 +14,7 @@ use crate::core::{AppenderSlot, Payload};
 use crate::{APPEND_BYTES_MAX, Appended, Error, NewBatch, ShardId, clock};
 
 /// A rejection for overload takes at least this long, so that a client that retries at once does not spin.
-const REFUSAL_TIME: Duration = Duration::from_millis(500);
+const REJECTION_TIME: Duration = Duration::from_millis(500);
 
 /// A callback for a committed append. It runs on the driver's thread, before any reader learns of the commit.
 type OnCommit = Box<dyn FnOnce(&mut State, Appended) + Send>;
@@ -47,7 +47,7 @@ impl State {
     }
 
     /// Delivers the result of the append with this `ticket`.
-    pub(super) fn answer(&mut self, ticket: u64, result: Result<Appended, Error>) {
+    pub(super) fn complete_append(&mut self, ticket: u64, result: Result<Appended, Error>) {
         let Some(reply) = self.appends.remove(&ticket) else {
             return;
         };
@@ -98,7 +98,7 @@ impl Broker {
         let result = async { result?.await.map_err(|_| Unknown::BrokerStopped.error())? }.await;
         self.0.meters.lock().note_append(&result, began.elapsed());
         if result.as_ref().is_err_and(Error::is_overloaded) {
-            self.pause(REFUSAL_TIME.saturating_sub(began.elapsed()))
+            self.pause(REJECTION_TIME.saturating_sub(began.elapsed()))
                 .await;
         }
         self.with_leader(shard, result).await

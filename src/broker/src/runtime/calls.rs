@@ -33,21 +33,21 @@ impl Calls {
 
     pub(super) async fn send(
         &self,
-        call: impl FnOnce(&mut State) + Send + 'static,
+        function: impl FnOnce(&mut State) + Send + 'static,
     ) -> Result<(), Error> {
-        self.0.send(Box::new(call)).await.map_err(|_| stopped())
+        self.0.send(Box::new(function)).await.map_err(|_| stopped())
     }
 
-    /// Runs `call` on the driver's thread, and returns its result. The call is skipped if this future was dropped
-    /// first.
-    pub(super) async fn ask<T: Send + 'static>(
+    /// Runs `function` on the driver's thread, and returns its result. The function is skipped if the caller has
+    /// dropped this future by then.
+    pub(super) async fn call<T: Send + 'static>(
         &self,
-        call: impl FnOnce(&mut State) -> T + Send + 'static,
+        function: impl FnOnce(&mut State) -> T + Send + 'static,
     ) -> Result<T, Error> {
         let (reply, result) = oneshot::channel();
         self.send(move |state| {
             if !reply.is_closed() {
-                let _ = reply.send(call(state));
+                let _ = reply.send(function(state));
             }
         })
         .await?;

@@ -11,7 +11,7 @@ use crate::cause::{Unavailable, Unknown};
 
 /// How long a view may take to show what the center has.
 const VIEW_TIME: Duration = Duration::from_secs(5);
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 fn lagging() -> Error {
     Unavailable::LayoutTimedOut.error()
@@ -59,11 +59,11 @@ impl Broker {
     /// Creates a group unless one with its name exists, and returns once this broker's views show the group. The result
     /// says whether this call has created it. The call is safe to cancel and to repeat.
     ///
-    /// Of concurrent calls with one name, at most one returns `true`. An existing group keeps its shards and policy.
+    /// At most one concurrent call with the same name returns `true`. An existing group keeps its shards and policy.
     ///
     /// # Errors
     /// [`Error::Invalid`] for a malformed group, or if the center has logins and the broker's user lacks the role
-    /// `create-groups`. [`Error::Unavailable`] for other refusals, such as too few brokers. After that error or
+    /// `create-groups`. [`Error::Unavailable`] for other rejections, such as too few brokers. After that error or
     /// [`Error::OutcomeUnknown`], the group may exist all the same, so repeat the call.
     pub async fn create_group(&self, group: NewGroup) -> Result<bool, Error> {
         let handle = &self.0;
@@ -102,8 +102,8 @@ impl Broker {
         // Wait for the driver to apply the layout. Otherwise the first request could find this broker named as the
         // leader, but not leading yet.
         let revision = handle.view.layout().revision;
-        while !is_known && handle.control.ask(|state| state.revision).await? < revision {
-            self.pause(RETRY_PAUSE).await;
+        while !is_known && handle.control.call(|state| state.revision).await? < revision {
+            self.pause(RETRY_BACKOFF).await;
         }
         Ok(is_created)
     }
@@ -136,7 +136,7 @@ impl Broker {
                 Err(error @ Error::NotFound(_)) if is_local => return Err(error),
                 Err(Error::Sealed) => return Err(Error::Sealed),
                 Err(error) if error.may_retry() && began.elapsed() < time => {
-                    self.pause(RETRY_PAUSE).await
+                    self.pause(RETRY_BACKOFF).await
                 }
                 result => return result,
             }

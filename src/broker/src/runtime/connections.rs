@@ -20,13 +20,13 @@ use crate::Error;
 const RESERVED: u64 = 64;
 /// The file descriptors that clients leave free for each broker of the cluster: two lanes in each direction.
 const RESERVED_PER_BROKER: u64 = 4;
-/// When descriptors are short on a shared port, this many connections at a time get [`TRIAL_TIME`] to show that they
+/// When descriptors are short on a shared port, this many connections at a time get [`PEEK_TIME`] to show that they
 /// come from another broker.
-pub(super) const TRIALS_MAX: usize = 32;
-const TRIAL_TIME: Duration = Duration::from_millis(200);
+pub(super) const PEEKS_MAX: usize = 32;
+const PEEK_TIME: Duration = Duration::from_millis(200);
 /// The first bytes that another broker sends: those of a TLS handshake, or of HTTP/2's preface.
 const PEER_PREFIXES: [&[u8]; 2] = [&[0x16], b"PRI"];
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Raises the soft limit on file descriptors to the hard limit. The usual soft limit of 1,024 only serves programs that
 /// call `select`.
@@ -52,7 +52,7 @@ async fn next(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     loop {
         match listener.accept().await {
             Ok(accepted) => return accepted,
-            Err(_) => sleep(ACCEPT_PAUSE).await,
+            Err(_) => sleep(ACCEPT_BACKOFF).await,
         }
     }
 }
@@ -73,24 +73,24 @@ impl Broker {
         loop {
             let (connection, address) = next(listener).await;
             let brokers = self.0.view.layout().nodes.len() as u64;
-            let reserved = RESERVED + TRIALS_MAX as u64 + RESERVED_PER_BROKER * brokers;
+            let reserved = RESERVED + PEEKS_MAX as u64 + RESERVED_PER_BROKER * brokers;
             // Clients get at least half of a low limit.
             if descriptors_above(&connection) > reserved.min(connection.as_raw_fd() as u64) {
                 return (connection, address);
             }
-            let Some(trials) = &self.0.trials else {
-                self.note_refusal();
+            let Some(peek_permits) = &self.0.peek_permits else {
+                self.record_rejection();
                 continue;
             };
-            let permit = Arc::clone(trials).acquire_owned().await;
+            let permit = Arc::clone(peek_permits).acquire_owned().await;
             let broker = self.clone();
             self.0.requests.runtime.spawn(async move {
                 let mut first = [0; 3];
-                let _ = timeout(TRIAL_TIME, connection.peek(&mut first)).await;
+                let _ = timeout(PEEK_TIME, connection.peek(&mut first)).await;
                 if PEER_PREFIXES.iter().any(|prefix| first.starts_with(prefix)) {
                     broker.serve_peer(connection);
                 } else {
-                    broker.note_refusal();
+                    broker.record_rejection();
                 }
                 drop(permit);
             });
@@ -103,7 +103,7 @@ impl Broker {
     /// and the other broker connects again.
     pub fn serve_peer(&self, connection: TcpStream) {
         if descriptors_above(&connection) <= RESERVED.min(connection.as_raw_fd() as u64 / 2) {
-            return self.note_refusal();
+            return self.record_rejection();
         }
         // A failure drops the connection, and the peer connects again.
         let _ = connection
@@ -111,7 +111,7 @@ impl Broker {
             .map(|connection| self.0.connections.try_send(connection));
     }
 
-    fn note_refusal(&self) {
+    fn record_rejection(&self) {
         let count = {
             let mut meters = self.0.meters.lock();
             meters.refused_connections += 1;

@@ -30,7 +30,7 @@ const REPORTS_MAX: usize = 64;
 /// The most reads for followers that wait for the disk at a time.
 const READS_MAX: usize = 2;
 /// How long one queue of calls is served before it yields to the driver's other tasks.
-const TURN: Duration = Duration::from_millis(1);
+const TIME_SLICE: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 /// The pause after a layout is this many times as long as applying it took. With thousands of replicas a layout takes
 /// long to apply, and must leave time for the other tasks.
@@ -196,10 +196,11 @@ impl Driver {
         for event in events.into_iter().flatten() {
             match event {
                 // The caller of a plain append takes only the offset.
-                Event::Appended(ticket, result) => {
-                    state.answer(ticket, result.map(|offset| Appended { offset, time_ms: 0 }))
+                Event::Appended(ticket, result) => state
+                    .complete_append(ticket, result.map(|offset| Appended { offset, time_ms: 0 })),
+                Event::BatchAppended(ticket, appended) => {
+                    state.complete_append(ticket, Ok(appended))
                 }
-                Event::BatchAppended(ticket, appended) => state.answer(ticket, Ok(appended)),
                 Event::Advanced(shard) => drop(state.readers.remove(&shard)),
                 Event::Report(report) => {
                     drop(state.jobs.spawn_on(self.send(report), &self.outside))
@@ -272,7 +273,7 @@ impl Driver {
     ) {
         let serving = async {
             while let Some(first) = calls.recv().await {
-                let end = Instant::now() + TURN;
+                let end = Instant::now() + TIME_SLICE;
                 self.with(|state| {
                     first(state);
                     while Instant::now() < end

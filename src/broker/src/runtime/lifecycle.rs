@@ -13,7 +13,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::sleep;
 
 use super::calls::Calls;
-use super::connections::{TRIALS_MAX, accept_peers, raise_descriptor_limit};
+use super::connections::{PEEKS_MAX, accept_peers, raise_descriptor_limit};
 use super::driver::{Driver, Inputs};
 use super::options::{LAG, OnBroadcast};
 use super::requests::Requests;
@@ -24,7 +24,7 @@ use crate::{Directory, Error, Log};
 
 const ACCEPT_BACKLOG: usize = 256;
 /// The backoff after the center has rejected the watch for fleet commands.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 impl Broker {
     /// Starts a broker: locks the data directory, opens the log with `open`, and registers. The call waits while the
@@ -131,9 +131,9 @@ impl Broker {
             control: calls.clone(),
             requests,
             meters,
-            trials: options
+            peek_permits: options
                 .shares_port
-                .then(|| Arc::new(Semaphore::new(TRIALS_MAX))),
+                .then(|| Arc::new(Semaphore::new(PEEKS_MAX))),
             serving: serving.subscribe(),
             connections,
             view: view.clone(),
@@ -168,8 +168,12 @@ impl Broker {
         if let Some(listener) = listener {
             tasks.spawn(accept_peers(listener, broker.clone()));
         }
-        if let Some(answer) = options.on_broadcast {
-            tasks.spawn(obey(Arc::clone(&session), answer, Arc::clone(&restart)));
+        if let Some(handler) = options.on_broadcast {
+            tasks.spawn(handle_fleet_commands(
+                Arc::clone(&session),
+                handler,
+                Arc::clone(&restart),
+            ));
         }
         // Wait for the first layout, or else the first requests would not find their groups.
         tokio::select! {
@@ -265,9 +269,9 @@ async fn register(
     Ok(session)
 }
 
-async fn obey(
+async fn handle_fleet_commands(
     session: Arc<Session>,
-    answer: OnBroadcast,
+    handler: OnBroadcast,
     restart: Arc<Notify>,
 ) -> Result<Infallible, Error> {
     let mut commands = session.commands();
@@ -275,11 +279,11 @@ async fn obey(
         match commands.next().await {
             Ok(FleetCommand::Restart) => restart.notify_one(),
             Ok(FleetCommand::Broadcast(request)) => {
-                let answer = Arc::clone(&answer);
+                let handler = Arc::clone(&handler);
                 let id = request.id();
                 let subject = request.subject().to_owned();
                 let payload = request.payload().to_owned();
-                let outcome = spawn_blocking(move || answer(id, &subject, &payload))
+                let outcome = spawn_blocking(move || handler(id, &subject, &payload))
                     .await
                     .unwrap_or_else(|panic| Err(panic.to_string()));
                 if let Err(error) = request.answer(outcome).await {
@@ -287,7 +291,7 @@ async fn obey(
                 }
             }
             Ok(_) => {}
-            Err(_) => sleep(PAUSE).await,
+            Err(_) => sleep(RETRY_BACKOFF).await,
         }
     }
 }

@@ -29,12 +29,12 @@ const THREADS_MAX: usize = 16;
 /// which the builder needs too.
 static BLOCKED: Semaphore = Semaphore::const_new(256);
 /// How long one state machine applies records before another one gets the thread.
-const TURN: Duration = Duration::from_millis(20);
+const TIME_SLICE: Duration = Duration::from_millis(20);
 /// A call of a state machine that takes longer makes its replica failing. A request waits as long for the state
 /// machine, and so does the next attempt after a failure.
 const STUCK_TIME: Duration = Duration::from_secs(10);
 /// The backoff before an unreadable record or a rejected snapshot chunk is tried again.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 /// One call of [`Options::state_machine`](super::Options::state_machine): which groups get which state machine.
 #[derive(Clone)]
@@ -103,11 +103,11 @@ impl State {
         &mut self,
         shard: ShardId,
         end: u64,
-        answer: impl FnOnce(&Applier) + Send + 'static,
+        callback: impl FnOnce(&Applier) + Send + 'static,
     ) {
         self.waiters.entry(shard).or_default().push(Waiter {
             end,
-            answer: Box::new(answer),
+            answer: Box::new(callback),
         });
         self.readers.remove(&shard);
     }
@@ -152,7 +152,7 @@ impl Task {
         let _thread = BLOCKED.acquire().await;
         let permit = self.threads.acquire().await;
         let mut running = self.driver.outside.spawn_blocking(work);
-        if let Ok(ended) = timeout(2 * TURN, &mut running).await {
+        if let Ok(ended) = timeout(2 * TIME_SLICE, &mut running).await {
             return Ok(ended?);
         }
         // A call that blocks must not keep the other shards waiting.
@@ -187,12 +187,12 @@ impl Task {
             }
             match feed {
                 Feed::End => return self.blocking(|| drop(applier)).await,
-                Feed::Unreadable => sleep(PAUSE).await,
+                Feed::Unreadable => sleep(RETRY_BACKOFF).await,
                 Feed::Fetch(read) => fetched = Some(self.blocking(|| read.run()).await?),
                 Feed::Records(records) => {
                     let is_at_end = records.is_empty() && applier.cursor.phase != Phase::New;
                     if !is_at_end || !applier.waiters.is_empty() {
-                        applier = self.blocking(|| take_turn(applier, records)).await??;
+                        applier = self.blocking(|| run_time_slice(applier, records)).await??;
                     }
                     let leads = |state: &mut State| {
                         state.core.committed(shard, state.lease.holds()).is_ok()
@@ -230,7 +230,7 @@ impl Task {
                 });
                 match result.await {
                     Ok(Ok(_)) => break,
-                    Ok(Err(Error::Unavailable(_))) => sleep(PAUSE).await,
+                    Ok(Err(Error::Unavailable(_))) => sleep(RETRY_BACKOFF).await,
                     _ => return Ok(()),
                 }
             }
@@ -240,12 +240,12 @@ impl Task {
 }
 
 /// Passes `records` to the applier for one time slice. The core feeds the remaining records again.
-fn take_turn(mut applier: Box<Applier>, records: Vec<Record>) -> io::Result<Box<Applier>> {
+fn run_time_slice(mut applier: Box<Applier>, records: Vec<Record>) -> io::Result<Box<Applier>> {
     let mut began = None;
     applier.take(
         records
             .into_iter()
-            .take_while(|_| began.get_or_insert_with(Instant::now).elapsed() < TURN),
+            .take_while(|_| began.get_or_insert_with(Instant::now).elapsed() < TIME_SLICE),
     )?;
     Ok(applier)
 }
@@ -298,7 +298,7 @@ impl Broker {
         read: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Result<T, Error> {
         let (reply, result) = oneshot::channel();
-        let answer = move |applier: &Applier| {
+        let callback = move |applier: &Applier| {
             let machine: &dyn Any = &*applier.machine;
             if !reply.is_closed() {
                 let _ = reply.send(catch_unwind(AssertUnwindSafe(|| {
@@ -306,9 +306,9 @@ impl Broker {
                 })));
             }
         };
-        let queued = self.0.requests.reads.ask(move |state| {
+        let queued = self.0.requests.reads.call(move |state| {
             let end = state.core.read_barrier(shard, state.lease.holds())?;
-            state.wait_for_machine(shard, end, answer);
+            state.wait_for_machine(shard, end, callback);
             Ok(())
         });
         self.with_leader(shard, queued.await?).await?;

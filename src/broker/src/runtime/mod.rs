@@ -55,7 +55,7 @@ struct Handle {
     requests: requests::Requests,
     meters: Arc<Mutex<metrics::Meters>>,
     /// The permits to check whether a connection comes from another broker. `None` unless the port is shared.
-    trials: Option<Arc<Semaphore>>,
+    peek_permits: Option<Arc<Semaphore>>,
     /// A channel that closes once the builder's servers are to finish their requests; see [`Broker::stopping`].
     serving: watch::Receiver<()>,
     connections: mpsc::Sender<std::net::TcpStream>,
@@ -123,7 +123,7 @@ impl Broker {
             .0
             .requests
             .reads
-            .ask(move |state| state.core.committed(shard, state.lease.holds()));
+            .call(move |state| state.core.committed(shard, state.lease.holds()));
         self.with_leader(shard, offsets.await?).await
     }
 
@@ -141,7 +141,7 @@ impl Broker {
             (is_at_end && !state.core.is_sealed(shard))
                 .then(|| state.readers.entry(shard).or_default().subscribe())
         };
-        while let Ok(Some(mut advanced)) = self.0.requests.reads.ask(subscribe).await {
+        while let Ok(Some(mut advanced)) = self.0.requests.reads.call(subscribe).await {
             let _ = advanced.changed().await;
         }
     }
@@ -172,7 +172,7 @@ impl Broker {
     /// A concurrent append is committed before the seal, or is refused. A cancelled call may still seal the shard.
     ///
     /// # Errors
-    /// [`Error::NotLeader`] on any other broker. A refusal of the center is [`Error::Invalid`] or
+    /// [`Error::NotLeader`] on any other broker. A rejection by the center is [`Error::Invalid`] or
     /// [`Error::Unavailable`], with its reason. After [`Error::OutcomeUnknown`], [`Broker::view`] will show whether
     /// the shard was replaced.
     pub async fn roll(&self, shard: ShardId) -> Result<Option<u32>, Error> {

@@ -122,9 +122,9 @@ impl Options {
     /// Sets the handler for broadcasts, which gets their id, subject and payload. The handler may block.
     pub fn on_broadcast(
         mut self,
-        answer: impl Fn(u64, &str, &str) -> Result<String, String> + Send + Sync + 'static,
+        handler: impl Fn(u64, &str, &str) -> Result<String, String> + Send + Sync + 'static,
     ) -> Options {
-        self.on_broadcast = Some(Arc::new(answer));
+        self.on_broadcast = Some(Arc::new(handler));
         self
     }
 

@@ -41,10 +41,10 @@ const PING_TIME: Duration = Duration::from_secs(4);
 /// The timeout of a leader's ping, which is long because the ping queues behind records. It only cleans up dead
 /// connections, since the follower is the side that reconnects.
 const LEADER_PING_TIME: Duration = Duration::from_secs(60);
-const RECONNECT_PAUSE_MIN: Duration = Duration::from_millis(25);
-const RECONNECT_PAUSE_MAX: Duration = Duration::from_secs(2);
+const RECONNECT_BACKOFF_MIN: Duration = Duration::from_millis(25);
+const RECONNECT_BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// How long a follower does without the bulk lane after failing to open it.
-const BULK_PAUSE: Duration = Duration::from_secs(60);
+const BULK_BACKOFF: Duration = Duration::from_secs(60);
 /// The least time between two warnings about one leader.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a leader must be unreachable before a warning. A dead leader is fenced sooner, which needs no warning.
@@ -278,7 +278,7 @@ impl Upstreams {
 
 /// Replicates from one leader, and reconnects with a backoff after each failure.
 async fn follow(driver: Arc<Driver>, leader: Upstream) -> Infallible {
-    let mut pause = RECONNECT_PAUSE_MIN;
+    let mut backoff = RECONNECT_BACKOFF_MIN;
     let mut connected = Instant::now();
     let mut next_warning = connected;
     let mut bulk_due = connected;
@@ -292,15 +292,15 @@ async fn follow(driver: Arc<Driver>, leader: Upstream) -> Infallible {
                     error = follow_bulk(&driver, &leader, &mut bulk_due) => error,
                 };
                 connected = Instant::now();
-                if connected > began + RECONNECT_PAUSE_MAX {
-                    pause = RECONNECT_PAUSE_MIN;
+                if connected > began + RECONNECT_BACKOFF_MAX {
+                    backoff = RECONNECT_BACKOFF_MIN;
                 }
                 (error, true)
             }
             Err(error) => (error, connected.elapsed() > WARNING_DELAY),
         };
-        sleep(pause).await;
-        pause = RECONNECT_PAUSE_MAX.min(2 * pause);
+        sleep(backoff).await;
+        backoff = RECONNECT_BACKOFF_MAX.min(2 * backoff);
         if is_notable && Instant::now() >= next_warning {
             next_warning = Instant::now() + WARNING_INTERVAL;
             let mut cause: &dyn std::error::Error = &*error;
@@ -330,7 +330,7 @@ async fn follow_bulk(driver: &Arc<Driver>, leader: &Upstream, due: &mut Instant)
         // The leader may count on the bulk lane by now. Returning the error reconnects the main lane, which resets
         // that.
         Err(error) => {
-            *due = Instant::now() + BULK_PAUSE;
+            *due = Instant::now() + BULK_BACKOFF;
             error
         }
     }

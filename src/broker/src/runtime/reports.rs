@@ -35,15 +35,15 @@ const STUCK_TIME: Duration = Duration::from_secs(10);
 /// The center's last rejection of a report, so that each new rejection is logged once. Other errors are not logged,
 /// because the heartbeats already warn if the center is unreachable.
 #[derive(Default)]
-struct Refusals(Option<placement_client::Error>);
+struct Rejections(Option<placement_client::Error>);
 
-impl Refusals {
+impl Rejections {
     fn check<T>(&mut self, subject: &str, result: Result<T, placement_client::Error>) -> Option<T> {
-        let refusal = result.as_ref().err().filter(|error| error.code().is_some());
-        if let Some(error) = refusal.filter(|_| refusal != self.0.as_ref()) {
+        let rejection = result.as_ref().err().filter(|error| error.code().is_some());
+        if let Some(error) = rejection.filter(|_| rejection != self.0.as_ref()) {
             log::warn!("cannot report {subject}: {error}");
         }
-        self.0 = refusal.cloned();
+        self.0 = rejection.cloned();
         result.ok()
     }
 }
@@ -56,25 +56,25 @@ pub(super) async fn states(
     reference: Arc<Mutex<clock::Reference>>,
 ) -> Result<Infallible, Error> {
     let mut reporter = session.shard_reporter();
-    let mut refusals = Refusals::default();
+    let mut rejections = Rejections::default();
     loop {
         let skew = reference.lock().skew();
-        let answer = timeout(
+        let response = timeout(
             STUCK_TIME,
-            calls.ask(move |state| (state.revision, state.core.status_with(skew))),
+            calls.call(move |state| (state.revision, state.core.status_with(skew))),
         )
         .await;
-        session.suspend_heartbeats(answer.is_err());
-        let Ok(answer) = answer else {
+        session.suspend_heartbeats(response.is_err());
+        let Ok(response) = response else {
             log::error!("the log has blocked for {STUCK_TIME:?}, so the broker gives up its lease");
             continue;
         };
-        let (revision, status) = answer?;
+        let (revision, status) = response?;
         let intervals = 1 + (status.shards.len() / STATES_PER_INTERVAL) as u32;
         reporter.set_copies(status.copies);
         let sent_ms = clock::unix_ms();
         let result = reporter.send(revision, status.shards).await;
-        if refusals.check("the shards", result).is_some() {
+        if rejections.check("the shards", result).is_some() {
             reference
                 .lock()
                 .compare(sent_ms..=clock::unix_ms(), reporter.center_time_ms());
@@ -89,14 +89,14 @@ pub(super) async fn offsets(
     session: Arc<Session>,
     broker: crate::Broker,
 ) -> Result<Infallible, Error> {
-    let mut refusals = Refusals::default();
+    let mut rejections = Rejections::default();
     let mut pause = LOGS_INTERVAL;
     let mut lookups = Vec::new();
     loop {
         sleep(pause).await;
-        let offsets = broker.0.control.ask(|state| state.core.offsets()).await?;
+        let offsets = broker.0.control.call(|state| state.core.offsets()).await?;
         let intervals = 1 + (offsets.len() / OFFSETS_PER_INTERVAL) as u32;
-        pause = match refusals.check(
+        pause = match rejections.check(
             "the offsets",
             session.report_offsets(offsets, &mut lookups).await,
         ) {
@@ -127,18 +127,18 @@ pub(super) async fn logs(
     calls: Calls,
     view: ClusterView,
 ) -> Result<Infallible, Error> {
-    let mut refusals = [Refusals::default(), Refusals::default()];
+    let mut rejections = [Rejections::default(), Rejections::default()];
     let mut logged = BTreeMap::new();
     loop {
         sleep(LOGS_INTERVAL).await;
         let (leaderless, strays) = calls
-            .ask(|state| (state.core.leaderless(), state.core.strays()))
+            .call(|state| (state.core.leaderless(), state.core.strays()))
             .await?;
-        refusals[0].check(
+        rejections[0].check(
             "the ends of logs",
             session.report_log_ends(&leaderless).await,
         );
-        let Some(removed) = refusals[1].check(
+        let Some(removed) = rejections[1].check(
             "the stray replicas",
             session.removed_replicas(&strays).await,
         ) else {
@@ -169,7 +169,7 @@ pub(super) async fn logs(
         }
         logged = kept;
         let deleted = calls
-            .ask(|state| {
+            .call(|state| {
                 removed
                     .into_iter()
                     .filter(|id| state.core.delete(*id))
@@ -190,7 +190,7 @@ pub(super) async fn load(
     directory: PathBuf,
 ) -> Result<Infallible, Error> {
     let mut reporter = session.load_reporter();
-    let mut refusals = Refusals::default();
+    let mut rejections = Rejections::default();
     let mut since = Instant::now();
     let mut cpu = cpu_time();
     loop {
@@ -202,7 +202,7 @@ pub(super) async fn load(
         let mut report = LoadReport::new(capacity);
         report.shards.extend(
             calls
-                .ask(move |state| state.core.take_loads(elapsed))
+                .call(move |state| state.core.take_loads(elapsed))
                 .await?,
         );
         let directory = directory.clone();
@@ -212,7 +212,7 @@ pub(super) async fn load(
         {
             Ok(report) => {
                 session.busy(totals(&report, busy_cores));
-                refusals.check("the load", reporter.send(&report).await);
+                rejections.check("the load", reporter.send(&report).await);
             }
             Err(error) => log::warn!("cannot measure the disk: {error}"),
         }

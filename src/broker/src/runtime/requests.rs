@@ -65,7 +65,7 @@ impl Requests {
         loop {
             let seek =
                 move |state: &mut State| state.core.seek(shard, from, time_ms, state.lease.holds());
-            let rest = self.reads.ask(seek).await??;
+            let rest = self.reads.call(seek).await??;
             if rest.is_empty() {
                 return Ok(rest.end);
             }
@@ -105,7 +105,7 @@ impl Requests {
                     .read_stored(shard, offset, bytes, state.lease.holds()),
             ),
         };
-        let (read, is_writing) = match self.reads.ask(start).await? {
+        let (read, is_writing) = match self.reads.call(start).await? {
             Start::Done(result) => return result,
             Start::OnDisk { read, synced } => (read, synced.elapsed() < WRITING_TIME),
         };
@@ -123,7 +123,7 @@ impl Requests {
             .await
             .map_err(|_| Unavailable::ReadAborted.error())?;
         self.reads
-            .ask(move |state| state.core.read_fetched(fetched, bytes, state.lease.holds()))
+            .call(move |state| state.core.read_fetched(fetched, bytes, state.lease.holds()))
             .await?
     }
 }

@@ -47,7 +47,7 @@ pub(super) async fn store(calls: Calls, directory: PathBuf) -> Result<Infallible
     loop {
         sleep(INTERVAL).await;
         let message = calls
-            .ask(|state| state.core.settings.encode_to_vec())
+            .call(|state| state.core.settings.encode_to_vec())
             .await?;
         if message != stored {
             let directory = directory.clone();

@@ -45,10 +45,10 @@ impl Exit {
         if self == Exit::Stop {
             return Ok(());
         }
-        let mut words = std::env::args_os();
+        let mut arguments = std::env::args_os();
         Err(Error::cannot("restart")(
-            std::process::Command::new(words.next().unwrap_or_default())
-                .args(words)
+            std::process::Command::new(arguments.next().unwrap_or_default())
+                .args(arguments)
                 .exec(),
         ))
     }
@@ -90,7 +90,7 @@ impl Broker {
         };
         let mut quiet_checks = 0;
         while quiet_checks < 2
-            && let Ok(is_awaited) = self.0.control.ask(is_awaited).await
+            && let Ok(is_awaited) = self.0.control.call(is_awaited).await
         {
             quiet_checks = if is_awaited { 0 } else { quiet_checks + 1 };
             sleep(LINGER / 2).await;
@@ -139,8 +139,9 @@ impl Running {
             .await
     }
 
-    /// Like [`Running::until_signal`], for a program that listens for the signals itself, as it must to handle one during
-    /// [`Broker::start`]. `signal` waits for the next one. A new listener would miss a signal that has come already.
+    /// Like [`Running::until_signal`], for a program that listens for the signals itself, as it must to handle one
+    /// during [`Broker::start`]. `signal` waits for the next signal. A new listener would miss a signal that has come
+    /// already.
     ///
     /// Errors and cancellation are those of [`Running::until_signal`].
     pub async fn until_each(self, signal: impl AsyncFnMut()) -> Result<Exit, Error> {
@@ -156,7 +157,7 @@ impl Running {
             reason = self.session.ended() => Err(Error::Fatal(format!("the registration has ended, so start the broker again: {reason}"))),
             ended = self.tasks.join_next() => Err(Error::Fatal(format!("a task of the broker has ended: {ended:?}"))),
             panic = panicked(&mut self.servers) => Err(Error::cannot("serve clients")(panic)),
-            exit = hand_over(&self.session, &self.restart, &mut stops, self.shutdown_timeout) => Ok(exit?),
+            exit = transfer_leadership(&self.session, &self.restart, &mut stops, self.shutdown_timeout) => Ok(exit?),
         };
         let finishing = async {
             if exit.is_ok() {
@@ -203,7 +204,7 @@ async fn panicked(servers: &mut JoinSet<()>) -> tokio::task::JoinError {
 }
 
 /// Waits for a signal or a rolling restart, and then has the center move the broker's leaderships within `limit`.
-async fn hand_over(
+async fn transfer_leadership(
     session: &Session,
     restart: &Notify,
     mut stops: impl Stream<Item = ()> + Unpin,

@@ -137,7 +137,7 @@ impl Applier {
                 Phase::Restoring
             };
         }
-        self.answer_waiters();
+        self.notify_waiters();
         let phase = self.cursor.phase;
         for record in records {
             let offset = self.cursor.next;
@@ -150,7 +150,7 @@ impl Applier {
             } else if phase == Phase::Applying {
                 self.apply(offset, record);
             }
-            self.answer_waiters();
+            self.notify_waiters();
             if self.cursor.phase != phase {
                 break;
             }
@@ -158,7 +158,7 @@ impl Applier {
         Ok(())
     }
 
-    fn answer_waiters(&mut self) {
+    fn notify_waiters(&mut self) {
         while self.cursor.phase == Phase::Applying
             && let Some(waiter) = self
                 .waiters

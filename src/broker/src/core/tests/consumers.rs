@@ -51,7 +51,7 @@ impl World {
         let index = self.random.below(MEMBERS as u64) as usize;
         let mut member = std::mem::take(&mut self.elastic.consumers.members[index]);
         match self.random.below(700) {
-            _ if self.elastic.is_calm => {}
+            _ if self.elastic.is_recovering => {}
             0 => member = Member::default(),
             1 => member.resumes_ms = self.now() + self.random.below(8_000),
             2..=3 => self.rewind(),

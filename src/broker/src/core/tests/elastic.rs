@@ -27,7 +27,7 @@ pub(super) struct Keys {
 #[derive(Default)]
 pub(super) struct Elastic {
     /// Whether the run has reached its recovery, in which no more shards change and no more faults occur.
-    pub(super) is_calm: bool,
+    pub(super) is_recovering: bool,
     pub(super) consumers: Consumers,
     /// The ancestors of each shard, derived from the key ranges alone. They include ancestors that only deleted shards
     /// connect.
@@ -105,7 +105,7 @@ impl World {
     }
 
     pub(super) fn step_elastic(&mut self) -> Checked {
-        if !self.elastic.is_calm && self.random.one_in(40) {
+        if !self.elastic.is_recovering && self.random.one_in(40) {
             self.change_shards();
         }
         for number in self.changed_shards() {
@@ -115,7 +115,7 @@ impl World {
                 .shard(shard_id(number))
                 .and_then(|shard| shard.leader);
             match (self.random.below(25), leader) {
-                _ if self.elastic.is_calm || self.pressure.lag_ms.is_some() => {}
+                _ if self.elastic.is_recovering || self.pressure.lag_ms.is_some() => {}
                 (0, Some(leader)) => self.crash(leader.node.0, self.now() + 1_000),
                 (1, _) => self.center.elect(),
                 _ => {}

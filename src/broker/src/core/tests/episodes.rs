@@ -87,17 +87,17 @@ impl World {
 }
 
 #[test]
-fn logs_that_cannot_repair_keep_their_records_while_each_is_damaged() {
-    assert_eq!(damage_every_basic_log(), Ok(()));
+fn logs_that_cannot_repair_keep_their_records_while_each_is_corrupt() {
+    assert_eq!(corrupt_every_basic_log(), Ok(()));
     MISTAKE.set(Some(Mistake::DiscardsDamagedLog));
     assert!(
-        damage_every_basic_log()
+        corrupt_every_basic_log()
             .unwrap_err()
             .contains("last good copy")
     );
 }
 
-fn damage_every_basic_log() -> Checked {
+fn corrupt_every_basic_log() -> Checked {
     let mut world = World::new(0);
     world.begin(2, None).unwrap();
     world.run(3_000).unwrap();

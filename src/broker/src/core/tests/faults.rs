@@ -259,7 +259,7 @@ impl World {
             machine.sync_ms = 0;
             machine.disk.0.lock().is_full = false;
         }
-        self.elastic.is_calm = true;
+        self.elastic.is_recovering = true;
         let ends = Vec::from_iter(
             (0..self.center.state().next_number(GROUP)).map(|shard| self.history.end(shard)),
         );

@@ -12,7 +12,7 @@ use super::world::{BROKERS, Process, SHARDS, World};
 use crate::batch::Content;
 use crate::cause::Unknown;
 use crate::core::{AppenderSlot, Payload};
-use crate::producer::window::{Remedy, Window};
+use crate::producer::window::{RetryDecision, Window};
 use crate::{Appended, Error, NewBatch, Sequence, ShardId};
 
 const PRODUCERS: u8 = 3;
@@ -237,9 +237,9 @@ impl World {
                 .window
                 .fail(error, later, self.route(client.key) == client.shard)
             {
-                Remedy::RepeatNow => {}
+                RetryDecision::RetryNow => {}
                 // Once in a hundred times, the batch's deadline counts as passed.
-                Remedy::RepeatLater if !self.random.one_in(100) => {}
+                RetryDecision::RetryLater if !self.random.one_in(100) => {}
                 _ => {
                     let remains = std::mem::replace(&mut client.window, self.new_window()).close();
                     client.waiting = remains.not_applied.into();
@@ -269,7 +269,7 @@ impl World {
         }
         let serial = self.next_serial();
         process.batches.appender.take_if(|_| self.random.one_in(10));
-        let (id, shard, turn) = process
+        let (id, shard, slot) = process
             .batches
             .appender
             .get_or_insert_with(|| (serial, self.pick_shard(), AppenderSlot::first()));
@@ -279,7 +279,7 @@ impl World {
             sequence: None,
             origin: Origin::Appender { id: *id, serial },
         };
-        let payload = Payload::Batch(NewBatch::new(&request.values).into(), Some(turn.take()));
+        let payload = Payload::Batch(NewBatch::new(&request.values).into(), Some(slot.take()));
         self.submit(process, payload, request)
     }
 
@@ -301,7 +301,7 @@ impl World {
         self.digest.add(self.now(), node, &result);
         match result {
             Ok(ticket) => drop(process.batches.by_ticket.insert(ticket, request)),
-            Err(error) => self.judge(process, request, Err(error))?,
+            Err(error) => self.check_result(process, request, Err(error))?,
         }
         Ok(())
     }
@@ -317,11 +317,11 @@ impl World {
             .by_ticket
             .remove(&ticket)
             .expect("one answer for each batch");
-        self.judge(process, request, result)
+        self.check_result(process, request, result)
     }
 
     /// Checks the result of a batch against the history, and passes it to the batch's sender.
-    fn judge(
+    fn check_result(
         &mut self,
         process: &mut Process,
         request: Request,
