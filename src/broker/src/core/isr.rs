@@ -5,6 +5,7 @@ use placement_client::broker::Broker;
 use placement_client::cluster::IsrMember;
 
 use super::leader::Leader;
+use super::leader::isr::{self, FollowerStatus, LeaderStatus, Listing};
 use super::pace::Wait;
 use super::progress::Progress;
 use super::replica::Replica;
@@ -221,22 +222,36 @@ impl Replica {
         self.commit(end.unwrap_or(0), shared);
     }
 
-    fn is_in_sync(&self, leader: &Leader, progress: &Progress, shared: &Shared) -> bool {
+    fn follower_status(
+        &self,
+        leader: &Leader,
+        progress: &Progress,
+        shared: &Shared,
+    ) -> FollowerStatus {
         let node = progress.member.node;
-        let lags = progress.lags(shared);
-        if self.shard.isr.contains(&node) {
-            return (!lags || self.keeps_silent_followers()) && !progress.position.is_failing;
-        }
+        let listing = if self.shard.isr.contains(&node) {
+            Listing::InIsr
+        } else if self.shard.replicas.contains(&node) {
+            Listing::OutOfSync
+        } else {
+            Listing::NotReplica
+        };
         let needed = if mistake!(AdmitsIncomplete) {
             0
         } else {
             self.committed.max(leader.inherited)
         };
-        // Below `min_isr` nothing is appended, so a follower that has hung would have every committed record.
-        !lags
-            && self.shard.replicas.contains(&node)
-            && progress.matched >= Some(needed)
-            && progress.may_join(shared)
+        FollowerStatus {
+            node,
+            listing,
+            is_lagging: progress.lags(shared),
+            is_complete: progress.matched >= Some(needed),
+            is_failing: progress.position.is_failing,
+            is_corrupt: progress.position.is_damaged,
+            is_slow: shared.is_outlier(node),
+            is_live: progress.is_live(shared),
+            is_stopping: shared.peer(node).is_stopping,
+        }
     }
 
     /// With a `min_isr` of 1, a follower that leaves the ISR can no longer be elected, although the fault may be this
@@ -259,32 +274,20 @@ impl Replica {
         if self.shard.recovering {
             return self.synced.map(|_| Subject::Recovered);
         }
-        let in_sync = || {
-            leader
-                .followers
-                .iter()
-                .filter(|progress| self.is_in_sync(leader, progress, shared))
+        let status = LeaderStatus {
+            min_isr: self.min_isr,
+            is_corrupt: self.damage.is_some(),
+            is_stopping: shared.peer(shared.me.node).is_stopping,
+            keeps_unresponsive_followers: self.keeps_silent_followers(),
         };
-        // A damaged follower still stores new records, so it stays if commits need it.
-        let spares_damaged = 1 + in_sync()
-            .filter(|progress| !progress.position.is_damaged)
-            .count()
-            >= self.min_isr
-            && self.damage.is_none();
-        let sound = || {
-            in_sync()
-                .filter(|progress| !(spares_damaged && progress.position.is_damaged))
-                .map(|progress| progress.member.node)
+        let followers = leader.followers.iter();
+        let followers = Vec::from_iter(
+            followers.map(|progress| self.follower_status(leader, progress, shared)),
+        );
+        let wanted = || {
+            isr::decide(status, &followers)
+                .filter_map(|(node, membership)| membership.is_member().then_some(node))
         };
-        // So does a slow one, and one that takes the place of a broker that stops.
-        let is_spared = |node: u32| {
-            shared.is_outlier(node) && {
-                let quick = sound()
-                    .filter(|other| !shared.is_outlier(*other) && !shared.peer(*other).is_stopping);
-                1 + quick.count() >= self.min_isr && !shared.peer(shared.me.node).is_stopping
-            }
-        };
-        let wanted = || sound().filter(|node| !is_spared(*node));
         if 1 + wanted().count() != self.shard.isr.len()
             || wanted().any(|node| !self.shard.isr.contains(&node))
             || !leader.proposals.doubtful.is_empty()

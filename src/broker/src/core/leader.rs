@@ -1,5 +1,7 @@
 //! A replica that leads: serves reads, and checks its followers' logs.
 
+pub(super) mod isr;
+
 use std::ops::Range;
 
 use placement_client::cluster::IsrMember;
