@@ -1,195 +1,22 @@
-//! Admits appends by bytes, so that a leader takes no more than its replicas' disks and links can store soon.
-//!
-//! Each broker of the ISR has a window, which follows its throughput. An append that does not fit waits in its shard's
-//! queue, and is refused as not applied if its turn does not come.
+//! A replica's side of admission.
 
-use std::collections::{BTreeMap, VecDeque};
-
-use bytes::Bytes;
-
-use super::batches::{AppenderSlot, Receipt};
+use super::batches::Receipt;
+use super::node::admission::{Append, Charge, Unstored};
 use super::replica::{PendingAppend, Replica};
-use super::{Core, Event, Key, RETRY_MS, Shared, key, mistake, transfer_ms};
+use super::{Context, Core, Event, Payload, RETRY_MS, key, mistake, transfer_ms};
 use crate::cause::{Unavailable, Unknown};
 use crate::storage::HEADER_BYTES;
-use crate::{APPEND_BYTES_MAX, Appended, Error, NewBatch, Record};
+use crate::{APPEND_BYTES_MAX, Appended, Error, Record};
 
-/// A window has the bytes that were stored in about this time.
-const WINDOW_MS: u64 = 750;
-const WINDOW_BYTES_MIN: u64 = 2 << 20;
-const WINDOW_BYTES_MAX: u64 = 32 << 20;
-/// The shards with at most this much in flight share a window of their own, so that busy ones cannot keep them out.
-const LIGHT_BYTES: u64 = 64 << 10;
-/// The others share this many.
-const HEAVY_WINDOWS: u64 = 2;
-const WAIT_MS: u64 = 2_000;
-/// A large append waits longer, so that it outlasts the smaller ones before it.
-const WAIT_BYTES_PER_MS: u64 = 1 << 10;
-/// Of all queues.
-const WAITING_BYTES_MAX: u64 = 128 << 20;
-/// Under overload, a long queue only costs memory.
-const OVERLOADED_BYTES_MAX: u64 = 32 << 20;
-/// The broker counts as overloaded for this long after it has refused an append.
-const OVERLOAD_MS: u64 = 10_000;
 /// An append waits for its commit this much longer than it takes a lagging follower to leave the ISR.
 const COMMIT_GRACE_MS: u64 = 5_000;
-
-/// The bytes that were stored lately, with exponential decay.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Throughput(u64);
-
-impl Throughput {
-    pub(super) fn add(&mut self, bytes: u64, took_ms: u64) {
-        self.0 += bytes * WINDOW_MS / took_ms.max(WINDOW_MS);
-    }
-
-    pub(super) fn decay(&mut self, elapsed_ms: u64) {
-        self.0 = self.0 * WINDOW_MS / (WINDOW_MS + elapsed_ms);
-    }
-
-    pub(super) fn window(self) -> u64 {
-        self.0.clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX)
-    }
-}
-
-#[derive(Default)]
-pub(super) struct Admission {
-    /// By broker, this one included.
-    backlogs: BTreeMap<u32, Backlog>,
-    queues: BTreeMap<Key, VecDeque<Append>>,
-    /// The keys of the queues, in the order in which they are served.
-    turns: VecDeque<Key>,
-    pub(super) waiting_bytes: u64,
-    overloaded_until_ms: u64,
-    /// Only an append that has timed out shortens the queues, or else their refusals would keep them short.
-    short_until_ms: u64,
-}
-
-/// What one broker has yet to store of the admitted appends.
-#[derive(Clone, Copy, Default)]
-struct Backlog {
-    bytes: u64,
-    light: u64,
-    heavy: u64,
-    stored: Throughput,
-}
-
-/// One shard's part of a [`Backlog`].
-#[derive(Clone, Copy, Default)]
-pub(super) struct Charge {
-    pub(super) node: u32,
-    pub(super) bytes: u64,
-    /// At most one window, so that a large record leaves room for other shards.
-    counted: u64,
-    since_ms: u64,
-}
-
-struct Append {
-    ticket: u64,
-    payload: Payload,
-    bytes: u64,
-    time_ms: u64,
-    deadline_ms: u64,
-}
-
-pub(crate) enum Payload {
-    Values(Vec<Bytes>),
-    Batch(Box<NewBatch>, Option<AppenderSlot>),
-}
-
-impl Payload {
-    /// 0 without a record.
-    pub(crate) fn bytes(&self) -> u64 {
-        match self {
-            Payload::Values(values) => values
-                .iter()
-                .map(|value| (HEADER_BYTES + value.len()) as u64)
-                .sum(),
-            Payload::Batch(batch, _) if batch.header.span == 0 => 0,
-            Payload::Batch(batch, _) => (HEADER_BYTES + batch.bytes.len()) as u64,
-        }
-    }
-}
-
-impl Backlog {
-    fn pool(&mut self, shard_bytes: u64) -> &mut u64 {
-        if shard_bytes <= LIGHT_BYTES {
-            &mut self.light
-        } else {
-            &mut self.heavy
-        }
-    }
-
-    /// The append itself may exceed the window, or else a large one would never fit.
-    fn has_room(self, shard_bytes: u64, append_bytes: u64) -> bool {
-        let window = self.stored.window();
-        if shard_bytes + append_bytes <= LIGHT_BYTES {
-            self.light < window
-        } else {
-            self.heavy + shard_bytes.saturating_sub(window) < HEAVY_WINDOWS * window
-        }
-    }
-}
-
-impl Admission {
-    fn backlog(&self, node: u32) -> Backlog {
-        self.backlogs.get(&node).copied().unwrap_or_default()
-    }
-
-    pub(super) fn backlog_bytes(&self, node: u32) -> u64 {
-        self.backlog(node).bytes
-    }
-
-    pub(super) fn is_overloaded(&self, now_ms: u64) -> bool {
-        now_ms < self.overloaded_until_ms
-    }
-
-    pub(super) fn tick(&mut self, elapsed_ms: u64, now_ms: u64, events: &mut Vec<Event>) {
-        for backlog in self.backlogs.values_mut() {
-            backlog.stored.decay(elapsed_ms);
-        }
-        for queue in self.queues.values_mut() {
-            for late in queue.iter().filter(|append| append.deadline_ms <= now_ms) {
-                self.waiting_bytes -= late.bytes;
-                self.short_until_ms = now_ms + OVERLOAD_MS;
-                self.overloaded_until_ms = now_ms + OVERLOAD_MS;
-                events.push(Event::Appended(
-                    late.ticket,
-                    Err(Unavailable::Overloaded.error()),
-                ));
-            }
-            queue.retain(|append| append.deadline_ms > now_ms);
-        }
-    }
-
-    fn enqueue(&mut self, key: Key, append: Append, now_ms: u64) -> Result<(), Error> {
-        let is_first = !self.queues.contains_key(&key);
-        let last = self.queues.get(&key).and_then(VecDeque::back);
-        let is_ordinary =
-            last.is_some_and(|last| append.bytes <= 2 * last.bytes.max(WINDOW_BYTES_MIN));
-        let limit = if now_ms < self.short_until_ms && is_ordinary {
-            OVERLOADED_BYTES_MAX
-        } else {
-            WAITING_BYTES_MAX
-        };
-        // Smaller appends thus cannot keep a larger one out.
-        if self.waiting_bytes >= limit + append.bytes {
-            self.overloaded_until_ms = now_ms + OVERLOAD_MS;
-            return Err(Unavailable::Overloaded.error());
-        }
-        self.waiting_bytes += append.bytes;
-        self.turns.extend(is_first.then_some(key));
-        self.queues.entry(key).or_default().push_back(append);
-        Ok(())
-    }
-}
 
 impl Replica {
     pub(super) fn append(
         &mut self,
         payload: Payload,
         time_ms: u64,
-        shared: &mut Shared,
+        context: &mut Context,
     ) -> Result<u64, Error> {
         let bytes = payload.bytes();
         if bytes == 0 || bytes > APPEND_BYTES_MAX as u64 {
@@ -198,24 +25,25 @@ impl Replica {
                  {HEADER_BYTES} more for each record"
             )));
         }
-        let ticket = shared.next_sequence();
+        let ticket = context.next_sequence();
         let append = Append {
             ticket,
             payload,
             bytes,
             time_ms,
-            deadline_ms: shared.now_ms + WAIT_MS + bytes / WAIT_BYTES_PER_MS,
+            received_ms: context.now_ms,
         };
-        let is_behind_others = shared.admission.queues.contains_key(&key(self.id));
-        if (is_behind_others || !self.has_room(&append, shared))
+        let is_behind_others = context.admission.has_queue(key(self.id));
+        if (is_behind_others || !self.has_room(&append, context))
             && self.check_writable().is_ok()
-            && !self.is_repeat(&append.payload, shared)
+            && !self.is_repeat(&append.payload, context)
         {
-            shared
+            context
                 .admission
-                .enqueue(key(self.id), append, shared.now_ms)?;
+                .enqueue(key(self.id), append)
+                .map_err(Unavailable::error)?;
         } else {
-            self.admit(append, shared)?;
+            self.admit(append, context)?;
         }
         Ok(ticket)
     }
@@ -235,32 +63,32 @@ impl Replica {
     }
 
     fn charge_of(&self, node: u32) -> Option<&Charge> {
-        self.charges.iter().find(|charge| charge.node == node)
+        self.charges.iter().find(|charge| charge.node() == node)
     }
 
-    fn has_room(&self, append: &Append, shared: &Shared) -> bool {
-        if matches!(append.payload, Payload::Batch(..)) && shared.awaits_center_clock() {
+    fn has_room(&self, append: &Append, context: &Context) -> bool {
+        if matches!(append.payload, Payload::Batch(..)) && context.clocks.awaits_center() {
             return false;
         }
         // A follower that never learns of this epoch could not take its records in a handover.
         let awaits_follower = self.leader.as_ref().is_some_and(|leader| {
-            shared.now_ms < leader.since_ms + RETRY_MS
+            context.now_ms < leader.since_ms + RETRY_MS
                 && self
                     .in_sync_followers()
                     .any(|progress| progress.matched.is_none())
         });
         let fits = self.shard.isr.iter().all(|node| {
-            let own = self.charge_of(*node).map_or(0, |charge| charge.bytes);
-            shared.admission.backlog(*node).has_room(own, append.bytes)
+            let own = self.charge_of(*node).map_or(0, |charge| charge.bytes());
+            context.admission.has_room(*node, own, append.bytes)
         });
         !awaits_follower && (fits || mistake!(AdmitsEverything))
     }
 
-    fn admit(&mut self, append: Append, shared: &mut Shared) -> Result<(), Error> {
+    fn admit(&mut self, append: Append, context: &mut Context) -> Result<(), Error> {
         self.check_leads()?;
         let mut payload = append.payload;
         if let Payload::Batch(batch, slot) = &mut payload
-            && let Some(first) = self.check_batch(batch.header, slot.as_ref(), shared)?
+            && let Some(first) = self.check_batch(batch.header, slot.as_ref(), context)?
         {
             self.await_repeat(
                 append.ticket,
@@ -269,14 +97,14 @@ impl Replica {
                     slot: slot.take(),
                 },
                 batch.header.span,
-                shared,
+                context,
             );
             return Ok(());
         }
         self.check_writable()?;
         let epoch = self.shard.leader_epoch;
         let first = self.tip.end;
-        let stamp = self.stamp(append.time_ms, &payload, shared);
+        let stamp = self.stamp(append.time_ms, &payload, context);
         let (records, receipt) = match payload {
             Payload::Values(values) => {
                 let record = |value| Record::new(epoch, stamp.retention_ms, value);
@@ -293,9 +121,9 @@ impl Replica {
                 )
             }
         };
-        self.write(&records, shared)?;
+        self.write(&records, context)?;
         self.traffic.requests += 1;
-        shared.totals.appended.add(&records);
+        context.totals.appended.add(&records);
         if let Some(leader) = &mut self.leader {
             leader.appended_bytes += append.bytes;
         }
@@ -305,36 +133,38 @@ impl Replica {
             receipt,
             offsets: first..self.tip.end,
             bytes: position..position + append.bytes,
-            admitted_ms: shared.now_ms,
+            admitted_ms: context.now_ms,
             grace_ms: transfer_ms(append.bytes),
         });
-        self.update_charges(shared);
-        self.wake_followers(shared);
+        self.update_charges(context);
+        self.wake_followers(context);
         Ok(())
     }
 
     /// Gives up the appends that have waited too long for their commit.
-    pub(super) fn tick_appends(&mut self, shared: &mut Shared) {
+    pub(super) fn tick_appends(&mut self, context: &mut Context) {
         // A deposed leader learns their outcome only by following the next one.
         if self.leader.is_none() && self.failure.is_some() {
-            self.abandon_appends(0, Unknown::DeposedAndFailing, shared);
+            self.abandon_appends(0, Unknown::DeposedAndFailing, context);
         }
         let backlogs = self
             .charges
             .iter()
-            .map(|charge| shared.admission.backlog_bytes(charge.node));
+            .map(|charge| context.admission.backlog_bytes(charge.node()));
         let grace_ms = transfer_ms(backlogs.max().unwrap_or(0));
         for append in &mut self.appends {
             append.grace_ms = append.grace_ms.max(grace_ms);
         }
         while let Some(late) = self.appends.pop_front_if(|append| {
-            shared.now_ms
-                >= append.admitted_ms + shared.patience_ms(append.grace_ms) + COMMIT_GRACE_MS
+            context.now_ms
+                >= append.admitted_ms + context.timeout_ms(append.grace_ms) + COMMIT_GRACE_MS
         }) {
             let error = Unknown::CommitTimedOut.error();
-            shared.events.push(Event::Appended(late.ticket, Err(error)));
+            context
+                .events
+                .push(Event::Appended(late.ticket, Err(error)));
         }
-        self.update_charges(shared);
+        self.update_charges(context);
     }
 
     /// The first of the appends that wait for a broker.
@@ -353,32 +183,22 @@ impl Replica {
         self.appends.get(count)
     }
 
-    pub(super) fn update_charges(&mut self, shared: &mut Shared) {
+    pub(super) fn update_charges(&mut self, context: &mut Context) {
         let end = self.appends.back().map_or(0, |last| last.bytes.end);
         for &node in self.shard.isr.iter().take_while(|_| end > 0) {
             if self.charge_of(node).is_none() {
-                self.charges.push(Charge {
-                    node,
-                    ..Charge::default()
-                });
+                self.charges.push(Charge::new(node));
             }
         }
         let mut charges = std::mem::take(&mut self.charges);
         charges.retain_mut(|charge| {
-            let first = self.first_unstored(charge.node, shared.me.node);
-            let bytes = first.map_or(0, |append| end - append.bytes.start);
-            let backlog = shared.admission.backlogs.entry(charge.node).or_default();
-            backlog.stored.add(
-                charge.bytes.saturating_sub(bytes),
-                shared.now_ms - charge.since_ms,
-            );
-            backlog.bytes = backlog.bytes + bytes - charge.bytes;
-            *backlog.pool(charge.bytes) -= charge.counted;
-            charge.bytes = bytes;
-            charge.counted = bytes.min(backlog.stored.window());
-            charge.since_ms = first.map_or(0, |append| append.admitted_ms);
-            *backlog.pool(bytes) += charge.counted;
-            bytes > 0
+            let first = self.first_unstored(charge.node(), context.me.node);
+            let unstored = first.map_or(Unstored::default(), |append| Unstored {
+                bytes: end - append.bytes.start,
+                since_ms: append.admitted_ms,
+            });
+            context.admission.recharge(charge, unstored, context.now_ms);
+            unstored.bytes > 0
         });
         self.charges = charges;
     }
@@ -387,29 +207,22 @@ impl Replica {
 impl Core {
     /// Admits the appends that fit now, and refuses those whose shard takes none. The shards take turns.
     pub(super) fn admit_waiting(&mut self) {
-        let shared = &mut self.shared;
-        let mut turns = std::mem::take(&mut shared.admission.turns);
-        let mut queues = std::mem::take(&mut shared.admission.queues);
+        let context = &mut self.context;
+        let mut turns = context.admission.take_turns();
         while let Some(key) = turns.pop_front() {
-            let queue = queues.get_mut(&key).filter(|queue| !queue.is_empty());
-            let Some((queue, replica)) = queue.zip(self.replicas.get_mut(&key)) else {
-                queues.remove(&key);
-                continue;
-            };
-            let is_due = |append: &mut Append| {
-                replica.check_writable().is_err() || replica.has_room(append, shared)
-            };
-            let Some(append) = queue.pop_front_if(is_due) else {
-                shared.admission.turns.push_back(key);
-                continue;
-            };
-            turns.push_back(key);
-            shared.admission.waiting_bytes -= append.bytes;
-            let ticket = append.ticket;
-            if let Err(error) = replica.admit(append, shared) {
-                shared.events.push(Event::Appended(ticket, Err(error)));
+            if let Some(replica) = self.replicas.get_mut(&key)
+                && let Some(next) = context.admission.peek(key)
+                && (replica.check_writable().is_err() || replica.has_room(next, context))
+                && let Some(append) = context.admission.dequeue(key)
+            {
+                turns.push_back(key);
+                let ticket = append.ticket;
+                if let Err(error) = replica.admit(append, context) {
+                    context.events.push(Event::Appended(ticket, Err(error)));
+                }
+            } else {
+                context.admission.end_turn(key);
             }
         }
-        shared.admission.queues = queues;
     }
 }

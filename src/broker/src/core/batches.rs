@@ -1,54 +1,15 @@
 //! Whether a leader appends a batch: once, in order, and only if all replicas can keep it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use super::admission::Payload;
 use super::condition::Warning;
 use super::progress::Progress;
 use super::replica::{PendingAppend, Replica};
-use super::{Event, Settings, Shared, mistake};
+use super::{AppenderSlot, Payload};
+use super::{Context, Event, Settings, mistake};
 use crate::batch::{Content, Header};
 use crate::cause::{Corruption, LacksBatches, Unavailable};
 use crate::{Appended, Error, ProducerTable, ShardId};
-
-/// A batch's place among those of one appender. Dropping it before its commit refuses all later ones.
-pub(crate) struct AppenderSlot {
-    index: u64,
-    first_failed: Arc<AtomicU64>,
-}
-
-impl AppenderSlot {
-    pub(crate) fn first() -> AppenderSlot {
-        AppenderSlot {
-            index: 0,
-            first_failed: Arc::new(u64::MAX.into()),
-        }
-    }
-
-    /// Returns this slot, and becomes the next.
-    pub(crate) fn take(&mut self) -> AppenderSlot {
-        let next = AppenderSlot {
-            index: self.index + 1,
-            first_failed: Arc::clone(&self.first_failed),
-        };
-        std::mem::replace(self, next)
-    }
-
-    pub(crate) fn follows_failure(&self) -> bool {
-        self.first_failed.load(Relaxed) < self.index
-    }
-
-    fn succeed(mut self) {
-        self.index = u64::MAX;
-    }
-}
-
-impl Drop for AppenderSlot {
-    fn drop(&mut self) {
-        self.first_failed.fetch_min(self.index, Relaxed);
-    }
-}
 
 /// What a batch returns once it is committed.
 pub(super) struct Receipt {
@@ -66,10 +27,10 @@ impl PendingAppend {
     }
 }
 
-impl Shared {
+impl Context {
     /// The table for a log that starts over at `offset`.
     pub(super) fn producers_at(&self, id: ShardId, offset: u64) -> Option<ProducerTable> {
-        let mut table = Arc::unwrap_or_clone(self.log.producers(id).filter(|_| offset > 0)?);
+        let mut table = Arc::unwrap_or_clone(self.storage.producers(id).filter(|_| offset > 0)?);
         table.truncate(offset);
         table.missing = 0;
         Some(table)
@@ -78,26 +39,32 @@ impl Shared {
 
 impl Progress {
     /// Such a follower is sent nothing, so it neither ends a copy nor joins the ISR.
-    pub(super) fn is_excluded(&self, id: ShardId, shared: &Shared) -> bool {
-        self.lacks_batches && shared.log.producers(id).is_some() && !mistake!(SendsBatchesToAnyLog)
+    pub(super) fn is_excluded(&self, id: ShardId, context: &Context) -> bool {
+        self.lacks_batches
+            && context.storage.producers(id).is_some()
+            && !mistake!(SendsBatchesToAnyLog)
     }
 }
 
 impl Replica {
-    pub(super) fn check_support(&self, settings: &Settings, shared: &Shared) -> Result<(), Error> {
-        if !shared.log.keeps_batches() {
+    pub(super) fn check_support(
+        &self,
+        settings: &Settings,
+        context: &Context,
+    ) -> Result<(), Error> {
+        if !context.storage.keeps_batches() {
             return Err(Error::Invalid(
                 LacksBatches {
-                    node: shared.me.node,
+                    node: context.me.node,
                 }
                 .to_string(),
             ));
         }
         let others = self.shard.replicas.iter().chain(&self.shard.learners);
-        for node in others.filter(|node| **node != shared.me.node) {
+        for node in others.filter(|node| **node != context.me.node) {
             let reason = match settings.keeps_batches.get(node) {
                 Some(true) => continue,
-                _ if shared.log.producers(self.id).is_some() => break,
+                _ if context.storage.producers(self.id).is_some() => break,
                 Some(false) => Unavailable::LacksBatches(LacksBatches { node: *node }),
                 None => Unavailable::BatchSupportUnknown { node: *node },
             };
@@ -106,10 +73,10 @@ impl Replica {
         Ok(())
     }
 
-    pub(super) fn excluded_follower(&self, shared: &Shared) -> Option<Warning> {
+    pub(super) fn excluded_follower(&self, context: &Context) -> Option<Warning> {
         let excluded = self
             .followers()
-            .filter(|progress| progress.is_excluded(self.id, shared));
+            .filter(|progress| progress.is_excluded(self.id, context));
         let node = excluded
             .map(|progress| progress.member.node)
             .find(|node| self.has_replica_on(*node))?;
@@ -117,31 +84,31 @@ impl Replica {
     }
 
     /// Has a follower copied anew if records that it had lost have expired before a repair could add them to its table.
-    pub(super) fn check_table(&mut self, shared: &mut Shared) {
+    pub(super) fn check_table(&mut self, context: &mut Context) {
         let others = self
             .shard
             .isr
             .iter()
-            .filter(|node| **node != shared.me.node);
+            .filter(|node| **node != context.me.node);
         if self.doubts_table
             && self.follower.is_some()
             && self.damage.is_none()
             && others.count() >= self.min_isr
         {
             self.doubts_table = false;
-            if shared
-                .log
+            if context
+                .storage
                 .producers(self.id)
                 .is_some_and(|table| table.missing > 0)
             {
-                self.note_damage(Corruption::IncompleteProducerTable, shared);
+                self.note_damage(Corruption::IncompleteProducerTable, context);
             }
         }
     }
 
     /// A repeat adds no load, so it need not wait for admission.
-    pub(super) fn is_repeat(&self, payload: &Payload, shared: &Shared) -> bool {
-        matches!(payload, Payload::Batch(batch, None) if matches!(self.check_batch(batch.header, None, shared), Ok(Some(_))))
+    pub(super) fn is_repeat(&self, payload: &Payload, context: &Context) -> bool {
+        matches!(payload, Payload::Batch(batch, None) if matches!(self.check_batch(batch.header, None, context), Ok(Some(_))))
     }
 
     /// The first result if the batch is a repeat.
@@ -149,7 +116,7 @@ impl Replica {
         &self,
         header: Header,
         slot: Option<&AppenderSlot>,
-        shared: &Shared,
+        context: &Context,
     ) -> Result<Option<Appended>, Error> {
         if slot.is_some_and(AppenderSlot::follows_failure) && !mistake!(GoesOnAfterFailure) {
             return Err(Unavailable::EarlierBatchFailed.error());
@@ -163,11 +130,11 @@ impl Replica {
         if self.sealed_end().is_some() && mistake!(AnswersSealedFirst) {
             return Err(Error::Sealed);
         }
-        let table = shared.log.producers(self.id).unwrap_or_default();
+        let table = context.storage.producers(self.id).unwrap_or_default();
         match table.check(sequence, header.span.into()) {
             Ok(Some(first)) => Ok(Some(first)),
             // After a loss in its write-ahead log, the table lacks the damaged records too.
-            _ if self.awaits_patch(shared.now_ms) => Err(Unavailable::Repairing.error()),
+            _ if self.awaits_patch(context.now_ms) => Err(Unavailable::Repairing.error()),
             Ok(None) | Err(Error::OutOfSequence(_)) if self.sealed_end().is_some() => {
                 Err(Error::Sealed)
             }
@@ -183,7 +150,7 @@ impl Replica {
         ticket: u64,
         receipt: Receipt,
         span: u32,
-        shared: &mut Shared,
+        context: &mut Context,
     ) {
         let offsets = receipt.appended.offset..receipt.appended.offset + u64::from(span);
         let is_committed = offsets.end <= self.committed || mistake!(AcknowledgesRepeatEarly);
@@ -199,11 +166,11 @@ impl Replica {
             offsets,
             bytes: position..position,
             // Appends time out in their order.
-            admitted_ms: next.map_or(shared.now_ms, |next| next.admitted_ms),
+            admitted_ms: next.map_or(context.now_ms, |next| next.admitted_ms),
             grace_ms: 0,
         };
         if is_committed {
-            shared.events.push(repeat.into_event());
+            context.events.push(repeat.into_event());
         } else {
             self.appends.insert(index, repeat);
         }
@@ -211,11 +178,17 @@ impl Replica {
 
     /// Where the batch with this offset begins. Only a batch that diverges from the leader's log is ever cut, so the
     /// rest of an unreadable one goes with the next truncation.
-    pub(super) fn batch_start(&self, offset: u64, shared: &mut Shared) -> u64 {
-        let may_be_batch =
-            (self.start..self.tip.end).contains(&offset) && shared.log.producers(self.id).is_some();
-        let header =
-            may_be_batch.then(|| shared.log.read(self.id, offset, 1).ok()?.first()?.header());
+    pub(super) fn batch_start(&self, offset: u64, context: &mut Context) -> u64 {
+        let may_be_batch = (self.start..self.tip.end).contains(&offset)
+            && context.storage.producers(self.id).is_some();
+        let header = may_be_batch.then(|| {
+            context
+                .storage
+                .read(self.id, offset, 1)
+                .ok()?
+                .first()?
+                .header()
+        });
         header.flatten().map_or(offset, |header| header.offset)
     }
 }

@@ -4,9 +4,9 @@ use placement_client::cluster::IsrMember;
 
 use super::copies::Intake;
 use super::message::{Kind, Position, Update};
-use super::outbox::Queue;
+use super::node::outbox::Queue;
 use super::replica::{Replica, Tip};
-use super::{Link, RETRY_MS, Shared};
+use super::{Context, Link, RETRY_MS};
 use crate::storage::numbered;
 use crate::{Error, ProducerTable, Record};
 
@@ -35,33 +35,35 @@ pub(super) enum LeaderStart {
 }
 
 impl Replica {
-    pub(super) fn tell_leader(&self, shared: &mut Shared) {
+    pub(super) fn tell_leader(&self, context: &mut Context) {
         if self.follower.is_some() {
-            shared.queue(Link::ToLeader(self.shard.leader), self.id, Queue::Main);
+            context
+                .outboxes
+                .queue(Link::ToLeader(self.shard.leader), self.id, Queue::Main);
         }
     }
 
     /// Has the leader go on from this replica's position, whatever it has sent before.
-    pub(super) fn ask_leader(&mut self, shared: &mut Shared) {
+    pub(super) fn ask_leader(&mut self, context: &mut Context) {
         let Some(follower) = &mut self.follower else {
             return;
         };
         follower.is_answered = false;
-        follower.asked_ms = shared.now_ms;
-        self.tell_leader(shared);
+        follower.asked_ms = context.now_ms;
+        self.tell_leader(context);
     }
 
-    pub(super) fn tick_follower(&mut self, shared: &mut Shared) {
+    pub(super) fn tick_follower(&mut self, context: &mut Context) {
         if let Some(follower) = &self.follower
             && (!follower.is_answered || self.needs_copy())
-            && shared.now_ms >= follower.asked_ms + RETRY_MS
+            && context.now_ms >= follower.asked_ms + RETRY_MS
         {
-            self.ask_leader(shared);
+            self.ask_leader(context);
         }
     }
 
-    pub(super) fn next_position(&mut self, leader: u32, shared: &mut Shared) -> Option<Position> {
-        let is_damaged = self.needs_copy();
+    pub(super) fn next_position(&mut self, leader: u32, context: &mut Context) -> Option<Position> {
+        let is_corrupt = self.needs_copy();
         let follower = self
             .follower
             .as_mut()
@@ -78,21 +80,29 @@ impl Replica {
         Some(Position {
             shard: self.id,
             leader_epoch: self.shard.leader_epoch,
-            sequence: shared.next_sequence(),
+            sequence: context.next_sequence(),
             end: synced.end,
             last_epoch: synced.epoch,
-            needs_answer: !follower.is_answered || refetch_from.is_some(),
+            needs_response: !follower.is_answered || refetch_from.is_some(),
             is_failing: self.failure.is_some(),
-            is_damaged,
-            credit: shared.copies.is_limited().then_some(follower.intake.credit),
+            is_corrupt,
+            credit: context
+                .copy_rate
+                .is_limited()
+                .then_some(follower.intake.credit),
         })
     }
 
-    pub(super) fn receive_update(&mut self, from: IsrMember, update: Update, shared: &mut Shared) {
+    pub(super) fn receive_update(
+        &mut self,
+        from: IsrMember,
+        update: Update,
+        context: &mut Context,
+    ) {
         if (from.node, from.epoch) != (self.shard.leader, self.shard.leader_node_epoch) {
             return;
         }
-        self.learn_epoch(update.leader_epoch, shared);
+        self.learn_epoch(update.leader_epoch, context);
         let is_current = update.leader_epoch == self.shard.leader_epoch;
         let Some(follower) = self.follower.as_mut().filter(|_| is_current) else {
             return;
@@ -107,27 +117,27 @@ impl Replica {
         match Kind::try_from(update.kind) {
             Ok(kind @ (Kind::Records | Kind::Probe)) => {
                 follower.is_answered = true;
-                if self.shard.learners.contains(&shared.me.node) {
-                    follower.intake.record(&update, shared);
+                if self.shard.learners.contains(&context.me.node) {
+                    follower.intake.record(&update, context);
                 }
                 if is_refetched {
-                    self.apply_patch(update.begin, &update.records, shared);
+                    self.apply_patch(update.begin, &update.records, context);
                 }
                 if kind == Kind::Probe || is_refetched {
-                    self.tell_leader(shared);
+                    self.tell_leader(context);
                 }
-                self.extend(update, shared);
+                self.extend(update, context);
             }
             Ok(kind @ (Kind::Truncate | Kind::Restart))
-                if update.answers > follower.outdated && update.begin == self.tip.end =>
+                if update.responds_to > follower.outdated && update.begin == self.tip.end =>
             {
-                follower.outdated = shared.sequence;
+                follower.outdated = context.last_sequence();
                 let cut = match kind {
                     // The logs may diverge even earlier, which the next position shows.
                     Kind::Truncate => self
-                        .end_of_epoch(update.epoch, shared)
-                        .and_then(|end| self.truncate(end.min(update.offset), shared)),
-                    _ => self.start_over(&update, shared),
+                        .end_of_epoch(update.epoch, context)
+                        .and_then(|end| self.truncate(end.min(update.offset), context)),
+                    _ => self.start_over(&update, context),
                 };
                 if cut.is_ok() {
                     if self.tip.end < update.begin {
@@ -135,33 +145,33 @@ impl Replica {
                             "removed the offsets {}..{} to match broker {}",
                             self.tip.end, update.begin, from.node
                         );
-                        shared.events.push(super::Event::Warning(self.id, text));
+                        context.events.push(super::Event::Warning(self.id, text));
                     }
-                    self.ask_leader(shared);
+                    self.ask_leader(context);
                 }
             }
-            Ok(Kind::Ask) => self.ask_leader(shared),
+            Ok(Kind::RequestPosition) => self.ask_leader(context),
             // The damaged records have expired on the leader.
             Ok(Kind::Restart) if is_refetched => {
-                self.delete_before(update.offset, shared);
-                self.ask_leader(shared);
+                self.delete_before(update.offset, context);
+                self.ask_leader(context);
             }
             Ok(Kind::Truncate | Kind::Restart) | Err(_) => {}
         }
         if has_start_moved {
-            self.follow_start(shared);
+            self.follow_start(context);
         }
     }
 
-    fn start_over(&mut self, update: &Update, shared: &mut Shared) -> Result<(), Error> {
+    fn start_over(&mut self, update: &Update, context: &mut Context) -> Result<(), Error> {
         let decoded = update.producers.as_deref().map(ProducerTable::decode);
-        let producers = self.access(shared, |_, _| decoded.transpose())?;
-        self.restart(update.offset, producers, shared)
+        let producers = self.access(context, |_, _| decoded.transpose())?;
+        self.restart(update.offset, producers, context)
     }
 
-    fn extend(&mut self, update: Update, shared: &mut Shared) {
+    fn extend(&mut self, update: Update, context: &mut Context) {
         if update.begin > self.tip.end {
-            return self.ask_leader(shared);
+            return self.ask_leader(context);
         }
         let mut records = Vec::from_iter(update.records.into_iter().map(Record::from));
         let known = numbered(update.begin, &records)
@@ -174,12 +184,12 @@ impl Replica {
             .and_then(Record::header)
             .is_some_and(|first| first.offset < self.tip.end)
         {
-            let _ = self.restart(0, None, shared);
-            return self.ask_leader(shared);
+            let _ = self.restart(0, None, context);
+            return self.ask_leader(context);
         }
-        if records.is_empty() || self.write(&records, shared).is_ok() {
-            shared.totals.replicated.add(&records);
-            self.commit(update.committed.min(self.tip.end), shared);
+        if records.is_empty() || self.write(&records, context).is_ok() {
+            context.totals.replicated.add(&records);
+            self.commit(update.committed.min(self.tip.end), context);
         }
     }
 }

@@ -6,7 +6,7 @@
 use placement_client::cluster::{Lineage, Shard};
 
 use super::replica::Replica;
-use super::{Core, Event, Shared, key, mistake};
+use super::{Context, Core, Event, key, mistake};
 
 /// An older append is held up by a fault, which must not keep the shard from its next leader.
 const HANDOVER_MS: u64 = 10_000;
@@ -28,7 +28,7 @@ impl Replica {
         &mut self,
         next: &Shard,
         lineage: Option<&Lineage>,
-        shared: &mut Shared,
+        context: &mut Context,
     ) -> bool {
         let epochs = next.leader_epoch.saturating_sub(self.shard.leader_epoch);
         if next.leader != 0 || epochs == 0 || mistake!(StepsDownAtOnce) {
@@ -37,7 +37,7 @@ impl Replica {
         let since_ms = self
             .handover
             .as_ref()
-            .map_or(shared.now_ms, |known| known.since_ms);
+            .map_or(context.now_ms, |known| known.since_ms);
         self.handover = Some(Box::new(Handover {
             next: next.clone(),
             lineage: lineage.cloned(),
@@ -45,62 +45,62 @@ impl Replica {
         }));
         if self.leader.is_some() {
             // A replica that was removed or fenced meanwhile would never respond.
-            if epochs <= EPOCHS_MAX && next.isr.contains(&shared.me.node) {
+            if epochs <= EPOCHS_MAX && next.isr.contains(&context.me.node) {
                 self.shard.isr.clone_from(&next.isr);
                 self.shard.elr.clone_from(&next.elr);
             }
-            shared
+            context
                 .resigning
                 .entry(key(self.id))
-                .or_insert(shared.revision);
-            shared.events.push(Event::Advanced(self.id));
+                .or_insert(context.revision);
+            context.events.push(Event::Advanced(self.id));
         }
-        self.is_handing_over(shared)
+        self.is_handing_over(context)
     }
 
-    fn is_handing_over(&self, shared: &Shared) -> bool {
+    fn is_handing_over(&self, context: &Context) -> bool {
         let Some(handover) = &self.handover else {
             return false;
         };
         if self.leader.is_none() {
-            let old = shared.peer(self.shard.leader);
+            let old = context.peer(self.shard.leader);
             // Without an ISR, the center needs the final end of this log.
             let may_wait = !handover.next.isr.is_empty()
-                || old.is_stopping && shared.now_ms < handover.since_ms + HANDOVER_MS;
+                || old.is_stopping && context.now_ms < handover.since_ms + HANDOVER_MS;
             return self.follower.is_some()
                 && old.is_live
                 && old.epoch == self.shard.leader_node_epoch
                 && may_wait;
         }
         let is_in_time = self.appends.front().is_some_and(|oldest| {
-            shared.now_ms < oldest.admitted_ms + HANDOVER_MS + oldest.grace_ms
+            context.now_ms < oldest.admitted_ms + HANDOVER_MS + oldest.grace_ms
         });
         is_in_time
             && self.failure.is_none()
-            && shared.peer(shared.me.node).is_live
+            && context.peer(context.me.node).is_live
             && self.in_sync_followers().all(|progress| {
                 let node = progress.member.node;
-                !shared.contacts.is_outdated(node)
-                    && shared.contacts.silent_ms(node) < SILENCE_MS
+                !context.contacts.is_outdated(node)
+                    && context.contacts.unresponsive_ms(node) < SILENCE_MS
                     && !progress.position.is_failing
             })
     }
 
-    pub(super) fn tick_handover(&mut self, shared: &mut Shared) {
-        if !self.is_handing_over(shared)
+    pub(super) fn tick_handover(&mut self, context: &mut Context) {
+        if !self.is_handing_over(context)
             && let Some(handover) = self.handover.take()
         {
-            self.take_up(&handover.next, handover.lineage.as_ref(), shared);
+            self.take_up(&handover.next, handover.lineage.as_ref(), context);
         }
     }
 
-    pub(super) fn end_handover(&mut self, shared: &mut Shared) {
+    pub(super) fn end_handover(&mut self, context: &mut Context) {
         self.handover = None;
-        shared.resigning.remove(&key(self.id));
+        context.resigning.remove(&key(self.id));
     }
 
     /// Enters the old leader's last epoch, if only the other end of a link has seen that layout.
-    pub(super) fn learn_epoch(&mut self, epoch: u64, shared: &mut Shared) {
+    pub(super) fn learn_epoch(&mut self, epoch: u64, context: &mut Context) {
         if let Some(Handover { next, .. }) = self.handover.as_deref()
             && (self.shard.leader_epoch + 1..next.leader_epoch).contains(&epoch)
             && (self.leader.is_none() || epoch + 1 == next.leader_epoch)
@@ -109,9 +109,9 @@ impl Replica {
             self.shard.elr.clone_from(&next.elr);
             self.shard.replicas.clone_from(&next.replicas);
             self.shard.leader_epoch = epoch;
-            shared.has_lost_peers = true;
-            self.begin_epoch(shared);
-            self.lead(shared);
+            context.has_lost_peers = true;
+            self.begin_epoch(context);
+            self.lead(context);
         }
     }
 }
@@ -119,8 +119,8 @@ impl Replica {
 impl Core {
     /// The revision to report as applied. It is behind the layout while a deposed leader commits its last appends.
     pub fn applied_revision(&self) -> u64 {
-        let held = self.shared.resigning.values().min();
-        *held.unwrap_or(&self.shared.revision)
+        let held = self.context.resigning.values().min();
+        *held.unwrap_or(&self.context.revision)
     }
 
     /// The brokers that this one follows. In a handover, the layout no longer shows them as leaders.
@@ -133,7 +133,7 @@ impl Core {
 
     /// Whether an append, here or on a leader, may still be waiting for this broker.
     pub(crate) fn is_awaited(&self) -> bool {
-        self.shared.admission.waiting_bytes > 0
+        self.context.admission.waiting_bytes() > 0
             || self.replicas.values().any(|replica| {
                 let is_needed =
                     replica.handover.is_some() || replica.shard.isr.len() < replica.min_isr;

@@ -6,15 +6,15 @@ use super::replica::Replica;
 impl Core {
     pub(super) fn assert_invariants(&self) {
         self.replicas.values().for_each(Replica::assert_invariants);
-        for key in self.shared.resigning.keys() {
+        for key in self.context.resigning.keys() {
             let replica = &self.replicas[key];
             assert!(replica.leader.is_some() && replica.handover.is_some());
         }
         let charges = Vec::from_iter(self.replicas.values().flat_map(|replica| &replica.charges));
-        for node in self.shared.peers.keys() {
-            let own = charges.iter().filter(|charge| charge.node == *node);
-            let bytes: u64 = own.map(|charge| charge.bytes).sum();
-            assert_eq!(bytes, self.shared.admission.backlog_bytes(*node));
+        for node in self.context.peers.keys() {
+            let own = charges.iter().filter(|charge| charge.node() == *node);
+            let bytes: u64 = own.map(|charge| charge.bytes()).sum();
+            assert_eq!(bytes, self.context.admission.backlog_bytes(*node));
         }
     }
 }

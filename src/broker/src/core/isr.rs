@@ -1,16 +1,14 @@
 //! The leader's commit offset, and its reports to the center on who is in sync.
 
-use placement_client::Outcome;
-use placement_client::broker::Broker;
 use placement_client::cluster::IsrMember;
 
 use super::leader::Leader;
 use super::leader::isr::{self, FollowerStatus, LeaderStatus, Listing};
-use super::pace::Wait;
+use super::node::slowness::Wait;
 use super::progress::Progress;
 use super::replica::Replica;
-use super::{Event, RETRY_MS, SLOW_FACTOR, Shared, mistake};
-use crate::ShardId;
+use super::report::{Report, Subject, Verdict};
+use super::{Context, Event, RETRY_MS, SLOW_FACTOR, mistake};
 
 /// Commits wait for a follower outside the ISR that is at most this far behind. Under steady load, one with a slower
 /// disk would otherwise never have all committed records, and so never join.
@@ -24,81 +22,6 @@ const CAUGHT_UP_MS: u64 = 1_000;
 /// The pause after a proposal without a response. A center below data format 4 cannot void it, so it gets this time to
 /// take effect.
 const DOUBT_MS: u64 = 2_000;
-
-/// A leader's request to the center.
-#[derive(Clone, Debug)]
-pub struct Report {
-    pub(super) shard: ShardId,
-    pub(super) leader_epoch: u64,
-    pub(super) shard_epoch: u64,
-    pub(super) subject: Subject,
-}
-
-#[derive(Clone, Debug)]
-pub(super) enum Subject {
-    Isr(Vec<IsrMember>),
-    CaughtUp(IsrMember),
-    /// With the end.
-    Sealed(u64),
-    /// If the descendants hold this many bytes.
-    Expired(u64),
-    Recovered,
-}
-
-/// The center's response to a [`Report`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Verdict {
-    /// It took effect. For an ISR, this is the new shard epoch.
-    Accepted(u64),
-    /// It was refused or not sent.
-    NotApplied,
-    /// It may take effect at any time.
-    Unknown,
-}
-
-impl Report {
-    /// Sends the report, at most once.
-    pub async fn send(&self, broker: &Broker) -> Verdict {
-        let Report {
-            shard,
-            leader_epoch,
-            shard_epoch,
-            ..
-        } = *self;
-        if !broker.lease().is_exclusive() {
-            return Verdict::NotApplied;
-        }
-        let result = match &self.subject {
-            Subject::Isr(isr) => {
-                broker
-                    .replace_isr(shard, leader_epoch, shard_epoch, isr.clone())
-                    .await
-            }
-            Subject::CaughtUp(learner) => broker
-                .report_replica(shard, leader_epoch, *learner)
-                .await
-                .map(|()| 0),
-            Subject::Sealed(end) => broker
-                .seal_shard(shard, leader_epoch, shard_epoch, *end)
-                .await
-                .map(|()| 0),
-            Subject::Expired(bytes) => broker
-                .expire_shard(shard, leader_epoch, *bytes)
-                .await
-                .map(|()| 0),
-            Subject::Recovered => broker
-                .report_recovered(shard, leader_epoch)
-                .await
-                .map(|()| 0),
-        };
-        match result.map_err(|error| error.outcome()) {
-            Ok(shard_epoch) => Verdict::Accepted(shard_epoch),
-            Err(Outcome::NotApplied) => Verdict::NotApplied,
-            Err(Outcome::Unknown) => Verdict::Unknown,
-        }
-    }
-}
 
 #[derive(Default)]
 pub(super) struct Proposals {
@@ -122,7 +45,7 @@ impl Proposals {
 
 impl Replica {
     /// How long the leader and its quickest follower besides `node` take to store a record.
-    fn usual_ms(&self, node: u32, shared: &Shared) -> u64 {
+    fn usual_ms(&self, node: u32, context: &Context) -> u64 {
         let others = self
             .in_sync_followers()
             .filter(|progress| progress.member.node != node);
@@ -130,40 +53,39 @@ impl Replica {
             progress
                 .last_wait
                 .map_or(0, Wait::took_ms)
-                .max(progress.behind_ms(shared.now_ms))
+                .max(progress.behind_ms(context.now_ms))
         });
-        waits.min().unwrap_or(0).max(shared.syncs.last_ms)
+        waits.min().unwrap_or(0).max(context.syncs.last_ms())
     }
 
-    pub(super) fn compare_wait(&self, node: u32, wait: Wait, grace_ms: u64, shared: &mut Shared) {
+    pub(super) fn compare_wait(&self, node: u32, wait: Wait, grace_ms: u64, context: &mut Context) {
         // A follower that catches up takes long for a good reason.
-        if self.shard.isr.contains(&node) || shared.contacts.is_slow(node, shared.now_ms) {
+        if self.shard.isr.contains(&node) || context.contacts.is_slow(node, context.now_ms) {
             let limit_ms =
-                NEAR_MS.max(OUTLIER_FACTOR * self.usual_ms(node, shared)) + grace_ms / SLOW_FACTOR;
-            shared.contacts.note_wait(node, wait, limit_ms);
+                NEAR_MS.max(OUTLIER_FACTOR * self.usual_ms(node, context)) + grace_ms / SLOW_FACTOR;
+            context.contacts.record_wait(node, wait, limit_ms);
         }
     }
 
-    fn is_near(&self, progress: &Progress, least_ms: u64, shared: &Shared) -> bool {
+    fn is_near(&self, progress: &Progress, least_ms: u64, context: &Context) -> bool {
         let limit_ms =
-            (NEAR_FACTOR * self.usual_ms(progress.member.node, shared)).min(shared.lag_ms);
-        progress.is_within(limit_ms.max(least_ms), shared.now_ms)
+            (NEAR_FACTOR * self.usual_ms(progress.member.node, context)).min(context.lag_ms);
+        progress.is_within(limit_ms.max(least_ms), context.now_ms)
     }
 
     /// Whether commits wait for a follower outside the ISR, so that it can join.
-    fn is_joining(&self, progress: &Progress, shared: &Shared) -> bool {
+    fn is_joining(&self, progress: &Progress, context: &Context) -> bool {
         let node = progress.member.node;
-        let is_wanted = if shared.is_outlier(node) {
+        let is_wanted = if context.is_outlier(node) {
             let staying = self
                 .in_sync_followers()
-                .filter(|other| other.may_join(shared));
-            let is_needed =
-                1 + staying.count() < self.min_isr || shared.peer(shared.me.node).is_stopping;
-            is_needed && progress.is_within(shared.lag_ms, shared.now_ms)
+                .filter(|other| other.may_join(context));
+            let is_needed = 1 + staying.count() < self.min_isr || context.is_stopping();
+            is_needed && progress.is_within(context.lag_ms, context.now_ms)
         } else {
-            self.is_near(progress, NEAR_MS, shared)
+            self.is_near(progress, NEAR_MS, context)
         };
-        is_wanted && self.shard.replicas.contains(&node) && progress.may_join(shared)
+        is_wanted && self.shard.replicas.contains(&node) && progress.may_join(context)
     }
 
     /// Whether the center may have a replica in the ISR, and so may elect it.
@@ -177,7 +99,7 @@ impl Replica {
 
     /// Below `min_isr`, the center can elect only the in-sync and the eligible replicas, so what all of them have is
     /// committed. A new leader thus serves reads even if its followers' disks are too full to rejoin the ISR.
-    fn commit_with_eligible(&mut self, shared: &mut Shared) -> Option<()> {
+    fn commit_with_eligible(&mut self, context: &mut Context) -> Option<()> {
         let mut end = self.synced.map(|tip| tip.end);
         let leader = self.leader.as_ref()?;
         let mut earlier_commit_max = leader.earlier_commit_max;
@@ -185,7 +107,7 @@ impl Replica {
             let node = progress.member.node;
             if self.shard.elr.contains(&node) {
                 // A broker that has lost data is no longer eligible by the time that it is live again.
-                let matched = progress.matched.filter(|_| progress.is_live(shared));
+                let matched = progress.matched.filter(|_| progress.is_live(context));
                 earlier_commit_max = earlier_commit_max.min(matched.unwrap_or(u64::MAX));
                 end = end.min(matched);
             } else if self.counts_on(node) {
@@ -194,12 +116,12 @@ impl Replica {
         }
         self.leader.as_mut()?.earlier_commit_max = earlier_commit_max;
         if self.shard.isr.len() + self.shard.elr.len() >= self.min_isr {
-            self.commit(end?, shared);
+            self.commit(end?, context);
         }
         Some(())
     }
 
-    pub(super) fn advance_commit(&mut self, shared: &mut Shared) {
+    pub(super) fn advance_commit(&mut self, context: &mut Context) {
         let Some(leader) = self
             .leader
             .as_ref()
@@ -209,24 +131,24 @@ impl Replica {
         };
         if self.shard.isr.len() < self.min_isr && !mistake!(CommitsBelowMinIsr) {
             if !mistake!(ForgetsCommit) {
-                self.commit_with_eligible(shared);
+                self.commit_with_eligible(context);
             }
             return;
         }
         let awaited = leader.followers.iter().filter(|progress| {
-            self.counts_on(progress.member.node) || self.is_joining(progress, shared)
+            self.counts_on(progress.member.node) || self.is_joining(progress, context)
         });
         let end = awaited
             .map(|progress| progress.matched)
             .fold(self.synced.map(|tip| tip.end), Ord::min);
-        self.commit(end.unwrap_or(0), shared);
+        self.commit(end.unwrap_or(0), context);
     }
 
     fn follower_status(
         &self,
         leader: &Leader,
         progress: &Progress,
-        shared: &Shared,
+        context: &Context,
     ) -> FollowerStatus {
         let node = progress.member.node;
         let listing = if self.shard.isr.contains(&node) {
@@ -244,13 +166,13 @@ impl Replica {
         FollowerStatus {
             node,
             listing,
-            is_lagging: progress.lags(shared),
+            is_lagging: progress.lags(context),
             is_complete: progress.matched >= Some(needed),
             is_failing: progress.position.is_failing,
-            is_corrupt: progress.position.is_damaged,
-            is_slow: shared.is_outlier(node),
-            is_live: progress.is_live(shared),
-            is_stopping: shared.peer(node).is_stopping,
+            is_corrupt: progress.position.is_corrupt,
+            is_slow: context.is_outlier(node),
+            is_live: progress.is_live(context),
+            is_stopping: context.peer(node).is_stopping,
         }
     }
 
@@ -270,19 +192,19 @@ impl Replica {
             && !is_sealing
     }
 
-    fn due_subject(&self, leader: &Leader, shared: &Shared) -> Option<Subject> {
+    fn due_subject(&self, leader: &Leader, context: &Context) -> Option<Subject> {
         if self.shard.recovering {
             return self.synced.map(|_| Subject::Recovered);
         }
         let status = LeaderStatus {
             min_isr: self.min_isr,
             is_corrupt: self.damage.is_some(),
-            is_stopping: shared.peer(shared.me.node).is_stopping,
+            is_stopping: context.is_stopping(),
             keeps_unresponsive_followers: self.keeps_silent_followers(),
         };
         let followers = leader.followers.iter();
         let followers = Vec::from_iter(
-            followers.map(|progress| self.follower_status(leader, progress, shared)),
+            followers.map(|progress| self.follower_status(leader, progress, context)),
         );
         let wanted = || {
             isr::decide(status, &followers)
@@ -294,37 +216,37 @@ impl Replica {
         {
             let members = wanted().map(|node| IsrMember {
                 node,
-                epoch: shared.peer(node).epoch,
+                epoch: context.peer(node).epoch,
             });
-            return Some(Subject::Isr(members.chain([shared.me]).collect()));
+            return Some(Subject::Isr(members.chain([context.me]).collect()));
         }
         let caught_up = leader.followers.iter().find(|progress| {
             self.shard.learners.contains(&progress.member.node)
-                && self.is_near(progress, CAUGHT_UP_MS, shared)
-                && progress.may_join(shared)
-                && !shared.copies.is_paused
+                && self.is_near(progress, CAUGHT_UP_MS, context)
+                && progress.may_join(context)
+                && !context.copy_rate.is_paused()
         });
-        self.due_seal(leader, shared)
+        self.due_seal(leader, context)
             .or(caught_up.map(|learner| Subject::CaughtUp(learner.member)))
     }
 
     /// Makes the report that is due, if any. A shard has one in flight at a time.
-    pub(super) fn report(&mut self, shared: &mut Shared) -> Option<()> {
+    pub(super) fn report(&mut self, context: &mut Context) -> Option<()> {
         let leader = self.leader.as_ref().filter(|leader| {
             self.handover.is_none()
                 && !leader.proposals.is_in_flight
-                && leader.proposals.next_ms <= shared.now_ms
+                && leader.proposals.next_ms <= context.now_ms
         })?;
-        let subject = self.due_subject(leader, shared)?;
+        let subject = self.due_subject(leader, context)?;
         if let Subject::Expired(_) = subject {
-            self.leader.as_mut()?.expiry_ms = shared.now_ms + super::sealing::EXPIRY_INTERVAL_MS;
+            self.leader.as_mut()?.expiry_ms = context.now_ms + super::sealing::EXPIRY_INTERVAL_MS;
         }
         let proposals = &mut self.leader.as_mut()?.proposals;
         proposals.is_in_flight = true;
         if let Subject::Isr(members) = &subject {
             proposals.proposed = members.iter().map(|member| member.node).collect();
         }
-        shared.events.push(Event::Report(Report {
+        context.events.push(Event::Report(Report {
             shard: self.id,
             leader_epoch: self.shard.leader_epoch,
             shard_epoch: self.shard.shard_epoch,
@@ -333,7 +255,7 @@ impl Replica {
         Some(())
     }
 
-    pub(super) fn resolve(&mut self, report: &Report, verdict: Verdict, shared: &mut Shared) {
+    pub(super) fn resolve(&mut self, report: &Report, verdict: Verdict, context: &mut Context) {
         let Some(leader) = self
             .leader
             .as_mut()
@@ -351,7 +273,7 @@ impl Replica {
             (Verdict::Accepted(shard_epoch), Subject::Isr(_)) => {
                 proposals.settle();
                 let text = format!("the ISR is {proposed:?}, and was {:?}", self.shard.isr);
-                shared.events.push(Event::Notice(self.id, text));
+                context.events.push(Event::Notice(self.id, text));
                 self.shard.isr = proposed;
                 // Unknown until the layout shows this shard epoch.
                 self.shard.elr.clear();
@@ -360,10 +282,10 @@ impl Replica {
             (Verdict::Unknown, Subject::Isr(_)) if !mistake!(ForgetsUnansweredProposal) => {
                 proposals.doubtful.retain(|node| !proposed.contains(node));
                 proposals.doubtful.extend(proposed);
-                proposals.next_ms = shared.now_ms + DOUBT_MS;
+                proposals.next_ms = context.now_ms + DOUBT_MS;
             }
-            _ => proposals.next_ms = shared.now_ms + RETRY_MS,
+            _ => proposals.next_ms = context.now_ms + RETRY_MS,
         }
-        self.advance_commit(shared);
+        self.advance_commit(context);
     }
 }

@@ -8,14 +8,14 @@ use placement_client::cluster::IsrMember;
 
 use super::isr::Proposals;
 use super::message::{Kind, Position};
-use super::outbox::Queue;
-use super::pace::Wait;
+use super::node::outbox::Queue;
+use super::node::reads::Fetched;
+use super::node::slowness::Wait;
 use super::progress::{Answer, Progress, Sent};
-use super::reads::Fetched;
 use super::repair::Verification;
 use super::replica::{Replica, UNREADABLE};
 use super::times::LastTimes;
-use super::{Batch, Link, RETRY_MS, Shared, mistake};
+use super::{Batch, Context, Link, RETRY_MS, mistake};
 use crate::Error;
 use crate::cause::Unavailable;
 use crate::storage::{bytes_of, end_of};
@@ -78,7 +78,7 @@ impl Replica {
     }
 
     /// Takes up a new shard epoch.
-    pub(super) fn lead(&mut self, shared: &mut Shared) {
+    pub(super) fn lead(&mut self, context: &mut Context) {
         let Some(leader) = &mut self.leader else {
             return;
         };
@@ -100,7 +100,7 @@ impl Replica {
             .chain(&self.shard.learners)
             .copied()
         {
-            if node != shared.me.node
+            if node != context.me.node
                 && leader
                     .followers
                     .iter()
@@ -109,44 +109,48 @@ impl Replica {
                 leader.followers.push(Progress::new(node));
             }
         }
-        self.wake_followers(shared);
-        self.advance_commit(shared);
-        self.report(shared);
+        self.wake_followers(context);
+        self.advance_commit(context);
+        self.report(context);
     }
 
-    pub(super) fn wake_followers(&mut self, shared: &mut Shared) {
+    pub(super) fn wake_followers(&mut self, context: &mut Context) {
         let Some(leader) = &mut self.leader else {
             return;
         };
         for progress in &mut leader.followers {
             let node = progress.member.node;
             if progress.matched < Some(self.tip.end) {
-                progress.pursue(self.tip.end, shared);
+                progress.pursue(self.tip.end, context);
             }
             if progress.answer.is_some() {
-                shared.queue(Link::ToFollower(node), self.id, Queue::Main);
+                context
+                    .outboxes
+                    .queue(Link::ToFollower(node), self.id, Queue::Main);
             } else if progress.matched.is_some() && progress.sent.end < self.tip.end {
-                let queue = progress.queue(self.shard.isr.contains(&node), shared);
-                shared.queue(Link::ToFollower(node), self.id, queue);
+                let queue = progress.queue(self.shard.isr.contains(&node), context);
+                context
+                    .outboxes
+                    .queue(Link::ToFollower(node), self.id, queue);
             }
         }
     }
 
-    pub(super) fn tick_leader(&mut self, shared: &mut Shared) {
+    pub(super) fn tick_leader(&mut self, context: &mut Context) {
         let Some(leader) = &mut self.leader else {
             return;
         };
         for progress in &mut leader.followers {
-            if progress.goal.is_none() && shared.contacts.take_probe(progress.member.node) {
-                progress.pursue(self.tip.end, shared);
+            if progress.goal.is_none() && context.contacts.take_probe(progress.member.node) {
+                progress.pursue(self.tip.end, context);
             }
             if progress.answer.is_some() {
                 continue;
             }
             let is_overdue =
-                progress.goal.is_some() && shared.now_ms >= progress.sent.time_ms + RETRY_MS;
+                progress.goal.is_some() && context.now_ms >= progress.sent.time_ms + RETRY_MS;
             let kind = match progress.matched {
-                None if is_overdue => Kind::Ask,
+                None if is_overdue => Kind::RequestPosition,
                 Some(_) if is_overdue => Kind::Probe,
                 Some(matched) if progress.sent.committed < self.committed.min(matched) => {
                     Kind::Records
@@ -155,10 +159,12 @@ impl Replica {
                 _ => continue,
             };
             progress.answer = Some(Answer::of(kind));
-            shared.queue(Link::ToFollower(progress.member.node), self.id, Queue::Main);
+            context
+                .outboxes
+                .queue(Link::ToFollower(progress.member.node), self.id, Queue::Main);
         }
-        self.advance_commit(shared);
-        self.report(shared);
+        self.advance_commit(context);
+        self.report(context);
     }
 
     pub(super) fn committed_offsets(&self) -> Result<Range<u64>, Error> {
@@ -175,7 +181,7 @@ impl Replica {
         offset: u64,
         bytes: usize,
         fetched: Option<Fetched>,
-        shared: &mut Shared,
+        context: &mut Context,
     ) -> Result<Batch, Error> {
         let committed = if offset < self.committed {
             self.start..self.committed
@@ -191,9 +197,9 @@ impl Replica {
         } else {
             committed.end
         };
-        let records = self.read(offset..end, bytes, fetched, shared)?;
+        let records = self.read(offset..end, bytes, fetched, context)?;
         self.traffic.bytes_out += bytes_of(&records);
-        shared.totals.read.add(&records);
+        context.totals.read.add(&records);
         Ok(Batch {
             is_last: self.sealed_end() == Some(end_of(offset, &records)),
             records,
@@ -206,14 +212,14 @@ impl Replica {
         from: IsrMember,
         position: Position,
         keeps_batches: bool,
-        shared: &mut Shared,
+        context: &mut Context,
     ) -> Option<()> {
         self.leader.as_ref()?;
-        self.learn_epoch(position.leader_epoch, shared);
+        self.learn_epoch(position.leader_epoch, context);
         // Nothing is sent to a registration that the layout does not show yet.
         let is_current = position.leader_epoch == self.shard.leader_epoch
-            && from.epoch == shared.peer(from.node).epoch;
-        let may_restart = position.is_damaged && self.may_discard_log(from.node);
+            && from.epoch == context.peer(from.node).epoch;
+        let may_restart = position.is_corrupt && self.may_discard_log(from.node);
         let offsets = self.start..=self.tip.end;
         let progress = self.progress(from.node).filter(|known| {
             is_current
@@ -225,9 +231,9 @@ impl Replica {
                 .is_some_and(|matched| matched <= position.end)
             && offsets.contains(&position.end);
         progress.is_restart_pending =
-            may_restart || progress.is_restart_pending && position.is_damaged;
+            may_restart || progress.is_restart_pending && position.is_corrupt;
         progress.lacks_batches = !keeps_batches;
-        let correction = if progress.is_excluded(position.shard, shared) {
+        let correction = if progress.is_excluded(position.shard, context) {
             Err(Error::Unavailable(
                 "the follower cannot keep batches".to_owned(),
             ))
@@ -236,7 +242,7 @@ impl Replica {
         } else if is_known {
             Ok(None)
         } else {
-            self.check_log(from.node, &position, shared)
+            self.check_log(from.node, &position, context)
         };
 
         let progress = self.progress(from.node)?;
@@ -244,7 +250,7 @@ impl Replica {
         progress.position = position;
         let end = progress.position.end;
         if let Ok(None) = correction {
-            if !is_known || progress.position.needs_answer {
+            if !is_known || progress.position.needs_response {
                 progress.sent = Sent::default();
                 progress.answer = Some(Answer::of(Kind::Records));
             }
@@ -255,22 +261,22 @@ impl Replica {
             {
                 let wait = Wait {
                     began_ms: goal.since_ms,
-                    ended_ms: shared.now_ms,
+                    ended_ms: context.now_ms,
                 };
                 progress.last_wait = Some(wait);
                 if is_known {
-                    self.compare_wait(from.node, wait, goal.grace_ms, shared);
+                    self.compare_wait(from.node, wait, goal.grace_ms, context);
                 }
             }
         } else {
             progress.matched = None;
             progress.answer = correction.ok().flatten();
         }
-        self.update_charges(shared);
-        self.wake_followers(shared);
-        self.advance_commit(shared);
+        self.update_charges(context);
+        self.wake_followers(context);
+        self.advance_commit(context);
         if !self.shard.isr.contains(&from.node) || !self.is_open() {
-            self.report(shared);
+            self.report(context);
         }
         Some(())
     }
@@ -287,7 +293,7 @@ impl Replica {
         &mut self,
         node: u32,
         position: &Position,
-        shared: &mut Shared,
+        context: &mut Context,
     ) -> Result<Option<Answer>, Error> {
         if !self.counts_on(node) && !self.shard.elr.contains(&node) {
             if self.restoring().is_some() {
@@ -299,12 +305,12 @@ impl Replica {
             let inherited = self.leader.as_ref().map_or(0, |leader| leader.inherited);
             if position.last_epoch == 0
                 && position.end > self.start.max(inherited)
-                && shared.log.producers(self.id).is_some()
+                && context.storage.producers(self.id).is_some()
             {
                 return Ok(Some(self.restart_answer()));
             }
         }
-        self.find_divergence(position, shared)
+        self.find_divergence(position, context)
     }
 
     /// What a follower has to remove; `None` if its log is a prefix of this one. Each offset is written once per epoch,
@@ -312,7 +318,7 @@ impl Replica {
     fn find_divergence(
         &mut self,
         position: &Position,
-        shared: &mut Shared,
+        context: &mut Context,
     ) -> Result<Option<Answer>, Error> {
         let Position {
             end, last_epoch, ..
@@ -326,18 +332,18 @@ impl Replica {
         if is_within
             && (last_epoch == 0
                 || mistake!(SkipsTruncation)
-                || end > self.start && self.epoch_at(end - 1, shared)? == last_epoch)
+                || end > self.start && self.epoch_at(end - 1, context)? == last_epoch)
         {
             return Ok(None);
         }
         let offset = self
-            .end_of_epoch(last_epoch, shared)?
+            .end_of_epoch(last_epoch, context)?
             .min(end.saturating_sub(1));
         Ok(Some(if offset > self.start {
             Answer {
                 kind: Kind::Truncate,
                 offset,
-                epoch: self.epoch_at(offset - 1, shared)?,
+                epoch: self.epoch_at(offset - 1, context)?,
             }
         } else {
             self.restart_answer()

@@ -2,9 +2,9 @@
 //! snapshot has replaced.
 
 use super::condition::Warning;
-use super::reads::{Fetched, Read, Reader};
+use super::node::reads::{Fetched, Read, Reader};
 use super::replica::Replica;
-use super::{Core, Event, Shared, key, led};
+use super::{Context, Core, Event, key, led};
 use crate::cause::{MachineFault, Unavailable};
 use crate::state_machine::{Cursor, Phase};
 use crate::{Error, Record, ShardId};
@@ -41,19 +41,19 @@ pub(crate) enum Feed {
 
 impl Replica {
     /// Also if this program has no state machine for it.
-    pub(super) fn has_state(&self, shared: &Shared) -> bool {
+    pub(super) fn has_state(&self, context: &Context) -> bool {
         self.machine.is_some()
-            || shared
-                .log
+            || context
+                .storage
                 .producers(self.id)
                 .is_some_and(|table| table.has_state)
     }
 
-    pub(super) fn discard_state(&mut self, shared: &mut Shared) {
+    pub(super) fn discard_state(&mut self, context: &mut Context) {
         if let Some(machine) = &mut self.machine {
             machine.is_current = false;
             machine.cursor = Cursor::default();
-            shared.events.push(Event::Advanced(self.id));
+            context.events.push(Event::Advanced(self.id));
         }
     }
 
@@ -78,12 +78,12 @@ impl Replica {
             .is_some_and(|cursor| cursor.next == self.tip.end)
     }
 
-    fn needed_by_followers(&self, shared: &Shared) -> Option<u64> {
+    fn needed_by_followers(&self, context: &Context) -> Option<u64> {
         let behind = self.followers().filter(|progress| {
-            self.has_replica_on(progress.member.node) && progress.is_live(shared)
+            self.has_replica_on(progress.member.node) && progress.is_live(context)
         });
         let needed = behind.map(|progress| progress.matched.unwrap_or(0)).min()?;
-        (shared.log.extent(self.id).bytes < KEPT_BYTES_MAX).then_some(needed)
+        (context.storage.extent(self.id).bytes < KEPT_BYTES_MAX).then_some(needed)
     }
 
     fn is_machine_behind(&self) -> bool {
@@ -135,7 +135,7 @@ impl Core {
     pub(crate) fn fail_machine(&mut self, id: ShardId, cause: MachineFault) -> Option<()> {
         let machine = self.replicas.get_mut(&key(id))?.machine.as_mut()?;
         if machine.failure.replace(cause.clone()).is_none() {
-            self.shared
+            self.context
                 .events
                 .push(Event::Warning(id, cause.to_string()));
         }
@@ -156,7 +156,7 @@ impl Core {
         cursor: &mut Cursor,
         mut fetched: Option<Fetched>,
     ) -> Feed {
-        let shared = &mut self.shared;
+        let context = &mut self.context;
         let Some(replica) = self.replicas.get_mut(&key(id)) else {
             return Feed::End;
         };
@@ -168,8 +168,8 @@ impl Core {
             fetched = None;
         }
         machine.cursor = *cursor;
-        let needed = replica.needed_by_followers(shared).unwrap_or(u64::MAX);
-        replica.delete_before(cursor.snapshot.min(needed), shared);
+        let needed = replica.needed_by_followers(context).unwrap_or(u64::MAX);
+        replica.delete_before(cursor.snapshot.min(needed), context);
         if fetched.is_none() {
             machine.readable = replica.committed;
         }
@@ -183,15 +183,15 @@ impl Core {
         let feed = if fetched.is_none()
             && !offsets.is_empty()
             && let Some(read) =
-                replica.start_read(Reader::Client, offsets.start, FEED_BYTES, shared)
+                replica.start_read(Reader::Client, offsets.start, FEED_BYTES, context)
         {
             Feed::Fetch(read)
         } else {
             replica
-                .read(offsets, FEED_BYTES, fetched, shared)
+                .read(offsets, FEED_BYTES, fetched, context)
                 .map_or(Feed::Unreadable, Feed::Records)
         };
-        if matches!(feed, Feed::Unreadable) && replica.has_lost_records(shared) {
+        if matches!(feed, Feed::Unreadable) && replica.has_lost_records(context) {
             machine.failure = Some(MachineFault::LostRecords);
         }
         replica.machine = Some(machine);

@@ -4,19 +4,24 @@ use bytes::Bytes;
 use placement_client::cluster::IsrMember;
 use prost::Message as _;
 
-use super::settings::RetentionSetting;
+use super::node::settings::RetentionSetting;
 use crate::storage::HEADER_BYTES;
 use crate::{Error, Record, ShardId};
 
-/// Of the protocol. Version 0.5.0 has 0. From 1 on, a follower stays with its leader during a handover.
+/// The version of this protocol. Release 0.5.0 has level 0. From level 1 on, a follower stays with its leader during a
+/// handover.
 pub(super) const LEVEL: u32 = 1;
+/// A message is full at this size, so that a copy delays the records behind it only briefly.
+pub(super) const MESSAGE_BYTES: u64 = 512 << 10;
+/// The part of a message that patches may take.
+pub(super) const PATCH_BYTES: u64 = MESSAGE_BYTES / 2;
 
-/// What one broker tells another about any number of shards.
+/// What one broker sends to another about any number of shards.
 #[derive(Clone, Debug)]
 pub struct Message(pub(crate) Envelope);
 
 impl Message {
-    /// Its bytes, which can be a few MiB more than [`APPEND_BYTES_MAX`](crate::APPEND_BYTES_MAX).
+    /// The message's bytes, which can be a few MiB more than [`APPEND_BYTES_MAX`](crate::APPEND_BYTES_MAX).
     pub fn encode(&self) -> Bytes {
         self.0.encode_to_vec().into()
     }
@@ -32,14 +37,14 @@ impl Message {
 /// The content of a [`Message`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Envelope {
-    /// Another registration of that broker ignores it.
+    /// The registration that the message is for. Any other registration of that broker ignores the message.
     #[prost(message, required, tag = "1")]
     pub(super) to: IsrMember,
     #[prost(message, repeated, tag = "2")]
     pub(super) positions: Vec<Position>,
     #[prost(message, repeated, tag = "3")]
     pub(super) updates: Vec<Update>,
-    /// A broker of version 0.5.0 ignores them.
+    /// A broker of version 0.5.0 ignores patches.
     #[prost(message, repeated, tag = "4")]
     pub(super) patches: Vec<Patch>,
     /// The sender's wall clock. Version 0.5.0 and a builder's own driver leave it out.
@@ -48,12 +53,12 @@ pub(crate) struct Envelope {
     /// The sender's [`LEVEL`].
     #[prost(uint32, tag = "6")]
     pub(super) level: u32,
-    /// Whether the sender's log does. Any other would take a batch for a single record.
+    /// Whether the sender's log can keep batches. Any other log would take a batch for a single record.
     #[prost(bool, tag = "7")]
     pub(super) keeps_batches: bool,
 }
 
-/// Asks for records that the sender cannot read, or supplies the first of them.
+/// A request for the records `begin..end`, which the sender cannot read, or a response with the first of them.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Patch {
     #[prost(message, required, tag = "1")]
@@ -62,7 +67,7 @@ pub(crate) struct Patch {
     pub(super) begin: u64,
     #[prost(uint64, tag = "3")]
     pub(super) end: u64,
-    /// Empty in a request.
+    /// The records from `begin` on; empty in a request.
     #[prost(message, repeated, tag = "4")]
     pub(super) records: Vec<Entry>,
 }
@@ -74,23 +79,23 @@ pub(crate) struct Position {
     pub(super) shard: ShardId,
     #[prost(uint64, tag = "2")]
     pub(super) leader_epoch: u64,
-    /// Orders the positions of one registration.
+    /// The number that orders the positions of one registration.
     #[prost(uint64, tag = "3")]
     pub(super) sequence: u64,
     #[prost(uint64, tag = "4")]
     pub(super) end: u64,
-    /// 0 if the log is empty.
+    /// The leader epoch of the last record; 0 if the log is empty.
     #[prost(uint64, tag = "5")]
     pub(super) last_epoch: u64,
-    /// The follower has not heard from this leader, or has missed records.
+    /// The follower has received nothing from this leader yet, or has missed records.
     #[prost(bool, tag = "6")]
-    pub(super) needs_answer: bool,
-    /// It cannot write now.
+    pub(super) needs_response: bool,
+    /// The follower cannot write now.
     #[prost(bool, tag = "7")]
     pub(super) is_failing: bool,
-    /// It can neither read nor repair some of its records, and wants to start over.
+    /// The follower can neither read nor repair some of its records, and wants to start over.
     #[prost(bool, tag = "8")]
-    pub(super) is_damaged: bool,
+    pub(super) is_corrupt: bool,
     /// The bytes that a learner with a copy rate takes next.
     #[prost(uint64, optional, tag = "9")]
     pub(super) credit: Option<u64>,
@@ -110,13 +115,16 @@ pub(crate) struct Update {
     pub(super) begin: u64,
     #[prost(message, repeated, tag = "5")]
     pub(super) records: Vec<Entry>,
+    /// The leader's commit offset.
     #[prost(uint64, tag = "6")]
     pub(super) committed: u64,
-    /// For `Truncate` and `Restart`: the sequence of the position that it answers.
+    /// For `Truncate` and `Restart`: the sequence of the position that this update responds to.
     #[prost(uint64, tag = "7")]
-    pub(super) answers: u64,
+    pub(super) responds_to: u64,
+    /// For `Truncate` and `Restart`: the offset at which the follower's log is to end.
     #[prost(uint64, tag = "8")]
     pub(super) offset: u64,
+    /// For `Truncate`: the epoch of the leader's record before `offset`.
     #[prost(uint64, tag = "9")]
     pub(super) epoch: u64,
     /// For a learner: the size of the leader's log.
@@ -131,7 +139,7 @@ pub(crate) struct Update {
     /// The leader's retention, if that is not the center's.
     #[prost(message, optional, boxed, tag = "13")]
     pub(super) retention: Option<Box<RetentionSetting>>,
-    /// Of the leader's log; 0 from version 0.5.0.
+    /// The end of the leader's log; 0 from a leader of version 0.5.0.
     #[prost(uint64, tag = "14")]
     pub(super) end: u64,
     /// For `Restart`: the table of producers at `offset`, if the shard has had batches.
@@ -139,7 +147,7 @@ pub(crate) struct Update {
     pub(super) producers: Option<Bytes>,
 }
 
-/// A record.
+/// A [`Record`] on the wire.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Entry {
     #[prost(uint64, tag = "1")]
@@ -152,17 +160,18 @@ pub(crate) struct Entry {
     is_batch: bool,
 }
 
+/// What an [`Update`] has the follower do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub(super) enum Kind {
-    /// The follower's log is a prefix of the leader's.
+    /// Append the records, if any. The follower's log is a prefix of the leader's.
     Records = 0,
-    /// Like `Records`, and asks for the position, which may have been lost.
+    /// Append the records, if any, and send the position again, which may have been lost.
     Probe = 1,
-    /// Asks for a first position.
-    Ask = 2,
-    /// The leader has none of the follower's records from `offset` on, and none of those after `epoch`.
+    /// Send a first position.
+    RequestPosition = 2,
+    /// Remove the records from `offset` on, and those of epochs after `epoch`. The leader has none of them.
     Truncate = 3,
-    /// The follower is to discard its log, and go on at `offset`.
+    /// Discard the log, and go on at `offset`.
     Restart = 4,
 }
 
@@ -183,6 +192,7 @@ impl From<Entry> for Record {
     }
 }
 
+/// The bytes that the records of `entries` take in a log.
 pub(super) fn entry_bytes(entries: &[Entry]) -> u64 {
     entries
         .iter()

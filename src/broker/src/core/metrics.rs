@@ -3,31 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Core;
-use crate::Record;
-use crate::storage::bytes_of;
-
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Volume {
-    pub(crate) records: u64,
-    pub(crate) bytes: u64,
-}
-
-impl Volume {
-    pub(super) fn add(&mut self, records: &[Record]) {
-        self.records += records.iter().map(Record::span).sum::<u64>();
-        self.bytes += bytes_of(records);
-    }
-}
-
-/// Since the start.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Totals {
-    pub(crate) appended: Volume,
-    pub(crate) replicated: Volume,
-    pub(crate) read: Volume,
-    pub(crate) scrubbed: Volume,
-    pub(crate) corruptions: u64,
-}
+use super::node::totals::Totals;
 
 /// Of one follower, over all shards that this broker leads.
 #[derive(Clone, Copy, Default)]
@@ -53,10 +29,10 @@ pub(crate) struct Snapshot {
 
 impl Core {
     pub(crate) fn snapshot(&self) -> Snapshot {
-        let shared = &self.shared;
+        let context = &self.context;
         let mut snapshot = Snapshot {
-            totals: shared.totals,
-            waiting_bytes: shared.admission.waiting_bytes,
+            totals: context.totals,
+            waiting_bytes: context.admission.waiting_bytes(),
             unsynced_bytes: self.unsynced_bytes(),
             ..Snapshot::default()
         };
@@ -65,7 +41,7 @@ impl Core {
             snapshot.leaders += u64::from(replica.leader.is_some());
             snapshot.failing += u64::from(replica.failure.is_some());
             snapshot.corrupt += u64::from(replica.damage.is_some());
-            snapshot.log_bytes += shared.log.extent(replica.id).bytes;
+            snapshot.log_bytes += context.storage.extent(replica.id).bytes;
             if let Some((first, last)) = replica.appends.front().zip(replica.appends.back()) {
                 snapshot.uncommitted_bytes += last.bytes.end - first.bytes.start;
             }
@@ -77,8 +53,10 @@ impl Core {
                 // One that has not been heard in this epoch lacks at least the records of that.
                 let inherited = replica.leader.as_ref().map_or(0, |leader| leader.inherited);
                 lag.records += replica.tip.end - progress.matched.unwrap_or(inherited);
-                lag.longest_ms = lag.longest_ms.max(progress.behind_ms(shared.now_ms));
-                lag.is_slow = shared.contacts.is_slow(progress.member.node, shared.now_ms);
+                lag.longest_ms = lag.longest_ms.max(progress.behind_ms(context.now_ms));
+                lag.is_slow = context
+                    .contacts
+                    .is_slow(progress.member.node, context.now_ms);
             }
         }
         snapshot

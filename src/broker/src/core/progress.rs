@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use placement_client::cluster::IsrMember;
 
 use super::message::{Kind, Position};
-use super::outbox::{Lane, Queue};
-use super::pace::Wait;
-use super::{Link, Shared, mistake, transfer_ms};
+use super::node::outbox::{Lane, Queue};
+use super::node::slowness::Wait;
+use super::{Context, mistake, transfer_ms};
 
 /// What a follower outside the ISR may have in flight. Admission bounds that for the others.
 const WINDOW_BYTES: u64 = 8 << 20;
@@ -119,17 +119,17 @@ impl Progress {
     pub(super) fn new(node: u32) -> Progress {
         Progress {
             member: IsrMember { node, epoch: 0 },
-            answer: Some(Answer::of(Kind::Ask)),
+            answer: Some(Answer::of(Kind::RequestPosition)),
             ..Progress::default()
         }
     }
 
     /// Sets a goal, unless it has one.
-    pub(super) fn pursue(&mut self, end: u64, shared: &Shared) {
-        let grace_ms = transfer_ms(shared.admission.backlog_bytes(self.member.node));
+    pub(super) fn pursue(&mut self, end: u64, context: &Context) {
+        let grace_ms = transfer_ms(context.admission.backlog_bytes(self.member.node));
         let goal = self.goal.get_or_insert(Goal {
             end,
-            since_ms: shared.now_ms,
+            since_ms: context.now_ms,
             grace_ms,
         });
         // A later record may share a batch or a sync with the goal's.
@@ -140,11 +140,11 @@ impl Progress {
         self.goal.map_or(0, |goal| now_ms - goal.since_ms)
     }
 
-    pub(super) fn lags(&self, shared: &Shared) -> bool {
+    pub(super) fn lags(&self, context: &Context) -> bool {
         self.goal.is_some_and(|goal| {
-            let is_silent = shared.contacts.silent_ms(self.member.node) > shared.lag_ms;
+            let is_silent = context.contacts.unresponsive_ms(self.member.node) > context.lag_ms;
             let grace_ms = if is_silent { 0 } else { goal.grace_ms };
-            shared.now_ms > goal.since_ms + shared.patience_ms(grace_ms)
+            context.now_ms > goal.since_ms + context.timeout_ms(grace_ms)
         })
     }
 
@@ -155,14 +155,14 @@ impl Progress {
         self.matched.is_some() && (self.goal.is_none() || was_quick)
     }
 
-    pub(super) fn is_live(&self, shared: &Shared) -> bool {
-        let peer = shared.peer(self.member.node);
+    pub(super) fn is_live(&self, context: &Context) -> bool {
+        let peer = context.peer(self.member.node);
         peer.is_live && peer.epoch == self.member.epoch
     }
 
-    pub(super) fn may_join(&self, shared: &Shared) -> bool {
-        self.is_live(shared)
-            && !shared.peer(self.member.node).is_stopping
+    pub(super) fn may_join(&self, context: &Context) -> bool {
+        self.is_live(context)
+            && !context.peer(self.member.node).is_stopping
             && !self.position.is_failing
     }
 
@@ -174,16 +174,17 @@ impl Progress {
         self.full_until_ms = now_ms + BULK_MS;
     }
 
-    fn is_bulk(&self, shared: &Shared) -> bool {
-        let outbox = || shared.outboxes.get(&Link::ToFollower(self.member.node));
-        shared.now_ms < self.bulk_until_ms
-            || shared.now_ms < self.full_until_ms
-                && outbox().is_none_or(|outbox| outbox.oversized_until_ms <= shared.now_ms)
+    fn is_bulk(&self, context: &Context) -> bool {
+        context.now_ms < self.bulk_until_ms
+            || context.now_ms < self.full_until_ms
+                && !context
+                    .outboxes
+                    .is_bulk_lane_blocked(self.member.node, context.now_ms)
     }
 
     /// Where its next records wait.
-    pub(super) fn queue(&self, is_awaited: bool, shared: &Shared) -> Queue {
-        if !self.is_bulk(shared) {
+    pub(super) fn queue(&self, is_awaited: bool, context: &Context) -> Queue {
+        if !self.is_bulk(context) {
             Queue::Main
         } else if is_awaited {
             Queue::Bulk
@@ -193,8 +194,8 @@ impl Progress {
     }
 
     /// The lane that they take.
-    pub(super) fn lane(&self, shared: &Shared) -> Lane {
-        if self.is_bulk(shared) && shared.has_bulk_lane(self.member.node) {
+    pub(super) fn lane(&self, context: &Context) -> Lane {
+        if self.is_bulk(context) && context.outboxes.has_bulk_lane(self.member.node) {
             Lane::Bulk
         } else {
             Lane::Main
@@ -202,9 +203,9 @@ impl Progress {
     }
 
     /// Whether a message on this lane could arrive before records that were sent earlier.
-    pub(super) fn would_overtake(&self, lane: Lane, shared: &Shared) -> bool {
+    pub(super) fn would_overtake(&self, lane: Lane, context: &Context) -> bool {
         lane != self.sent.lane
             && self.matched < Some(self.sent.end)
-            && shared.has_bulk_lane(self.member.node)
+            && context.outboxes.has_bulk_lane(self.member.node)
     }
 }

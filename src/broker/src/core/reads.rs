@@ -3,9 +3,10 @@
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 
-use super::outbox::{Fetch, Queue};
+use super::node::outbox::Queue;
 use super::replica::Replica;
-use super::{Batch, Core, Key, Link, Shared, key, led};
+use super::{Batch, Context, Core, Key, Link, key, led};
+use super::{Fetched, Read, Reader};
 use crate::storage::{NO_RECORD, end_of, numbered};
 use crate::{Error, ReadJob, Record, ShardId};
 
@@ -15,38 +16,6 @@ const SCRUB_BYTES: u64 = 128 << 10;
 const SCRUB_REPLICAS: usize = 100;
 /// Between two passes.
 const SCRUB_PAUSE_MS: u64 = 15_000;
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reader {
-    Client,
-    Follower(u32),
-    Verifier,
-    Scrubber,
-}
-
-/// A job for another thread, and later its result.
-pub(crate) struct Read<T = ReadJob> {
-    pub(crate) reader: Reader,
-    shard: ShardId,
-    /// A leader removes no record from the end of its log, so the result holds within this epoch.
-    leader_epoch: u64,
-    offset: u64,
-    content: T,
-}
-
-pub(crate) type Fetched = Read<io::Result<Vec<Record>>>;
-
-impl Read {
-    pub(crate) fn run(self) -> Fetched {
-        Read {
-            reader: self.reader,
-            shard: self.shard,
-            leader_epoch: self.leader_epoch,
-            offset: self.offset,
-            content: (self.content)(),
-        }
-    }
-}
 
 /// Reads all stored records again and again, so that damage is found while other copies are intact.
 #[derive(Default)]
@@ -74,10 +43,12 @@ impl Replica {
         reader: Reader,
         offset: u64,
         bytes: usize,
-        shared: &mut Shared,
+        context: &mut Context,
     ) -> Option<Read> {
-        shared.reads.as_ref()?;
-        let job = shared.log.start_read(self.id, offset, bytes.max(1))?;
+        if !context.reads.is_enabled {
+            return None;
+        }
+        let job = context.storage.start_read(self.id, offset, bytes.max(1))?;
         Some(self.label(reader, offset, job))
     }
 
@@ -87,7 +58,7 @@ impl Replica {
         offsets: Range<u64>,
         bytes: usize,
         fetched: Option<Fetched>,
-        shared: &mut Shared,
+        context: &mut Context,
     ) -> Result<Vec<Record>, Error> {
         if offsets.is_empty() {
             return Ok(Vec::new());
@@ -96,7 +67,7 @@ impl Replica {
             read.offset == offsets.start && read.leader_epoch == self.shard.leader_epoch
         });
         let found = fitting.and_then(|read| read.content.ok());
-        let mut records = self.access(shared, |log, id| {
+        let mut records = self.access(context, |log, id| {
             match found.map_or_else(|| log.read(id, offsets.start, bytes.max(1)), Ok)? {
                 records if records.is_empty() => Err(io::Error::other(NO_RECORD)),
                 records => Ok(records),
@@ -115,30 +86,32 @@ impl Replica {
         node: u32,
         offset: u64,
         bytes: usize,
-        shared: &mut Shared,
+        context: &mut Context,
     ) -> bool {
-        let Some(read) = self.start_read(Reader::Follower(node), offset, bytes, shared) else {
+        let Some(read) = self.start_read(Reader::Follower(node), offset, bytes, context) else {
             return false;
         };
         let link = Link::ToFollower(node);
-        match &mut shared.outboxes.entry(link).or_default().fetch {
-            fetch @ Fetch::Idle => {
-                *fetch = Fetch::Running;
-                shared.reads.get_or_insert_default().push(read);
-            }
-            _ if self.counts_on(node) => shared.queue(link, self.id, Queue::Parked),
-            _ => shared.queue(link, self.id, Queue::CatchingUp),
+        match context.outboxes.begin_fetch(node) {
+            true => context.reads.queued.push(read),
+            _ if self.counts_on(node) => context.outboxes.queue(link, self.id, Queue::Parked),
+            _ => context.outboxes.queue(link, self.id, Queue::CatchingUp),
         }
         true
     }
 
     /// Returns where the scrubber goes on after an error.
-    fn pass_damage(&mut self, offset: u64, error: &io::Error, shared: &mut Shared) -> Option<u64> {
+    fn pass_damage(
+        &mut self,
+        offset: u64,
+        error: &io::Error,
+        context: &mut Context,
+    ) -> Option<u64> {
         if error.kind() != ErrorKind::InvalidData || offset < self.start {
             return None;
         }
-        let _ = self.read(offset..self.tip.end, 1, None, shared);
-        let mut ranges = shared.log.damaged_ranges(self.id).into_iter();
+        let _ = self.read(offset..self.tip.end, 1, None, context);
+        let mut ranges = context.storage.damaged_ranges(self.id).into_iter();
         Some(ranges.find(|range| range.contains(&offset))?.end)
     }
 }
@@ -146,19 +119,15 @@ impl Replica {
 impl Core {
     /// From now on, the driver runs the jobs of [`Core::take_reads`].
     pub(crate) fn read_in_background(&mut self) {
-        self.shared.reads = Some(Vec::new());
+        self.context.reads.is_enabled = true;
         // A broker that restarts often would otherwise never reach its last shards.
-        let first = self.shared.me.epoch as usize % self.replicas.len().max(1);
+        let first = self.context.me.epoch as usize % self.replicas.len().max(1);
         self.scrubber.shard = self.replicas.keys().nth(first).copied().unwrap_or_default();
     }
 
     /// Pass each result to [`Core::finish_read`].
     pub(crate) fn take_reads(&mut self) -> Vec<Read> {
-        self.shared
-            .reads
-            .as_mut()
-            .map(std::mem::take)
-            .unwrap_or_default()
+        std::mem::take(&mut self.context.reads.queued)
     }
 
     /// The job to run before [`Core::read_fetched`], if a client's read would wait for the disk.
@@ -166,7 +135,7 @@ impl Core {
         let replica = led(&mut self.replicas, id, true)
             .ok()
             .filter(|replica| (replica.start..replica.committed).contains(&offset))?;
-        replica.start_read(Reader::Client, offset, bytes, &mut self.shared)
+        replica.start_read(Reader::Client, offset, bytes, &mut self.context)
     }
 
     pub(crate) fn read_fetched(
@@ -176,25 +145,20 @@ impl Core {
         has_lease: bool,
     ) -> Result<Batch, Error> {
         let replica = led(&mut self.replicas, fetched.shard, has_lease)?;
-        replica.read_committed(fetched.offset, bytes, Some(fetched), &mut self.shared)
+        replica.read_committed(fetched.offset, bytes, Some(fetched), &mut self.context)
     }
 
     pub(crate) fn finish_read(&mut self, fetched: Fetched) {
-        let shared = &mut self.shared;
+        let context = &mut self.context;
         let replica = self.replicas.get_mut(&key(fetched.shard));
         match fetched.reader {
             Reader::Client => {}
-            Reader::Follower(node) => {
-                let link = Link::ToFollower(node);
-                shared.queue(link, fetched.shard, Queue::Bulk);
-                let outbox = shared.outboxes.entry(link).or_default();
-                outbox.fetch = Fetch::Done(key(fetched.shard), fetched);
-            }
+            Reader::Follower(node) => context.outboxes.finish_fetch(node, fetched),
             Reader::Verifier => {
                 if let Some(replica) =
                     replica.filter(|replica| replica.shard.leader_epoch == fetched.leader_epoch)
                 {
-                    replica.verify_next(Some(fetched), shared);
+                    replica.verify_next(Some(fetched), context);
                 }
             }
             Reader::Scrubber => {
@@ -203,12 +167,12 @@ impl Core {
                     Ok(records) => {
                         // A large record uses up several scans.
                         let scans = crate::storage::bytes_of(records) / SCRUB_BYTES;
-                        self.scrubber.next_ms = shared.now_ms + scans * super::SCAN_MS;
-                        shared.totals.scrubbed.add(records);
+                        self.scrubber.next_ms = context.now_ms + scans * super::SCAN_MS;
+                        context.totals.scrubbed.add(records);
                         Some(end_of(fetched.offset, records).max(fetched.offset + 1))
                     }
                     Err(error) => replica
-                        .and_then(|replica| replica.pass_damage(fetched.offset, error, shared)),
+                        .and_then(|replica| replica.pass_damage(fetched.offset, error, context)),
                 };
                 self.scrubber.rest.get_or_insert_default().start = next.unwrap_or(u64::MAX);
             }
@@ -217,11 +181,11 @@ impl Core {
 
     pub(super) fn scrub(&mut self) {
         let Core {
-            scrubber, shared, ..
+            scrubber, context, ..
         } = self;
-        if shared.now_ms < scrubber.next_ms
-            || shared.reads.is_none()
-            || shared.admission.waiting_bytes > 0
+        if context.now_ms < scrubber.next_ms
+            || !context.reads.is_enabled
+            || context.admission.waiting_bytes() > 0
         {
             return;
         }
@@ -233,20 +197,21 @@ impl Core {
             let offset = rest.start.max(replica.start);
             if replica.is_assigned
                 && offset < rest.end.min(replica.tip.end)
-                && let Some(job) = shared
-                    .log
-                    .start_scrub(replica.id, offset, SCRUB_BYTES as usize)
+                && let Some(job) =
+                    context
+                        .storage
+                        .start_scrub(replica.id, offset, SCRUB_BYTES as usize)
             {
                 scrubber.next_ms = u64::MAX;
                 let read = replica.label(Reader::Scrubber, offset, job);
-                return shared.reads.get_or_insert_default().push(read);
+                return context.reads.queued.push(read);
             }
             if passed == SCRUB_REPLICAS {
                 return;
             }
         }
         *scrubber = Scrubber {
-            next_ms: shared.now_ms + SCRUB_PAUSE_MS,
+            next_ms: context.now_ms + SCRUB_PAUSE_MS,
             ..Scrubber::default()
         };
     }

@@ -8,16 +8,15 @@
 use std::ops::Range;
 
 use super::follower::LeaderStart;
-use super::message::{Entry, Patch};
-use super::reads::{Fetched, Reader};
+use super::message::{Entry, PATCH_BYTES, Patch};
+use super::node::outbox::PatchTask;
+use super::node::reads::{Fetched, Reader};
 use super::replica::Replica;
-use super::{Event, Link, MESSAGE_BYTES, RETRY_MS, Shared, key, mistake};
+use super::{Context, Event, Link, MESSAGE_BYTES, RETRY_MS, mistake};
 use crate::Record;
 use crate::cause::Corruption;
 use crate::storage::{bytes_of, end_of, is_full, numbered};
 
-/// The part of a message that patches may take.
-pub(super) const PATCH_BYTES: u64 = MESSAGE_BYTES / 2;
 /// What all leaders together read in one scan to verify their logs.
 pub(super) const VERIFY_BYTES: u64 = 4 << 20;
 /// Damage that is patched within this time causes no failover.
@@ -55,21 +54,14 @@ pub(super) enum Verification {
     Done,
 }
 
-/// A patch that is built once its link can send.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum PatchTask {
-    Request,
-    Supply { begin: u64, end: u64 },
-}
-
 impl Replica {
-    pub(super) fn note_damage(&mut self, cause: Corruption, shared: &mut Shared) {
+    pub(super) fn note_damage(&mut self, cause: Corruption, context: &mut Context) {
         if self.damage.is_some() {
             return;
         }
-        shared.totals.corruptions += 1;
-        let is_located = !shared.log.damaged_ranges(self.id).is_empty();
-        shared
+        context.totals.corruptions += 1;
+        let is_located = !context.storage.damaged_ranges(self.id).is_empty();
+        context
             .events
             .push(Event::Warning(self.id, cause.to_string()));
         self.damage = Some(Damage {
@@ -79,8 +71,8 @@ impl Replica {
             } else {
                 Remedy::Copy
             },
-            since_ms: shared.now_ms,
-            unanswered_ms: shared.now_ms,
+            since_ms: context.now_ms,
+            unanswered_ms: context.now_ms,
             retry_ms: 0,
         });
     }
@@ -106,32 +98,32 @@ impl Replica {
     }
 
     /// Whether this leader has damage that a failover would not cure. It serves its other records, and takes writes.
-    pub(super) fn has_lost_records(&self, shared: &Shared) -> bool {
-        let would_supply = |node| !shared.contacts.is_outdated(node);
+    pub(super) fn has_lost_records(&self, context: &Context) -> bool {
+        let would_supply = |node| !context.contacts.is_outdated(node);
         self.leader.is_some()
             && !self.has_surplus()
             && self.damage.as_ref().is_some_and(|damage| {
                 self.shard.replicas.len() == 1
                     || damage.remedy == Remedy::Patch
-                        && shared.now_ms >= damage.unanswered_ms + LOST_MS
+                        && context.now_ms >= damage.unanswered_ms + LOST_MS
                         && self
                             .followers()
                             .all(|progress| would_supply(progress.member.node))
             })
     }
 
-    pub(super) fn tick_repair(&mut self, shared: &mut Shared) {
+    pub(super) fn tick_repair(&mut self, context: &mut Context) {
         if self
             .damage
             .as_ref()
-            .is_some_and(|damage| damage.retry_ms <= shared.now_ms)
+            .is_some_and(|damage| damage.retry_ms <= context.now_ms)
         {
-            self.request_patches(shared);
+            self.request_patches(context);
         }
-        self.verify_log(shared);
+        self.verify_log(context);
     }
 
-    fn request_patches(&mut self, shared: &mut Shared) {
+    fn request_patches(&mut self, context: &mut Context) {
         let Some(damage) = self
             .damage
             .as_mut()
@@ -139,12 +131,12 @@ impl Replica {
         else {
             return;
         };
-        damage.retry_ms = shared.now_ms + RETRY_MS;
-        let Some(first) = shared.log.damaged_ranges(self.id).into_iter().next() else {
+        damage.retry_ms = context.now_ms + RETRY_MS;
+        let Some(first) = context.storage.damaged_ranges(self.id).into_iter().next() else {
             self.damage = None;
             let text = "the corrupt records are repaired or have expired".to_owned();
-            shared.events.push(Event::Warning(self.id, text));
-            return self.ask_leader(shared);
+            context.events.push(Event::Warning(self.id, text));
+            return self.ask_leader(context);
         };
         if damage.remedy != Remedy::Patch {
             return;
@@ -152,26 +144,25 @@ impl Replica {
         if let Some(follower) = &mut self.follower {
             if follower.leader_start == LeaderStart::NotSent {
                 follower.refetch_from = Some(first.start);
-                return self.tell_leader(shared);
+                return self.tell_leader(context);
             }
-            self.queue_patch(self.shard.leader, PatchTask::Request, shared);
+            self.queue_patch(self.shard.leader, PatchTask::Request, context);
         }
         for progress in self.followers() {
-            self.queue_patch(progress.member.node, PatchTask::Request, shared);
+            self.queue_patch(progress.member.node, PatchTask::Request, context);
         }
     }
 
-    fn queue_patch(&self, node: u32, task: PatchTask, shared: &mut Shared) {
+    fn queue_patch(&self, node: u32, task: PatchTask, context: &mut Context) {
         let link = if node == self.shard.leader {
             Link::ToLeader(node)
         } else {
             Link::ToFollower(node)
         };
-        let outbox = shared.outboxes.entry(link).or_default();
-        outbox.patches.insert((key(self.id), task));
+        context.outboxes.queue_patch(link, self.id, task);
     }
 
-    pub(super) fn build_patches(&mut self, task: PatchTask, shared: &mut Shared) -> Vec<Patch> {
+    pub(super) fn build_patches(&mut self, task: PatchTask, context: &mut Context) -> Vec<Patch> {
         let shard = self.id;
         let patch = |begin, end, records| Patch {
             shard,
@@ -181,8 +172,8 @@ impl Replica {
         };
         match task {
             PatchTask::Request => {
-                let ranges = shared
-                    .log
+                let ranges = context
+                    .storage
                     .damaged_ranges(shard)
                     .into_iter()
                     .take(RANGES_MAX);
@@ -196,7 +187,7 @@ impl Replica {
                     begin..end.min(self.tip.end),
                     PATCH_BYTES as usize,
                     None,
-                    shared,
+                    context,
                 );
                 let entries = Vec::from_iter(records.into_iter().flatten().map(Entry::from));
                 Vec::from_iter((!entries.is_empty()).then(|| patch(begin, end, entries)))
@@ -204,17 +195,17 @@ impl Replica {
         }
     }
 
-    pub(super) fn receive_patch(&mut self, from: u32, patch: Patch, shared: &mut Shared) {
+    pub(super) fn receive_patch(&mut self, from: u32, patch: Patch, context: &mut Context) {
         let Patch { begin, end, .. } = patch;
         if patch.records.is_empty() {
-            self.queue_patch(from, PatchTask::Supply { begin, end }, shared);
+            self.queue_patch(from, PatchTask::Supply { begin, end }, context);
         } else {
-            self.apply_patch(begin, &patch.records, shared);
+            self.apply_patch(begin, &patch.records, context);
         }
     }
 
     /// The entries may come from any log: two records with the same offset and epoch are the same.
-    pub(super) fn apply_patch(&mut self, begin: u64, entries: &[Entry], shared: &mut Shared) {
+    pub(super) fn apply_patch(&mut self, begin: u64, entries: &[Entry], context: &mut Context) {
         let Some(damage) = self
             .damage
             .as_mut()
@@ -222,25 +213,25 @@ impl Replica {
         else {
             return;
         };
-        let mut ranges = shared.log.damaged_ranges(self.id).into_iter();
+        let mut ranges = context.storage.damaged_ranges(self.id).into_iter();
         let offsets = ranges
             .find(|range| range.start == begin)
             .unwrap_or_default();
         let mut records = Vec::from_iter(entries.iter().cloned().map(Record::from));
         let fitting = numbered(begin, &records).take_while(|(own, record)| {
             offsets.contains(&own.start)
-                && shared.log.epoch_at(self.id, own.start).ok() == Some(record.epoch)
+                && context.storage.epoch_at(self.id, own.start).ok() == Some(record.epoch)
         });
         records.truncate(fitting.count());
         if records.is_empty() {
             return;
         }
-        damage.unanswered_ms = shared.now_ms;
-        match shared.log.repair(self.id, begin, &records) {
+        damage.unanswered_ms = context.now_ms;
+        match context.storage.repair(self.id, begin, &records) {
             Ok(()) => {
                 // The table of producers may have changed.
-                shared.syncs.next.replicas.insert(key(self.id));
-                self.request_patches(shared);
+                context.syncs.request(self.id);
+                self.request_patches(context);
             }
             Err(error) if is_full(&error) => {}
             Err(error) => {
@@ -248,15 +239,15 @@ impl Replica {
                 let text = format!(
                     "the replica must be copied anew, because its repair has failed: {error}"
                 );
-                shared.events.push(Event::Warning(self.id, text));
+                context.events.push(Event::Warning(self.id, text));
             }
         }
     }
 
     /// Reads a part of the leader's log, while another replica waits to be discarded.
-    fn verify_log(&mut self, shared: &mut Shared) -> Option<()> {
+    fn verify_log(&mut self, context: &mut Context) -> Option<()> {
         let is_awaited = self.leader.as_ref()?.followers.iter().any(|progress| {
-            progress.position.is_damaged && self.can_do_without(progress.member.node)
+            progress.position.is_corrupt && self.can_do_without(progress.member.node)
         });
         let is_needed = (is_awaited || self.has_surplus()) && !mistake!(DiscardsDamagedLog);
         match &mut self.leader.as_mut()?.verification {
@@ -264,21 +255,21 @@ impl Replica {
             state @ Verification::Unneeded => *state = Verification::Due(0..self.tip.end),
             _ => {}
         }
-        while shared.verify_bytes > 0
+        while context.verify_bytes > 0
             && let Verification::Due(rest) = &self.leader.as_ref()?.verification
         {
             let rest = rest.start.max(self.start)..rest.end;
             if !rest.is_empty()
                 && let Some(read) =
-                    self.start_read(Reader::Verifier, rest.start, VERIFY_BYTES as usize, shared)
+                    self.start_read(Reader::Verifier, rest.start, VERIFY_BYTES as usize, context)
             {
-                shared.verify_bytes = shared
+                context.verify_bytes = context
                     .verify_bytes
-                    .saturating_sub(shared.log.extent(self.id).bytes);
-                shared.reads.as_mut()?.push(read);
+                    .saturating_sub(context.storage.extent(self.id).bytes);
+                context.reads.queued.push(read);
                 self.leader.as_mut()?.verification = Verification::Reading(rest);
             } else {
-                self.verify_next(None, shared)?;
+                self.verify_next(None, context)?;
             }
         }
         Some(())
@@ -288,7 +279,7 @@ impl Replica {
     pub(super) fn verify_next(
         &mut self,
         fetched: Option<Fetched>,
-        shared: &mut Shared,
+        context: &mut Context,
     ) -> Option<()> {
         let state = std::mem::take(&mut self.leader.as_mut()?.verification);
         let (Verification::Due(mut rest) | Verification::Reading(mut rest)) = state else {
@@ -296,10 +287,10 @@ impl Replica {
         };
         rest.start = rest.start.max(self.start);
         let records = self
-            .read(rest.clone(), MESSAGE_BYTES as usize, fetched, shared)
+            .read(rest.clone(), MESSAGE_BYTES as usize, fetched, context)
             .ok()?;
         rest.start = end_of(rest.start, &records);
-        shared.verify_bytes = shared.verify_bytes.saturating_sub(bytes_of(&records));
+        context.verify_bytes = context.verify_bytes.saturating_sub(bytes_of(&records));
         self.leader.as_mut()?.verification = if rest.is_empty() {
             Verification::Done
         } else {

@@ -7,16 +7,16 @@ use input::retention::Limit;
 use placement_client::cluster::Lineage;
 use placement_client::cluster::{Policy, Shard};
 
-use super::admission::Charge;
 use super::batches::Receipt;
 use super::follower::Follower;
 use super::handover::Handover;
 use super::leader::Leader;
 use super::machines::Machine;
+use super::node::admission::Charge;
 use super::repair::Damage;
 use super::retention::Sighting;
 use super::status::Traffic;
-use super::{Event, RETRY_MS, Settings, Shared, key, mistake};
+use super::{Context, Event, RETRY_MS, Settings, key, mistake};
 use crate::cause::{Corruption, LogFault, Unavailable, Unknown};
 use crate::storage::{bytes_of, corrupt, end_of};
 use crate::{Error, Log, ProducerTable, Record, ShardId};
@@ -96,29 +96,33 @@ fn has_same_peers(old: &Shard, new: &Shard) -> bool {
 }
 
 impl Replica {
-    pub(super) fn open(id: ShardId, shared: &mut Shared) -> Replica {
+    pub(super) fn open(id: ShardId, context: &mut Context) -> Replica {
         let mut replica = Replica {
             id,
-            doubts_table: shared.log.producers(id).is_some(),
+            doubts_table: context.storage.producers(id).is_some(),
             ..Replica::default()
         };
-        replica.reload(shared);
+        replica.reload(context);
         if !mistake!(ForgetsCommit) {
-            replica.commit(shared.log.stored_commit(id).min(replica.tip.end), shared);
+            replica.commit(
+                context.storage.stored_commit(id).min(replica.tip.end),
+                context,
+            );
         }
-        if let Some(cause) = shared.log.extent(id).damage {
-            replica.note_error(&corrupt(cause), shared);
+        if let Some(cause) = context.storage.extent(id).damage {
+            replica.note_error(&corrupt(cause), context);
         }
         replica
     }
 
     /// Reads the bounds of a log that was opened or cut.
-    fn reload(&mut self, shared: &mut Shared) {
-        let offsets = shared.log.extent(self.id).offsets;
+    fn reload(&mut self, context: &mut Context) {
+        let offsets = context.storage.extent(self.id).offsets;
         let epoch = if offsets.is_empty() {
             0
         } else {
-            self.epoch_at(offsets.end - 1, shared).unwrap_or(UNREADABLE)
+            self.epoch_at(offsets.end - 1, context)
+                .unwrap_or(UNREADABLE)
         };
         self.start = offsets.start;
         self.tip = Tip {
@@ -128,17 +132,17 @@ impl Replica {
         self.committed = self.committed.clamp(offsets.start, offsets.end);
         self.sightings
             .retain(|sighting| sighting.end <= self.committed);
-        self.await_sync(shared);
+        self.await_sync(context);
     }
 
-    fn await_sync(&mut self, shared: &mut Shared) {
+    fn await_sync(&mut self, context: &mut Context) {
         self.synced = None;
         self.syncing = None;
-        shared.syncs.next.replicas.insert(key(self.id));
+        context.syncs.request(self.id);
     }
 
-    pub(super) fn configure(&mut self, settings: &Settings, shared: &mut Shared) {
-        let (text, version) = settings.get(self.id.group);
+    pub(super) fn configure(&mut self, settings: &Settings, context: &mut Context) {
+        let (text, version) = settings.retention(self.id.group);
         if std::mem::replace(&mut self.settings_version, version) == version {
             return;
         }
@@ -148,7 +152,7 @@ impl Replica {
                 "all records are kept, because retention={text:?} is neither a time such as 7d nor a \
                  size such as 10GiB"
             );
-            shared.events.push(Event::Warning(self.id, warning));
+            context.events.push(Event::Warning(self.id, warning));
         }
     }
 
@@ -157,7 +161,7 @@ impl Replica {
         shard: &Shard,
         lineage: Option<&Lineage>,
         policy: Policy,
-        shared: &mut Shared,
+        context: &mut Context,
     ) {
         self.min_isr = policy.min_isr as usize;
         self.replicas_wanted = policy.replicas as usize;
@@ -169,8 +173,8 @@ impl Replica {
             return;
         }
         self.rests_until_ms = 0;
-        if !self.defer(shard, lineage, shared) {
-            self.take_up(shard, lineage, shared);
+        if !self.defer(shard, lineage, context) {
+            self.take_up(shard, lineage, context);
         }
     }
 
@@ -178,48 +182,48 @@ impl Replica {
         &mut self,
         shard: &Shard,
         lineage: Option<&Lineage>,
-        shared: &mut Shared,
+        context: &mut Context,
     ) {
-        self.end_handover(shared);
+        self.end_handover(context);
         let is_new_epoch = !self.is_assigned || shard.leader_epoch != self.shard.leader_epoch;
-        shared.has_lost_peers |= self.is_assigned && !has_same_peers(&self.shard, shard);
+        context.has_lost_peers |= self.is_assigned && !has_same_peers(&self.shard, shard);
         self.is_assigned = true;
         self.shard = shard.clone();
         self.lineage = lineage.cloned().map(Box::new);
         if is_new_epoch {
-            self.begin_epoch(shared);
+            self.begin_epoch(context);
         }
         if is_new_epoch || !self.is_open() {
-            shared.events.push(Event::Advanced(self.id));
+            context.events.push(Event::Advanced(self.id));
         }
-        self.lead(shared);
+        self.lead(context);
     }
 
-    pub(super) fn begin_epoch(&mut self, shared: &mut Shared) {
+    pub(super) fn begin_epoch(&mut self, context: &mut Context) {
         // The new leader must check the whole log, and not only its synced part.
         if !self.is_synced() {
-            self.await_sync(shared);
+            self.await_sync(context);
         }
         let Shard {
             leader,
             leader_epoch,
             ..
         } = self.shard;
-        let leads = (leader, self.shard.leader_node_epoch) == (shared.me.node, shared.me.epoch);
+        let leads = (leader, self.shard.leader_node_epoch) == (context.me.node, context.me.epoch);
         // After an unclean election, it may have records that were never committed.
         if let Some(end) = self.sealed_end().filter(|end| leads && self.tip.end > *end) {
-            let _ = self.truncate(end, shared);
+            let _ = self.truncate(end, context);
         }
-        self.leader = leads.then(|| Box::new(Leader::new(self.tip.end, shared.now_ms)));
-        self.follower = (![0, shared.me.node].contains(&leader)).then(Follower::default);
+        self.leader = leads.then(|| Box::new(Leader::new(self.tip.end, context.now_ms)));
+        self.follower = (![0, context.me.node].contains(&leader)).then(Follower::default);
         let role = match self.follower {
             Some(_) => format!("follows broker {leader}"),
             None if leads => format!("leads from offset {}", self.tip.end),
             None => "waits for a leader".to_owned(),
         };
         let text = format!("{role}, in leader epoch {leader_epoch}");
-        shared.events.push(Event::Notice(self.id, text));
-        self.ask_leader(shared);
+        context.events.push(Event::Notice(self.id, text));
+        self.ask_leader(context);
     }
 
     pub(super) fn has_replica_on(&self, node: u32) -> bool {
@@ -235,21 +239,21 @@ impl Replica {
     }
 
     /// That the center does not list a replica is no reason to delete it.
-    pub(super) fn set_aside(&mut self, shared: &mut Shared) {
+    pub(super) fn set_aside(&mut self, context: &mut Context) {
         if !std::mem::take(&mut self.is_assigned) {
             return;
         }
         self.leader = None;
         self.follower = None;
-        shared.has_lost_peers = true;
+        context.has_lost_peers = true;
         let reason = Unknown::Unassigned;
-        self.abandon_appends(0, reason, shared);
-        self.end_handover(shared);
-        self.update_charges(shared);
-        shared
+        self.abandon_appends(0, reason, context);
+        self.end_handover(context);
+        self.update_charges(context);
+        context
             .events
             .push(Event::Notice(self.id, reason.to_string()));
-        shared.events.push(Event::Advanced(self.id));
+        context.events.push(Event::Advanced(self.id));
     }
 
     /// Sealed replicas can be most of a broker's, and seldom have anything to do.
@@ -260,77 +264,77 @@ impl Replica {
             && !self.needs_surplus()
     }
 
-    pub(super) fn tick(&mut self, shared: &mut Shared) {
-        if shared.now_ms < self.rests_until_ms {
+    pub(super) fn tick(&mut self, context: &mut Context) {
+        if context.now_ms < self.rests_until_ms {
             return;
         }
         if self.may_rest() {
-            self.rests_until_ms = shared.now_ms + SEALED_SCAN_MS;
+            self.rests_until_ms = context.now_ms + SEALED_SCAN_MS;
         }
-        self.tick_appends(shared);
+        self.tick_appends(context);
         if self
             .failure
             .as_ref()
-            .is_some_and(|failure| failure.retry_ms <= shared.now_ms)
-            && self.write(&[], shared).is_ok()
+            .is_some_and(|failure| failure.retry_ms <= context.now_ms)
+            && self.write(&[], context).is_ok()
         {
             self.failure = None;
             if self.tip.epoch == UNREADABLE {
-                self.reload(shared);
+                self.reload(context);
             }
-            self.ask_leader(shared);
+            self.ask_leader(context);
         }
         let due = self
             .commit_sync_ms
-            .take_if(|due_ms| *due_ms <= shared.now_ms);
-        if due.is_some() && shared.log.stored_commit(self.id) > 0 {
-            shared.syncs.next.replicas.insert(key(self.id));
+            .take_if(|due_ms| *due_ms <= context.now_ms);
+        if due.is_some() && context.storage.stored_commit(self.id) > 0 {
+            context.syncs.request(self.id);
         }
-        self.tick_handover(shared);
-        self.tick_repair(shared);
-        self.check_table(shared);
-        self.tick_follower(shared);
-        self.tick_leader(shared);
+        self.tick_handover(context);
+        self.tick_repair(context);
+        self.check_table(context);
+        self.tick_follower(context);
+        self.tick_leader(context);
     }
 
     /// Calls the log. An error fails only this replica.
     pub(super) fn access<T>(
         &mut self,
-        shared: &mut Shared,
+        context: &mut Context,
         call: impl FnOnce(&mut dyn Log, ShardId) -> io::Result<T>,
     ) -> Result<T, Error> {
-        call(&mut *shared.log, self.id).map_err(|error| {
-            self.note_error(&error, shared);
+        call(&mut *context.storage, self.id).map_err(|error| {
+            self.note_error(&error, context);
             Unavailable::LogFailed(error.to_string()).error()
         })
     }
 
-    fn note_error(&mut self, error: &io::Error, shared: &mut Shared) {
+    fn note_error(&mut self, error: &io::Error, context: &mut Context) {
         if error.kind() != ErrorKind::InvalidData {
-            return self.fail(LogFault::Call(error.to_string()), shared);
+            return self.fail(LogFault::Call(error.to_string()), context);
         }
-        self.note_damage(Corruption::Unreadable(error.to_string()), shared);
+        self.note_damage(Corruption::Unreadable(error.to_string()), context);
     }
 
-    pub(super) fn fail(&mut self, cause: LogFault, shared: &mut Shared) {
+    pub(super) fn fail(&mut self, cause: LogFault, context: &mut Context) {
         if self
             .failure
             .replace(Failure {
                 cause: cause.clone(),
-                retry_ms: shared.now_ms + RETRY_MS,
+                retry_ms: context.now_ms + RETRY_MS,
             })
             .is_none()
         {
-            shared
+            context
                 .events
                 .push(Event::Warning(self.id, cause.to_string()));
-            self.ask_leader(shared);
+            self.ask_leader(context);
         }
     }
 
-    pub(super) fn write(&mut self, records: &[Record], shared: &mut Shared) -> Result<(), Error> {
-        let refusal = shared.syncs.failure.clone().map(io::Error::other);
-        self.access(shared, |log, id| {
+    pub(super) fn write(&mut self, records: &[Record], context: &mut Context) -> Result<(), Error> {
+        let refusal = context.syncs.failure().cloned().map(io::Error::other);
+        self.access(context, |log, id| {
             refusal.map_or_else(|| log.append(id, records), Err)
         })?;
         let Some(last) = records.last() else {
@@ -341,21 +345,20 @@ impl Replica {
             epoch: last.epoch,
         };
         self.traffic.bytes_in += bytes_of(records);
-        shared.syncs.next.bytes += bytes_of(records);
-        shared.syncs.next.replicas.insert(key(self.id));
+        context.syncs.add_write(self.id, bytes_of(records));
         Ok(())
     }
 
-    pub(super) fn epoch_at(&mut self, offset: u64, shared: &mut Shared) -> Result<u64, Error> {
-        self.access(shared, |log, id| log.epoch_at(id, offset))
+    pub(super) fn epoch_at(&mut self, offset: u64, context: &mut Context) -> Result<u64, Error> {
+        self.access(context, |log, id| log.epoch_at(id, offset))
     }
 
     /// The offset of the first record with an epoch above `epoch`, or else the end.
-    pub(super) fn end_of_epoch(&mut self, epoch: u64, shared: &mut Shared) -> Result<u64, Error> {
+    pub(super) fn end_of_epoch(&mut self, epoch: u64, context: &mut Context) -> Result<u64, Error> {
         let mut unknown = self.start..self.tip.end;
         while !unknown.is_empty() {
             let middle = unknown.start.midpoint(unknown.end);
-            if self.epoch_at(middle, shared)? <= epoch {
+            if self.epoch_at(middle, context)? <= epoch {
                 unknown.start = middle + 1;
             } else {
                 unknown.end = middle;
@@ -364,18 +367,18 @@ impl Replica {
         Ok(unknown.start)
     }
 
-    pub(super) fn truncate(&mut self, end: u64, shared: &mut Shared) -> Result<(), Error> {
-        let end = self.batch_start(end, shared);
+    pub(super) fn truncate(&mut self, end: u64, context: &mut Context) -> Result<(), Error> {
+        let end = self.batch_start(end, context);
         // After an unclean election, the rest may lack the snapshot that has replaced the first records.
-        if end < self.committed && self.has_state(shared) {
-            return self.restart(0, None, shared);
+        if end < self.committed && self.has_state(context) {
+            return self.restart(0, None, context);
         }
         if end <= self.start {
-            return self.restart(end, shared.producers_at(self.id, end), shared);
+            return self.restart(end, context.producers_at(self.id, end), context);
         }
-        self.access(shared, |log, id| log.truncate(id, end))?;
-        self.abandon_appends(end, Unknown::Truncated, shared);
-        self.reload(shared);
+        self.access(context, |log, id| log.truncate(id, end))?;
+        self.abandon_appends(end, Unknown::Truncated, context);
+        self.reload(context);
         Ok(())
     }
 
@@ -383,22 +386,22 @@ impl Replica {
         &mut self,
         start: u64,
         producers: Option<ProducerTable>,
-        shared: &mut Shared,
+        context: &mut Context,
     ) -> Result<(), Error> {
-        self.access(shared, |log, id| match producers {
+        self.access(context, |log, id| match producers {
             Some(producers) => log.reset_with(id, start, producers),
             None => log.reset(id, start),
         })?;
-        self.discard_state(shared);
+        self.discard_state(context);
         self.damage = None;
-        self.abandon_appends(0, Unknown::LogDiscarded, shared);
-        self.reload(shared);
+        self.abandon_appends(0, Unknown::LogDiscarded, context);
+        self.reload(context);
         Ok(())
     }
 
-    pub(super) fn abandon_appends(&mut self, from: u64, reason: Unknown, shared: &mut Shared) {
+    pub(super) fn abandon_appends(&mut self, from: u64, reason: Unknown, context: &mut Context) {
         while let Some(append) = self.appends.pop_back_if(|append| append.offsets.end > from) {
-            shared
+            context
                 .events
                 .push(Event::Appended(append.ticket, Err(reason.error())));
         }
@@ -409,7 +412,7 @@ impl Replica {
         self.commit_sync_ms = None;
     }
 
-    pub(super) fn finish_sync(&mut self, shared: &mut Shared) {
+    pub(super) fn finish_sync(&mut self, context: &mut Context) {
         self.synced = self.syncing.take().map(|tip| {
             if mistake!(AcknowledgesUnsynced) {
                 self.tip
@@ -417,31 +420,31 @@ impl Replica {
                 tip
             }
         });
-        self.update_charges(shared);
-        self.tell_leader(shared);
-        self.advance_commit(shared);
+        self.update_charges(context);
+        self.tell_leader(context);
+        self.advance_commit(context);
         if !self.is_open() {
-            self.report(shared);
+            self.report(context);
         }
     }
 
-    pub(super) fn commit(&mut self, end: u64, shared: &mut Shared) {
+    pub(super) fn commit(&mut self, end: u64, context: &mut Context) {
         if end <= self.committed {
             return;
         }
         self.committed = end;
         self.commit_sync_ms
-            .get_or_insert(shared.now_ms + COMMIT_SYNC_MS);
-        shared.log.commit(self.id, end);
+            .get_or_insert(context.now_ms + COMMIT_SYNC_MS);
+        context.storage.commit(self.id, end);
         while let Some(append) = self
             .appends
             .pop_front_if(|append| append.offsets.end <= end)
         {
-            shared.events.push(append.into_event());
+            context.events.push(append.into_event());
         }
         if self.appends.is_empty() {
-            shared.resigning.remove(&key(self.id));
+            context.resigning.remove(&key(self.id));
         }
-        shared.events.push(Event::Advanced(self.id));
+        context.events.push(Event::Advanced(self.id));
     }
 }

@@ -40,9 +40,9 @@ impl Core {
     ) -> Result<u64, Error> {
         let replica = led(&mut self.replicas, id, has_lease)?;
         if let Payload::Batch(..) = payload {
-            replica.check_support(&self.settings, &self.shared)?;
+            replica.check_support(&self.settings, &self.context)?;
         }
-        replica.append(payload, time_ms, &mut self.shared)
+        replica.append(payload, time_ms, &mut self.context)
     }
 
     /// Reads about `bytes` of committed records, and at least one unless `offset` is their end.
@@ -81,7 +81,7 @@ impl Core {
             offset,
             bytes,
             None,
-            &mut self.shared,
+            &mut self.context,
         )
     }
 

@@ -2,7 +2,7 @@
 
 use super::follower::LeaderStart;
 use super::replica::Replica;
-use super::{Shared, key, mistake};
+use super::{Context, mistake};
 use crate::Retention;
 use crate::clock::TOLERANCE_MS;
 
@@ -18,12 +18,11 @@ pub(super) struct Sighting {
 
 impl Replica {
     /// `confirmed_ms` is as much of `time_ms` as a follower's clock has reached too.
-    pub(super) fn expire(&mut self, time_ms: u64, confirmed_ms: u64, shared: &mut Shared) {
-        self.follow_start(shared);
-        let Some(limit) = self
-            .limit
-            .filter(|_| self.is_assigned && self.start < self.committed && !self.has_state(shared))
-        else {
+    pub(super) fn expire(&mut self, time_ms: u64, confirmed_ms: u64, context: &mut Context) {
+        self.follow_start(context);
+        let Some(limit) = self.limit.filter(|_| {
+            self.is_assigned && self.start < self.committed && !self.has_state(context)
+        }) else {
             return;
         };
         let keep_from = match self.follower.as_ref().map(|follower| follower.leader_start) {
@@ -37,41 +36,41 @@ impl Replica {
         if let Some(age_ms) = limit.age_ms {
             retention.oldest_ms = confirmed_ms.saturating_sub(age_ms);
             retention.newest_ms = time_ms.saturating_add(TOLERANCE_MS);
-            if let Some(end) = self.held_for(age_ms, time_ms, shared.now_ms)
+            if let Some(end) = self.held_for(age_ms, time_ms, context.now_ms)
                 && !mistake!(TrustsRecordTimes)
             {
-                self.delete_before(end.min(keep_from), shared);
+                self.delete_before(end.min(keep_from), context);
             }
         }
-        self.apply_retention(retention, shared);
+        self.apply_retention(retention, context);
     }
 
     /// Deletes what the leader has deleted.
-    pub(super) fn follow_start(&mut self, shared: &mut Shared) {
+    pub(super) fn follow_start(&mut self, context: &mut Context) {
         if let Some(follower) = &self.follower
             && let LeaderStart::At(start) = follower.leader_start
             && start > self.start
-            && (self.limit.is_some() && !self.has_state(shared) || self.damage.is_some())
+            && (self.limit.is_some() && !self.has_state(context) || self.damage.is_some())
         {
-            self.delete_before(start, shared);
+            self.delete_before(start, context);
         }
     }
 
-    pub(super) fn delete_before(&mut self, start: u64, shared: &mut Shared) {
+    pub(super) fn delete_before(&mut self, start: u64, context: &mut Context) {
         let keep_from = start.min(self.committed);
         if keep_from > self.start {
             self.apply_retention(
                 Retention::older_than(Retention::END_OF_TIME_MS, keep_from),
-                shared,
+                context,
             );
         }
     }
 
-    fn apply_retention(&mut self, retention: Retention, shared: &mut Shared) {
-        let _ = self.access(shared, |log, id| log.expire(id, retention));
-        let start = shared.log.extent(self.id).offsets.start;
+    fn apply_retention(&mut self, retention: Retention, context: &mut Context) {
+        let _ = self.access(context, |log, id| log.expire(id, retention));
+        let start = context.storage.extent(self.id).offsets.start;
         if std::mem::replace(&mut self.start, start) != start {
-            shared.syncs.next.replicas.insert(key(self.id));
+            context.syncs.request(self.id);
         }
     }
 

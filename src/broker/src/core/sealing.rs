@@ -1,9 +1,9 @@
 //! The leader of an elastic shard: when it reports the shard's end, and when it asks for its deletion.
 
-use super::isr::Subject;
 use super::leader::Leader;
 use super::replica::Replica;
-use super::{Shared, mistake};
+use super::report::Subject;
+use super::{Context, mistake};
 use placement_client::cluster::Phase;
 
 /// How often the center is asked to delete a shard. Only it knows the sizes of the descendants.
@@ -23,7 +23,7 @@ impl Replica {
             .end
     }
 
-    pub(super) fn due_seal(&self, leader: &Leader, shared: &Shared) -> Option<Subject> {
+    pub(super) fn due_seal(&self, leader: &Leader, context: &Context) -> Option<Subject> {
         let lineage = self.lineage.as_ref().filter(|_| !self.is_open())?;
         let end = self.tip.end;
         if lineage.end.is_none_or(|known| known > end) {
@@ -39,7 +39,7 @@ impl Replica {
         }
         let end = self
             .sealed_end()
-            .filter(|_| shared.now_ms >= leader.expiry_ms)?;
+            .filter(|_| context.now_ms >= leader.expiry_ms)?;
         let limit = self.limit?;
         if self.start >= end {
             return Some(Subject::Expired(0));

@@ -47,15 +47,15 @@ impl Core {
     /// Asks the log whether it takes records, so that an idle broker on a full disk does not pass for healthy.
     pub(crate) fn probe_log(&mut self) {
         let assigned = self.replicas.values().find(|replica| replica.is_assigned);
-        let error = assigned.and_then(|replica| self.shared.log.append(replica.id, &[]).err());
+        let error = assigned.and_then(|replica| self.context.storage.append(replica.id, &[]).err());
         self.refusal = error.map(|error| error.to_string());
     }
 
     /// The first replica that works carries the `warning` about the whole broker.
     pub(crate) fn status_with(&self, skew: Option<Skew>) -> Status {
-        let contacts = &self.shared.contacts;
+        let contacts = &self.context.contacts;
         let is_isolated = contacts.is_isolated();
-        let now_ms = self.shared.now_ms;
+        let now_ms = self.context.now_ms;
         let refusal = self.refusal.clone().map(Warning::CannotStore);
         let mut warning = refusal
             .or(contacts
@@ -67,30 +67,29 @@ impl Core {
                 .next()
                 .map(|follower| Warning::SlowFollower { follower }))
             .or(self
-                .shared
+                .context
                 .admission
                 .is_overloaded(now_ms)
                 .then_some(Warning::Overloaded))
             .or(self
-                .shared
+                .context
                 .syncs
-                .pace
                 .is_slow(now_ms)
                 .then_some(Warning::SlowSyncs))
             .or(self.settings_warning.clone())
             .or(skew.map(Warning::WrongClock));
         let mut status = Status::default();
         for replica in self.replicas.values().filter(|replica| replica.is_assigned) {
-            let copy = replica.copy_progress(&self.shared);
+            let copy = replica.copy_progress(&self.context);
             // The center finds other isolated leaders by their shrinking ISRs.
             let needs_successor =
                 is_isolated && replica.leader.is_some() && replica.keeps_silent_followers();
             let mut damage = replica.lasting_damage(now_ms);
             let own_warning = damage
-                .take_if(|_| replica.has_lost_records(&self.shared))
+                .take_if(|_| replica.has_lost_records(&self.context))
                 .cloned()
                 .map(Warning::LostRecords)
-                .or_else(|| replica.excluded_follower(&self.shared))
+                .or_else(|| replica.excluded_follower(&self.context))
                 .or_else(|| replica.machine_warning());
             let cause = replica
                 .failure
@@ -102,7 +101,7 @@ impl Core {
             let condition = match cause {
                 Some(cause) => Condition::Failing(cause),
                 None if copy.is_some() => Condition::Copying,
-                None if !replica.shard.isr.contains(&self.shared.me.node) => continue,
+                None if !replica.shard.isr.contains(&self.context.me.node) => continue,
                 None if replica.needs_surplus() => Condition::Verifying,
                 None => match own_warning.or_else(|| warning.take()) {
                     Some(warning) => Condition::Warning(warning),
@@ -167,12 +166,12 @@ impl Core {
     /// The logs that the layout does not list, for
     /// [`removed_replicas`](placement_client::broker::Broker::removed_replicas).
     pub fn strays(&self) -> Vec<ShardLogEnd> {
-        let has_layout = !self.shared.peers.is_empty();
+        let has_layout = !self.context.peers.is_empty();
         self.replicas
             .values()
             .filter(|replica| has_layout && !replica.is_assigned)
             // On a full disk, the sync may need the room that only the deletion makes.
-            .filter(|replica| replica.is_synced() || self.shared.syncs.failure.is_some())
+            .filter(|replica| replica.is_synced() || self.context.syncs.failure().is_some())
             .map(Replica::log_end)
             .collect()
     }
@@ -183,7 +182,7 @@ impl Core {
             .replicas
             .get_mut(&key(id))
             .filter(|replica| !replica.is_assigned);
-        stray.is_some_and(|replica| replica.restart(0, None, &mut self.shared).is_ok())
+        stray.is_some_and(|replica| replica.restart(0, None, &mut self.context).is_ok())
             && self.replicas.remove(&key(id)).is_some()
     }
 
@@ -200,7 +199,7 @@ impl Core {
                 (
                     replica.id,
                     Resources {
-                        disk_bytes: self.shared.log.extent(replica.id).bytes,
+                        disk_bytes: self.context.storage.extent(replica.id).bytes,
                         bytes_in_per_second: rate(traffic.bytes_in),
                         bytes_out_per_second: rate(traffic.bytes_out),
                         requests_per_second: rate(traffic.requests),

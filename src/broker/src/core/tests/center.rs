@@ -9,7 +9,7 @@ use scheduler::controller::{Core as Controller, Host, Settings};
 use scheduler::entity::*;
 use scheduler::{Command, IsrReport, Registration, ReplicaReport, Reply, Session, State};
 
-use crate::core::isr::Subject;
+use crate::core::report::Subject;
 use crate::core::{Report, Status, Verdict};
 
 pub(super) const CLUSTER: ClusterId = ClusterId(1);

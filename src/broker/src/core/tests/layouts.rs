@@ -32,10 +32,10 @@ pub(super) fn apply_difference(core: &mut Core, old: &Layout, new: &Layout) {
     assert_eq!(core.followed, core.leaders());
     let followers = core.replicas.values().flat_map(Replica::followers);
     let followers = followers.map(|progress| progress.member.node);
-    let live = BTreeSet::from_iter(followers.filter(|node| core.shared.peer(*node).is_live));
-    assert_eq!(core.shared.contacts.followers(), live);
+    let live = BTreeSet::from_iter(followers.filter(|node| core.context.peer(*node).is_live));
+    assert_eq!(core.context.contacts.followers(), live);
     for (key, replica) in &core.replicas {
         let is_copied = replica.is_assigned && !replica.shard.learners.is_empty();
-        assert_eq!(core.shared.copies.replicas.contains(key), is_copied);
+        assert_eq!(core.context.copy_rate.shards.contains(key), is_copied);
     }
 }

@@ -224,7 +224,7 @@ fn unclean_leader_without_a_snapshot_erases_no_other_replica() -> Checked {
     world.run(15_000)?;
     let core = &world.machine(1).process.as_ref().expect("it runs").core;
     assert_eq!(core.leaderless()[0].end, 0);
-    let node_epoch = core.shared.me.epoch;
+    let node_epoch = core.context.me.epoch;
     let expected = world
         .center
         .state()

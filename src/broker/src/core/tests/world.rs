@@ -295,7 +295,7 @@ impl World {
         // First, so that a process that resumes serves a client before it learns what it has missed.
         self.serve_clients(process)?;
         self.serve_batches(process)?;
-        process.core.shared.lag_ms = self.pressure.lag_ms.unwrap_or(LAG_MS);
+        process.core.context.lag_ms = self.pressure.lag_ms.unwrap_or(LAG_MS);
         self.press(process)?;
         process.core.tick(now - process.started_ms);
         process.reference.tick(now - process.started_ms);

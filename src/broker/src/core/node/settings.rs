@@ -1,31 +1,36 @@
-//! The retention of each group. A restore of the center can bring back an older value, which must delete nothing.
+//! The settings that a broker stores itself: each group's retention, and which peers keep batches.
+//!
+//! A restore of the center can bring back an older retention, which must delete nothing.
 
 use std::collections::BTreeMap;
 
 use input::retention::{Limit, RETENTION};
 use placement_client::cluster::Layout;
 
-use super::condition::Warning;
+use crate::core::condition::Warning;
 
-/// What this broker has seen of the groups that have settings, and of its peers. It outlasts restarts.
+/// What this broker has seen of the groups that have settings, and of its peers. The runtime stores this message, so
+/// its tags are never reused.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Settings {
     #[prost(btree_map = "uint32, message", tag = "1")]
     groups: BTreeMap<u32, RetentionSetting>,
-    /// What each broker has last said, so that one that is down does not hold up a shard's first batch.
+    /// Whether each broker keeps batches, as it has last said. A broker that is down thus does not hold up a shard's
+    /// first batch.
     #[prost(btree_map = "uint32, bool", tag = "2")]
-    pub(super) keeps_batches: BTreeMap<u32, bool>,
+    pub(crate) keeps_batches: BTreeMap<u32, bool>,
 }
 
+/// The retention of one group.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct RetentionSetting {
     /// The value in effect; empty if there is none.
     #[prost(string, tag = "1")]
     value: String,
-    /// Of the settings in which that value was first seen.
+    /// The version of the group's settings in which `value` was first seen.
     #[prost(uint64, tag = "2")]
     version: u64,
-    /// The center's older value. It stays ignored when other settings change.
+    /// The older value that a restored center offers. That value stays ignored when other settings change.
     #[prost(string, optional, tag = "3")]
     outdated: Option<String>,
 }
@@ -38,6 +43,7 @@ fn may_delete_more(offered: &str, current: &str) -> bool {
 }
 
 impl RetentionSetting {
+    /// Takes the center's value, unless that is older than the one in effect and may delete more.
     fn offer(&mut self, value: &str, version: u64) {
         let is_older = version < self.version || self.outdated.as_deref() == Some(value);
         self.outdated = (is_older && may_delete_more(value, &self.value)).then(|| value.to_owned());
@@ -49,8 +55,8 @@ impl RetentionSetting {
 }
 
 impl Settings {
-    /// Returns a warning if it ignores a value of the center.
-    pub(super) fn update(&mut self, layout: &Layout) -> Option<Warning> {
+    /// Takes the settings of a layout. Returns a warning if one of the center's values is ignored.
+    pub(crate) fn update(&mut self, layout: &Layout) -> Option<Warning> {
         if layout.revision == 0 {
             return None;
         }
@@ -73,23 +79,23 @@ impl Settings {
         })
     }
 
-    /// What this broker keeps to in place of the center's value.
-    pub(super) fn dissent(&self, group: u32) -> Option<Box<RetentionSetting>> {
+    /// The retention that this broker applies to a group in place of the center's outdated value, if any.
+    pub(crate) fn retention_override(&self, group: u32) -> Option<Box<RetentionSetting>> {
         let setting = self.groups.get(&group)?;
         setting.outdated.as_ref().map(|_| setting.clone().into())
     }
 
-    /// Takes over a leader's dissent, because a broker that has joined after the restore knows only the old value.
-    /// Returns whether it did.
-    pub(super) fn adopt(&mut self, group: u32, dissent: RetentionSetting) -> bool {
+    /// Takes over a leader's override, because a broker that has joined after the restore knows only the old value.
+    /// Returns whether the retention has changed.
+    pub(crate) fn adopt_override(&mut self, group: u32, leaders: RetentionSetting) -> bool {
         let own = self.groups.get_mut(&group);
-        own.filter(|own| dissent.outdated.as_ref() == Some(&own.value))
-            .map(|own| *own = dissent)
+        own.filter(|own| leaders.outdated.as_ref() == Some(&own.value))
+            .map(|own| *own = leaders)
             .is_some()
     }
 
-    /// The value in effect for a group, and its version.
-    pub(super) fn get(&self, group: u32) -> (&str, u64) {
+    /// The retention in effect for a group, and its version.
+    pub(crate) fn retention(&self, group: u32) -> (&str, u64) {
         self.groups
             .get(&group)
             .map_or(("", 0), |setting| (&setting.value, setting.version))

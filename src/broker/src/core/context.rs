@@ -1,0 +1,142 @@
+//! What all replicas of a broker share: its identity, clock and storage, and the parts in [`node`](super::node).
+
+use std::collections::BTreeMap;
+
+use placement_client::cluster::{IsrMember, Node, NodeState};
+
+use super::event::Event;
+use super::key::Key;
+use super::mistake::mistake;
+use super::node::admission::Admission;
+use super::node::clocks::Clocks;
+use super::node::contacts::Contacts;
+use super::node::copy_rate::CopyRate;
+use super::node::outbox::Outboxes;
+use super::node::reads::BackgroundReads;
+use super::node::syncs::Syncs;
+use super::node::totals::Totals;
+use crate::Log;
+
+/// The state that exists once for a broker. Every call of a replica borrows it, and it refers to no replica.
+pub(crate) struct Context {
+    /// This broker's registration.
+    pub(crate) me: IsrMember,
+    /// The stored logs of all replicas.
+    pub(crate) storage: Box<dyn Log>,
+    /// The driver's monotonic time.
+    pub(crate) now_ms: u64,
+    /// The lag limit: a follower that is behind for longer leaves the ISR.
+    pub(crate) lag_ms: u64,
+    pub(crate) lag_policy: LagPolicy,
+    /// All brokers of the last layout, this one included. Empty before the first layout.
+    pub(crate) peers: BTreeMap<u32, Peer>,
+    /// The last number given to a position or to the ticket of an append.
+    sequence: u64,
+    /// The revision of the last layout.
+    pub(crate) revision: u64,
+    /// Since the last layout, a replica may have lost its leader, a follower or a learner.
+    pub(crate) has_lost_peers: bool,
+    /// The shards that this broker hands over with appends in flight, each with the last revision in which it led.
+    pub(crate) resigning: BTreeMap<Key, u64>,
+    /// The bytes that leaders may still read in this scan to verify their logs.
+    pub(crate) verify_bytes: u64,
+    /// The events that the driver has yet to take.
+    pub(crate) events: Vec<Event>,
+    pub(crate) admission: Admission,
+    pub(crate) clocks: Clocks,
+    pub(crate) contacts: Contacts,
+    pub(crate) copy_rate: CopyRate,
+    pub(crate) outboxes: Outboxes,
+    pub(crate) reads: BackgroundReads,
+    pub(crate) syncs: Syncs,
+    pub(crate) totals: Totals,
+}
+
+/// How strictly the lag limit applies.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LagPolicy {
+    /// The builder has chosen the limit, so it holds for every follower and any amount of data.
+    Fixed,
+    /// The limit is the default. A large amount of data gets more time, and an outlier leaves the ISR sooner.
+    Adaptive,
+}
+
+/// A broker as the last layout shows it. The default stands for a broker that is not listed.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Peer {
+    /// The epoch of the broker's registration.
+    pub(crate) epoch: u64,
+    pub(crate) is_live: bool,
+    pub(crate) is_stopping: bool,
+}
+
+impl Peer {
+    pub(crate) fn of(node: &Node) -> Peer {
+        Peer {
+            epoch: node.epoch,
+            is_live: matches!(node.state(), NodeState::Serving | NodeState::Draining),
+            is_stopping: node.stopping,
+        }
+    }
+}
+
+impl Context {
+    pub(crate) fn new(me: IsrMember, storage: Box<dyn Log>, lag_ms: u64) -> Context {
+        Context {
+            me,
+            storage,
+            now_ms: 0,
+            lag_ms,
+            lag_policy: LagPolicy::Fixed,
+            peers: BTreeMap::new(),
+            sequence: 0,
+            revision: 0,
+            has_lost_peers: false,
+            resigning: BTreeMap::new(),
+            verify_bytes: 0,
+            events: Vec::new(),
+            admission: Admission::default(),
+            clocks: Clocks::default(),
+            contacts: Contacts::default(),
+            copy_rate: CopyRate::default(),
+            outboxes: Outboxes::default(),
+            reads: BackgroundReads::default(),
+            syncs: Syncs::default(),
+            totals: Totals::default(),
+        }
+    }
+
+    pub(crate) fn next_sequence(&mut self) -> u64 {
+        self.sequence += 1;
+        self.sequence
+    }
+
+    /// A sequence that no position sent so far exceeds.
+    pub(crate) fn last_sequence(&self) -> u64 {
+        self.sequence
+    }
+
+    /// How long a follower or a sync may take, if its amount of data explains `grace_ms`.
+    pub(crate) fn timeout_ms(&self, grace_ms: u64) -> u64 {
+        match self.lag_policy {
+            LagPolicy::Fixed => self.lag_ms,
+            LagPolicy::Adaptive => self.lag_ms + grace_ms,
+        }
+    }
+
+    /// Whether a follower is to leave the ISRs for being slow, although it is within the lag limit.
+    pub(crate) fn is_outlier(&self, node: u32) -> bool {
+        self.lag_policy == LagPolicy::Adaptive
+            && self.contacts.is_slow(node, self.now_ms)
+            && !mistake!(KeepsOutliers)
+    }
+
+    pub(crate) fn peer(&self, node: u32) -> Peer {
+        self.peers.get(&node).copied().unwrap_or_default()
+    }
+
+    /// Whether the last layout shows this broker as shutting down.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.peer(self.me.node).is_stopping
+    }
+}

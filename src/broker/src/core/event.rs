@@ -1,0 +1,37 @@
+//! What the core hands to its driver: events to carry out, and the records that a client has read.
+
+use std::ops::Range;
+
+use super::report::Report;
+use crate::{Appended, Error, Record, ShardId};
+
+/// What the driver has to do.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Event {
+    /// Respond to the append with this ticket: the offset of its first record, or an error. An append that has waited
+    /// for admission can be refused here.
+    Appended(u64, Result<u64, Error>),
+    /// Wake the readers of a shard, which has committed records or changed its leader.
+    Advanced(ShardId),
+    /// Send the report to the center, and pass the result to [`Core::resolve`](super::Core::resolve).
+    Report(Report),
+    /// Show the administrator this warning about a shard.
+    Warning(ShardId, String),
+    /// Log a change of role or of the ISR.
+    Notice(ShardId, String),
+    /// The batch with this ticket is committed. The failure of a batch is an [`Event::Appended`].
+    BatchAppended(u64, Appended),
+}
+
+/// Committed records of one shard.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Batch<R = Record> {
+    /// The records from the requested offset on, without gaps. Empty if that offset is the committed end.
+    pub records: Vec<R>,
+    /// The offsets that can be read.
+    pub committed: Range<u64>,
+    /// The shard is sealed, and no record follows these.
+    pub is_last: bool,
+}

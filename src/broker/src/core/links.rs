@@ -1,0 +1,144 @@
+//! Builds the messages for other brokers from the replicas that are queued on a link, and hands the parts of a received
+//! message to their replicas.
+
+use placement_client::cluster::IsrMember;
+
+use super::Core;
+use super::key::key;
+use super::message::{Envelope, LEVEL, MESSAGE_BYTES, Message, PATCH_BYTES, Update, entry_bytes};
+use super::node::outbox::{Lane, Link};
+
+impl Core {
+    /// The links that may have a message.
+    pub fn ready_links(&self) -> impl Iterator<Item = Link> {
+        self.ready_on(Lane::Main)
+    }
+
+    pub(crate) fn ready_on(&self, lane: Lane) -> impl Iterator<Item = Link> {
+        self.context.outboxes.ready(lane)
+    }
+
+    /// Says whether a link has its second connection.
+    pub(crate) fn set_bulk_lane(&mut self, link: Link, is_open: bool) {
+        self.context.outboxes.set_bulk_lane(link, is_open);
+    }
+
+    /// The next message of a link. Take it only when it can be sent: until then, a slow peer costs no memory.
+    pub fn take_message(&mut self, link: Link) -> Option<Message> {
+        self.take_message_on(link, Lane::Main)
+    }
+
+    pub(crate) fn take_message_on(&mut self, link: Link, lane: Lane) -> Option<Message> {
+        let context = &mut self.context;
+        let (Link::ToLeader(node) | Link::ToFollower(node)) = link;
+        let mut envelope = Envelope {
+            to: IsrMember {
+                node,
+                epoch: context.peer(node).epoch,
+            },
+            wall_ms: context.clocks.wall_ms,
+            level: LEVEL,
+            keeps_batches: context.storage.keeps_batches(),
+            ..Envelope::default()
+        };
+        let mut bytes = 0;
+        while bytes < PATCH_BYTES
+            && lane == Lane::Main
+            && let Some((key, task)) = context.outboxes.pop_patch(link)
+        {
+            let Some(replica) = self.replicas.get_mut(&key) else {
+                continue;
+            };
+            for patch in replica.build_patches(task, context) {
+                bytes += entry_bytes(&patch.records);
+                envelope.patches.push(patch);
+            }
+        }
+        while bytes < MESSAGE_BYTES
+            && let Some((key, fetched)) = context.outboxes.pop(link, lane)
+        {
+            let Some(replica) = self.replicas.get_mut(&key) else {
+                continue;
+            };
+            if let Link::ToLeader(_) = link {
+                envelope
+                    .positions
+                    .extend(replica.next_position(node, context));
+            } else if let Some(mut update) =
+                replica.next_update(envelope.to, lane, fetched, context)
+            {
+                update.retention = self.settings.retention_override(update.shard.group);
+                bytes += entry_bytes(&update.records);
+                bytes += update
+                    .producers
+                    .as_ref()
+                    .map_or(0, |table| table.len() as u64);
+                envelope.updates.push(update);
+            }
+        }
+        (envelope.positions.len() + envelope.updates.len() + envelope.patches.len() > 0)
+            .then_some(Message(envelope))
+    }
+
+    /// Handles a message from the registration `from`.
+    pub fn receive(&mut self, from: IsrMember, message: Message) {
+        let Envelope {
+            to,
+            positions,
+            updates,
+            patches,
+            wall_ms,
+            level,
+            keeps_batches,
+        } = message.0;
+        if to != self.context.me {
+            return;
+        }
+        self.settings.keeps_batches.insert(from.node, keeps_batches);
+        if !positions.is_empty() {
+            self.context
+                .contacts
+                .record_message(from.node, wall_ms, level);
+        }
+        for patch in patches {
+            if let Some(replica) = self.replicas.get_mut(&key(patch.shard)) {
+                replica.receive_patch(from.node, patch, &mut self.context);
+            }
+        }
+        for position in positions {
+            if let Some(replica) = self.replicas.get_mut(&key(position.shard)) {
+                replica.receive_position(from, position, keeps_batches, &mut self.context);
+            }
+        }
+        for mut update in updates {
+            self.adopt_retention(&mut update);
+            if let Some(replica) = self.replicas.get_mut(&key(update.shard)) {
+                replica.receive_update(from, update, &mut self.context);
+            }
+        }
+        self.admit_waiting();
+        self.schedule_copies();
+    }
+
+    /// Takes over the retention that a leader applies in place of the center's, for all replicas of the group.
+    fn adopt_retention(&mut self, update: &mut Update) {
+        let group = update.shard.group;
+        if let Some(retention) = update.retention.take()
+            && self.replicas.contains_key(&key(update.shard))
+            && self.settings.adopt_override(group, *retention)
+        {
+            for (_, replica) in self.replicas.range_mut((group, 0)..=(group, u32::MAX)) {
+                replica.configure(&self.settings, &mut self.context);
+            }
+        }
+    }
+
+    /// Says that messages to or from a leader may have been lost, which spares the wait for a retry.
+    pub fn reconnected(&mut self, leader: u32) {
+        for replica in self.replicas.values_mut() {
+            if replica.followed() == Some(leader) {
+                replica.ask_leader(&mut self.context);
+            }
+        }
+    }
+}

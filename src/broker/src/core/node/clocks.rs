@@ -1,0 +1,73 @@
+//! Compares this broker's wall clock with the center's and the followers', to find the time for new records.
+//!
+//! Times never decrease, so a time that lies in the future would stick to a shard. But a time that lies in the past has
+//! its record expire early. A batch therefore has a bounded time for its readers, and a cautious time for retention. A
+//! plain record has only the cautious time.
+//!
+//! If the leader's clock is over ten seconds from the center's and from all followers', a batch gets the nearest of
+//! those instead.
+
+use std::ops::RangeInclusive;
+
+use super::contacts::Contacts;
+use crate::clock::TOLERANCE_MS;
+
+/// With this many followers, the leader's clock counts for retention only if another clock agrees. A single follower
+/// may share the center's machine.
+const WITNESSES_MIN: usize = 2;
+/// The other machines' clocks are known as estimates, which may be this far ahead.
+const ESTIMATE_MS: u64 = 250;
+
+/// The wall clocks that the driver has passed in. Without them, the driver's times are taken unchecked.
+#[derive(Default)]
+pub(crate) struct Clocks {
+    /// This machine's wall clock.
+    pub(crate) wall_ms: Option<u64>,
+    /// The times that the center's clock may show now; `None` until the center has responded.
+    pub(crate) center_ms: Option<RangeInclusive<u64>>,
+}
+
+/// The times of one append.
+pub(crate) struct Stamp {
+    /// The time that readers see in a batch.
+    pub(crate) batch_ms: u64,
+    /// The time by which the records expire.
+    pub(crate) retention_ms: u64,
+}
+
+impl Clocks {
+    /// Whether the center's time, which bounds the time of a batch, is still to come.
+    pub(crate) fn awaits_center(&self) -> bool {
+        self.wall_ms.is_some() && self.center_ms.is_none()
+    }
+
+    /// As much of `time_ms` as the clock of a follower has reached too. Records expire by this time.
+    pub(crate) fn confirmed_ms(&self, time_ms: u64, contacts: &Contacts) -> u64 {
+        let followers_ms = self.wall_ms.and(contacts.clocks().max());
+        time_ms.min(followers_ms.unwrap_or(u64::MAX))
+    }
+
+    /// The times for an append that this machine's clock dates at `own_ms`.
+    pub(crate) fn stamp(&self, own_ms: u64, contacts: &Contacts) -> Stamp {
+        let followers = contacts.running_clocks().filter(|_| self.wall_ms.is_some());
+        let center = self.center_ms.clone().unwrap_or(own_ms..=own_ms);
+        let earliest_ms = followers.clone().fold(*center.start(), u64::min);
+        let latest_ms = followers.clone().fold(*center.end(), u64::max);
+        let nearest_ms = own_ms.clamp(earliest_ms, latest_ms);
+        let batch_ms = if nearest_ms.abs_diff(own_ms) <= TOLERANCE_MS {
+            own_ms
+        } else {
+            nearest_ms
+        };
+        let trusted_ms = if followers.clone().count() < WITNESSES_MIN {
+            own_ms
+        } else {
+            batch_ms
+        };
+        let others_ms = followers.min().unwrap_or(0).max(*center.end());
+        Stamp {
+            batch_ms,
+            retention_ms: trusted_ms.max(others_ms.saturating_sub(ESTIMATE_MS)),
+        }
+    }
+}
