@@ -1,15 +1,12 @@
 //! A replica's side of admission.
 
-use super::batches::Receipt;
-use super::node::admission::{Append, Charge, Unstored};
-use super::replica::{PendingAppend, Replica};
-use super::{Context, Core, Event, Payload, RETRY_MS, key, mistake, transfer_ms};
+use super::node::admission::Append;
+use super::replica::Replica;
+use super::shard::pending::Receipt;
+use super::{Context, Core, Event, Payload, RETRY_MS, key, mistake};
 use crate::cause::{Unavailable, Unknown};
 use crate::storage::HEADER_BYTES;
 use crate::{APPEND_BYTES_MAX, Appended, Error, Record};
-
-/// An append waits for its commit this much longer than it takes a lagging follower to leave the ISR.
-const COMMIT_GRACE_MS: u64 = 5_000;
 
 impl Replica {
     pub(super) fn append(
@@ -50,20 +47,16 @@ impl Replica {
 
     fn check_writable(&self) -> Result<(), Error> {
         self.check_leads()?;
-        if !self.is_open() && !mistake!(AppendsWhileSealing) {
+        if !self.assignment.is_open() && !mistake!(AppendsWhileSealing) {
             return Err(Error::Sealed);
         }
-        if self.lacks_snapshot() {
+        if self.machine.lacks_snapshot(self.bounds()) {
             return self.check_machine();
         }
-        if self.shard.isr.len() < self.min_isr {
+        if self.assignment.is_below_min_isr() {
             return Err(Unavailable::BelowMinIsr.error());
         }
         Ok(())
-    }
-
-    fn charge_of(&self, node: u32) -> Option<&Charge> {
-        self.charges.iter().find(|charge| charge.node() == node)
     }
 
     fn has_room(&self, append: &Append, context: &Context) -> bool {
@@ -77,8 +70,8 @@ impl Replica {
                     .in_sync_followers()
                     .any(|progress| progress.matched.is_none())
         });
-        let fits = self.shard.isr.iter().all(|node| {
-            let own = self.charge_of(*node).map_or(0, |charge| charge.bytes());
+        let fits = self.assignment.shard.isr.iter().all(|node| {
+            let own = self.pending.charged_bytes(*node);
             context.admission.has_room(*node, own, append.bytes)
         });
         !awaits_follower && (fits || mistake!(AdmitsEverything))
@@ -90,19 +83,20 @@ impl Replica {
         if let Payload::Batch(batch, slot) = &mut payload
             && let Some(first) = self.check_batch(batch.header, slot.as_ref(), context)?
         {
-            self.await_repeat(
+            self.pending.push_duplicate(
                 append.ticket,
                 Receipt {
                     appended: first,
                     slot: slot.take(),
                 },
                 batch.header.span,
+                self.committed,
                 context,
             );
             return Ok(());
         }
         self.check_writable()?;
-        let epoch = self.shard.leader_epoch;
+        let epoch = self.assignment.shard.leader_epoch;
         let first = self.tip.end;
         let stamp = self.stamp(append.time_ms, &payload, context);
         let (records, receipt) = match payload {
@@ -127,15 +121,13 @@ impl Replica {
         if let Some(leader) = &mut self.leader {
             leader.appended_bytes += append.bytes;
         }
-        let position = self.appends.back().map_or(0, |last| last.bytes.end);
-        self.appends.push_back(PendingAppend {
-            ticket: append.ticket,
+        self.pending.push(
+            append.ticket,
             receipt,
-            offsets: first..self.tip.end,
-            bytes: position..position + append.bytes,
-            admitted_ms: context.now_ms,
-            grace_ms: transfer_ms(append.bytes),
-        });
+            first..self.tip.end,
+            append.bytes,
+            context.now_ms,
+        );
         self.update_charges(context);
         self.wake_followers(context);
         Ok(())
@@ -145,62 +137,31 @@ impl Replica {
     pub(super) fn tick_appends(&mut self, context: &mut Context) {
         // A deposed leader learns their outcome only by following the next one.
         if self.leader.is_none() && self.failure.is_some() {
-            self.abandon_appends(0, Unknown::DeposedAndFailing, context);
+            self.pending.abandon(0, Unknown::DeposedAndFailing, context);
         }
-        let backlogs = self
-            .charges
-            .iter()
-            .map(|charge| context.admission.backlog_bytes(charge.node()));
-        let grace_ms = transfer_ms(backlogs.max().unwrap_or(0));
-        for append in &mut self.appends {
-            append.grace_ms = append.grace_ms.max(grace_ms);
-        }
-        while let Some(late) = self.appends.pop_front_if(|append| {
-            context.now_ms
-                >= append.admitted_ms + context.timeout_ms(append.grace_ms) + COMMIT_GRACE_MS
-        }) {
-            let error = Unknown::CommitTimedOut.error();
-            context
-                .events
-                .push(Event::Appended(late.ticket, Err(error)));
-        }
+        self.pending.time_out(context);
         self.update_charges(context);
     }
 
-    /// The first of the appends that wait for a broker.
-    fn first_unstored(&self, node: u32, me: u32) -> Option<&PendingAppend> {
-        let stored = if node == me {
-            self.leader.as_ref()?;
-            self.synced.map(|tip| tip.end)
-        } else {
-            self.in_sync_followers()
-                .find(|progress| progress.member.node == node)?
-                .matched
-        };
-        let count = self
-            .appends
-            .partition_point(|append| Some(append.offsets.end) <= stored);
-        self.appends.get(count)
-    }
-
     pub(super) fn update_charges(&mut self, context: &mut Context) {
-        let end = self.appends.back().map_or(0, |last| last.bytes.end);
-        for &node in self.shard.isr.iter().take_while(|_| end > 0) {
-            if self.charge_of(node).is_none() {
-                self.charges.push(Charge::new(node));
+        let Some(leader) = &self.leader else {
+            return self.pending.release_charges(context);
+        };
+        let me = context.me.node;
+        let stored_end = |node| {
+            if node == me {
+                return Some(self.synced.map_or(0, |tip| tip.end));
             }
-        }
-        let mut charges = std::mem::take(&mut self.charges);
-        charges.retain_mut(|charge| {
-            let first = self.first_unstored(charge.node(), context.me.node);
-            let unstored = first.map_or(Unstored::default(), |append| Unstored {
-                bytes: end - append.bytes.start,
-                since_ms: append.admitted_ms,
-            });
-            context.admission.recharge(charge, unstored, context.now_ms);
-            unstored.bytes > 0
-        });
-        self.charges = charges;
+            let progress = leader
+                .followers
+                .iter()
+                .find(|progress| progress.member.node == node)?;
+            self.assignment
+                .is_in_isr(node)
+                .then(|| progress.matched.unwrap_or(0))
+        };
+        self.pending
+            .update_charges(&self.assignment.shard.isr, stored_end, context);
     }
 }
 

@@ -4,28 +4,12 @@ use std::sync::Arc;
 
 use super::condition::Warning;
 use super::progress::Progress;
-use super::replica::{PendingAppend, Replica};
+use super::replica::Replica;
 use super::{AppenderSlot, Payload};
-use super::{Context, Event, Settings, mistake};
+use super::{Context, Settings, mistake};
 use crate::batch::{Content, Header};
 use crate::cause::{Corruption, LacksBatches, Unavailable};
 use crate::{Appended, Error, ProducerTable, ShardId};
-
-/// What a batch returns once it is committed.
-pub(super) struct Receipt {
-    pub(super) appended: Appended,
-    pub(super) slot: Option<AppenderSlot>,
-}
-
-impl PendingAppend {
-    pub(super) fn into_event(self) -> Event {
-        let Some(Receipt { appended, slot }) = self.receipt else {
-            return Event::Appended(self.ticket, Ok(self.offsets.start));
-        };
-        slot.into_iter().for_each(AppenderSlot::succeed);
-        Event::BatchAppended(self.ticket, appended)
-    }
-}
 
 impl Context {
     /// The table for a log that starts over at `offset`.
@@ -60,7 +44,12 @@ impl Replica {
                 .to_string(),
             ));
         }
-        let others = self.shard.replicas.iter().chain(&self.shard.learners);
+        let others = self
+            .assignment
+            .shard
+            .replicas
+            .iter()
+            .chain(&self.assignment.shard.learners);
         for node in others.filter(|node| **node != context.me.node) {
             let reason = match settings.keeps_batches.get(node) {
                 Some(true) => continue,
@@ -79,13 +68,14 @@ impl Replica {
             .filter(|progress| progress.is_excluded(self.id, context));
         let node = excluded
             .map(|progress| progress.member.node)
-            .find(|node| self.has_replica_on(*node))?;
+            .find(|node| self.assignment.has_replica_on(*node))?;
         Some(Warning::ExcludedFollower(LacksBatches { node }))
     }
 
     /// Has a follower copied anew if records that it had lost have expired before a repair could add them to its table.
     pub(super) fn check_table(&mut self, context: &mut Context) {
         let others = self
+            .assignment
             .shard
             .isr
             .iter()
@@ -93,7 +83,7 @@ impl Replica {
         if self.doubts_table
             && self.follower.is_some()
             && self.damage.is_none()
-            && others.count() >= self.min_isr
+            && others.count() >= self.assignment.min_isr
         {
             self.doubts_table = false;
             if context
@@ -127,7 +117,7 @@ impl Replica {
         let Some(sequence) = header.sequence else {
             return Ok(None);
         };
-        if self.sealed_end().is_some() && mistake!(AnswersSealedFirst) {
+        if self.assignment.sealed_end().is_some() && mistake!(AnswersSealedFirst) {
             return Err(Error::Sealed);
         }
         let table = context.storage.producers(self.id).unwrap_or_default();
@@ -135,44 +125,12 @@ impl Replica {
             Ok(Some(first)) => Ok(Some(first)),
             // After a loss in its write-ahead log, the table lacks the damaged records too.
             _ if self.awaits_patch(context.now_ms) => Err(Unavailable::Repairing.error()),
-            Ok(None) | Err(Error::OutOfSequence(_)) if self.sealed_end().is_some() => {
+            Ok(None) | Err(Error::OutOfSequence(_)) if self.assignment.sealed_end().is_some() => {
                 Err(Error::Sealed)
             }
             // `Sealed` promises that no attempt is in the log, but the next leader could still commit one.
-            Ok(None) if !self.is_open() => Err(Unavailable::Sealing.error()),
+            Ok(None) if !self.assignment.is_open() => Err(Unavailable::Sealing.error()),
             verdict => verdict,
-        }
-    }
-
-    /// Answers a repeat once the first attempt is committed.
-    pub(super) fn await_repeat(
-        &mut self,
-        ticket: u64,
-        receipt: Receipt,
-        span: u32,
-        context: &mut Context,
-    ) {
-        let offsets = receipt.appended.offset..receipt.appended.offset + u64::from(span);
-        let is_committed = offsets.end <= self.committed || mistake!(AcknowledgesRepeatEarly);
-        let index = self
-            .appends
-            .partition_point(|append| append.offsets.end <= offsets.end);
-        let next = self.appends.get(index);
-        let last_position = self.appends.back().map_or(0, |last| last.bytes.end);
-        let position = next.map_or(last_position, |next| next.bytes.start);
-        let repeat = PendingAppend {
-            ticket,
-            receipt: Some(receipt),
-            offsets,
-            bytes: position..position,
-            // Appends time out in their order.
-            admitted_ms: next.map_or(context.now_ms, |next| next.admitted_ms),
-            grace_ms: 0,
-        };
-        if is_committed {
-            context.events.push(repeat.into_event());
-        } else {
-            self.appends.insert(index, repeat);
         }
     }
 

@@ -64,7 +64,7 @@ impl Replica {
         let intake = &self.follower.as_ref()?.intake;
         let is_copying = intake.window_start.is_some()
             && context.now_ms < intake.latest.time_ms + SILENCE_MS
-            && self.shard.learners.contains(&context.me.node);
+            && self.assignment.shard.learners.contains(&context.me.node);
         is_copying.then(|| {
             let mut progress = CopyProgress::new(
                 self.id,
@@ -81,10 +81,12 @@ impl Replica {
         let bytes = context.storage.extent(self.id).bytes;
         let left = match (&self.leader, &self.follower) {
             (Some(leader), _) => {
-                let learners = leader
-                    .followers
-                    .iter()
-                    .filter(|progress| self.shard.learners.contains(&progress.member.node));
+                let learners = leader.followers.iter().filter(|progress| {
+                    self.assignment
+                        .shard
+                        .learners
+                        .contains(&progress.member.node)
+                });
                 let records =
                     self.tip.end - learners.map(|learner| learner.sent.end).max().unwrap_or(0);
                 bytes / (self.tip.end - self.start).max(1) * records
@@ -93,13 +95,16 @@ impl Replica {
                 follower.intake.leader_bytes.saturating_sub(bytes)
             }),
         };
-        (self.shard.isr.len() > self.min_isr, left)
+        (
+            self.assignment.shard.isr.len() > self.assignment.min_isr,
+            left,
+        )
     }
 
     fn take_turn(&mut self, rate: u64, context: &mut Context) {
         if let Some(follower) = &mut self.follower
             && follower.intake.credit == 0
-            && self.shard.learners.contains(&context.me.node)
+            && self.assignment.shard.learners.contains(&context.me.node)
             && let Some(credit) = context.copy_rate.incoming.reserve(rate)
         {
             follower.intake.credit = credit;
@@ -110,7 +115,12 @@ impl Replica {
             .iter_mut()
             .flat_map(|leader| &mut leader.followers);
         if let Some(learner) = followers.find(|progress| {
-            progress.grant == 0 && self.shard.learners.contains(&progress.member.node)
+            progress.grant == 0
+                && self
+                    .assignment
+                    .shard
+                    .learners
+                    .contains(&progress.member.node)
         }) && let Some(grant) = context.copy_rate.outgoing.reserve(rate)
         {
             learner.grant = grant;
@@ -132,7 +142,7 @@ impl Core {
         for replica in self
             .replicas
             .values_mut()
-            .filter(|replica| !replica.shard.learners.is_empty())
+            .filter(|replica| !replica.assignment.shard.learners.is_empty())
         {
             replica
                 .follower

@@ -37,9 +37,11 @@ pub(super) enum LeaderStart {
 impl Replica {
     pub(super) fn tell_leader(&self, context: &mut Context) {
         if self.follower.is_some() {
-            context
-                .outboxes
-                .queue(Link::ToLeader(self.shard.leader), self.id, Queue::Main);
+            context.outboxes.queue(
+                Link::ToLeader(self.assignment.shard.leader),
+                self.id,
+                Queue::Main,
+            );
         }
     }
 
@@ -67,7 +69,7 @@ impl Replica {
         let follower = self
             .follower
             .as_mut()
-            .filter(|_| leader == self.shard.leader)?;
+            .filter(|_| leader == self.assignment.shard.leader)?;
         let mut synced = self.synced?;
         // The leader takes such a position unchecked, so it must have checked the real one.
         let refetch_from = follower
@@ -79,7 +81,7 @@ impl Replica {
         }
         Some(Position {
             shard: self.id,
-            leader_epoch: self.shard.leader_epoch,
+            leader_epoch: self.assignment.shard.leader_epoch,
             sequence: context.next_sequence(),
             end: synced.end,
             last_epoch: synced.epoch,
@@ -99,11 +101,16 @@ impl Replica {
         update: Update,
         context: &mut Context,
     ) {
-        if (from.node, from.epoch) != (self.shard.leader, self.shard.leader_node_epoch) {
+        if (from.node, from.epoch)
+            != (
+                self.assignment.shard.leader,
+                self.assignment.shard.leader_node_epoch,
+            )
+        {
             return;
         }
         self.learn_epoch(update.leader_epoch, context);
-        let is_current = update.leader_epoch == self.shard.leader_epoch;
+        let is_current = update.leader_epoch == self.assignment.shard.leader_epoch;
         let Some(follower) = self.follower.as_mut().filter(|_| is_current) else {
             return;
         };
@@ -117,7 +124,7 @@ impl Replica {
         match Kind::try_from(update.kind) {
             Ok(kind @ (Kind::Records | Kind::Probe)) => {
                 follower.is_answered = true;
-                if self.shard.learners.contains(&context.me.node) {
+                if self.assignment.shard.learners.contains(&context.me.node) {
                     follower.intake.record(&update, context);
                 }
                 if is_refetched {

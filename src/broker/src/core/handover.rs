@@ -6,6 +6,7 @@
 use placement_client::cluster::{Lineage, Shard};
 
 use super::replica::Replica;
+use super::shard::assignment::Handover;
 use super::{Context, Core, Event, key, mistake};
 
 /// An older append is held up by a fault, which must not keep the shard from its next leader.
@@ -15,13 +16,6 @@ const SILENCE_MS: u64 = 3_000;
 /// Within this many epochs, no other broker can have led unless this one was fenced, and so has left the ISR.
 const EPOCHS_MAX: u64 = 2;
 
-/// The state from the center that a replica has yet to take up.
-pub(super) struct Handover {
-    next: Shard,
-    lineage: Option<Lineage>,
-    pub(super) since_ms: u64,
-}
-
 impl Replica {
     /// Returns whether it has put a state aside for later.
     pub(super) fn defer(
@@ -30,15 +24,18 @@ impl Replica {
         lineage: Option<&Lineage>,
         context: &mut Context,
     ) -> bool {
-        let epochs = next.leader_epoch.saturating_sub(self.shard.leader_epoch);
+        let epochs = next
+            .leader_epoch
+            .saturating_sub(self.assignment.shard.leader_epoch);
         if next.leader != 0 || epochs == 0 || mistake!(StepsDownAtOnce) {
             return false;
         }
         let since_ms = self
+            .assignment
             .handover
             .as_ref()
             .map_or(context.now_ms, |known| known.since_ms);
-        self.handover = Some(Box::new(Handover {
+        self.assignment.handover = Some(Box::new(Handover {
             next: next.clone(),
             lineage: lineage.cloned(),
             since_ms,
@@ -46,8 +43,8 @@ impl Replica {
         if self.leader.is_some() {
             // A replica that was removed or fenced meanwhile would never respond.
             if epochs <= EPOCHS_MAX && next.isr.contains(&context.me.node) {
-                self.shard.isr.clone_from(&next.isr);
-                self.shard.elr.clone_from(&next.elr);
+                self.assignment.shard.isr.clone_from(&next.isr);
+                self.assignment.shard.elr.clone_from(&next.elr);
             }
             context
                 .resigning
@@ -59,22 +56,20 @@ impl Replica {
     }
 
     fn is_handing_over(&self, context: &Context) -> bool {
-        let Some(handover) = &self.handover else {
+        let Some(handover) = &self.assignment.handover else {
             return false;
         };
         if self.leader.is_none() {
-            let old = context.peer(self.shard.leader);
+            let old = context.peer(self.assignment.shard.leader);
             // Without an ISR, the center needs the final end of this log.
             let may_wait = !handover.next.isr.is_empty()
                 || old.is_stopping && context.now_ms < handover.since_ms + HANDOVER_MS;
             return self.follower.is_some()
                 && old.is_live
-                && old.epoch == self.shard.leader_node_epoch
+                && old.epoch == self.assignment.shard.leader_node_epoch
                 && may_wait;
         }
-        let is_in_time = self.appends.front().is_some_and(|oldest| {
-            context.now_ms < oldest.admitted_ms + HANDOVER_MS + oldest.grace_ms
-        });
+        let is_in_time = self.pending.is_oldest_within(HANDOVER_MS, context.now_ms);
         is_in_time
             && self.failure.is_none()
             && context.peer(context.me.node).is_live
@@ -88,27 +83,27 @@ impl Replica {
 
     pub(super) fn tick_handover(&mut self, context: &mut Context) {
         if !self.is_handing_over(context)
-            && let Some(handover) = self.handover.take()
+            && let Some(handover) = self.assignment.handover.take()
         {
             self.take_up(&handover.next, handover.lineage.as_ref(), context);
         }
     }
 
     pub(super) fn end_handover(&mut self, context: &mut Context) {
-        self.handover = None;
+        self.assignment.handover = None;
         context.resigning.remove(&key(self.id));
     }
 
     /// Enters the old leader's last epoch, if only the other end of a link has seen that layout.
     pub(super) fn learn_epoch(&mut self, epoch: u64, context: &mut Context) {
-        if let Some(Handover { next, .. }) = self.handover.as_deref()
-            && (self.shard.leader_epoch + 1..next.leader_epoch).contains(&epoch)
+        if let Some(Handover { next, .. }) = self.assignment.handover.as_deref()
+            && (self.assignment.shard.leader_epoch + 1..next.leader_epoch).contains(&epoch)
             && (self.leader.is_none() || epoch + 1 == next.leader_epoch)
         {
-            self.shard.isr.clone_from(&next.isr);
-            self.shard.elr.clone_from(&next.elr);
-            self.shard.replicas.clone_from(&next.replicas);
-            self.shard.leader_epoch = epoch;
+            self.assignment.shard.isr.clone_from(&next.isr);
+            self.assignment.shard.elr.clone_from(&next.elr);
+            self.assignment.shard.replicas.clone_from(&next.replicas);
+            self.assignment.shard.leader_epoch = epoch;
             context.has_lost_peers = true;
             self.begin_epoch(context);
             self.lead(context);
@@ -135,14 +130,14 @@ impl Core {
     pub(crate) fn is_awaited(&self) -> bool {
         self.context.admission.waiting_bytes() > 0
             || self.replicas.values().any(|replica| {
-                let is_needed =
-                    replica.handover.is_some() || replica.shard.isr.len() < replica.min_isr;
+                let is_needed = replica.assignment.handover.is_some()
+                    || replica.assignment.shard.isr.len() < replica.assignment.min_isr;
                 let is_behind = !replica.is_synced()
                     || replica
                         .follower
                         .as_ref()
                         .is_some_and(|follower| follower.leader_end > replica.tip.end);
-                !replica.appends.is_empty() || is_needed && is_behind && replica.failure.is_none()
+                !replica.pending.is_empty() || is_needed && is_behind && replica.failure.is_none()
             })
     }
 }

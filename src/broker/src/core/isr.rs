@@ -60,7 +60,9 @@ impl Replica {
 
     pub(super) fn compare_wait(&self, node: u32, wait: Wait, grace_ms: u64, context: &mut Context) {
         // A follower that catches up takes long for a good reason.
-        if self.shard.isr.contains(&node) || context.contacts.is_slow(node, context.now_ms) {
+        if self.assignment.shard.isr.contains(&node)
+            || context.contacts.is_slow(node, context.now_ms)
+        {
             let limit_ms =
                 NEAR_MS.max(OUTLIER_FACTOR * self.usual_ms(node, context)) + grace_ms / SLOW_FACTOR;
             context.contacts.record_wait(node, wait, limit_ms);
@@ -80,17 +82,17 @@ impl Replica {
             let staying = self
                 .in_sync_followers()
                 .filter(|other| other.may_join(context));
-            let is_needed = 1 + staying.count() < self.min_isr || context.is_stopping();
+            let is_needed = 1 + staying.count() < self.assignment.min_isr || context.is_stopping();
             is_needed && progress.is_within(context.lag_ms, context.now_ms)
         } else {
             self.is_near(progress, NEAR_MS, context)
         };
-        is_wanted && self.shard.replicas.contains(&node) && progress.may_join(context)
+        is_wanted && self.assignment.shard.replicas.contains(&node) && progress.may_join(context)
     }
 
     /// Whether the center may have a replica in the ISR, and so may elect it.
     pub(super) fn counts_on(&self, node: u32) -> bool {
-        self.shard.isr.contains(&node)
+        self.assignment.shard.isr.contains(&node)
             || self.leader.as_ref().is_some_and(|leader| {
                 leader.proposals.proposed.contains(&node) && !mistake!(IgnoresProposal)
                     || leader.proposals.doubtful.contains(&node)
@@ -105,7 +107,7 @@ impl Replica {
         let mut earlier_commit_max = leader.earlier_commit_max;
         for progress in &leader.followers {
             let node = progress.member.node;
-            if self.shard.elr.contains(&node) {
+            if self.assignment.is_eligible(node) {
                 // A broker that has lost data is no longer eligible by the time that it is live again.
                 let matched = progress.matched.filter(|_| progress.is_live(context));
                 earlier_commit_max = earlier_commit_max.min(matched.unwrap_or(u64::MAX));
@@ -115,7 +117,9 @@ impl Replica {
             }
         }
         self.leader.as_mut()?.earlier_commit_max = earlier_commit_max;
-        if self.shard.isr.len() + self.shard.elr.len() >= self.min_isr {
+        if self.assignment.shard.isr.len() + self.assignment.shard.elr.len()
+            >= self.assignment.min_isr
+        {
             self.commit(end?, context);
         }
         Some(())
@@ -129,7 +133,7 @@ impl Replica {
         else {
             return;
         };
-        if self.shard.isr.len() < self.min_isr && !mistake!(CommitsBelowMinIsr) {
+        if self.assignment.is_below_min_isr() && !mistake!(CommitsBelowMinIsr) {
             if !mistake!(ForgetsCommit) {
                 self.commit_with_eligible(context);
             }
@@ -151,9 +155,9 @@ impl Replica {
         context: &Context,
     ) -> FollowerStatus {
         let node = progress.member.node;
-        let listing = if self.shard.isr.contains(&node) {
+        let listing = if self.assignment.shard.isr.contains(&node) {
             Listing::InIsr
-        } else if self.shard.replicas.contains(&node) {
+        } else if self.assignment.shard.replicas.contains(&node) {
             Listing::OutOfSync
         } else {
             Listing::NotReplica
@@ -182,22 +186,22 @@ impl Replica {
     /// A new shard that no follower has ever reached has nothing to lose, and its shrinking ISR has the center probe
     /// this broker's address.
     pub(super) fn keeps_silent_followers(&self) -> bool {
-        let is_sealing = !self.is_open() && self.sealed_end().is_none();
+        let is_sealing = !self.assignment.is_open() && self.assignment.sealed_end().is_none();
         let has_worked =
             self.tip.end > 0 || self.followers().any(|progress| progress.matched.is_some());
-        self.min_isr <= 1
+        self.assignment.min_isr <= 1
             && has_worked
-            && self.shard.isr.len() > 1
+            && self.assignment.shard.isr.len() > 1
             && self.committed == self.tip.end
             && !is_sealing
     }
 
     fn due_subject(&self, leader: &Leader, context: &Context) -> Option<Subject> {
-        if self.shard.recovering {
+        if self.assignment.shard.recovering {
             return self.synced.map(|_| Subject::Recovered);
         }
         let status = LeaderStatus {
-            min_isr: self.min_isr,
+            min_isr: self.assignment.min_isr,
             is_corrupt: self.damage.is_some(),
             is_stopping: context.is_stopping(),
             keeps_unresponsive_followers: self.keeps_silent_followers(),
@@ -210,8 +214,8 @@ impl Replica {
             isr::decide(status, &followers)
                 .filter_map(|(node, membership)| membership.is_member().then_some(node))
         };
-        if 1 + wanted().count() != self.shard.isr.len()
-            || wanted().any(|node| !self.shard.isr.contains(&node))
+        if 1 + wanted().count() != self.assignment.shard.isr.len()
+            || wanted().any(|node| !self.assignment.shard.isr.contains(&node))
             || !leader.proposals.doubtful.is_empty()
         {
             let members = wanted().map(|node| IsrMember {
@@ -221,7 +225,10 @@ impl Replica {
             return Some(Subject::Isr(members.chain([context.me]).collect()));
         }
         let caught_up = leader.followers.iter().find(|progress| {
-            self.shard.learners.contains(&progress.member.node)
+            self.assignment
+                .shard
+                .learners
+                .contains(&progress.member.node)
                 && self.is_near(progress, CAUGHT_UP_MS, context)
                 && progress.may_join(context)
                 && !context.copy_rate.is_paused()
@@ -233,7 +240,7 @@ impl Replica {
     /// Makes the report that is due, if any. A shard has one in flight at a time.
     pub(super) fn report(&mut self, context: &mut Context) -> Option<()> {
         let leader = self.leader.as_ref().filter(|leader| {
-            self.handover.is_none()
+            self.assignment.handover.is_none()
                 && !leader.proposals.is_in_flight
                 && leader.proposals.next_ms <= context.now_ms
         })?;
@@ -248,8 +255,8 @@ impl Replica {
         }
         context.events.push(Event::Report(Report {
             shard: self.id,
-            leader_epoch: self.shard.leader_epoch,
-            shard_epoch: self.shard.shard_epoch,
+            leader_epoch: self.assignment.shard.leader_epoch,
+            shard_epoch: self.assignment.shard.shard_epoch,
             subject,
         }));
         Some(())
@@ -259,25 +266,30 @@ impl Replica {
         let Some(leader) = self
             .leader
             .as_mut()
-            .filter(|_| report.leader_epoch == self.shard.leader_epoch)
+            .filter(|_| report.leader_epoch == self.assignment.shard.leader_epoch)
         else {
             return;
         };
         let proposals = &mut leader.proposals;
         proposals.is_in_flight = false;
-        if report.shard_epoch != self.shard.shard_epoch || self.handover.is_some() {
+        if report.shard_epoch != self.assignment.shard.shard_epoch
+            || self.assignment.handover.is_some()
+        {
             return;
         }
         let proposed = std::mem::take(&mut proposals.proposed);
         match (verdict, &report.subject) {
             (Verdict::Accepted(shard_epoch), Subject::Isr(_)) => {
                 proposals.settle();
-                let text = format!("the ISR is {proposed:?}, and was {:?}", self.shard.isr);
+                let text = format!(
+                    "the ISR is {proposed:?}, and was {:?}",
+                    self.assignment.shard.isr
+                );
                 context.events.push(Event::Notice(self.id, text));
-                self.shard.isr = proposed;
+                self.assignment.shard.isr = proposed;
                 // Unknown until the layout shows this shard epoch.
-                self.shard.elr.clear();
-                self.shard.shard_epoch = shard_epoch;
+                self.assignment.shard.elr.clear();
+                self.assignment.shard.shard_epoch = shard_epoch;
             }
             (Verdict::Unknown, Subject::Isr(_)) if !mistake!(ForgetsUnansweredProposal) => {
                 proposals.doubtful.retain(|node| !proposed.contains(node));

@@ -65,7 +65,7 @@ impl Core {
         visit(&mut self.replicas, changed, |replica| {
             followers.extend(replica.followers().map(|progress| progress.member.node));
             self.followed.extend(replica.followed());
-            if replica.is_assigned && !replica.shard.learners.is_empty() {
+            if replica.is_assigned && !replica.assignment.shard.learners.is_empty() {
                 context.copy_rate.shards.insert(key(replica.id));
             }
         });

@@ -51,10 +51,10 @@ impl Leader {
 
 impl Replica {
     pub(super) fn check_leads(&self) -> Result<(), Error> {
-        if self.leader.is_none() || self.handover.is_some() {
+        if self.leader.is_none() || self.assignment.handover.is_some() {
             return Err(Error::NotLeader(None));
         }
-        if self.shard.recovering {
+        if self.assignment.shard.recovering {
             return Err(Unavailable::Recovering.error());
         }
         Ok(())
@@ -66,7 +66,7 @@ impl Replica {
 
     pub(super) fn in_sync_followers(&self) -> impl Iterator<Item = &Progress> {
         self.followers()
-            .filter(|progress| self.shard.isr.contains(&progress.member.node))
+            .filter(|progress| self.assignment.shard.isr.contains(&progress.member.node))
     }
 
     pub(super) fn progress(&mut self, node: u32) -> Option<&mut Progress> {
@@ -86,7 +86,7 @@ impl Replica {
         for progress in leader
             .followers
             .iter_mut()
-            .filter(|progress| self.shard.elr.contains(&progress.member.node))
+            .filter(|progress| self.assignment.is_eligible(progress.member.node))
         {
             progress.answer = progress
                 .answer
@@ -94,10 +94,11 @@ impl Replica {
         }
         leader.proposals.settle();
         for node in self
+            .assignment
             .shard
             .replicas
             .iter()
-            .chain(&self.shard.learners)
+            .chain(&self.assignment.shard.learners)
             .copied()
         {
             if node != context.me.node
@@ -128,7 +129,7 @@ impl Replica {
                     .outboxes
                     .queue(Link::ToFollower(node), self.id, Queue::Main);
             } else if progress.matched.is_some() && progress.sent.end < self.tip.end {
-                let queue = progress.queue(self.shard.isr.contains(&node), context);
+                let queue = progress.queue(self.assignment.shard.isr.contains(&node), context);
                 context
                     .outboxes
                     .queue(Link::ToFollower(node), self.id, queue);
@@ -201,7 +202,7 @@ impl Replica {
         self.traffic.bytes_out += bytes_of(&records);
         context.totals.read.add(&records);
         Ok(Batch {
-            is_last: self.sealed_end() == Some(end_of(offset, &records)),
+            is_last: self.assignment.sealed_end() == Some(end_of(offset, &records)),
             records,
             committed,
         })
@@ -217,7 +218,7 @@ impl Replica {
         self.leader.as_ref()?;
         self.learn_epoch(position.leader_epoch, context);
         // Nothing is sent to a registration that the layout does not show yet.
-        let is_current = position.leader_epoch == self.shard.leader_epoch
+        let is_current = position.leader_epoch == self.assignment.shard.leader_epoch
             && from.epoch == context.peer(from.node).epoch;
         let may_restart = position.is_corrupt && self.may_discard_log(from.node);
         let offsets = self.start..=self.tip.end;
@@ -275,7 +276,7 @@ impl Replica {
         self.update_charges(context);
         self.wake_followers(context);
         self.advance_commit(context);
-        if !self.shard.isr.contains(&from.node) || !self.is_open() {
+        if !self.assignment.shard.isr.contains(&from.node) || !self.assignment.is_open() {
             self.report(context);
         }
         Some(())
@@ -295,8 +296,8 @@ impl Replica {
         position: &Position,
         context: &mut Context,
     ) -> Result<Option<Answer>, Error> {
-        if !self.counts_on(node) && !self.shard.elr.contains(&node) {
-            if self.restoring().is_some() {
+        if !self.counts_on(node) && !self.assignment.is_eligible(node) {
+            if self.machine.is_restoring(self.bounds()) {
                 return Err(Error::Unavailable(
                     "the follower may have the only whole snapshot".to_owned(),
                 ));

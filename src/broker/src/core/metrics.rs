@@ -42,13 +42,14 @@ impl Core {
             snapshot.failing += u64::from(replica.failure.is_some());
             snapshot.corrupt += u64::from(replica.damage.is_some());
             snapshot.log_bytes += context.storage.extent(replica.id).bytes;
-            if let Some((first, last)) = replica.appends.front().zip(replica.appends.back()) {
-                snapshot.uncommitted_bytes += last.bytes.end - first.bytes.start;
-            }
-            for progress in replica
-                .followers()
-                .filter(|progress| replica.shard.replicas.contains(&progress.member.node))
-            {
+            snapshot.uncommitted_bytes += replica.pending.bytes();
+            for progress in replica.followers().filter(|progress| {
+                replica
+                    .assignment
+                    .shard
+                    .replicas
+                    .contains(&progress.member.node)
+            }) {
                 let lag = snapshot.followers.entry(progress.member.node).or_default();
                 // One that has not been heard in this epoch lacks at least the records of that.
                 let inherited = replica.leader.as_ref().map_or(0, |leader| leader.inherited);

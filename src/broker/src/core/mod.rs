@@ -41,6 +41,7 @@ mod requests;
 mod retention;
 mod sealing;
 mod sending;
+mod shard;
 mod status;
 mod syncs;
 #[cfg(test)]

@@ -32,7 +32,7 @@ impl Replica {
         Read {
             reader,
             shard: self.id,
-            leader_epoch: self.shard.leader_epoch,
+            leader_epoch: self.assignment.shard.leader_epoch,
             offset,
             content: job,
         }
@@ -64,7 +64,7 @@ impl Replica {
             return Ok(Vec::new());
         }
         let fitting = fetched.filter(|read| {
-            read.offset == offsets.start && read.leader_epoch == self.shard.leader_epoch
+            read.offset == offsets.start && read.leader_epoch == self.assignment.shard.leader_epoch
         });
         let found = fitting.and_then(|read| read.content.ok());
         let mut records = self.access(context, |log, id| {
@@ -155,8 +155,8 @@ impl Core {
             Reader::Client => {}
             Reader::Follower(node) => context.outboxes.finish_fetch(node, fetched),
             Reader::Verifier => {
-                if let Some(replica) =
-                    replica.filter(|replica| replica.shard.leader_epoch == fetched.leader_epoch)
+                if let Some(replica) = replica
+                    .filter(|replica| replica.assignment.shard.leader_epoch == fetched.leader_epoch)
                 {
                     replica.verify_next(Some(fetched), context);
                 }

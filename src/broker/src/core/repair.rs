@@ -12,7 +12,7 @@ use super::message::{Entry, PATCH_BYTES, Patch};
 use super::node::outbox::PatchTask;
 use super::node::reads::{Fetched, Reader};
 use super::replica::Replica;
-use super::{Context, Event, Link, MESSAGE_BYTES, RETRY_MS, mistake};
+use super::{Context, Event, MESSAGE_BYTES, RETRY_MS, mistake};
 use crate::Record;
 use crate::cause::Corruption;
 use crate::storage::{bytes_of, end_of, is_full, numbered};
@@ -87,7 +87,7 @@ impl Replica {
         self.damage.as_ref().is_some_and(|damage| {
             damage.remedy == Remedy::Patch
                 && now_ms < damage.unanswered_ms + LOST_MS
-                && self.shard.replicas.len() > 1
+                && self.assignment.shard.replicas.len() > 1
         })
     }
 
@@ -101,9 +101,9 @@ impl Replica {
     pub(super) fn has_lost_records(&self, context: &Context) -> bool {
         let would_supply = |node| !context.contacts.is_outdated(node);
         self.leader.is_some()
-            && !self.has_surplus()
+            && !self.assignment.has_surplus()
             && self.damage.as_ref().is_some_and(|damage| {
-                self.shard.replicas.len() == 1
+                self.assignment.shard.replicas.len() == 1
                     || damage.remedy == Remedy::Patch
                         && context.now_ms >= damage.unanswered_ms + LOST_MS
                         && self
@@ -146,7 +146,7 @@ impl Replica {
                 follower.refetch_from = Some(first.start);
                 return self.tell_leader(context);
             }
-            self.queue_patch(self.shard.leader, PatchTask::Request, context);
+            self.queue_patch(self.assignment.shard.leader, PatchTask::Request, context);
         }
         for progress in self.followers() {
             self.queue_patch(progress.member.node, PatchTask::Request, context);
@@ -154,11 +154,7 @@ impl Replica {
     }
 
     fn queue_patch(&self, node: u32, task: PatchTask, context: &mut Context) {
-        let link = if node == self.shard.leader {
-            Link::ToLeader(node)
-        } else {
-            Link::ToFollower(node)
-        };
+        let link = self.assignment.link_to(node);
         context.outboxes.queue_patch(link, self.id, task);
     }
 
@@ -249,7 +245,8 @@ impl Replica {
         let is_awaited = self.leader.as_ref()?.followers.iter().any(|progress| {
             progress.position.is_corrupt && self.can_do_without(progress.member.node)
         });
-        let is_needed = (is_awaited || self.has_surplus()) && !mistake!(DiscardsDamagedLog);
+        let is_needed =
+            (is_awaited || self.assignment.has_surplus()) && !mistake!(DiscardsDamagedLog);
         match &mut self.leader.as_mut()?.verification {
             state if !is_needed => *state = Verification::Unneeded,
             state @ Verification::Unneeded => *state = Verification::Due(0..self.tip.end),
@@ -299,10 +296,6 @@ impl Replica {
         Some(())
     }
 
-    fn has_surplus(&self) -> bool {
-        self.shard.replicas.len() > self.replicas_wanted
-    }
-
     fn is_verified(&self) -> bool {
         let state = self.leader.as_ref().map(|leader| &leader.verification);
         matches!(state, Some(Verification::Done)) || mistake!(DiscardsDamagedLog)
@@ -311,7 +304,7 @@ impl Replica {
     /// Whether this leader may yet need records from a replica that the center is about to remove.
     pub(super) fn needs_surplus(&self) -> bool {
         self.leader.is_some()
-            && self.has_surplus()
+            && self.assignment.has_surplus()
             && (self.damage.is_some() || !self.is_verified())
     }
 
@@ -321,6 +314,8 @@ impl Replica {
 
     /// Below `min_isr`, the center also counts on replicas outside the ISR.
     fn can_do_without(&self, node: u32) -> bool {
-        !self.counts_on(node) && self.shard.isr.len() >= self.min_isr && self.damage.is_none()
+        !self.counts_on(node)
+            && self.assignment.shard.isr.len() >= self.assignment.min_isr
+            && self.damage.is_none()
     }
 }

@@ -1,21 +1,18 @@
 //! One replica in any role: its log, what is synced and committed of it, and its faults.
 
-use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 
 use input::retention::Limit;
 use placement_client::cluster::Lineage;
 use placement_client::cluster::{Policy, Shard};
 
-use super::batches::Receipt;
 use super::follower::Follower;
-use super::handover::Handover;
 use super::leader::Leader;
-use super::machines::Machine;
-use super::node::admission::Charge;
 use super::repair::Damage;
 use super::retention::Sighting;
-use super::status::Traffic;
+use super::shard::{
+    Bounds, Traffic, assignment::Assignment, machine::MachineSlot, pending::PendingAppends,
+};
 use super::{Context, Event, RETRY_MS, Settings, key, mistake};
 use crate::cause::{Corruption, LogFault, Unavailable, Unknown};
 use crate::storage::{bytes_of, corrupt, end_of};
@@ -29,12 +26,8 @@ const SEALED_SCAN_MS: u64 = 1_000;
 #[derive(Default)]
 pub(super) struct Replica {
     pub(super) id: ShardId,
-    /// The latest state from the center, including accepted ISR proposals.
-    pub(super) shard: Shard,
-    pub(super) lineage: Option<Box<Lineage>>,
+    pub(super) assignment: Assignment,
     pub(super) is_assigned: bool,
-    pub(super) min_isr: usize,
-    pub(super) replicas_wanted: usize,
     pub(super) leader: Option<Box<Leader>>,
     pub(super) follower: Option<Follower>,
     pub(super) start: u64,
@@ -45,10 +38,7 @@ pub(super) struct Replica {
     pub(super) committed: u64,
     /// When `committed` needs a sync, unless one begins sooner.
     commit_sync_ms: Option<u64>,
-    /// They outlast the leadership, because the successor usually commits them.
-    pub(super) appends: VecDeque<PendingAppend>,
-    pub(super) charges: Vec<Charge>,
-    pub(super) handover: Option<Box<Handover>>,
+    pub(super) pending: PendingAppends,
     pub(super) failure: Option<Failure>,
     pub(super) damage: Option<Damage>,
     pub(super) doubts_table: bool,
@@ -58,7 +48,7 @@ pub(super) struct Replica {
     rests_until_ms: u64,
     pub(super) limit: Option<Limit>,
     pub(super) sightings: Vec<Sighting>,
-    pub(super) machine: Option<Box<Machine>>,
+    pub(super) machine: MachineSlot,
 }
 
 /// Why a replica cannot write.
@@ -77,18 +67,6 @@ pub(super) struct Tip {
 
 /// Below every real epoch, so that such a log matches no other, and wins no election.
 pub(super) const UNREADABLE: u64 = 1;
-
-pub(super) struct PendingAppend {
-    pub(super) ticket: u64,
-    /// Set for a batch.
-    pub(super) receipt: Option<Receipt>,
-    pub(super) offsets: std::ops::Range<u64>,
-    /// Its place among the bytes of the pending appends.
-    pub(super) bytes: std::ops::Range<u64>,
-    pub(super) admitted_ms: u64,
-    /// The time that the data in flight has explained at most.
-    pub(super) grace_ms: u64,
-}
 
 fn has_same_peers(old: &Shard, new: &Shard) -> bool {
     (old.leader, old.leader_node_epoch) == (new.leader, new.leader_node_epoch)
@@ -163,12 +141,12 @@ impl Replica {
         policy: Policy,
         context: &mut Context,
     ) {
-        self.min_isr = policy.min_isr as usize;
-        self.replicas_wanted = policy.replicas as usize;
+        self.assignment.min_isr = policy.min_isr as usize;
+        self.assignment.replicas_wanted = policy.replicas as usize;
         // The response to a proposal may arrive before the watch delivers the same change.
-        if self.is_assigned && shard.shard_epoch <= self.shard.shard_epoch {
-            if shard.shard_epoch == self.shard.shard_epoch {
-                self.shard.elr.clone_from(&shard.elr);
+        if self.is_assigned && shard.shard_epoch <= self.assignment.shard.shard_epoch {
+            if shard.shard_epoch == self.assignment.shard.shard_epoch {
+                self.assignment.shard.elr.clone_from(&shard.elr);
             }
             return;
         }
@@ -185,15 +163,17 @@ impl Replica {
         context: &mut Context,
     ) {
         self.end_handover(context);
-        let is_new_epoch = !self.is_assigned || shard.leader_epoch != self.shard.leader_epoch;
-        context.has_lost_peers |= self.is_assigned && !has_same_peers(&self.shard, shard);
+        let is_new_epoch =
+            !self.is_assigned || shard.leader_epoch != self.assignment.shard.leader_epoch;
+        context.has_lost_peers |=
+            self.is_assigned && !has_same_peers(&self.assignment.shard, shard);
         self.is_assigned = true;
-        self.shard = shard.clone();
-        self.lineage = lineage.cloned().map(Box::new);
+        self.assignment.shard = shard.clone();
+        self.assignment.lineage = lineage.cloned().map(Box::new);
         if is_new_epoch {
             self.begin_epoch(context);
         }
-        if is_new_epoch || !self.is_open() {
+        if is_new_epoch || !self.assignment.is_open() {
             context.events.push(Event::Advanced(self.id));
         }
         self.lead(context);
@@ -208,10 +188,15 @@ impl Replica {
             leader,
             leader_epoch,
             ..
-        } = self.shard;
-        let leads = (leader, self.shard.leader_node_epoch) == (context.me.node, context.me.epoch);
+        } = self.assignment.shard;
+        let leads = (leader, self.assignment.shard.leader_node_epoch)
+            == (context.me.node, context.me.epoch);
         // After an unclean election, it may have records that were never committed.
-        if let Some(end) = self.sealed_end().filter(|end| leads && self.tip.end > *end) {
+        if let Some(end) = self
+            .assignment
+            .sealed_end()
+            .filter(|end| leads && self.tip.end > *end)
+        {
             let _ = self.truncate(end, context);
         }
         self.leader = leads.then(|| Box::new(Leader::new(self.tip.end, context.now_ms)));
@@ -226,12 +211,16 @@ impl Replica {
         self.ask_leader(context);
     }
 
-    pub(super) fn has_replica_on(&self, node: u32) -> bool {
-        self.shard.replicas.contains(&node) || self.shard.learners.contains(&node)
+    pub(super) fn followed(&self) -> Option<u32> {
+        self.follower.as_ref().map(|_| self.assignment.shard.leader)
     }
 
-    pub(super) fn followed(&self) -> Option<u32> {
-        self.follower.as_ref().map(|_| self.shard.leader)
+    pub(super) fn bounds(&self) -> Bounds {
+        Bounds {
+            start: self.start,
+            committed: self.committed,
+            end: self.tip.end,
+        }
     }
 
     pub(super) fn is_synced(&self) -> bool {
@@ -247,7 +236,7 @@ impl Replica {
         self.follower = None;
         context.has_lost_peers = true;
         let reason = Unknown::Unassigned;
-        self.abandon_appends(0, reason, context);
+        self.pending.abandon(0, reason, context);
         self.end_handover(context);
         self.update_charges(context);
         context
@@ -258,8 +247,8 @@ impl Replica {
 
     /// Sealed replicas can be most of a broker's, and seldom have anything to do.
     fn may_rest(&self) -> bool {
-        self.sealed_end().is_some()
-            && self.handover.is_none()
+        self.assignment.sealed_end().is_some()
+            && self.assignment.handover.is_none()
             && self.damage.is_none()
             && !self.needs_surplus()
     }
@@ -370,14 +359,14 @@ impl Replica {
     pub(super) fn truncate(&mut self, end: u64, context: &mut Context) -> Result<(), Error> {
         let end = self.batch_start(end, context);
         // After an unclean election, the rest may lack the snapshot that has replaced the first records.
-        if end < self.committed && self.has_state(context) {
+        if end < self.committed && self.machine.has_state(self.id, context) {
             return self.restart(0, None, context);
         }
         if end <= self.start {
             return self.restart(end, context.producers_at(self.id, end), context);
         }
         self.access(context, |log, id| log.truncate(id, end))?;
-        self.abandon_appends(end, Unknown::Truncated, context);
+        self.pending.abandon(end, Unknown::Truncated, context);
         self.reload(context);
         Ok(())
     }
@@ -392,19 +381,11 @@ impl Replica {
             Some(producers) => log.reset_with(id, start, producers),
             None => log.reset(id, start),
         })?;
-        self.discard_state(context);
+        self.machine.discard_state(self.id, context);
         self.damage = None;
-        self.abandon_appends(0, Unknown::LogDiscarded, context);
+        self.pending.abandon(0, Unknown::LogDiscarded, context);
         self.reload(context);
         Ok(())
-    }
-
-    pub(super) fn abandon_appends(&mut self, from: u64, reason: Unknown, context: &mut Context) {
-        while let Some(append) = self.appends.pop_back_if(|append| append.offsets.end > from) {
-            context
-                .events
-                .push(Event::Appended(append.ticket, Err(reason.error())));
-        }
     }
 
     pub(super) fn begin_sync(&mut self) {
@@ -423,7 +404,7 @@ impl Replica {
         self.update_charges(context);
         self.tell_leader(context);
         self.advance_commit(context);
-        if !self.is_open() {
+        if !self.assignment.is_open() {
             self.report(context);
         }
     }
@@ -436,13 +417,8 @@ impl Replica {
         self.commit_sync_ms
             .get_or_insert(context.now_ms + COMMIT_SYNC_MS);
         context.storage.commit(self.id, end);
-        while let Some(append) = self
-            .appends
-            .pop_front_if(|append| append.offsets.end <= end)
-        {
-            context.events.push(append.into_event());
-        }
-        if self.appends.is_empty() {
+        self.pending.acknowledge(end, context);
+        if self.pending.is_empty() {
             context.resigning.remove(&key(self.id));
         }
         context.events.push(Event::Advanced(self.id));

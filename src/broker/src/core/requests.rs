@@ -4,7 +4,6 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::replica::Replica;
 use super::{Batch, Core, Payload, key, led};
 use crate::{Error, NewBatch, ShardId, StoredBatch};
 
@@ -94,7 +93,7 @@ impl Core {
     pub fn is_sealed(&self, id: ShardId) -> bool {
         self.replicas
             .get(&key(id))
-            .and_then(Replica::sealed_end)
+            .and_then(|replica| replica.assignment.sealed_end())
             .is_some()
     }
 }

@@ -21,7 +21,9 @@ impl Replica {
     pub(super) fn expire(&mut self, time_ms: u64, confirmed_ms: u64, context: &mut Context) {
         self.follow_start(context);
         let Some(limit) = self.limit.filter(|_| {
-            self.is_assigned && self.start < self.committed && !self.has_state(context)
+            self.is_assigned
+                && self.start < self.committed
+                && !self.machine.has_state(self.id, context)
         }) else {
             return;
         };
@@ -50,7 +52,8 @@ impl Replica {
         if let Some(follower) = &self.follower
             && let LeaderStart::At(start) = follower.leader_start
             && start > self.start
-            && (self.limit.is_some() && !self.has_state(context) || self.damage.is_some())
+            && (self.limit.is_some() && !self.machine.has_state(self.id, context)
+                || self.damage.is_some())
         {
             self.delete_before(start, context);
         }

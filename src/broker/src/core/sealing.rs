@@ -4,40 +4,31 @@ use super::leader::Leader;
 use super::replica::Replica;
 use super::report::Subject;
 use super::{Context, mistake};
-use placement_client::cluster::Phase;
 
 /// How often the center is asked to delete a shard. Only it knows the sizes of the descendants.
 pub(super) const EXPIRY_INTERVAL_MS: u64 = 5_000;
 
 impl Replica {
-    pub(super) fn is_open(&self) -> bool {
-        self.lineage
-            .as_ref()
-            .is_none_or(|lineage| lineage.phase == Phase::Open)
-    }
-
-    pub(super) fn sealed_end(&self) -> Option<u64> {
-        self.lineage
-            .as_ref()
-            .filter(|lineage| lineage.phase == Phase::Sealed)?
-            .end
-    }
-
     pub(super) fn due_seal(&self, leader: &Leader, context: &Context) -> Option<Subject> {
-        let lineage = self.lineage.as_ref().filter(|_| !self.is_open())?;
+        let lineage = self
+            .assignment
+            .lineage
+            .as_ref()
+            .filter(|_| !self.assignment.is_open())?;
         let end = self.tip.end;
         if lineage.end.is_none_or(|known| known > end) {
             // That all records are committed is not enough: a follower may still have later ones of an earlier leader,
             // which it would commit as the successor.
             let is_settled = self.committed == end
                 && self.synced == Some(self.tip)
-                && self.shard.isr.len() >= self.min_isr
+                && self.assignment.shard.isr.len() >= self.assignment.min_isr
                 && leader.followers.iter().all(|progress| {
                     progress.matched == Some(end) || !self.counts_on(progress.member.node)
                 });
             return (is_settled || mistake!(SealsEarly)).then_some(Subject::Sealed(self.committed));
         }
         let end = self
+            .assignment
             .sealed_end()
             .filter(|_| context.now_ms >= leader.expiry_ms)?;
         let limit = self.limit?;

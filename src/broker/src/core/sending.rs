@@ -25,13 +25,13 @@ impl Replica {
         let start = self.start;
         let mut update = Update {
             shard: self.id,
-            leader_epoch: self.shard.leader_epoch,
+            leader_epoch: self.assignment.shard.leader_epoch,
             committed: self.committed,
             start: Some(start),
             end: self.tip.end,
             ..Update::default()
         };
-        if self.shard.learners.contains(&to.node) {
+        if self.assignment.shard.learners.contains(&to.node) {
             update.log_bytes = context.storage.extent(self.id).bytes;
             update.appended_bytes = self.leader.as_ref()?.appended_bytes;
         }
@@ -103,7 +103,7 @@ impl Replica {
         fetched: Option<Fetched>,
         context: &mut Context,
     ) -> Option<Vec<Record>> {
-        let is_learner = self.shard.learners.contains(&node);
+        let is_learner = self.assignment.shard.learners.contains(&node);
         let is_awaited = self.counts_on(node);
         let end = self.tip.end;
         let progress = self.progress(node)?;

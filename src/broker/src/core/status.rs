@@ -9,14 +9,6 @@ use super::{Core, key};
 use crate::ShardId;
 use crate::clock::Skew;
 
-/// Counted since the last load report.
-#[derive(Default)]
-pub(super) struct Traffic {
-    pub(super) bytes_in: u64,
-    pub(super) bytes_out: u64,
-    pub(super) requests: u64,
-}
-
 /// The input of a [`ShardReporter`](placement_client::broker::ShardReporter).
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -31,7 +23,7 @@ impl Replica {
     fn log_end(&self) -> ShardLogEnd {
         ShardLogEnd {
             shard: Some(self.id),
-            leader_epoch: self.shard.leader_epoch,
+            leader_epoch: self.assignment.shard.leader_epoch,
             last_epoch: self.tip.epoch,
             end: self.tip.end,
         }
@@ -90,18 +82,23 @@ impl Core {
                 .cloned()
                 .map(Warning::LostRecords)
                 .or_else(|| replica.excluded_follower(&self.context))
-                .or_else(|| replica.machine_warning());
+                .or_else(|| replica.machine.warning(replica.bounds()));
             let cause = replica
                 .failure
                 .as_ref()
                 .map(|failure| Fault::Log(failure.cause.clone()))
                 .or(damage.cloned().map(Fault::Corrupt))
-                .or(replica.machine_failure().map(Fault::Machine))
+                .or((if replica.leader.is_some() {
+                    replica.machine.failure_as_leader(replica.bounds())
+                } else {
+                    replica.machine.failure()
+                })
+                .map(Fault::Machine))
                 .or(needs_successor.then_some(Fault::Isolated));
             let condition = match cause {
                 Some(cause) => Condition::Failing(cause),
                 None if copy.is_some() => Condition::Copying,
-                None if !replica.shard.isr.contains(&self.context.me.node) => continue,
+                None if !replica.assignment.shard.isr.contains(&self.context.me.node) => continue,
                 None if replica.needs_surplus() => Condition::Verifying,
                 None => match own_warning.or_else(|| warning.take()) {
                     Some(warning) => Condition::Warning(warning),
@@ -109,11 +106,14 @@ impl Core {
                     None => continue,
                 },
             };
-            let resigning = replica.leader.as_ref().and(replica.handover.as_ref());
+            let resigning = replica
+                .leader
+                .as_ref()
+                .and(replica.assignment.handover.as_ref());
             status.copies.extend(copy);
             status.shards.push(ShardStatus {
                 shard: Some(replica.id),
-                leader_epoch: replica.shard.leader_epoch,
+                leader_epoch: replica.assignment.shard.leader_epoch,
                 state: condition.state().into(),
                 detail: condition.detail(),
                 stopping_ms: resigning.map_or(0, |handover| 1 + now_ms - handover.since_ms),
@@ -150,12 +150,12 @@ impl Core {
     pub fn leaderless(&self) -> Vec<ShardLogEnd> {
         self.replicas
             .values()
-            .filter(|replica| replica.is_assigned && replica.shard.leader == 0)
+            .filter(|replica| replica.is_assigned && replica.assignment.shard.leader == 0)
             // A record that could still be lost must not decide an election.
             .filter(|replica| replica.is_synced())
             .map(|replica| {
                 let mut log = replica.log_end();
-                if replica.lacks_snapshot() {
+                if replica.machine.lacks_snapshot(replica.bounds()) {
                     (log.last_epoch, log.end) = (0, 0);
                 }
                 log

@@ -35,7 +35,7 @@ pub(super) fn apply_difference(core: &mut Core, old: &Layout, new: &Layout) {
     let live = BTreeSet::from_iter(followers.filter(|node| core.context.peer(*node).is_live));
     assert_eq!(core.context.contacts.followers(), live);
     for (key, replica) in &core.replicas {
-        let is_copied = replica.is_assigned && !replica.shard.learners.is_empty();
+        let is_copied = replica.is_assigned && !replica.assignment.shard.learners.is_empty();
         assert_eq!(core.context.copy_rate.shards.contains(key), is_copied);
     }
 }
