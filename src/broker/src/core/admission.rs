@@ -5,7 +5,7 @@ use super::replica::Replica;
 use super::shard::pending::Receipt;
 use super::{Context, Core, Event, Payload, RETRY_MS, key, mistake};
 use crate::cause::{Unavailable, Unknown};
-use crate::storage::HEADER_BYTES;
+use crate::storage::{HEADER_BYTES, bytes_of};
 use crate::{APPEND_BYTES_MAX, Appended, Error, Record};
 
 impl Replica {
@@ -50,7 +50,7 @@ impl Replica {
         if !self.assignment.is_open() && !mistake!(AppendsWhileSealing) {
             return Err(Error::Sealed);
         }
-        if self.machine.lacks_snapshot(self.bounds()) {
+        if self.machine.lacks_snapshot(self.log.bounds()) {
             return self.check_machine();
         }
         if self.assignment.is_below_min_isr() {
@@ -90,14 +90,14 @@ impl Replica {
                     slot: slot.take(),
                 },
                 batch.header.span,
-                self.committed,
+                self.log.committed(),
                 context,
             );
             return Ok(());
         }
         self.check_writable()?;
         let epoch = self.assignment.shard.leader_epoch;
-        let first = self.tip.end;
+        let first = self.log.end();
         let stamp = self.stamp(append.time_ms, &payload, context);
         let (records, receipt) = match payload {
             Payload::Values(values) => {
@@ -115,8 +115,9 @@ impl Replica {
                 )
             }
         };
-        self.write(&records, context)?;
+        self.log.write(&records, context)?;
         self.traffic.requests += 1;
+        self.traffic.bytes_in += bytes_of(&records);
         context.totals.appended.add(&records);
         if let Some(leader) = &mut self.leader {
             leader.appended_bytes += append.bytes;
@@ -124,7 +125,7 @@ impl Replica {
         self.pending.push(
             append.ticket,
             receipt,
-            first..self.tip.end,
+            first..self.log.end(),
             append.bytes,
             context.now_ms,
         );
@@ -136,7 +137,7 @@ impl Replica {
     /// Gives up the appends that have waited too long for their commit.
     pub(super) fn tick_appends(&mut self, context: &mut Context) {
         // A deposed leader learns their outcome only by following the next one.
-        if self.leader.is_none() && self.failure.is_some() {
+        if self.leader.is_none() && self.log.is_failing() {
             self.pending.abandon(0, Unknown::DeposedAndFailing, context);
         }
         self.pending.time_out(context);
@@ -150,7 +151,7 @@ impl Replica {
         let me = context.me.node;
         let stored_end = |node| {
             if node == me {
-                return Some(self.synced.map_or(0, |tip| tip.end));
+                return Some(self.log.synced().map_or(0, |tip| tip.end));
             }
             let progress = leader
                 .followers

@@ -1,25 +1,13 @@
 //! Whether a leader appends a batch: once, in order, and only if all replicas can keep it.
 
-use std::sync::Arc;
-
 use super::condition::Warning;
 use super::progress::Progress;
 use super::replica::Replica;
 use super::{AppenderSlot, Payload};
 use super::{Context, Settings, mistake};
 use crate::batch::{Content, Header};
-use crate::cause::{Corruption, LacksBatches, Unavailable};
-use crate::{Appended, Error, ProducerTable, ShardId};
-
-impl Context {
-    /// The table for a log that starts over at `offset`.
-    pub(super) fn producers_at(&self, id: ShardId, offset: u64) -> Option<ProducerTable> {
-        let mut table = Arc::unwrap_or_clone(self.storage.producers(id).filter(|_| offset > 0)?);
-        table.truncate(offset);
-        table.missing = 0;
-        Some(table)
-    }
-}
+use crate::cause::{LacksBatches, Unavailable};
+use crate::{Appended, Error, ShardId};
 
 impl Progress {
     /// Such a follower is sent nothing, so it neither ends a copy nor joins the ISR.
@@ -80,19 +68,8 @@ impl Replica {
             .isr
             .iter()
             .filter(|node| **node != context.me.node);
-        if self.doubts_table
-            && self.follower.is_some()
-            && self.damage.is_none()
-            && others.count() >= self.assignment.min_isr
-        {
-            self.doubts_table = false;
-            if context
-                .storage
-                .producers(self.id)
-                .is_some_and(|table| table.missing > 0)
-            {
-                self.note_damage(Corruption::IncompleteProducerTable, context);
-            }
+        if self.follower.is_some() && others.count() >= self.assignment.min_isr {
+            self.log.check_producer_table(context);
         }
     }
 
@@ -132,21 +109,5 @@ impl Replica {
             Ok(None) if !self.assignment.is_open() => Err(Unavailable::Sealing.error()),
             verdict => verdict,
         }
-    }
-
-    /// Where the batch with this offset begins. Only a batch that diverges from the leader's log is ever cut, so the
-    /// rest of an unreadable one goes with the next truncation.
-    pub(super) fn batch_start(&self, offset: u64, context: &mut Context) -> u64 {
-        let may_be_batch = (self.start..self.tip.end).contains(&offset)
-            && context.storage.producers(self.id).is_some();
-        let header = may_be_batch.then(|| {
-            context
-                .storage
-                .read(self.id, offset, 1)
-                .ok()?
-                .first()?
-                .header()
-        });
-        header.flatten().map_or(offset, |header| header.offset)
     }
 }

@@ -66,11 +66,8 @@ impl Replica {
             && context.now_ms < intake.latest.time_ms + SILENCE_MS
             && self.assignment.shard.learners.contains(&context.me.node);
         is_copying.then(|| {
-            let mut progress = CopyProgress::new(
-                self.id,
-                context.storage.extent(self.id).bytes,
-                intake.leader_bytes,
-            );
+            let mut progress =
+                CopyProgress::new(self.id, self.log.bytes(context), intake.leader_bytes);
             progress.write_bytes_per_second = intake.write_rate;
             progress
         })
@@ -78,7 +75,7 @@ impl Replica {
 
     /// Smaller goes first.
     fn copy_order(&self, context: &Context) -> (bool, u64) {
-        let bytes = context.storage.extent(self.id).bytes;
+        let bytes = self.log.bytes(context);
         let left = match (&self.leader, &self.follower) {
             (Some(leader), _) => {
                 let learners = leader.followers.iter().filter(|progress| {
@@ -88,8 +85,8 @@ impl Replica {
                         .contains(&progress.member.node)
                 });
                 let records =
-                    self.tip.end - learners.map(|learner| learner.sent.end).max().unwrap_or(0);
-                bytes / (self.tip.end - self.start).max(1) * records
+                    self.log.end() - learners.map(|learner| learner.sent.end).max().unwrap_or(0);
+                bytes / (self.log.end() - self.log.start()).max(1) * records
             }
             (_, follower) => follower.as_ref().map_or(0, |follower| {
                 follower.intake.leader_bytes.saturating_sub(bytes)

@@ -5,9 +5,10 @@ use placement_client::cluster::IsrMember;
 use super::copies::Intake;
 use super::message::{Kind, Position, Update};
 use super::node::outbox::Queue;
-use super::replica::{Replica, Tip};
+use super::replica::Replica;
+use super::shard::log::Tip;
 use super::{Context, Link, RETRY_MS};
-use crate::storage::numbered;
+use crate::storage::{bytes_of, numbered};
 use crate::{Error, ProducerTable, Record};
 
 /// Begins anew with each leader epoch.
@@ -15,6 +16,7 @@ use crate::{Error, ProducerTable, Record};
 pub(super) struct Follower {
     is_answered: bool,
     asked_ms: u64,
+    pub(super) has_reported_failure: bool,
     /// The positions up to this sequence are about a log that has been cut since.
     outdated: u64,
     pub(super) intake: Intake,
@@ -52,12 +54,25 @@ impl Replica {
         };
         follower.is_answered = false;
         follower.asked_ms = context.now_ms;
+        follower.has_reported_failure = self.log.is_failing();
         self.tell_leader(context);
+    }
+
+    /// Lets the leader know of a failure that the log has recorded.
+    pub(super) fn report_failure(&mut self, context: &mut Context) {
+        if self.log.is_failing()
+            && self
+                .follower
+                .as_ref()
+                .is_some_and(|follower| !follower.has_reported_failure)
+        {
+            self.ask_leader(context);
+        }
     }
 
     pub(super) fn tick_follower(&mut self, context: &mut Context) {
         if let Some(follower) = &self.follower
-            && (!follower.is_answered || self.needs_copy())
+            && (!follower.is_answered || self.log.needs_copy())
             && context.now_ms >= follower.asked_ms + RETRY_MS
         {
             self.ask_leader(context);
@@ -65,12 +80,12 @@ impl Replica {
     }
 
     pub(super) fn next_position(&mut self, leader: u32, context: &mut Context) -> Option<Position> {
-        let is_corrupt = self.needs_copy();
+        let is_corrupt = self.log.needs_copy();
         let follower = self
             .follower
             .as_mut()
             .filter(|_| leader == self.assignment.shard.leader)?;
-        let mut synced = self.synced?;
+        let mut synced = self.log.synced()?;
         // The leader takes such a position unchecked, so it must have checked the real one.
         let refetch_from = follower
             .refetch_from
@@ -86,7 +101,7 @@ impl Replica {
             end: synced.end,
             last_epoch: synced.epoch,
             needs_response: !follower.is_answered || refetch_from.is_some(),
-            is_failing: self.failure.is_some(),
+            is_failing: self.log.is_failing(),
             is_corrupt,
             credit: context
                 .copy_rate
@@ -119,8 +134,8 @@ impl Replica {
         let has_start_moved = leader_start > follower.leader_start;
         follower.leader_start = follower.leader_start.max(leader_start);
         let is_refetched = leader_start == LeaderStart::NotSent
-            && self.damage.is_some()
-            && update.begin < self.tip.end;
+            && self.log.is_corrupt()
+            && update.begin < self.log.end();
         match Kind::try_from(update.kind) {
             Ok(kind @ (Kind::Records | Kind::Probe)) => {
                 follower.is_answered = true;
@@ -136,21 +151,32 @@ impl Replica {
                 self.extend(update, context);
             }
             Ok(kind @ (Kind::Truncate | Kind::Restart))
-                if update.responds_to > follower.outdated && update.begin == self.tip.end =>
+                if update.responds_to > follower.outdated && update.begin == self.log.end() =>
             {
                 follower.outdated = context.last_sequence();
                 let cut = match kind {
                     // The logs may diverge even earlier, which the next position shows.
-                    Kind::Truncate => self
-                        .end_of_epoch(update.epoch, context)
-                        .and_then(|end| self.truncate(end.min(update.offset), context)),
+                    Kind::Truncate => {
+                        self.log
+                            .end_of_epoch(update.epoch, context)
+                            .and_then(|end| {
+                                self.log.truncate(
+                                    end.min(update.offset),
+                                    &mut self.pending,
+                                    &mut self.machine,
+                                    context,
+                                )
+                            })
+                    }
                     _ => self.start_over(&update, context),
                 };
                 if cut.is_ok() {
-                    if self.tip.end < update.begin {
+                    if self.log.end() < update.begin {
                         let text = format!(
                             "removed the offsets {}..{} to match broker {}",
-                            self.tip.end, update.begin, from.node
+                            self.log.end(),
+                            update.begin,
+                            from.node
                         );
                         context.events.push(super::Event::Warning(self.id, text));
                     }
@@ -160,7 +186,7 @@ impl Replica {
             Ok(Kind::RequestPosition) => self.ask_leader(context),
             // The damaged records have expired on the leader.
             Ok(Kind::Restart) if is_refetched => {
-                self.delete_before(update.offset, context);
+                self.log.delete_before(update.offset, context);
                 self.ask_leader(context);
             }
             Ok(Kind::Truncate | Kind::Restart) | Err(_) => {}
@@ -172,31 +198,44 @@ impl Replica {
 
     fn start_over(&mut self, update: &Update, context: &mut Context) -> Result<(), Error> {
         let decoded = update.producers.as_deref().map(ProducerTable::decode);
-        let producers = self.access(context, |_, _| decoded.transpose())?;
-        self.restart(update.offset, producers, context)
+        let producers = self.log.call(context, |_, _| decoded.transpose())?;
+        self.log.restart(
+            update.offset,
+            producers,
+            &mut self.pending,
+            &mut self.machine,
+            context,
+        )
     }
 
     fn extend(&mut self, update: Update, context: &mut Context) {
-        if update.begin > self.tip.end {
+        if update.begin > self.log.end() {
             return self.ask_leader(context);
         }
         let mut records = Vec::from_iter(update.records.into_iter().map(Record::from));
         let known = numbered(update.begin, &records)
-            .take_while(|(offsets, _)| offsets.end <= self.tip.end)
+            .take_while(|(offsets, _)| offsets.end <= self.log.end())
             .count();
         records.drain(..known);
         // After an unclean election, an empty log can end within a batch.
         if records
             .first()
             .and_then(Record::header)
-            .is_some_and(|first| first.offset < self.tip.end)
+            .is_some_and(|first| first.offset < self.log.end())
         {
-            let _ = self.restart(0, None, context);
+            let _ = self
+                .log
+                .restart(0, None, &mut self.pending, &mut self.machine, context);
             return self.ask_leader(context);
         }
-        if records.is_empty() || self.write(&records, context).is_ok() {
+        if records.is_empty() || self.log.write(&records, context).is_ok() {
+            self.traffic.bytes_in += bytes_of(&records);
             context.totals.replicated.add(&records);
-            self.commit(update.committed.min(self.tip.end), context);
+            self.log.commit(
+                update.committed.min(self.log.end()),
+                &mut self.pending,
+                context,
+            );
         }
     }
 }

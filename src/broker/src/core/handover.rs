@@ -71,7 +71,7 @@ impl Replica {
         }
         let is_in_time = self.pending.is_oldest_within(HANDOVER_MS, context.now_ms);
         is_in_time
-            && self.failure.is_none()
+            && !self.log.is_failing()
             && context.peer(context.me.node).is_live
             && self.in_sync_followers().all(|progress| {
                 let node = progress.member.node;
@@ -132,12 +132,12 @@ impl Core {
             || self.replicas.values().any(|replica| {
                 let is_needed = replica.assignment.handover.is_some()
                     || replica.assignment.shard.isr.len() < replica.assignment.min_isr;
-                let is_behind = !replica.is_synced()
+                let is_behind = !replica.log.is_synced()
                     || replica
                         .follower
                         .as_ref()
-                        .is_some_and(|follower| follower.leader_end > replica.tip.end);
-                !replica.pending.is_empty() || is_needed && is_behind && replica.failure.is_none()
+                        .is_some_and(|follower| follower.leader_end > replica.log.end());
+                !replica.pending.is_empty() || is_needed && is_behind && !replica.log.is_failing()
             })
     }
 }

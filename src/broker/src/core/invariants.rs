@@ -23,12 +23,16 @@ impl Core {
 
 impl Replica {
     fn assert_invariants(&self) {
-        let end = self.tip.end;
-        assert!([self.start, self.committed, end].is_sorted());
-        assert!(self.synced.is_none_or(|synced| synced.end <= end));
+        let end = self.log.end();
+        self.log.debug_assert_invariants();
+        assert!(
+            self.follower
+                .as_ref()
+                .is_none_or(|follower| follower.has_reported_failure == self.log.is_failing())
+        );
         let roles = u8::from(self.leader.is_some()) + u8::from(self.follower.is_some());
         assert!(roles <= u8::from(self.is_assigned));
-        self.pending.assert_invariants(self.bounds());
+        self.pending.assert_invariants(self.log.bounds());
         for progress in self.followers() {
             assert!([progress.matched.unwrap_or(0), progress.sent.end, end].is_sorted());
             assert!(progress.goal.is_none_or(|goal| goal.end <= end));

@@ -102,7 +102,7 @@ impl Replica {
     /// Below `min_isr`, the center can elect only the in-sync and the eligible replicas, so what all of them have is
     /// committed. A new leader thus serves reads even if its followers' disks are too full to rejoin the ISR.
     fn commit_with_eligible(&mut self, context: &mut Context) -> Option<()> {
-        let mut end = self.synced.map(|tip| tip.end);
+        let mut end = self.log.synced().map(|tip| tip.end);
         let leader = self.leader.as_ref()?;
         let mut earlier_commit_max = leader.earlier_commit_max;
         for progress in &leader.followers {
@@ -120,7 +120,7 @@ impl Replica {
         if self.assignment.shard.isr.len() + self.assignment.shard.elr.len()
             >= self.assignment.min_isr
         {
-            self.commit(end?, context);
+            self.log.commit(end?, &mut self.pending, context);
         }
         Some(())
     }
@@ -129,7 +129,7 @@ impl Replica {
         let Some(leader) = self
             .leader
             .as_ref()
-            .filter(|_| self.committed < self.tip.end)
+            .filter(|_| self.log.committed() < self.log.end())
         else {
             return;
         };
@@ -144,8 +144,9 @@ impl Replica {
         });
         let end = awaited
             .map(|progress| progress.matched)
-            .fold(self.synced.map(|tip| tip.end), Ord::min);
-        self.commit(end.unwrap_or(0), context);
+            .fold(self.log.synced().map(|tip| tip.end), Ord::min);
+        self.log
+            .commit(end.unwrap_or(0), &mut self.pending, context);
     }
 
     fn follower_status(
@@ -165,7 +166,7 @@ impl Replica {
         let needed = if mistake!(AdmitsIncomplete) {
             0
         } else {
-            self.committed.max(leader.inherited)
+            self.log.committed().max(leader.inherited)
         };
         FollowerStatus {
             node,
@@ -188,21 +189,21 @@ impl Replica {
     pub(super) fn keeps_silent_followers(&self) -> bool {
         let is_sealing = !self.assignment.is_open() && self.assignment.sealed_end().is_none();
         let has_worked =
-            self.tip.end > 0 || self.followers().any(|progress| progress.matched.is_some());
+            self.log.end() > 0 || self.followers().any(|progress| progress.matched.is_some());
         self.assignment.min_isr <= 1
             && has_worked
             && self.assignment.shard.isr.len() > 1
-            && self.committed == self.tip.end
+            && self.log.committed() == self.log.end()
             && !is_sealing
     }
 
     fn due_subject(&self, leader: &Leader, context: &Context) -> Option<Subject> {
         if self.assignment.shard.recovering {
-            return self.synced.map(|_| Subject::Recovered);
+            return self.log.synced().map(|_| Subject::Recovered);
         }
         let status = LeaderStatus {
             min_isr: self.assignment.min_isr,
-            is_corrupt: self.damage.is_some(),
+            is_corrupt: self.log.is_corrupt(),
             is_stopping: context.is_stopping(),
             keeps_unresponsive_followers: self.keeps_silent_followers(),
         };

@@ -13,7 +13,8 @@ use super::node::reads::Fetched;
 use super::node::slowness::Wait;
 use super::progress::{Answer, Progress, Sent};
 use super::repair::Verification;
-use super::replica::{Replica, UNREADABLE};
+use super::replica::Replica;
+use super::shard::log::UNREADABLE_EPOCH;
 use super::times::LastTimes;
 use super::{Batch, Context, Link, RETRY_MS, mistake};
 use crate::Error;
@@ -121,14 +122,14 @@ impl Replica {
         };
         for progress in &mut leader.followers {
             let node = progress.member.node;
-            if progress.matched < Some(self.tip.end) {
-                progress.pursue(self.tip.end, context);
+            if progress.matched < Some(self.log.end()) {
+                progress.pursue(self.log.end(), context);
             }
             if progress.answer.is_some() {
                 context
                     .outboxes
                     .queue(Link::ToFollower(node), self.id, Queue::Main);
-            } else if progress.matched.is_some() && progress.sent.end < self.tip.end {
+            } else if progress.matched.is_some() && progress.sent.end < self.log.end() {
                 let queue = progress.queue(self.assignment.shard.isr.contains(&node), context);
                 context
                     .outboxes
@@ -143,7 +144,7 @@ impl Replica {
         };
         for progress in &mut leader.followers {
             if progress.goal.is_none() && context.contacts.take_probe(progress.member.node) {
-                progress.pursue(self.tip.end, context);
+                progress.pursue(self.log.end(), context);
             }
             if progress.answer.is_some() {
                 continue;
@@ -153,10 +154,10 @@ impl Replica {
             let kind = match progress.matched {
                 None if is_overdue => Kind::RequestPosition,
                 Some(_) if is_overdue => Kind::Probe,
-                Some(matched) if progress.sent.committed < self.committed.min(matched) => {
+                Some(matched) if progress.sent.committed < self.log.committed().min(matched) => {
                     Kind::Records
                 }
-                Some(_) if progress.sent.start < self.start => Kind::Records,
+                Some(_) if progress.sent.start < self.log.start() => Kind::Records,
                 _ => continue,
             };
             progress.answer = Some(Answer::of(kind));
@@ -170,8 +171,8 @@ impl Replica {
 
     pub(super) fn committed_offsets(&self) -> Result<Range<u64>, Error> {
         match &self.leader {
-            Some(leader) if self.committed >= leader.earlier_commit_max => {
-                Ok(self.start..self.committed)
+            Some(leader) if self.log.committed() >= leader.earlier_commit_max => {
+                Ok(self.log.start()..self.log.committed())
             }
             _ => Err(Unavailable::CommitOffsetUnknown.error()),
         }
@@ -184,8 +185,8 @@ impl Replica {
         fetched: Option<Fetched>,
         context: &mut Context,
     ) -> Result<Batch, Error> {
-        let committed = if offset < self.committed {
-            self.start..self.committed
+        let committed = if offset < self.log.committed() {
+            self.log.start()..self.log.committed()
         } else {
             self.committed_offsets()?
         };
@@ -194,11 +195,17 @@ impl Replica {
         }
         self.traffic.requests += 1;
         let end = if mistake!(ReadsUncommitted) {
-            self.tip.end
+            self.log.end()
         } else {
             committed.end
         };
-        let records = self.read(offset..end, bytes, fetched, context)?;
+        let records = self.log.read_fetched(
+            offset..end,
+            bytes,
+            fetched,
+            self.assignment.shard.leader_epoch,
+            context,
+        )?;
         self.traffic.bytes_out += bytes_of(&records);
         context.totals.read.add(&records);
         Ok(Batch {
@@ -221,7 +228,7 @@ impl Replica {
         let is_current = position.leader_epoch == self.assignment.shard.leader_epoch
             && from.epoch == context.peer(from.node).epoch;
         let may_restart = position.is_corrupt && self.may_discard_log(from.node);
-        let offsets = self.start..=self.tip.end;
+        let offsets = self.log.start()..=self.log.end();
         let progress = self.progress(from.node).filter(|known| {
             is_current
                 && (from.epoch, position.sequence) > (known.member.epoch, known.position.sequence)
@@ -284,7 +291,7 @@ impl Replica {
 
     fn restart_answer(&self) -> Answer {
         Answer {
-            offset: self.start,
+            offset: self.log.start(),
             ..Answer::of(Kind::Restart)
         }
     }
@@ -297,7 +304,7 @@ impl Replica {
         context: &mut Context,
     ) -> Result<Option<Answer>, Error> {
         if !self.counts_on(node) && !self.assignment.is_eligible(node) {
-            if self.machine.is_restoring(self.bounds()) {
+            if self.machine.is_restoring(self.log.bounds()) {
                 return Err(Error::Unavailable(
                     "the follower may have the only whole snapshot".to_owned(),
                 ));
@@ -305,7 +312,7 @@ impl Replica {
             // Such an empty log has the producers of a history that is lost.
             let inherited = self.leader.as_ref().map_or(0, |leader| leader.inherited);
             if position.last_epoch == 0
-                && position.end > self.start.max(inherited)
+                && position.end > self.log.start().max(inherited)
                 && context.storage.producers(self.id).is_some()
             {
                 return Ok(Some(self.restart_answer()));
@@ -324,8 +331,8 @@ impl Replica {
         let Position {
             end, last_epoch, ..
         } = *position;
-        let is_within = (self.start..=self.tip.end).contains(&end);
-        if last_epoch == UNREADABLE {
+        let is_within = (self.log.start()..=self.log.end()).contains(&end);
+        if last_epoch == UNREADABLE_EPOCH {
             return Err(Error::Unavailable(
                 "the follower cannot read its log".to_owned(),
             ));
@@ -333,18 +340,19 @@ impl Replica {
         if is_within
             && (last_epoch == 0
                 || mistake!(SkipsTruncation)
-                || end > self.start && self.epoch_at(end - 1, context)? == last_epoch)
+                || end > self.log.start() && self.log.epoch_at(end - 1, context)? == last_epoch)
         {
             return Ok(None);
         }
         let offset = self
+            .log
             .end_of_epoch(last_epoch, context)?
             .min(end.saturating_sub(1));
-        Ok(Some(if offset > self.start {
+        Ok(Some(if offset > self.log.start() {
             Answer {
                 kind: Kind::Truncate,
                 offset,
-                epoch: self.epoch_at(offset - 1, context)?,
+                epoch: self.log.epoch_at(offset - 1, context)?,
             }
         } else {
             self.restart_answer()

@@ -114,6 +114,7 @@ impl Core {
             self.adopt_retention(&mut update);
             if let Some(replica) = self.replicas.get_mut(&key(update.shard)) {
                 replica.receive_update(from, update, &mut self.context);
+                replica.report_failure(&mut self.context);
             }
         }
         self.admit_waiting();

@@ -30,7 +30,7 @@ impl Replica {
             self.assignment.has_replica_on(progress.member.node) && progress.is_live(context)
         });
         let needed = behind.map(|progress| progress.matched.unwrap_or(0)).min()?;
-        (context.storage.extent(self.id).bytes < KEPT_BYTES_MAX).then_some(needed)
+        (self.log.bytes(context) < KEPT_BYTES_MAX).then_some(needed)
     }
 
     pub(super) fn check_machine(&self) -> Result<(), Error> {
@@ -45,7 +45,7 @@ impl Replica {
             ));
         }
         self.machine
-            .check_ready(self.bounds())
+            .check_ready(self.log.bounds())
             .map_err(Unavailable::error)
     }
 }
@@ -97,24 +97,37 @@ impl Core {
         let Some(machine) = replica.machine.get_mut() else {
             return Feed::End;
         };
-        if !machine.resume(cursor, replica.start) {
+        if !machine.resume(cursor, replica.log.start()) {
             fetched = None;
         }
         if fetched.is_none() {
-            machine.begin_read(replica.committed);
+            machine.begin_read(replica.log.committed());
         }
-        let offsets = machine.advance(replica.committed);
+        let offsets = machine.advance(replica.log.committed());
         let needed = replica.needed_by_followers(context).unwrap_or(u64::MAX);
-        replica.delete_before(cursor.snapshot.min(needed), context);
+        replica
+            .log
+            .delete_before(cursor.snapshot.min(needed), context);
         let feed = if fetched.is_none()
             && !offsets.is_empty()
-            && let Some(read) =
-                replica.start_read(Reader::Client, offsets.start, FEED_BYTES, context)
-        {
+            && let Some(read) = replica.log.start_read(
+                Reader::Client,
+                offsets.start,
+                FEED_BYTES,
+                replica.assignment.shard.leader_epoch,
+                context,
+            ) {
             Feed::Fetch(read)
         } else {
             replica
-                .read(offsets, FEED_BYTES, fetched, context)
+                .log
+                .read_fetched(
+                    offsets,
+                    FEED_BYTES,
+                    fetched,
+                    replica.assignment.shard.leader_epoch,
+                    context,
+                )
                 .map_or(Feed::Unreadable, Feed::Records)
         };
         if matches!(feed, Feed::Unreadable)
@@ -123,6 +136,7 @@ impl Core {
         {
             machine.fail(MachineFault::LostRecords);
         }
+        replica.report_failure(context);
         feed
     }
 }

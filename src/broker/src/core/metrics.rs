@@ -39,8 +39,8 @@ impl Core {
         for replica in self.replicas.values().filter(|replica| replica.is_assigned) {
             snapshot.replicas += 1;
             snapshot.leaders += u64::from(replica.leader.is_some());
-            snapshot.failing += u64::from(replica.failure.is_some());
-            snapshot.corrupt += u64::from(replica.damage.is_some());
+            snapshot.failing += u64::from(replica.log.is_failing());
+            snapshot.corrupt += u64::from(replica.log.is_corrupt());
             snapshot.log_bytes += context.storage.extent(replica.id).bytes;
             snapshot.uncommitted_bytes += replica.pending.bytes();
             for progress in replica.followers().filter(|progress| {
@@ -53,7 +53,7 @@ impl Core {
                 let lag = snapshot.followers.entry(progress.member.node).or_default();
                 // One that has not been heard in this epoch lacks at least the records of that.
                 let inherited = replica.leader.as_ref().map_or(0, |leader| leader.inherited);
-                lag.records += replica.tip.end - progress.matched.unwrap_or(inherited);
+                lag.records += replica.log.end() - progress.matched.unwrap_or(inherited);
                 lag.longest_ms = lag.longest_ms.max(progress.behind_ms(context.now_ms));
                 lag.is_slow = context
                     .contacts

@@ -154,6 +154,7 @@ impl Core {
             .confirmed_ms(time_ms, &self.context.contacts);
         for replica in self.replicas.values_mut() {
             replica.expire(time_ms, confirmed_ms, &mut self.context);
+            replica.report_failure(&mut self.context);
         }
     }
 

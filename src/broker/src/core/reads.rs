@@ -1,14 +1,13 @@
 //! Reads that wait for the disk. The runtime runs them on other threads, if the log offers that.
 
-use std::io::{self, ErrorKind};
 use std::ops::Range;
 
 use super::node::outbox::Queue;
 use super::replica::Replica;
 use super::{Batch, Context, Core, Key, Link, key, led};
 use super::{Fetched, Read, Reader};
-use crate::storage::{NO_RECORD, end_of, numbered};
-use crate::{Error, ReadJob, Record, ShardId};
+use crate::storage::end_of;
+use crate::{Error, ShardId};
 
 /// The scrubber reads this much in each scan.
 const SCRUB_BYTES: u64 = 128 << 10;
@@ -28,58 +27,6 @@ pub(super) struct Scrubber {
 }
 
 impl Replica {
-    fn label(&self, reader: Reader, offset: u64, job: ReadJob) -> Read {
-        Read {
-            reader,
-            shard: self.id,
-            leader_epoch: self.assignment.shard.leader_epoch,
-            offset,
-            content: job,
-        }
-    }
-
-    pub(super) fn start_read(
-        &self,
-        reader: Reader,
-        offset: u64,
-        bytes: usize,
-        context: &mut Context,
-    ) -> Option<Read> {
-        if !context.reads.is_enabled {
-            return None;
-        }
-        let job = context.storage.start_read(self.id, offset, bytes.max(1))?;
-        Some(self.label(reader, offset, job))
-    }
-
-    /// Takes the records that were `fetched`, if they fit. Otherwise it reads on this thread, which also locates damage.
-    pub(super) fn read(
-        &mut self,
-        offsets: Range<u64>,
-        bytes: usize,
-        fetched: Option<Fetched>,
-        context: &mut Context,
-    ) -> Result<Vec<Record>, Error> {
-        if offsets.is_empty() {
-            return Ok(Vec::new());
-        }
-        let fitting = fetched.filter(|read| {
-            read.offset == offsets.start && read.leader_epoch == self.assignment.shard.leader_epoch
-        });
-        let found = fitting.and_then(|read| read.content.ok());
-        let mut records = self.access(context, |log, id| {
-            match found.map_or_else(|| log.read(id, offsets.start, bytes.max(1)), Ok)? {
-                records if records.is_empty() => Err(io::Error::other(NO_RECORD)),
-                records => Ok(records),
-            }
-        })?;
-        let wanted = numbered(offsets.start, &records)
-            .take_while(|(own, _)| own.start < offsets.end)
-            .count();
-        records.truncate(wanted);
-        Ok(records)
-    }
-
     /// Returns whether a follower's next records have to wait for the disk. Each link has one such read at a time.
     pub(super) fn fetch_for(
         &self,
@@ -88,7 +35,13 @@ impl Replica {
         bytes: usize,
         context: &mut Context,
     ) -> bool {
-        let Some(read) = self.start_read(Reader::Follower(node), offset, bytes, context) else {
+        let Some(read) = self.log.start_read(
+            Reader::Follower(node),
+            offset,
+            bytes,
+            self.assignment.shard.leader_epoch,
+            context,
+        ) else {
             return false;
         };
         let link = Link::ToFollower(node);
@@ -98,21 +51,6 @@ impl Replica {
             _ => context.outboxes.queue(link, self.id, Queue::CatchingUp),
         }
         true
-    }
-
-    /// Returns where the scrubber goes on after an error.
-    fn pass_damage(
-        &mut self,
-        offset: u64,
-        error: &io::Error,
-        context: &mut Context,
-    ) -> Option<u64> {
-        if error.kind() != ErrorKind::InvalidData || offset < self.start {
-            return None;
-        }
-        let _ = self.read(offset..self.tip.end, 1, None, context);
-        let mut ranges = context.storage.damaged_ranges(self.id).into_iter();
-        Some(ranges.find(|range| range.contains(&offset))?.end)
     }
 }
 
@@ -134,8 +72,14 @@ impl Core {
     pub(crate) fn start_read(&mut self, id: ShardId, offset: u64, bytes: usize) -> Option<Read> {
         let replica = led(&mut self.replicas, id, true)
             .ok()
-            .filter(|replica| (replica.start..replica.committed).contains(&offset))?;
-        replica.start_read(Reader::Client, offset, bytes, &mut self.context)
+            .filter(|replica| (replica.log.start()..replica.log.committed()).contains(&offset))?;
+        replica.log.start_read(
+            Reader::Client,
+            offset,
+            bytes,
+            replica.assignment.shard.leader_epoch,
+            &mut self.context,
+        )
     }
 
     pub(crate) fn read_fetched(
@@ -171,8 +115,13 @@ impl Core {
                         context.totals.scrubbed.add(records);
                         Some(end_of(fetched.offset, records).max(fetched.offset + 1))
                     }
-                    Err(error) => replica
-                        .and_then(|replica| replica.pass_damage(fetched.offset, error, context)),
+                    Err(error) => replica.and_then(|replica| {
+                        let end = replica
+                            .log
+                            .locate_corruption(fetched.offset, error, context);
+                        replica.report_failure(context);
+                        end
+                    }),
                 };
                 self.scrubber.rest.get_or_insert_default().start = next.unwrap_or(u64::MAX);
             }
@@ -193,17 +142,23 @@ impl Core {
             if std::mem::replace(&mut scrubber.shard, *key) != *key {
                 scrubber.rest = None;
             }
-            let rest = scrubber.rest.get_or_insert(0..replica.tip.end);
-            let offset = rest.start.max(replica.start);
+            let rest = scrubber.rest.get_or_insert(0..replica.log.end());
+            let offset = rest.start.max(replica.log.start());
             if replica.is_assigned
-                && offset < rest.end.min(replica.tip.end)
+                && offset < rest.end.min(replica.log.end())
                 && let Some(job) =
                     context
                         .storage
                         .start_scrub(replica.id, offset, SCRUB_BYTES as usize)
             {
                 scrubber.next_ms = u64::MAX;
-                let read = replica.label(Reader::Scrubber, offset, job);
+                let read = Read {
+                    reader: Reader::Scrubber,
+                    shard: replica.id,
+                    leader_epoch: replica.assignment.shard.leader_epoch,
+                    offset,
+                    content: job,
+                };
                 return context.reads.queued.push(read);
             }
             if passed == SCRUB_REPLICAS {

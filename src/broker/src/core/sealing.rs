@@ -15,24 +15,25 @@ impl Replica {
             .lineage
             .as_ref()
             .filter(|_| !self.assignment.is_open())?;
-        let end = self.tip.end;
+        let end = self.log.end();
         if lineage.end.is_none_or(|known| known > end) {
             // That all records are committed is not enough: a follower may still have later ones of an earlier leader,
             // which it would commit as the successor.
-            let is_settled = self.committed == end
-                && self.synced == Some(self.tip)
+            let is_settled = self.log.committed() == end
+                && self.log.synced() == Some(self.log.tip())
                 && self.assignment.shard.isr.len() >= self.assignment.min_isr
                 && leader.followers.iter().all(|progress| {
                     progress.matched == Some(end) || !self.counts_on(progress.member.node)
                 });
-            return (is_settled || mistake!(SealsEarly)).then_some(Subject::Sealed(self.committed));
+            return (is_settled || mistake!(SealsEarly))
+                .then_some(Subject::Sealed(self.log.committed()));
         }
         let end = self
             .assignment
             .sealed_end()
             .filter(|_| context.now_ms >= leader.expiry_ms)?;
-        let limit = self.limit?;
-        if self.start >= end {
+        let limit = self.log.retention()?;
+        if self.log.start() >= end {
             return Some(Subject::Expired(0));
         }
         // An ancestor may stay for good, because it also has the keys of a quiet range.

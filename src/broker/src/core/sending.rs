@@ -22,13 +22,13 @@ impl Replica {
         fetched: Option<Fetched>,
         context: &mut Context,
     ) -> Option<Update> {
-        let start = self.start;
+        let start = self.log.start();
         let mut update = Update {
             shard: self.id,
             leader_epoch: self.assignment.shard.leader_epoch,
-            committed: self.committed,
+            committed: self.log.committed(),
             start: Some(start),
-            end: self.tip.end,
+            end: self.log.end(),
             ..Update::default()
         };
         if self.assignment.shard.learners.contains(&to.node) {
@@ -56,14 +56,16 @@ impl Replica {
         let Some(matched) = progress.matched else {
             let Answer { offset, epoch, .. } = answer?;
             progress.sent.time_ms = context.now_ms;
+            let (begin, responds_to) = (progress.position.end, progress.position.sequence);
             if update.kind() == Kind::Restart && !mistake!(RestartsWithoutProducers) {
-                update.producers = context
-                    .producers_at(update.shard, offset)
+                update.producers = self
+                    .log
+                    .producers_at(offset, context)
                     .map(|table| table.encode().into());
             }
             return Some(Update {
-                begin: progress.position.end,
-                responds_to: progress.position.sequence,
+                begin,
+                responds_to,
                 offset,
                 epoch,
                 ..update
@@ -105,7 +107,7 @@ impl Replica {
     ) -> Option<Vec<Record>> {
         let is_learner = self.assignment.shard.learners.contains(&node);
         let is_awaited = self.counts_on(node);
-        let end = self.tip.end;
+        let end = self.log.end();
         let progress = self.progress(node)?;
         if fetched.is_some() {
             progress.mark_bulk(context.now_ms);
@@ -133,7 +135,16 @@ impl Replica {
             self.progress(node)?.mark_bulk(context.now_ms);
             return None;
         }
-        let records = self.read(offsets.clone(), wanted, fetched, context).ok()?;
+        let records = self
+            .log
+            .read_fetched(
+                offsets.clone(),
+                wanted,
+                fetched,
+                self.assignment.shard.leader_epoch,
+                context,
+            )
+            .ok()?;
         let bytes = bytes_of(&records);
         let sent_end = end_of(offsets.start, &records);
         if bytes >= MESSAGE_BYTES || sent_end < end {

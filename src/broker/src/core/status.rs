@@ -24,8 +24,8 @@ impl Replica {
         ShardLogEnd {
             shard: Some(self.id),
             leader_epoch: self.assignment.shard.leader_epoch,
-            last_epoch: self.tip.epoch,
-            end: self.tip.end,
+            last_epoch: self.log.tip().epoch,
+            end: self.log.end(),
         }
     }
 }
@@ -76,20 +76,21 @@ impl Core {
             // The center finds other isolated leaders by their shrinking ISRs.
             let needs_successor =
                 is_isolated && replica.leader.is_some() && replica.keeps_silent_followers();
-            let mut damage = replica.lasting_damage(now_ms);
+            let mut damage = replica.log.lasting_corruption(now_ms);
             let own_warning = damage
                 .take_if(|_| replica.has_lost_records(&self.context))
                 .cloned()
                 .map(Warning::LostRecords)
                 .or_else(|| replica.excluded_follower(&self.context))
-                .or_else(|| replica.machine.warning(replica.bounds()));
+                .or_else(|| replica.machine.warning(replica.log.bounds()));
             let cause = replica
-                .failure
-                .as_ref()
-                .map(|failure| Fault::Log(failure.cause.clone()))
+                .log
+                .failure()
+                .cloned()
+                .map(Fault::Log)
                 .or(damage.cloned().map(Fault::Corrupt))
                 .or((if replica.leader.is_some() {
-                    replica.machine.failure_as_leader(replica.bounds())
+                    replica.machine.failure_as_leader(replica.log.bounds())
                 } else {
                     replica.machine.failure()
                 })
@@ -135,11 +136,12 @@ impl Core {
     /// The same with the followers' lag, for [`report_offsets`](placement_client::broker::Broker::report_offsets).
     pub fn offsets(&self) -> Vec<ShardOffsets> {
         let of = |replica: &Replica| {
-            let mut offsets = ShardOffsets::new(replica.id, replica.committed_offsets().ok()?);
+            let mut offsets =
+                ShardOffsets::new(replica.log.id(), replica.committed_offsets().ok()?);
             offsets
                 .follower_lag
                 .extend(replica.followers().filter_map(|progress| {
-                    Some((progress.member.node, replica.tip.end - progress.matched?))
+                    Some((progress.member.node, replica.log.end() - progress.matched?))
                 }));
             Some(offsets)
         };
@@ -152,10 +154,10 @@ impl Core {
             .values()
             .filter(|replica| replica.is_assigned && replica.assignment.shard.leader == 0)
             // A record that could still be lost must not decide an election.
-            .filter(|replica| replica.is_synced())
+            .filter(|replica| replica.log.is_synced())
             .map(|replica| {
                 let mut log = replica.log_end();
-                if replica.machine.lacks_snapshot(replica.bounds()) {
+                if replica.machine.lacks_snapshot(replica.log.bounds()) {
                     (log.last_epoch, log.end) = (0, 0);
                 }
                 log
@@ -171,7 +173,7 @@ impl Core {
             .values()
             .filter(|replica| has_layout && !replica.is_assigned)
             // On a full disk, the sync may need the room that only the deletion makes.
-            .filter(|replica| replica.is_synced() || self.context.syncs.failure().is_some())
+            .filter(|replica| replica.log.is_synced() || self.context.syncs.failure().is_some())
             .map(Replica::log_end)
             .collect()
     }
@@ -182,8 +184,18 @@ impl Core {
             .replicas
             .get_mut(&key(id))
             .filter(|replica| !replica.is_assigned);
-        stray.is_some_and(|replica| replica.restart(0, None, &mut self.context).is_ok())
-            && self.replicas.remove(&key(id)).is_some()
+        stray.is_some_and(|replica| {
+            replica
+                .log
+                .restart(
+                    0,
+                    None,
+                    &mut replica.pending,
+                    &mut replica.machine,
+                    &mut self.context,
+                )
+                .is_ok()
+        }) && self.replicas.remove(&key(id)).is_some()
     }
 
     /// The load of each replica since the last call, which was `elapsed` ago.

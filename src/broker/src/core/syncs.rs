@@ -31,7 +31,7 @@ impl Core {
         }
         self.context.syncs.begin(self.context.now_ms, |key| {
             if let Some(replica) = self.replicas.get_mut(&key) {
-                replica.begin_sync();
+                replica.log.begin_sync();
             }
         });
         Some(self.context.storage.start_sync())

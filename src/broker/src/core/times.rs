@@ -20,7 +20,7 @@ pub(super) struct LastTimes {
 impl Replica {
     fn stored_times(&self, context: &mut Context) -> LastTimes {
         let table = context.storage.producers(self.id).unwrap_or_default();
-        let ends_plain = self.tip.end > table.end.max(self.start);
+        let ends_plain = self.log.end() > table.end.max(self.log.start());
         let plain_ms = ends_plain.then(|| context.storage.last_time_ms(self.id).ok());
         LastTimes {
             batch_ms: table.time_ms,

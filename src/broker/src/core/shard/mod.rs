@@ -1,6 +1,7 @@
 //! The parts of a replica that outlast its role. Leader and follower code borrow them, and they know of neither.
 
 pub(super) mod assignment;
+pub(super) mod log;
 pub(super) mod machine;
 pub(super) mod pending;
 

@@ -1,0 +1,350 @@
+//! A replica's log: its bounds, how much of it is synced and committed, and its faults.
+//!
+//! The fields are private, and every change goes through a method that keeps `start <= committed <= end`. A change that
+//! decides the outcome of pending appends or voids a state machine takes those as arguments, so it cannot be made
+//! without them.
+//!
+//! A failing call of the storage is only recorded here. The replica's role reacts to the failure afterwards.
+
+mod reads;
+mod repair;
+mod retention;
+
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+
+use self::repair::Repair;
+pub(crate) use self::repair::RepairStep;
+use self::retention::Expiry;
+use super::Bounds;
+use super::machine::MachineSlot;
+use super::pending::PendingAppends;
+use crate::cause::{Corruption, LogFault, Unavailable, Unknown};
+use crate::core::context::Context;
+use crate::core::event::Event;
+use crate::core::key::key;
+use crate::core::mistake::mistake;
+use crate::core::timing::RETRY_MS;
+use crate::storage::{bytes_of, corrupt, end_of};
+use crate::{Error, Log, ProducerTable, Record, ShardId};
+
+/// A commit offset waits this long for a sync of later records, before it gets a sync of its own.
+const COMMIT_SYNC_MS: u64 = 500;
+/// The epoch of a last record that cannot be read. It is below every real epoch, so that such a log matches no other,
+/// and wins no election.
+pub(crate) const UNREADABLE_EPOCH: u64 = 1;
+
+/// The core's view of one shard's records in the storage.
+#[derive(Default)]
+pub(crate) struct ReplicaLog {
+    id: ShardId,
+    start: u64,
+    committed: u64,
+    tip: Tip,
+    /// The durable end. It is `None` until the next sync after records were removed, and after a leader epoch has begun
+    /// with unsynced records.
+    synced: Option<Tip>,
+    /// The end that the running sync makes durable, if it covers this log.
+    syncing: Option<Tip>,
+    /// When `committed` needs a sync, unless one begins sooner.
+    commit_sync_ms: Option<u64>,
+    failure: Option<Failure>,
+    /// Set while some records cannot be read.
+    repair: Option<Repair>,
+    /// The table of producers was opened from the disk, and may lack records that the log has lost.
+    has_unchecked_table: bool,
+    expiry: Expiry,
+}
+
+/// The end of a log.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Tip {
+    pub(crate) end: u64,
+    /// The leader epoch of the last record: 0 if there is none, and [`UNREADABLE_EPOCH`] if it cannot be read.
+    pub(crate) epoch: u64,
+}
+
+/// Why a log cannot be written, and when to try again.
+struct Failure {
+    cause: LogFault,
+    retry_ms: u64,
+}
+
+impl ReplicaLog {
+    /// Reads the state of a shard's log from the storage. The log of a new shard is empty.
+    pub(crate) fn open(id: ShardId, context: &mut Context) -> ReplicaLog {
+        let mut log = ReplicaLog {
+            id,
+            has_unchecked_table: context.storage.producers(id).is_some(),
+            ..ReplicaLog::default()
+        };
+        log.reload(context);
+        if !mistake!(ForgetsCommit) {
+            let committed = context.storage.stored_commit(id).min(log.end());
+            log.commit(committed, &mut PendingAppends::default(), context);
+        }
+        if let Some(cause) = context.storage.extent(id).damage {
+            log.record_error(&corrupt(cause), context);
+        }
+        log
+    }
+
+    pub(crate) fn id(&self) -> ShardId {
+        self.id
+    }
+
+    /// The offset of the first record that has not expired.
+    pub(crate) fn start(&self) -> u64 {
+        self.start
+    }
+
+    /// The commit offset, as far as this replica knows it.
+    pub(crate) fn committed(&self) -> u64 {
+        self.committed
+    }
+
+    /// The offset of the next record.
+    pub(crate) fn end(&self) -> u64 {
+        self.tip.end
+    }
+
+    pub(crate) fn tip(&self) -> Tip {
+        self.tip
+    }
+
+    pub(crate) fn bounds(&self) -> Bounds {
+        Bounds {
+            start: self.start,
+            committed: self.committed,
+            end: self.tip.end,
+        }
+    }
+
+    /// The durable end, if it is known.
+    pub(crate) fn synced(&self) -> Option<Tip> {
+        self.synced
+    }
+
+    pub(crate) fn synced_end(&self) -> Option<u64> {
+        self.synced.map(|tip| tip.end)
+    }
+
+    /// Whether the whole log is durable.
+    pub(crate) fn is_synced(&self) -> bool {
+        self.synced == Some(self.tip)
+    }
+
+    /// Why the log cannot be written, if that is so.
+    pub(crate) fn failure(&self) -> Option<&LogFault> {
+        self.failure.as_ref().map(|failure| &failure.cause)
+    }
+
+    pub(crate) fn is_failing(&self) -> bool {
+        self.failure.is_some()
+    }
+
+    /// The size of the log in the storage.
+    pub(crate) fn bytes(&self, context: &Context) -> u64 {
+        context.storage.extent(self.id).bytes
+    }
+
+    /// Whether the shard has ever had a batch, and so has a table of producers.
+    pub(crate) fn has_had_batches(&self, context: &Context) -> bool {
+        context.storage.producers(self.id).is_some()
+    }
+
+    /// The table of producers for a log that starts over at `offset`.
+    pub(crate) fn producers_at(&self, offset: u64, context: &Context) -> Option<ProducerTable> {
+        let table = context.storage.producers(self.id).filter(|_| offset > 0)?;
+        let mut table = Arc::unwrap_or_clone(table);
+        table.truncate(offset);
+        table.missing = 0;
+        Some(table)
+    }
+
+    /// Appends records. They become durable with the next sync.
+    pub(crate) fn write(&mut self, records: &[Record], context: &mut Context) -> Result<(), Error> {
+        let refusal = context.syncs.failure().cloned().map(io::Error::other);
+        self.call(context, |storage, id| {
+            refusal.map_or_else(|| storage.append(id, records), Err)
+        })?;
+        if let Some(last) = records.last() {
+            self.tip = Tip {
+                end: end_of(self.tip.end, records),
+                epoch: last.epoch,
+            };
+            context.syncs.add_write(self.id, bytes_of(records));
+        }
+        Ok(())
+    }
+
+    /// Raises the commit offset to `end`, and acknowledges the appends below it.
+    pub(crate) fn commit(&mut self, end: u64, pending: &mut PendingAppends, context: &mut Context) {
+        if end <= self.committed {
+            return;
+        }
+        self.committed = end;
+        self.debug_assert_invariants();
+        self.commit_sync_ms
+            .get_or_insert(context.now_ms + COMMIT_SYNC_MS);
+        context.storage.commit(self.id, end);
+        pending.acknowledge(end, context);
+        if pending.is_empty() {
+            context.resigning.remove(&key(self.id));
+        }
+        context.events.push(Event::Advanced(self.id));
+    }
+
+    /// Removes the records from `end` on, and gives up their appends. A batch is removed whole.
+    pub(crate) fn truncate(
+        &mut self,
+        end: u64,
+        pending: &mut PendingAppends,
+        machine: &mut MachineSlot,
+        context: &mut Context,
+    ) -> Result<(), Error> {
+        let end = self.batch_start(end, context);
+        // After an unclean election, the rest may lack the snapshot that has replaced the first records.
+        if end < self.committed && machine.has_state(self.id, context) {
+            return self.restart(0, None, pending, machine, context);
+        }
+        if end <= self.start {
+            let producers = self.producers_at(end, context);
+            return self.restart(end, producers, pending, machine, context);
+        }
+        self.call(context, |storage, id| storage.truncate(id, end))?;
+        pending.abandon(end, Unknown::Truncated, context);
+        self.reload(context);
+        Ok(())
+    }
+
+    /// Discards all records, with their appends and the state that was built from them. The log goes on at `start`.
+    pub(crate) fn restart(
+        &mut self,
+        start: u64,
+        producers: Option<ProducerTable>,
+        pending: &mut PendingAppends,
+        machine: &mut MachineSlot,
+        context: &mut Context,
+    ) -> Result<(), Error> {
+        self.call(context, |storage, id| match producers {
+            Some(producers) => storage.reset_with(id, start, producers),
+            None => storage.reset(id, start),
+        })?;
+        machine.discard_state(self.id, context);
+        self.repair = None;
+        pending.abandon(0, Unknown::LogDiscarded, context);
+        self.reload(context);
+        Ok(())
+    }
+
+    /// Reads the bounds of a log that was opened or cut.
+    fn reload(&mut self, context: &mut Context) {
+        let offsets = context.storage.extent(self.id).offsets;
+        let epoch = if offsets.is_empty() {
+            0
+        } else {
+            self.epoch_at(offsets.end - 1, context)
+                .unwrap_or(UNREADABLE_EPOCH)
+        };
+        self.start = offsets.start;
+        self.tip = Tip {
+            end: offsets.end,
+            epoch,
+        };
+        self.committed = self.committed.clamp(offsets.start, offsets.end);
+        self.expiry.truncate(self.committed);
+        self.await_sync(context);
+    }
+
+    /// Forgets the durable end until a sync that begins after this call has finished.
+    pub(crate) fn await_sync(&mut self, context: &mut Context) {
+        self.synced = None;
+        self.syncing = None;
+        context.syncs.request(self.id);
+    }
+
+    /// Records that a sync begins, which covers the log as it is now.
+    pub(crate) fn begin_sync(&mut self) {
+        self.syncing = Some(self.tip);
+        self.commit_sync_ms = None;
+    }
+
+    /// Records that the sync has succeeded.
+    pub(crate) fn finish_sync(&mut self) {
+        let covered = self.syncing.take();
+        self.synced = covered.map(|tip| {
+            if mistake!(AcknowledgesUnsynced) {
+                self.tip
+            } else {
+                tip
+            }
+        });
+        self.debug_assert_invariants();
+    }
+
+    /// Requests a sync for a commit offset that no sync of later records has covered, if the storage keeps that offset.
+    pub(crate) fn sync_commit_if_due(&mut self, context: &mut Context) {
+        let due = self
+            .commit_sync_ms
+            .take_if(|due_ms| *due_ms <= context.now_ms);
+        if due.is_some() && context.storage.stored_commit(self.id) > 0 {
+            context.syncs.request(self.id);
+        }
+    }
+
+    /// Calls the storage. An error fails only this log, or marks it as corrupt.
+    pub(crate) fn call<T>(
+        &mut self,
+        context: &mut Context,
+        call: impl FnOnce(&mut dyn Log, ShardId) -> io::Result<T>,
+    ) -> Result<T, Error> {
+        call(&mut *context.storage, self.id).map_err(|error| {
+            self.record_error(&error, context);
+            Unavailable::LogFailed(error.to_string()).error()
+        })
+    }
+
+    fn record_error(&mut self, error: &io::Error, context: &mut Context) {
+        if error.kind() == ErrorKind::InvalidData {
+            self.mark_corrupt(Corruption::Unreadable(error.to_string()), context);
+        } else {
+            self.fail(LogFault::Call(error.to_string()), context);
+        }
+    }
+
+    /// Records that the log cannot be written. Only the first of a series of failures causes a warning.
+    pub(crate) fn fail(&mut self, cause: LogFault, context: &mut Context) {
+        if self.failure.is_none() {
+            context
+                .events
+                .push(Event::Warning(self.id, cause.to_string()));
+        }
+        self.failure = Some(Failure {
+            cause,
+            retry_ms: context.now_ms + RETRY_MS,
+        });
+    }
+
+    /// Tests a failing log with an empty write, if that is due. Returns whether the write has succeeded.
+    pub(crate) fn try_recover(&mut self, context: &mut Context) -> bool {
+        let failure = self.failure.as_ref();
+        let is_due = failure.is_some_and(|failure| failure.retry_ms <= context.now_ms);
+        if !is_due || self.write(&[], context).is_err() {
+            return false;
+        }
+        self.failure = None;
+        if self.tip.epoch == UNREADABLE_EPOCH {
+            self.reload(context);
+        }
+        true
+    }
+
+    /// Asserts the order of the log's offsets, in debug builds and in the simulation.
+    pub(crate) fn debug_assert_invariants(&self) {
+        if cfg!(any(test, debug_assertions)) {
+            assert!([self.start, self.committed, self.tip.end].is_sorted());
+            assert!(self.synced_end() <= Some(self.tip.end));
+        }
+    }
+}

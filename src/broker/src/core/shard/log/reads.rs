@@ -1,0 +1,113 @@
+//! Reads from a replica's log. A read that fails marks the log as failing or corrupt.
+
+use std::io;
+use std::ops::Range;
+
+use super::ReplicaLog;
+use crate::core::context::Context;
+use crate::core::node::reads::{Fetched, Read, Reader};
+use crate::storage::{NO_RECORD, numbered};
+use crate::{Error, Record};
+
+impl ReplicaLog {
+    /// A job that reads about `bytes` from `offset` on, if that would wait for the disk and the driver runs such jobs.
+    pub(crate) fn start_read(
+        &self,
+        reader: Reader,
+        offset: u64,
+        bytes: usize,
+        leader_epoch: u64,
+        context: &mut Context,
+    ) -> Option<Read> {
+        if !context.reads.is_enabled {
+            return None;
+        }
+        let job = context.storage.start_read(self.id, offset, bytes.max(1))?;
+        Some(Read {
+            reader,
+            shard: self.id,
+            leader_epoch,
+            offset,
+            content: job,
+        })
+    }
+
+    /// Reads about `bytes` of the records at `offsets` on this thread, and at least one unless the range is empty.
+    pub(crate) fn read(
+        &mut self,
+        offsets: Range<u64>,
+        bytes: usize,
+        context: &mut Context,
+    ) -> Result<Vec<Record>, Error> {
+        self.read_unless_found(offsets, bytes, None, context)
+    }
+
+    /// Like [`ReplicaLog::read`], but takes the records of a background read if they are from the same offset and
+    /// `leader_epoch`. A background read that has failed is repeated on this thread, which locates corrupt records.
+    pub(crate) fn read_fetched(
+        &mut self,
+        offsets: Range<u64>,
+        bytes: usize,
+        fetched: Option<Fetched>,
+        leader_epoch: u64,
+        context: &mut Context,
+    ) -> Result<Vec<Record>, Error> {
+        let fitting = fetched
+            .filter(|read| read.offset == offsets.start && read.leader_epoch == leader_epoch);
+        let found = fitting.and_then(|read| read.content.ok());
+        self.read_unless_found(offsets, bytes, found, context)
+    }
+
+    fn read_unless_found(
+        &mut self,
+        offsets: Range<u64>,
+        bytes: usize,
+        found: Option<Vec<Record>>,
+        context: &mut Context,
+    ) -> Result<Vec<Record>, Error> {
+        if offsets.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut records = self.call(context, |storage, id| {
+            match found.map_or_else(|| storage.read(id, offsets.start, bytes.max(1)), Ok)? {
+                records if records.is_empty() => Err(io::Error::other(NO_RECORD)),
+                records => Ok(records),
+            }
+        })?;
+        let wanted = numbered(offsets.start, &records)
+            .take_while(|(own, _)| own.start < offsets.end)
+            .count();
+        records.truncate(wanted);
+        Ok(records)
+    }
+
+    /// The leader epoch of the record at `offset`, which exists.
+    pub(crate) fn epoch_at(&mut self, offset: u64, context: &mut Context) -> Result<u64, Error> {
+        self.call(context, |storage, id| storage.epoch_at(id, offset))
+    }
+
+    /// The offset of the first record with an epoch above `epoch`, or else the end.
+    pub(crate) fn end_of_epoch(&mut self, epoch: u64, context: &mut Context) -> Result<u64, Error> {
+        let mut unknown = self.start..self.end();
+        while !unknown.is_empty() {
+            let middle = unknown.start.midpoint(unknown.end);
+            if self.epoch_at(middle, context)? <= epoch {
+                unknown.start = middle + 1;
+            } else {
+                unknown.end = middle;
+            }
+        }
+        Ok(unknown.start)
+    }
+
+    /// Where the batch that contains `offset` begins, or else `offset`. Only a batch that diverges from the leader's
+    /// log is ever cut, so the rest of an unreadable batch goes with the next truncation.
+    pub(super) fn batch_start(&self, offset: u64, context: &mut Context) -> u64 {
+        if !(self.start..self.end()).contains(&offset) || !self.has_had_batches(context) {
+            return offset;
+        }
+        let records = context.storage.read(self.id, offset, 1).unwrap_or_default();
+        let header = records.first().and_then(Record::header);
+        header.map_or(offset, |header| header.offset)
+    }
+}

@@ -1,0 +1,144 @@
+//! Deletes the records at the start of a log. The replica's role decides how far that may go.
+
+use input::retention::Limit;
+
+use super::ReplicaLog;
+use crate::Retention;
+use crate::clock::TOLERANCE_MS;
+use crate::core::context::Context;
+use crate::core::event::Event;
+use crate::core::mistake::mistake;
+use crate::core::node::settings::Settings;
+
+/// The number of [`AgeMark`]s within one retention time. A record with a wrong time outlasts the retention by at most
+/// the distance between two marks.
+const MARKS_PER_RETENTION: u64 = 4;
+
+/// What a log needs to let records expire.
+#[derive(Default)]
+pub(super) struct Expiry {
+    /// The group's retention; `None` if all records are kept.
+    limit: Option<Limit>,
+    /// The version of the settings from which `limit` was parsed.
+    settings_version: u64,
+    /// The marks, oldest first.
+    marks: Vec<AgeMark>,
+}
+
+/// A moment at which this replica had the records below `end`. They are at least that old, whatever their own times
+/// say.
+struct AgeMark {
+    end: u64,
+    monotonic_ms: u64,
+    unix_ms: u64,
+}
+
+impl Expiry {
+    /// Forgets the age of the records from `end` on, which may be replaced by newer ones.
+    pub(super) fn truncate(&mut self, end: u64) {
+        self.marks.retain(|mark| mark.end <= end);
+    }
+
+    /// Keeps `now` as a mark if one is due. Returns the end of the records that this replica has held for longer than
+    /// `age_ms`, by both kinds of clock.
+    fn held_for(&mut self, age_ms: u64, now: AgeMark) -> Option<u64> {
+        let AgeMark {
+            monotonic_ms,
+            unix_ms,
+            ..
+        } = now;
+        let is_due = self.marks.last().is_none_or(|last| {
+            last.end < now.end && monotonic_ms - last.monotonic_ms > age_ms / MARKS_PER_RETENTION
+        });
+        if is_due {
+            self.marks.push(now);
+        }
+        // After the wall clock was set back, a mark in the future would never age.
+        for mark in &mut self.marks {
+            mark.unix_ms = mark.unix_ms.min(unix_ms);
+        }
+        let newest_expired = self.marks.iter().rposition(|mark| {
+            (monotonic_ms - mark.monotonic_ms).min(unix_ms - mark.unix_ms) > age_ms
+        })?;
+        self.marks.drain(..newest_expired);
+        self.marks.first().map(|mark| mark.end)
+    }
+}
+
+impl ReplicaLog {
+    /// Takes up the group's retention, if that has changed.
+    pub(crate) fn configure(&mut self, settings: &Settings, context: &mut Context) {
+        let (text, version) = settings.retention(self.id.group);
+        if std::mem::replace(&mut self.expiry.settings_version, version) == version {
+            return;
+        }
+        self.expiry.limit = Limit::parse(text);
+        if self.expiry.limit.is_none() && !text.is_empty() {
+            let warning = format!(
+                "all records are kept, because retention={text:?} is neither a time such as 7d nor a \
+                 size such as 10GiB"
+            );
+            context.events.push(Event::Warning(self.id, warning));
+        }
+    }
+
+    /// The group's retention; `None` if all records are kept.
+    pub(crate) fn retention(&self) -> Option<Limit> {
+        self.expiry.limit
+    }
+
+    /// Whether the group has a retention, and the log has committed records.
+    pub(crate) fn may_expire(&self) -> bool {
+        self.expiry.limit.is_some() && self.start < self.committed
+    }
+
+    /// Deletes the records below `keep_from` that are beyond the retention at the Unix time `time_ms`. `confirmed_ms`
+    /// is as much of that time as a follower's clock has reached too.
+    pub(crate) fn expire(
+        &mut self,
+        keep_from: u64,
+        time_ms: u64,
+        confirmed_ms: u64,
+        context: &mut Context,
+    ) {
+        let Some(limit) = self.expiry.limit else {
+            return;
+        };
+        let mut retention = Retention::older_than(0, keep_from.min(self.committed));
+        retention.bytes_max = limit.bytes.unwrap_or(u64::MAX);
+        if let Some(age_ms) = limit.age_ms {
+            retention.oldest_ms = confirmed_ms.saturating_sub(age_ms);
+            retention.newest_ms = time_ms.saturating_add(TOLERANCE_MS);
+            let now = AgeMark {
+                end: self.committed,
+                monotonic_ms: context.now_ms,
+                unix_ms: time_ms,
+            };
+            if let Some(end) = self.expiry.held_for(age_ms, now)
+                && !mistake!(TrustsRecordTimes)
+            {
+                self.delete_before(end.min(keep_from), context);
+            }
+        }
+        self.apply_retention(retention, context);
+    }
+
+    /// Deletes the committed records below `start`, whatever their age. The storage may keep some of them.
+    pub(crate) fn delete_before(&mut self, start: u64, context: &mut Context) {
+        let keep_from = start.min(self.committed);
+        if keep_from > self.start {
+            let retention = Retention::older_than(Retention::END_OF_TIME_MS, keep_from);
+            self.apply_retention(retention, context);
+        }
+    }
+
+    fn apply_retention(&mut self, retention: Retention, context: &mut Context) {
+        // A call that fails may still have deleted some records.
+        let _ = self.call(context, |storage, id| storage.expire(id, retention));
+        let start = context.storage.extent(self.id).offsets.start;
+        if std::mem::replace(&mut self.start, start) != start {
+            context.syncs.request(self.id);
+        }
+        self.debug_assert_invariants();
+    }
+}
