@@ -1,15 +1,17 @@
 //! How the core takes up a layout. A change of a few shards costs the same however many replicas there are, unless one
 //! of them loses a peer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use placement_client::cluster::{Layout, Policy, is_assignment_group};
 
+use super::Core;
+use super::context::Peer;
+use super::key::{Key, key};
 use super::replica::Replica;
-use super::{Core, Key, Peer, key};
 use crate::ShardId;
 
-/// `None` for a shard that has no log.
+/// The policy of a shard's group; `None` if the group is unknown, or its shards have no logs.
 fn policy(layout: &Layout, id: ShardId) -> Option<Policy> {
     let group = layout.groups.get(&id.group);
     group.filter(|group| !is_assignment_group(group))?.policy
@@ -22,7 +24,8 @@ impl Core {
         self.apply_excerpt(layout, None);
     }
 
-    /// Takes the parts of an [`Excerpt`](placement_client::cluster::Excerpt).
+    /// Like [`Core::apply`], for the parts of an [`Excerpt`](placement_client::cluster::Excerpt): a layout that has only
+    /// the `changed` shards, or else all.
     pub(crate) fn apply_excerpt(&mut self, layout: &Layout, changed: Option<&[ShardId]>) {
         self.settings_warning = self.settings.update(layout);
         let context = &mut self.context;
@@ -36,13 +39,13 @@ impl Core {
             }
         }
         let update = |replica: &mut Replica| {
-            let id = replica.id;
+            let id = replica.log.id();
             match layout.shards.get(&id).zip(policy(layout, id)) {
                 Some((shard, policy)) => {
-                    replica.configure(&self.settings, context);
+                    replica.log.configure(&self.settings, context);
                     replica.assign(shard, layout.lineages.get(&id), policy, context);
                 }
-                None => replica.set_aside(context),
+                None => replica.unassign(context),
             }
         };
         visit(&mut self.replicas, changed, update);
@@ -53,7 +56,22 @@ impl Core {
         self.admit_waiting();
     }
 
-    /// Adds the leaders, followers and learners of the `changed` replicas, or else replaces them with those of all.
+    /// The revision to report as applied. It is behind the layout while a deposed leader commits its last appends.
+    pub fn applied_revision(&self) -> u64 {
+        let held = self.context.resigning.values().min();
+        *held.unwrap_or(&self.context.revision)
+    }
+
+    /// The brokers that this one follows. In a handover, the layout no longer shows them as leaders.
+    pub fn leaders(&self) -> BTreeSet<u32> {
+        self.replicas
+            .values()
+            .filter_map(Replica::followed)
+            .collect()
+    }
+
+    /// Finds the brokers that this one follows or leads, and the shards with learners. With `changed`, it only adds
+    /// those of the changed replicas.
     fn find_peers(&mut self, changed: Option<&[ShardId]>) {
         let context = &mut self.context;
         let mut followers = context.contacts.followers();
@@ -63,10 +81,14 @@ impl Core {
             context.copy_rate.shards.clear();
         }
         visit(&mut self.replicas, changed, |replica| {
-            followers.extend(replica.followers().map(|progress| progress.member.node));
+            let progress = replica
+                .leader()
+                .into_iter()
+                .flat_map(|leader| leader.followers());
+            followers.extend(progress.map(|progress| progress.node()));
             self.followed.extend(replica.followed());
-            if replica.is_assigned && !replica.assignment.shard.learners.is_empty() {
-                context.copy_rate.shards.insert(key(replica.id));
+            if replica.is_assigned() && !replica.assignment.shard.learners.is_empty() {
+                context.copy_rate.shards.insert(key(replica.log.id()));
             }
         });
         followers.retain(|node| context.peer(*node).is_live);
@@ -74,7 +96,7 @@ impl Core {
     }
 }
 
-/// Visits the replicas of these shards, or else all.
+/// Visits the replicas of the shards `ids`, or else all replicas.
 fn visit(
     replicas: &mut BTreeMap<Key, Replica>,
     ids: Option<&[ShardId]>,

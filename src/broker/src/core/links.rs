@@ -61,11 +61,12 @@ impl Core {
                 continue;
             };
             if let Link::ToLeader(_) = link {
+                let following = replica.following(context);
                 envelope
                     .positions
-                    .extend(replica.next_position(node, context));
-            } else if let Some(mut update) =
-                replica.next_update(envelope.to, lane, fetched, context)
+                    .extend(following.and_then(|mut following| following.next_position(node)));
+            } else if let Some(mut leading) = replica.leading(context)
+                && let Some(mut update) = leading.next_update(envelope.to, lane, fetched)
             {
                 update.retention = self.settings.retention_override(update.shard.group);
                 bytes += entry_bytes(&update.records);
@@ -114,7 +115,6 @@ impl Core {
             self.adopt_retention(&mut update);
             if let Some(replica) = self.replicas.get_mut(&key(update.shard)) {
                 replica.receive_update(from, update, &mut self.context);
-                replica.report_failure(&mut self.context);
             }
         }
         self.admit_waiting();
@@ -129,7 +129,7 @@ impl Core {
             && self.settings.adopt_override(group, *retention)
         {
             for (_, replica) in self.replicas.range_mut((group, 0)..=(group, u32::MAX)) {
-                replica.configure(&self.settings, &mut self.context);
+                replica.log.configure(&self.settings, &mut self.context);
             }
         }
     }
@@ -137,8 +137,10 @@ impl Core {
     /// Says that messages to or from a leader may have been lost, which spares the wait for a retry.
     pub fn reconnected(&mut self, leader: u32) {
         for replica in self.replicas.values_mut() {
-            if replica.followed() == Some(leader) {
-                replica.ask_leader(&mut self.context);
+            if replica.followed() == Some(leader)
+                && let Some(mut following) = replica.following(&mut self.context)
+            {
+                following.begin_handshake();
             }
         }
     }

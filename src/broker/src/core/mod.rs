@@ -9,52 +9,56 @@
 //! error was not applied. An append that returns a ticket gets its result in an [`Event`]. The errors are those of the
 //! [`Broker`](crate::Broker)'s call of the same name, except that [`Error::NotLeader`] has no address.
 //!
-//! A follower tells its leader where its synced log ends. The leader has it truncate until that log is a prefix of its
-//! own, and from then on pushes new records. Two brokers whose shards are all idle exchange one probe a second.
+//! A follower sends its leader the end of its synced log. The leader has it truncate until that log is a prefix of the
+//! leader's, and from then on pushes new records. Two brokers whose shards are all idle exchange one probe a second.
 
-mod admission;
-mod batches;
+// The modules form layers, and each imports only from its own layer and those above it here. `tests/tidy` checks that.
+
+// Plain data and constants.
 mod condition;
-mod context;
-mod copies;
 mod event;
-mod follower;
-mod handover;
-mod invariants;
-mod isr;
 mod key;
-mod layouts;
-mod leader;
-mod links;
-mod machines;
 mod message;
-mod metrics;
 mod mistake;
-mod node;
 mod payload;
-mod progress;
-mod reads;
-mod repair;
-mod replica;
 mod report;
-mod requests;
-mod retention;
-mod sealing;
-mod sending;
-mod shard;
-mod status;
-mod syncs;
-#[cfg(test)]
-pub(crate) mod tests;
-mod times;
 mod timing;
 
+// What exists once for a broker.
+mod context;
+mod node;
+
+// The parts of a replica that outlast its role.
+mod shard;
+
+// The roles, which borrow those parts.
+mod follower;
+mod leader;
+
+// A replica with its role.
+mod replica;
+
+// The calls of `Core`, which find a replica and its role.
+mod copies;
+mod layouts;
+mod links;
+mod machines;
+mod metrics;
+mod reads;
+mod requests;
+mod scrubber;
+mod status;
+mod syncs;
+
+#[cfg(test)]
+pub(crate) mod tests;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use placement_client::cluster::IsrMember;
 
 pub use event::{Batch, Event};
-pub(crate) use machines::Feed;
 pub(crate) use message::Envelope;
 pub use message::Message;
 pub(crate) use metrics::Snapshot;
@@ -64,29 +68,32 @@ pub use node::outbox::Link;
 pub(crate) use node::reads::{Fetched, Read, Reader};
 pub(crate) use node::settings::Settings;
 pub(crate) use payload::{AppenderSlot, Payload};
+pub(crate) use replica::Feed;
 pub use report::{Report, Verdict};
 pub use status::Status;
 
-use crate::cause::Unavailable;
-use crate::{Error, Log, ShardId};
-use context::{Context, LagPolicy, Peer};
+use crate::Log;
+use condition::Warning;
+use context::{Context, LagPolicy};
 use key::{Key, key};
-use message::MESSAGE_BYTES;
-use reads::Scrubber;
-use repair::VERIFY_BYTES;
+use leader::VERIFY_BYTES;
 use replica::Replica;
-use timing::{RETRY_MS, SCAN_MS, SLOW_FACTOR, transfer_ms};
+use scrubber::Scrubber;
+use timing::SCAN_MS;
 
 /// The replicas of one registration of a broker.
 pub struct Core {
     replicas: BTreeMap<Key, Replica>,
     context: Context,
     scrubber: Scrubber,
+    /// When the replicas were last checked for timeouts.
     scanned_ms: u64,
-    /// Why the log would refuse records, although no replica may have tried.
-    refusal: Option<String>,
+    /// The error with which the log has refused the last probe, although no replica may have tried to write.
+    probe_error: Option<String>,
+    /// The settings that the runtime stores, and restores after a restart.
     pub(crate) settings: Settings,
-    settings_warning: Option<condition::Warning>,
+    /// Set while a value in the center's settings is ignored.
+    settings_warning: Option<Warning>,
     /// The [leaders](Core::leaders) when the last layout was applied.
     pub(crate) followed: BTreeSet<u32>,
 }
@@ -105,33 +112,32 @@ impl Core {
             context,
             scrubber: Scrubber::default(),
             scanned_ms: 0,
-            refusal: None,
+            probe_error: None,
             settings: Settings::default(),
             settings_warning: None,
             followed: BTreeSet::new(),
         }
     }
 
+    /// Makes the lag limit [adaptive](LagPolicy::Adaptive), because the builder has not chosen it.
+    pub(crate) fn adapt_lag(&mut self) {
+        self.context.lag_policy = LagPolicy::Adaptive;
+    }
+
+    /// Passes in this machine's wall clock, and the center's once that is known. The core then compares them with each
+    /// other and with the other brokers' clocks.
+    pub(crate) fn set_clocks(&mut self, wall_ms: u64, center_ms: Option<RangeInclusive<u64>>) {
+        self.context.clocks.wall_ms = Some(wall_ms);
+        self.context.clocks.center_ms = center_ms;
+    }
+
     /// Sets the time, in milliseconds since the core was created, and returns in how many it wants the next call.
     pub fn tick(&mut self, now_ms: u64) -> u64 {
-        self.context
-            .copy_rate
-            .refill(now_ms.saturating_sub(self.context.now_ms));
+        let elapsed_ms = now_ms.saturating_sub(self.context.now_ms);
+        self.context.copy_rate.refill(elapsed_ms);
         self.context.now_ms = now_ms;
         if now_ms >= self.scanned_ms + SCAN_MS {
-            let elapsed_ms = now_ms - std::mem::replace(&mut self.scanned_ms, now_ms);
-            self.tick_syncs(elapsed_ms);
-            let context = &mut self.context;
-            context.contacts.tick(elapsed_ms);
-            context
-                .admission
-                .tick(elapsed_ms, now_ms, &mut context.events);
-            context.verify_bytes = VERIFY_BYTES;
-            for replica in self.replicas.values_mut() {
-                replica.tick(context);
-            }
-            self.admit_waiting();
-            self.scrub();
+            self.scan();
         }
         if cfg!(any(test, debug_assertions)) {
             self.assert_invariants();
@@ -140,21 +146,32 @@ impl Core {
         self.context.copy_rate.tick_ms().unwrap_or(SCAN_MS)
     }
 
-    pub(crate) fn adapt_lag(&mut self) {
-        self.context.lag_policy = LagPolicy::Adaptive;
+    /// Checks all timeouts, and lets every replica do its periodic work.
+    fn scan(&mut self) {
+        let now_ms = self.context.now_ms;
+        let elapsed_ms = now_ms - std::mem::replace(&mut self.scanned_ms, now_ms);
+        self.tick_syncs(elapsed_ms);
+        let context = &mut self.context;
+        context.contacts.tick(elapsed_ms);
+        context
+            .admission
+            .tick(elapsed_ms, now_ms, &mut context.events);
+        context.verify_bytes = VERIFY_BYTES;
+        for replica in self.replicas.values_mut() {
+            replica.tick(context);
+        }
+        self.admit_waiting();
+        self.scrubber.tick(&self.replicas, &mut self.context);
     }
 
     /// Deletes the records that have expired at this Unix time. Call it every second. A leader's decision holds for all
     /// replicas, so pass the earlier of your own time and
     /// [the center's](placement_client::broker::ShardReporter::center_time_ms), and the later one to [`Core::append`].
     pub fn expire(&mut self, time_ms: u64) {
-        let confirmed_ms = self
-            .context
-            .clocks
-            .confirmed_ms(time_ms, &self.context.contacts);
+        let context = &mut self.context;
+        let confirmed_ms = context.clocks.confirmed_ms(time_ms, &context.contacts);
         for replica in self.replicas.values_mut() {
-            replica.expire(time_ms, confirmed_ms, &mut self.context);
-            replica.report_failure(&mut self.context);
+            replica.expire(time_ms, confirmed_ms, context);
         }
     }
 
@@ -165,21 +182,26 @@ impl Core {
 
     /// Takes the center's response to a report. Every report needs one.
     pub fn resolve(&mut self, report: &Report, verdict: Verdict) {
-        if let Some(replica) = self.replicas.get_mut(&key(report.shard)) {
-            replica.resolve(report, verdict, &mut self.context);
+        if let Some(replica) = self.replicas.get_mut(&key(report.shard))
+            && let Some(mut leading) = replica.leading(&mut self.context)
+        {
+            leading.resolve(report, verdict);
         }
     }
-}
 
-fn led(
-    replicas: &mut BTreeMap<Key, Replica>,
-    id: ShardId,
-    has_lease: bool,
-) -> Result<&mut Replica, Error> {
-    let replica = replicas.get_mut(&key(id)).ok_or(Error::NotLeader(None))?;
-    replica.check_leads()?;
-    if !has_lease && !mistake!(IgnoresLease) {
-        return Err(Unavailable::LeaseExpired.error());
+    /// Asserts what holds between any two calls of the core. Debug builds and the simulation do so at each tick.
+    fn assert_invariants(&self) {
+        self.replicas.values().for_each(Replica::assert_invariants);
+        for key in self.context.resigning.keys() {
+            let replica = &self.replicas[key];
+            assert!(replica.leader().is_some() && replica.assignment.handover.is_some());
+        }
+        for &node in self.context.peers.keys() {
+            let replicas = self.replicas.values();
+            let charged: u64 = replicas
+                .map(|replica| replica.pending.charged_bytes(node))
+                .sum();
+            assert_eq!(charged, self.context.admission.backlog_bytes(node));
+        }
     }
-    Ok(replica)
 }

@@ -1,14 +1,46 @@
 //! The requests of clients. `has_lease` says whether the broker's lease holds at this moment.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::{Batch, Core, Payload, key, led};
+use super::Core;
+use super::context::Context;
+use super::event::{Batch, Event};
+use super::key::{Key, key};
+use super::leader::Leading;
+use super::payload::Payload;
+use super::replica::Replica;
 use crate::{Error, NewBatch, ShardId, StoredBatch};
 
+/// The leader of a shard, if it is on this broker and takes clients' requests.
+pub(super) fn serving<'a>(
+    replicas: &'a mut BTreeMap<Key, Replica>,
+    context: &'a mut Context,
+    id: ShardId,
+    has_lease: bool,
+) -> Result<Leading<'a>, Error> {
+    let replica = replicas.get_mut(&key(id));
+    let leading = replica.and_then(|replica| replica.leading(context));
+    let leading = leading.ok_or(Error::NotLeader(None))?;
+    leading.check_serves(has_lease)?;
+    Ok(leading)
+}
+
+/// Refuses the oldest waiting append of a shard that this broker no longer leads. Returns whether there was one.
+fn refuse_next(key: Key, context: &mut Context) -> bool {
+    let Some(append) = context.admission.dequeue(key) else {
+        return false;
+    };
+    context
+        .events
+        .push(Event::Appended(append.ticket, Err(Error::NotLeader(None))));
+    true
+}
+
 impl Core {
-    /// Appends records with this Unix time, and returns the ticket of their [event](super::Event::Appended).
+    /// Appends records with this Unix time, and returns the ticket of their [event](Event::Appended).
     pub fn append(
         &mut self,
         id: ShardId,
@@ -30,6 +62,7 @@ impl Core {
         self.submit(id, Payload::Batch(batch.into(), None), time_ms, has_lease)
     }
 
+    /// Takes an append of either kind, and returns its ticket.
     pub(crate) fn submit(
         &mut self,
         id: ShardId,
@@ -37,11 +70,30 @@ impl Core {
         time_ms: u64,
         has_lease: bool,
     ) -> Result<u64, Error> {
-        let replica = led(&mut self.replicas, id, has_lease)?;
-        if let Payload::Batch(..) = payload {
-            replica.check_support(&self.settings, &self.context)?;
+        serving(&mut self.replicas, &mut self.context, id, has_lease)?.append(
+            payload,
+            time_ms,
+            &self.settings,
+        )
+    }
+
+    /// Admits the waiting appends that fit now, and refuses those whose shard takes none. The shards take turns, one
+    /// append at a time.
+    pub(super) fn admit_waiting(&mut self) {
+        let context = &mut self.context;
+        let mut turns = context.admission.take_turns();
+        while let Some(key) = turns.pop_front() {
+            let replica = self.replicas.get_mut(&key);
+            let has_served = match replica.and_then(|replica| replica.leading(context)) {
+                Some(mut leading) => leading.admit_next(),
+                None => refuse_next(key, context),
+            };
+            if has_served {
+                turns.push_back(key);
+            } else {
+                context.admission.end_turn(key);
+            }
         }
-        replica.append(payload, time_ms, &mut self.context)
     }
 
     /// Reads about `bytes` of committed records, and at least one unless `offset` is their end.
@@ -69,6 +121,7 @@ impl Core {
             .into_batches(offset))
     }
 
+    /// Like [`Core::read`], but returns the records as they are stored, with batches unopened.
     pub(crate) fn read_stored(
         &mut self,
         id: ShardId,
@@ -76,17 +129,23 @@ impl Core {
         bytes: usize,
         has_lease: bool,
     ) -> Result<Batch, Error> {
-        led(&mut self.replicas, id, has_lease)?.read_committed(
-            offset,
-            bytes,
-            None,
-            &mut self.context,
-        )
+        serving(&mut self.replicas, &mut self.context, id, has_lease)?.read(offset, bytes, None)
     }
 
     /// The offsets of the committed records, which include every one that any leader has acknowledged.
     pub fn committed(&mut self, id: ShardId, has_lease: bool) -> Result<Range<u64>, Error> {
-        led(&mut self.replicas, id, has_lease)?.committed_offsets()
+        serving(&mut self.replicas, &mut self.context, id, has_lease)?.committed_offsets()
+    }
+
+    /// The committed offsets from `from` on that a lookup of the time `time_ms` has yet to read.
+    pub(crate) fn seek(
+        &mut self,
+        id: ShardId,
+        from: u64,
+        time_ms: u64,
+        has_lease: bool,
+    ) -> Result<Range<u64>, Error> {
+        serving(&mut self.replicas, &mut self.context, id, has_lease)?.seek(from, time_ms)
     }
 
     /// Whether a shard that has a replica here is sealed.

@@ -30,12 +30,16 @@ pub(super) fn apply_difference(core: &mut Core, old: &Layout, new: &Layout) {
     core.apply_excerpt(&excerpt, Some(&changed));
 
     assert_eq!(core.followed, core.leaders());
-    let followers = core.replicas.values().flat_map(Replica::followers);
-    let followers = followers.map(|progress| progress.member.node);
+    let followers = core
+        .replicas
+        .values()
+        .filter_map(Replica::leader)
+        .flat_map(|leader| leader.followers());
+    let followers = followers.map(|progress| progress.node());
     let live = BTreeSet::from_iter(followers.filter(|node| core.context.peer(*node).is_live));
     assert_eq!(core.context.contacts.followers(), live);
     for (key, replica) in &core.replicas {
-        let is_copied = replica.is_assigned && !replica.assignment.shard.learners.is_empty();
+        let is_copied = replica.is_assigned() && !replica.assignment.shard.learners.is_empty();
         assert_eq!(core.context.copy_rate.shards.contains(key), is_copied);
     }
 }

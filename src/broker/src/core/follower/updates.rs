@@ -1,0 +1,140 @@
+//! Carries out a leader's update: appends its records, or cuts the log until that is a prefix of the leader's.
+
+use super::{Following, LeaderStart};
+use crate::core::event::Event;
+use crate::core::message::{Kind, Update};
+use crate::storage::{bytes_of, numbered};
+use crate::{Error, ProducerTable, Record};
+
+impl Following<'_> {
+    /// Handles an update from the shard's leader. An update of another leader epoch is ignored.
+    pub(crate) fn receive_update(&mut self, update: Update) {
+        if update.leader_epoch != self.assignment.shard.leader_epoch {
+            return;
+        }
+        let follower = &mut *self.follower;
+        follower.leader_end = follower.leader_end.max(update.end);
+        let leader_start = update.start.map_or(LeaderStart::NotSent, LeaderStart::At);
+        let has_start_moved = leader_start > follower.leader_start;
+        follower.leader_start = follower.leader_start.max(leader_start);
+        // A correction holds only for the log that its position has described.
+        let fits_log =
+            update.responds_to > follower.outdated_sequence && update.begin == self.log.end();
+        match Kind::try_from(update.kind) {
+            Ok(Kind::Records | Kind::Probe) => self.receive_records(update),
+            Ok(Kind::Truncate | Kind::Restart) if fits_log => self.correct_log(&update),
+            Ok(Kind::RequestPosition) => self.begin_handshake(),
+            // The corrupt records have expired on the leader.
+            Ok(Kind::Restart) if self.is_refetch(&update) => {
+                self.log.delete_before(update.offset, self.context);
+                self.begin_handshake();
+            }
+            Ok(Kind::Truncate | Kind::Restart) | Err(_) => {}
+        }
+        if has_start_moved {
+            self.follow_start();
+        }
+        self.report_failure();
+    }
+
+    /// Whether an update is the response of a leader of version 0.5.0 to a position that has requested corrupt records.
+    fn is_refetch(&self, update: &Update) -> bool {
+        update.start.is_none() && self.log.is_corrupt() && update.begin < self.log.end()
+    }
+
+    fn receive_records(&mut self, update: Update) {
+        self.follower.is_matched = true;
+        if self.assignment.is_learner(self.context.me.node) {
+            self.follower.copy.record(&update, self.context);
+        }
+        let is_refetch = self.is_refetch(&update);
+        if is_refetch
+            && self
+                .log
+                .apply_patch(update.begin, &update.records, self.context)
+        {
+            self.request_patches();
+        }
+        if update.kind() == Kind::Probe || is_refetch {
+            self.send_position();
+        }
+        self.extend_log(update);
+    }
+
+    /// Appends the update's records that the log lacks, and takes over the commit offset.
+    fn extend_log(&mut self, update: Update) {
+        let end = self.log.end();
+        if update.begin > end {
+            // An earlier update was lost.
+            return self.begin_handshake();
+        }
+        let mut records = Vec::from_iter(update.records.into_iter().map(Record::from));
+        let known = numbered(update.begin, &records)
+            .take_while(|(offsets, _)| offsets.end <= end)
+            .count();
+        records.drain(..known);
+        // After an unclean election, an empty log can end within a batch.
+        let first_batch = records.first().and_then(Record::header);
+        if first_batch.is_some_and(|first| first.offset < end) {
+            // The log records a failure, and the handshake reports it.
+            let _ = self
+                .log
+                .restart(0, None, self.pending, self.machine, self.context);
+            return self.begin_handshake();
+        }
+        if records.is_empty() || self.log.write(&records, self.context).is_ok() {
+            self.traffic.bytes_in += bytes_of(&records);
+            self.context.totals.replicated.add(&records);
+            let committed = update.committed.min(self.log.end());
+            self.log.commit(committed, self.pending, self.context);
+        }
+    }
+
+    /// Truncates or discards the log, and has the leader check the result.
+    fn correct_log(&mut self, update: &Update) {
+        self.follower.outdated_sequence = self.context.last_sequence();
+        let result = match update.kind() {
+            Kind::Truncate => self.truncate(update),
+            _ => self.start_over(update),
+        };
+        if result.is_err() {
+            return;
+        }
+        if self.log.end() < update.begin {
+            let text = format!(
+                "removed the offsets {}..{} to match broker {}",
+                self.log.end(),
+                update.begin,
+                self.assignment.shard.leader
+            );
+            self.context
+                .events
+                .push(Event::Warning(self.log.id(), text));
+        }
+        self.begin_handshake();
+    }
+
+    /// Removes what the leader lacks. The logs may diverge even earlier, which the next position shows.
+    fn truncate(&mut self, update: &Update) -> Result<(), Error> {
+        let end = self
+            .log
+            .end_of_epoch(update.epoch, self.context)?
+            .min(update.offset);
+        self.log
+            .truncate(end, self.pending, self.machine, self.context)
+    }
+
+    /// Discards the log, and goes on at the leader's start with the leader's table of producers.
+    fn start_over(&mut self, update: &Update) -> Result<(), Error> {
+        let decoded = update.producers.as_deref().map(ProducerTable::decode);
+        // A table that cannot be decoded counts as a fault of this log.
+        let producers = self.log.call(self.context, |_, _| decoded.transpose())?;
+        self.log.restart(
+            update.offset,
+            producers,
+            self.pending,
+            self.machine,
+            self.context,
+        )
+    }
+}

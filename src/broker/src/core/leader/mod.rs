@@ -1,0 +1,205 @@
+//! The leader of a shard. [`Leader`] is its state, and [`Leading`] joins that with the parts of the replica that it
+//! works on.
+//!
+//! | File | Job |
+//! |---|---|
+//! | `append` | the whole way of an append, from its checks to the log |
+//! | `replicate` | what a follower is sent next |
+//! | `positions` | whether a follower's log matches, and how far |
+//! | `commit` | the commit offset |
+//! | `isr`, `proposals` | who is in sync, and the reports to the center |
+//! | `reads`, `repair`, `copies`, `seal` | clients' reads, corruption, learners, and the end of an elastic shard |
+
+mod append;
+mod commit;
+mod copies;
+mod isr;
+mod positions;
+mod progress;
+mod proposals;
+mod reads;
+mod repair;
+mod replicate;
+mod seal;
+
+use self::append::LastTimes;
+use self::progress::{Control, Progress};
+use self::proposals::Proposals;
+pub(super) use self::repair::VERIFY_BYTES;
+use self::repair::Verification;
+use super::context::Context;
+use super::message::Kind;
+use super::mistake::mistake;
+use super::shard::Traffic;
+use super::shard::assignment::Assignment;
+use super::shard::log::ReplicaLog;
+use super::shard::machine::MachineSlot;
+use super::shard::pending::PendingAppends;
+use crate::Error;
+use crate::cause::Unavailable;
+
+/// The state of a replica that leads. It begins anew with each leader epoch.
+#[derive(Default)]
+pub(crate) struct Leader {
+    /// The end of the log when the epoch began. An earlier leader may have committed all records below it.
+    inherited: u64,
+    /// No earlier leader has committed more than this. It is below `inherited` if an eligible replica has less.
+    earlier_commit_max: u64,
+    /// When the epoch began.
+    since_ms: u64,
+    /// Every other broker that has been a replica or a learner of the shard in this epoch.
+    followers: Vec<Progress>,
+    proposals: Proposals,
+    verification: Verification,
+    /// The bytes appended in this epoch, from which a learner estimates the write rate.
+    appended_bytes: u64,
+    /// When the leader may next request the deletion of its sealed shard.
+    next_expiry_ms: u64,
+    /// The times of the last records; `None` until the first append of this epoch.
+    last_times: Option<LastTimes>,
+}
+
+/// A leader at work, for the length of one call of the core.
+pub(crate) struct Leading<'a> {
+    pub(crate) leader: &'a mut Leader,
+    pub(crate) assignment: &'a mut Assignment,
+    pub(crate) log: &'a mut ReplicaLog,
+    pub(crate) pending: &'a mut PendingAppends,
+    pub(crate) machine: &'a MachineSlot,
+    pub(crate) traffic: &'a mut Traffic,
+    pub(crate) context: &'a mut Context,
+}
+
+impl Leader {
+    /// The leader of an epoch that begins at `since_ms`, with a log that ends at `inherited`.
+    pub(crate) fn new(inherited: u64, since_ms: u64) -> Leader {
+        Leader {
+            since_ms,
+            inherited,
+            earlier_commit_max: inherited,
+            ..Leader::default()
+        }
+    }
+
+    pub(crate) fn followers(&self) -> &[Progress] {
+        &self.followers
+    }
+
+    fn follower(&self, node: u32) -> Option<&Progress> {
+        let mut followers = self.followers.iter();
+        followers.find(|progress| progress.node() == node)
+    }
+
+    fn follower_mut(&mut self, node: u32) -> Option<&mut Progress> {
+        let mut followers = self.followers.iter_mut();
+        followers.find(|progress| progress.node() == node)
+    }
+
+    /// The followers that the center's last state has in the ISR.
+    pub(crate) fn in_sync_followers(
+        &self,
+        assignment: &Assignment,
+    ) -> impl Iterator<Item = &Progress> {
+        let followers = self.followers.iter();
+        followers.filter(|progress| assignment.is_in_isr(progress.node()))
+    }
+
+    /// Whether the center may have a broker in the ISR, and so may elect it: the broker is a member, or a proposal
+    /// that adds it may have taken effect.
+    fn is_in_maximal_isr(&self, node: u32, assignment: &Assignment) -> bool {
+        assignment.is_in_isr(node) || self.proposals.may_have_added(node)
+    }
+
+    /// The number of records that a follower lacks. A follower that has not responded in this epoch lacks at least the
+    /// records of this epoch.
+    pub(crate) fn records_behind(&self, progress: &Progress, log: &ReplicaLog) -> u64 {
+        log.end() - progress.matched().unwrap_or(self.inherited)
+    }
+
+    /// Asserts that no follower is believed to have, or was sent, records beyond the log.
+    pub(crate) fn assert_invariants(&self, log: &ReplicaLog) {
+        for progress in &self.followers {
+            let matched = progress.matched.unwrap_or(0);
+            assert!([matched, progress.sent.end, log.end()].is_sorted());
+            assert!(progress.goal.is_none_or(|goal| goal.end <= log.end()));
+        }
+    }
+}
+
+impl Leading<'_> {
+    /// Checks that the leader takes clients' requests. `has_lease` says whether the broker's lease holds.
+    pub(crate) fn check_serves(&self, has_lease: bool) -> Result<(), Error> {
+        self.check_leads()?;
+        if !has_lease && !mistake!(IgnoresLease) {
+            return Err(Unavailable::LeaseExpired.error());
+        }
+        Ok(())
+    }
+
+    /// Checks that the leader is neither deposed nor recovering from an unclean election.
+    fn check_leads(&self) -> Result<(), Error> {
+        if self.assignment.handover.is_some() {
+            return Err(Error::NotLeader(None));
+        }
+        if self.assignment.shard.recovering {
+            return Err(Unavailable::Recovering.error());
+        }
+        Ok(())
+    }
+
+    /// Checks that the shard has a state machine which can take a command or a query now.
+    pub(crate) fn check_machine(&self) -> Result<(), Error> {
+        if self.assignment.lineage.is_some() {
+            return Err(Error::Invalid(
+                "an elastic group cannot have a state machine".to_owned(),
+            ));
+        }
+        if !self.machine.is_attached() {
+            return Err(Error::Invalid(
+                "the broker's options have no state machine for this group".to_owned(),
+            ));
+        }
+        let readiness = self.machine.check_ready(self.log.bounds());
+        readiness.map_err(Unavailable::error)
+    }
+
+    /// Acts on a new state of the shard, in which its replicas or its ISR may have changed.
+    pub(crate) fn begin_shard_epoch(&mut self) {
+        // A follower that has left the ISR to shut down must learn in time that commits still wait for it.
+        for progress in &mut self.leader.followers {
+            if self.assignment.is_eligible(progress.node()) && progress.matched.is_some() {
+                progress.control.get_or_insert(Control::of(Kind::Probe));
+            }
+        }
+        self.leader.proposals.settle();
+        let shard = &self.assignment.shard;
+        for &node in shard.replicas.iter().chain(&shard.learners) {
+            if node != self.context.me.node && self.leader.follower(node).is_none() {
+                self.leader.followers.push(Progress::new(node));
+            }
+        }
+        self.wake_followers();
+        self.advance_commit();
+        self.report();
+    }
+
+    /// Acts on a sync that has made more of the leader's own log durable.
+    pub(crate) fn on_synced(&mut self) {
+        self.update_charges();
+        self.advance_commit();
+        if !self.assignment.is_open() {
+            self.report();
+        }
+    }
+
+    /// Does the leader's periodic work. Commits and reports are among it, because followers begin to lag by time alone.
+    pub(crate) fn tick(&mut self) {
+        if self.log.is_repair_due(self.context.now_ms) {
+            self.request_patches();
+        }
+        self.verify_log();
+        self.probe_followers();
+        self.advance_commit();
+        self.report();
+    }
+}

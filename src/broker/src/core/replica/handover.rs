@@ -1,0 +1,121 @@
+//! An orderly change of leader. The center shows the shard without a leader until the old leader has stepped down.
+//!
+//! The old leader refuses new requests at once, but first commits the appends in flight, and its followers stay with
+//! it. This is as safe as if the layout had reached them all late.
+
+use placement_client::cluster::{Lineage, Shard};
+
+use super::{Replica, Role};
+use crate::core::context::Context;
+use crate::core::event::Event;
+use crate::core::key::key;
+use crate::core::mistake::mistake;
+use crate::core::shard::assignment::Handover;
+
+/// A handover ends when an append has waited this long. A fault holds that append up, and must not keep the shard from
+/// its next leader.
+const HANDOVER_MS: u64 = 10_000;
+/// A handover also ends when an in-sync follower has sent nothing for this long.
+const UNRESPONSIVE_MS: u64 = 3_000;
+/// Within this many leader epochs, no other broker can have led unless this one was fenced, and so has left the ISR.
+const EPOCHS_MAX: u64 = 2;
+
+impl Replica {
+    /// Begins or continues a handover if the state `next` deposes the leader. Returns whether the replica keeps its
+    /// role for now.
+    pub(super) fn defer(
+        &mut self,
+        next: &Shard,
+        lineage: Option<&Lineage>,
+        context: &mut Context,
+    ) -> bool {
+        let assignment = &mut self.assignment;
+        let epochs = next
+            .leader_epoch
+            .saturating_sub(assignment.shard.leader_epoch);
+        if next.leader != 0 || epochs == 0 || mistake!(StepsDownAtOnce) {
+            return false;
+        }
+        let running = assignment.handover.as_ref();
+        assignment.handover = Some(Box::new(Handover {
+            next: next.clone(),
+            lineage: lineage.cloned(),
+            since_ms: running.map_or(context.now_ms, |running| running.since_ms),
+        }));
+        if let Role::Leader(_) = self.role {
+            // The last commits use the new ISR, because a replica that was removed or fenced would never respond.
+            if epochs <= EPOCHS_MAX && next.isr.contains(&context.me.node) {
+                assignment.shard.isr.clone_from(&next.isr);
+                assignment.shard.elr.clone_from(&next.elr);
+            }
+            let id = self.log.id();
+            context.resigning.entry(key(id)).or_insert(context.revision);
+            context.events.push(Event::Advanced(id));
+        }
+        self.is_handing_over(context)
+    }
+
+    /// Whether there is a handover, and the deposed leader may still commit appends in it.
+    fn is_handing_over(&self, context: &Context) -> bool {
+        let Some(handover) = &self.assignment.handover else {
+            return false;
+        };
+        match &self.role {
+            Role::Leader(leader) => {
+                self.pending.is_oldest_within(HANDOVER_MS, context.now_ms)
+                    && !self.log.is_failing()
+                    && context.peer(context.me.node).is_live
+                    && leader.in_sync_followers(&self.assignment).all(|progress| {
+                        !context.contacts.is_outdated(progress.node())
+                            && context.contacts.unresponsive_ms(progress.node()) < UNRESPONSIVE_MS
+                            && !progress.is_failing()
+                    })
+            }
+            Role::Follower(_) => {
+                let shard = &self.assignment.shard;
+                let deposed = context.peer(shard.leader);
+                // Without an ISR, the center needs the final end of this log to elect a leader.
+                let may_wait = !handover.next.isr.is_empty()
+                    || deposed.is_stopping && context.now_ms < handover.since_ms + HANDOVER_MS;
+                deposed.is_live && deposed.epoch == shard.leader_node_epoch && may_wait
+            }
+            Role::Unassigned | Role::Idle => false,
+        }
+    }
+
+    /// Takes up the deferred state once the handover is over.
+    pub(super) fn tick_handover(&mut self, context: &mut Context) {
+        if !self.is_handing_over(context)
+            && let Some(handover) = self.assignment.handover.take()
+        {
+            self.take_up(&handover.next, handover.lineage.as_ref(), context);
+        }
+    }
+
+    pub(super) fn end_handover(&mut self, context: &mut Context) {
+        self.assignment.handover = None;
+        context.resigning.remove(&key(self.log.id()));
+    }
+
+    /// Enters the deposed leader's last epoch, if only the other end of a link has seen the layout with that `epoch`.
+    pub(super) fn learn_epoch(&mut self, epoch: u64, context: &mut Context) {
+        let Some(Handover { next, .. }) = self.assignment.handover.as_deref() else {
+            return;
+        };
+        let shard = &mut self.assignment.shard;
+        let is_skipped = (shard.leader_epoch + 1..next.leader_epoch).contains(&epoch);
+        let is_leader = matches!(self.role, Role::Leader(_));
+        if !is_skipped || is_leader && epoch + 1 != next.leader_epoch {
+            return;
+        }
+        shard.isr.clone_from(&next.isr);
+        shard.elr.clone_from(&next.elr);
+        shard.replicas.clone_from(&next.replicas);
+        shard.leader_epoch = epoch;
+        context.has_lost_peers = true;
+        self.begin_leader_epoch(context);
+        if let Some(mut leading) = self.leading(context) {
+            leading.begin_shard_epoch();
+        }
+    }
+}

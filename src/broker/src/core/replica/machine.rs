@@ -1,0 +1,99 @@
+//! Feeds a replica's committed records to its state machine, and deletes those that a snapshot has replaced.
+
+use super::Replica;
+use crate::Record;
+use crate::cause::MachineFault;
+use crate::core::context::Context;
+use crate::core::event::Event;
+use crate::core::node::reads::{Fetched, Read, Reader};
+use crate::state_machine::Cursor;
+
+/// An applier gets about this many bytes of records at a time.
+const FEED_BYTES: usize = 256 << 10;
+
+/// What an applier does next.
+pub(crate) enum Feed {
+    /// Stop, because the replica has left this broker.
+    End,
+    /// Run this read, and call again with its result.
+    Fetch(Read),
+    /// Apply these records. There are none if the applier has all that are committed.
+    Records(Vec<Record>),
+    /// Call again after a pause, because the next records cannot be read.
+    Unreadable,
+}
+
+impl Replica {
+    /// Gives the replica a state machine if it can have one and has none. Returns whether it did.
+    pub(crate) fn attach_machine(&mut self) -> bool {
+        let is_free =
+            self.is_assigned() && self.assignment.lineage.is_none() && !self.machine.is_attached();
+        if is_free {
+            self.machine.attach();
+        }
+        is_free
+    }
+
+    /// Marks the state machine as failing. Only the first of a series of failures causes a warning.
+    pub(crate) fn fail_machine(&mut self, cause: MachineFault, context: &mut Context) {
+        if let Some(machine) = self.machine.get_mut()
+            && machine.fail(cause.clone())
+        {
+            context
+                .events
+                .push(Event::Warning(self.log.id(), cause.to_string()));
+        }
+    }
+
+    /// Takes an applier's cursor, and the result of its last [`Feed::Fetch`], if any. The cursor is moved back if the
+    /// log no longer continues the applier's state.
+    pub(crate) fn feed(
+        &mut self,
+        cursor: &mut Cursor,
+        mut fetched: Option<Fetched>,
+        context: &mut Context,
+    ) -> Feed {
+        if !self.is_assigned() {
+            self.machine.detach();
+        }
+        let Some(machine) = self.machine.get_mut() else {
+            return Feed::End;
+        };
+        if !machine.resume(cursor, self.log.start()) {
+            fetched = None;
+        }
+        if fetched.is_none() {
+            machine.begin_read(self.log.committed());
+        }
+        let offsets = machine.advance(self.log.committed());
+
+        let leader = self.leader();
+        let needed = leader
+            .and_then(|leader| leader.needed_by_followers(&self.assignment, &self.log, context));
+        self.log
+            .delete_before(cursor.snapshot.min(needed.unwrap_or(u64::MAX)), context);
+
+        let epoch = self.assignment.shard.leader_epoch;
+        let feed = if fetched.is_none()
+            && !offsets.is_empty()
+            && let Some(read) =
+                self.log
+                    .start_read(Reader::Client, offsets.start, FEED_BYTES, epoch, context)
+        {
+            Feed::Fetch(read)
+        } else {
+            let records = self
+                .log
+                .read_fetched(offsets, FEED_BYTES, fetched, epoch, context);
+            records.map_or(Feed::Unreadable, Feed::Records)
+        };
+        if matches!(feed, Feed::Unreadable)
+            && self.has_lost_records(context)
+            && let Some(machine) = self.machine.get_mut()
+        {
+            machine.fail(MachineFault::LostRecords);
+        }
+        self.report_failure(context);
+        feed
+    }
+}

@@ -1,0 +1,269 @@
+//! One replica: its role, and the parts that outlast a role. The methods here change the role, or concern all roles.
+//! What only a leader or a follower does is in [`Leading`] and [`Following`].
+
+mod handover;
+mod machine;
+mod maintenance;
+mod status;
+
+use placement_client::cluster::{IsrMember, Lineage, Policy, Shard};
+
+pub(crate) use self::machine::Feed;
+use super::context::Context;
+use super::event::Event;
+use super::follower::{Follower, Following};
+use super::leader::{Leader, Leading};
+use super::message::{Position, Update};
+use super::shard::Traffic;
+use super::shard::assignment::Assignment;
+use super::shard::log::ReplicaLog;
+use super::shard::machine::MachineSlot;
+use super::shard::pending::PendingAppends;
+use crate::ShardId;
+use crate::cause::Unknown;
+
+/// This broker's replica of one shard.
+pub(super) struct Replica {
+    role: Role,
+    pub(super) assignment: Assignment,
+    pub(super) log: ReplicaLog,
+    pub(super) pending: PendingAppends,
+    machine: MachineSlot,
+    pub(super) traffic: Traffic,
+    /// Scans pass over the replica until this time, unless its shard changes.
+    rests_until_ms: u64,
+}
+
+/// What a replica does in its shard.
+enum Role {
+    /// The layout does not list the replica. Its log stays until the center confirms the removal.
+    Unassigned,
+    /// The shard has no leader, or an earlier registration of this broker still leads it.
+    Idle,
+    Leader(Box<Leader>),
+    Follower(Follower),
+}
+
+/// Whether two states of a shard need the same links between brokers.
+fn has_same_peers(old: &Shard, new: &Shard) -> bool {
+    (old.leader, old.leader_node_epoch) == (new.leader, new.leader_node_epoch)
+        && (&old.replicas, &old.learners) == (&new.replicas, &new.learners)
+}
+
+impl Replica {
+    /// Opens a replica from the storage, without a role.
+    pub(super) fn open(id: ShardId, context: &mut Context) -> Replica {
+        Replica {
+            role: Role::Unassigned,
+            assignment: Assignment::default(),
+            log: ReplicaLog::open(id, context),
+            pending: PendingAppends::default(),
+            machine: MachineSlot::default(),
+            traffic: Traffic::default(),
+            rests_until_ms: 0,
+        }
+    }
+
+    pub(super) fn is_assigned(&self) -> bool {
+        !matches!(self.role, Role::Unassigned)
+    }
+
+    /// The leader's state, if this replica leads.
+    pub(super) fn leader(&self) -> Option<&Leader> {
+        match &self.role {
+            Role::Leader(leader) => Some(leader),
+            _ => None,
+        }
+    }
+
+    /// The broker that this replica follows, if any.
+    pub(super) fn followed(&self) -> Option<u32> {
+        matches!(self.role, Role::Follower(_)).then_some(self.assignment.shard.leader)
+    }
+
+    /// Borrows what a leader works on, if this replica leads.
+    pub(super) fn leading<'a>(&'a mut self, context: &'a mut Context) -> Option<Leading<'a>> {
+        let Role::Leader(leader) = &mut self.role else {
+            return None;
+        };
+        Some(Leading {
+            leader,
+            assignment: &mut self.assignment,
+            log: &mut self.log,
+            pending: &mut self.pending,
+            machine: &self.machine,
+            traffic: &mut self.traffic,
+            context,
+        })
+    }
+
+    /// Borrows what a follower works on, if this replica follows.
+    pub(super) fn following<'a>(&'a mut self, context: &'a mut Context) -> Option<Following<'a>> {
+        let Role::Follower(follower) = &mut self.role else {
+            return None;
+        };
+        Some(Following {
+            follower,
+            assignment: &self.assignment,
+            log: &mut self.log,
+            pending: &mut self.pending,
+            machine: &mut self.machine,
+            traffic: &mut self.traffic,
+            context,
+        })
+    }
+
+    /// Takes the shard's state from a layout. A newer state is taken up now, or else after a handover.
+    pub(super) fn assign(
+        &mut self,
+        shard: &Shard,
+        lineage: Option<&Lineage>,
+        policy: Policy,
+        context: &mut Context,
+    ) {
+        self.assignment.min_isr = policy.min_isr as usize;
+        self.assignment.replicas_wanted = policy.replicas as usize;
+        // The response to a proposal may arrive before the watch delivers the same change.
+        let known_epoch = self.assignment.shard.shard_epoch;
+        if self.is_assigned() && shard.shard_epoch <= known_epoch {
+            if shard.shard_epoch == known_epoch {
+                self.assignment.shard.elr.clone_from(&shard.elr);
+            }
+            return;
+        }
+        self.rests_until_ms = 0;
+        if !self.defer(shard, lineage, context) {
+            self.take_up(shard, lineage, context);
+        }
+    }
+
+    /// Puts a state of the shard into effect.
+    fn take_up(&mut self, shard: &Shard, lineage: Option<&Lineage>, context: &mut Context) {
+        self.end_handover(context);
+        let old = &self.assignment.shard;
+        let is_new_epoch = !self.is_assigned() || shard.leader_epoch != old.leader_epoch;
+        context.has_lost_peers |= self.is_assigned() && !has_same_peers(old, shard);
+        self.assignment.shard = shard.clone();
+        self.assignment.lineage = lineage.cloned().map(Box::new);
+        if is_new_epoch {
+            self.begin_leader_epoch(context);
+        }
+        if is_new_epoch || !self.assignment.is_open() {
+            context.events.push(Event::Advanced(self.log.id()));
+        }
+        if let Some(mut leading) = self.leading(context) {
+            leading.begin_shard_epoch();
+        }
+    }
+
+    /// Takes the role that the assignment's leader epoch gives this replica.
+    fn begin_leader_epoch(&mut self, context: &mut Context) {
+        // The new leader must check the whole log, and not only its synced part.
+        if !self.log.is_synced() {
+            self.log.await_sync(context);
+        }
+        let Shard {
+            leader,
+            leader_epoch,
+            leader_node_epoch,
+            ..
+        } = self.assignment.shard;
+        let activity;
+        if (leader, leader_node_epoch) == (context.me.node, context.me.epoch) {
+            // After an unclean election, the log of a sealed shard may have records that were never committed.
+            if let Some(end) = self
+                .assignment
+                .sealed_end()
+                .filter(|end| self.log.end() > *end)
+            {
+                let _ = self
+                    .log
+                    .truncate(end, &mut self.pending, &mut self.machine, context);
+            }
+            self.role = Role::Leader(Box::new(Leader::new(self.log.end(), context.now_ms)));
+            activity = format!("leads from offset {}", self.log.end());
+        } else if leader == 0 || leader == context.me.node {
+            self.role = Role::Idle;
+            activity = "waits for a leader".to_owned();
+        } else {
+            self.role = Role::Follower(Follower::default());
+            activity = format!("follows broker {leader}");
+        }
+        let text = format!("{activity}, in leader epoch {leader_epoch}");
+        context.events.push(Event::Notice(self.log.id(), text));
+        if let Some(mut following) = self.following(context) {
+            following.begin_handshake();
+        }
+    }
+
+    /// Ends the role of a replica that the layout no longer lists. That alone is no reason to delete its log, because a
+    /// restored center may not know of it.
+    pub(super) fn unassign(&mut self, context: &mut Context) {
+        if !self.is_assigned() {
+            return;
+        }
+        self.role = Role::Unassigned;
+        context.has_lost_peers = true;
+        self.pending.abandon(0, Unknown::Unassigned, context);
+        self.pending.release_charges(context);
+        self.end_handover(context);
+        let id = self.log.id();
+        context
+            .events
+            .push(Event::Notice(id, Unknown::Unassigned.to_string()));
+        context.events.push(Event::Advanced(id));
+    }
+
+    /// Discards the log of an unassigned replica. Returns whether it did.
+    pub(super) fn discard(&mut self, context: &mut Context) -> bool {
+        !self.is_assigned()
+            && self
+                .log
+                .restart(0, None, &mut self.pending, &mut self.machine, context)
+                .is_ok()
+    }
+
+    /// Passes a follower's position to the leader.
+    pub(super) fn receive_position(
+        &mut self,
+        from: IsrMember,
+        position: Position,
+        keeps_batches: bool,
+        context: &mut Context,
+    ) {
+        if self.leader().is_some() {
+            self.learn_epoch(position.leader_epoch, context);
+        }
+        if let Some(mut leading) = self.leading(context) {
+            leading.receive_position(from, position, keeps_batches);
+        }
+    }
+
+    /// Passes an update to the follower, if the registration that leads the shard has sent it.
+    pub(super) fn receive_update(
+        &mut self,
+        from: IsrMember,
+        update: Update,
+        context: &mut Context,
+    ) {
+        let shard = &self.assignment.shard;
+        if (from.node, from.epoch) != (shard.leader, shard.leader_node_epoch) {
+            return;
+        }
+        self.learn_epoch(update.leader_epoch, context);
+        if let Some(mut following) = self.following(context) {
+            following.receive_update(update);
+        }
+    }
+
+    /// Asserts what holds for a replica between any two calls of the core.
+    pub(super) fn assert_invariants(&self) {
+        self.log.debug_assert_invariants();
+        self.pending.assert_invariants(self.log.bounds());
+        match &self.role {
+            Role::Leader(leader) => leader.assert_invariants(&self.log),
+            Role::Follower(follower) => follower.assert_invariants(&self.log),
+            Role::Unassigned | Role::Idle => {}
+        }
+    }
+}
