@@ -117,7 +117,7 @@ impl Center {
         }
     }
 
-    /// Returns the length of the lease.
+    /// Handles a broker's heartbeat, and returns the length of its lease.
     pub(super) fn heartbeat(&self, member: IsrMember, applied_revision: u64) -> u64 {
         let heartbeat = Heartbeat {
             session: session(member),
@@ -216,7 +216,7 @@ impl Center {
         }
     }
 
-    /// What the watch of a broker shows.
+    /// The layout that the watch of broker `own` shows.
     pub(super) fn layout(&self, own: u32) -> Layout {
         let state = self.state();
         let mut layout = Layout::default();

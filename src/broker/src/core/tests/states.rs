@@ -26,7 +26,7 @@ pub(super) struct States {
 
 #[derive(Default)]
 struct Truth {
-    /// After each record.
+    /// The state's hash after each record.
     hashes: HashMap<Place, u32>,
     violation: Option<String>,
 }
@@ -53,7 +53,7 @@ impl StateMachine for Chain {
         self.hash.to_be_bytes().to_vec().into()
     }
 
-    /// Each broker encodes it differently.
+    /// Takes a snapshot, which each broker encodes differently.
     fn snapshot(&self) -> Snapshot {
         Box::new(
             [self.node, self.hash ^ self.node]
@@ -167,7 +167,7 @@ impl World {
         self.submit(process, Payload::Batch(chunk.into(), None), request)
     }
 
-    /// A proposal returns the state after it, also when it is repeated on another broker.
+    /// Expects a proposal to return the state after its command, also when it is repeated on another broker.
     pub(super) fn expect_result(&mut self, process: &mut Process, request: &Request, offset: u64) {
         let Some(running) = process.appliers.get_mut(&request.shard) else {
             return;

@@ -20,7 +20,7 @@ use crate::{Error, ShardId, SyncJob};
 
 pub(super) const BROKERS: u32 = 5;
 pub(super) const SHARDS: u32 = 3;
-/// Stands for the center among the ends of a link.
+/// The id that stands for the center among the ends of a link.
 pub(super) const CENTER: u32 = 0;
 pub(super) const LOAD: u64 = 200;
 pub(super) const STEP_MS: u64 = 20;
@@ -35,9 +35,9 @@ const ORIGIN_MS: u64 = 1 << 40;
 pub(super) struct Machine {
     pub(super) disk: Disk,
     pub(super) process: Option<Process>,
-    /// It is paused or dead until then.
+    /// The broker is paused or dead until this time.
     pub(super) resumes_ms: u64,
-    /// It has lost its disk, which the center does not know yet.
+    /// The broker has lost its disk, which the center does not know yet.
     pub(super) is_wiped: bool,
     pub(super) sync_ms: u64,
 }
@@ -50,7 +50,7 @@ pub(super) struct WrongClock {
 pub(super) struct Process {
     pub(super) member: IsrMember,
     pub(super) core: Core,
-    /// Since when it is shutting down.
+    /// When the process began to shut down.
     pub(super) stopping_ms: Option<u64>,
     started_ms: u64,
     reference: Reference,
@@ -58,7 +58,7 @@ pub(super) struct Process {
     sent_revision: u64,
     layout: Box<Layout>,
     sync: Option<(u64, SyncJob)>,
-    /// By the time of their arrival.
+    /// The process's inputs, by the time of their arrival.
     inbox: BTreeMap<(u64, u64), Input>,
     appends: BTreeMap<u64, Append>,
     pub(super) batches: super::producers::Pending,
@@ -89,15 +89,15 @@ pub(super) struct World {
     pub(super) digest: Digest,
     /// Until when messages from one end to another are lost.
     pub(super) cuts: BTreeMap<(u32, u32), u64>,
-    /// This broker accepts no connections, but its own work.
+    /// A broker that accepts no connections, although the connections that it opens work.
     pub(super) firewalled: Option<u32>,
-    /// Of the brokers and the center.
+    /// The wrong wall clocks of the brokers and the center.
     pub(super) wrong_clocks: BTreeMap<u32, WrongClock>,
     /// How many of a thousand messages are lost, how many are late, and how many are repeated.
     pub(super) noise: u64,
     /// The chance in a thousand that a broker gets an append in a step.
     pub(super) load: u64,
-    /// Optional for a builder who drives the core.
+    /// Whether brokers report the states of their shards, which is optional for a builder who drives the core.
     pub(super) reports_shards: bool,
     pub(super) value_bytes: usize,
     pub(super) is_elastic: bool,
@@ -292,7 +292,7 @@ impl World {
     fn step(&mut self, process: &mut Process) -> Checked {
         let now = self.now();
         let node = process.member.node;
-        // First, so that a process that resumes serves a client before it learns what it has missed.
+        // Clients come first, so that a process that resumes serves one before it learns what it has missed.
         self.serve_clients(process)?;
         self.serve_batches(process)?;
         process.core.context.lag_ms = self.pressure.lag_ms.unwrap_or(LAG_MS);
