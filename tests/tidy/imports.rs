@@ -1,4 +1,5 @@
-//! The server's top-level modules import each other in one direction only. Tests may import anything.
+//! The top-level modules of the server, and those of the broker's core, import each other in one direction only. Tests
+//! may import anything.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +14,25 @@ const SERVER_CRATES: [&str; 3] = [
     "src/placement-center/src/",
 ];
 
+const BROKER_CORE: &str = "src/broker/src/core/";
+/// The layers of the broker's core, lowest first. Every other name belongs to `Core` itself, which is above them all.
+const CORE_LAYERS: [&[&str]; 5] = [
+    &[
+        "condition",
+        "event",
+        "key",
+        "message",
+        "mistake",
+        "payload",
+        "report",
+        "timing",
+    ],
+    &["context", "node"],
+    &["shard"],
+    &["follower", "leader"],
+    &["replica"],
+];
+
 /// For each module, the modules that it imports and one file that does so.
 type Imports<'a> = BTreeMap<&'a str, BTreeMap<String, &'a str>>;
 
@@ -21,6 +41,7 @@ pub fn cycles(tree: &Tree) -> Vec<Finding> {
     let of_crate = |folder| {
         let imports = imports(
             folder,
+            "crate::",
             tree.sources().map(|file| (&*file.path, &*file.text)),
         );
         assert!(imports.len() > 1, "the modules in {folder} were not found");
@@ -29,7 +50,42 @@ pub fn cycles(tree: &Tree) -> Vec<Finding> {
     SERVER_CRATES.into_iter().flat_map(of_crate).collect()
 }
 
-fn imports<'a>(folder: &str, files: impl Iterator<Item = (&'a str, &'a str)>) -> Imports<'a> {
+/// The imports in the broker's core that reach into a higher layer, or are part of a cycle. Above all, what exists once
+/// for a broker imports no replica.
+pub fn core_layers(tree: &Tree) -> Vec<Finding> {
+    let files = tree.sources().map(|file| (&*file.path, &*file.text));
+    let imports = imports(BROKER_CORE, "crate::core::", files);
+    for module in ["context", "node", "replica"] {
+        assert!(imports.contains_key(module), "`{module}` was not found");
+    }
+    let mut findings = upward(&imports);
+    findings.extend(cyclic(&imports));
+    findings
+}
+
+fn upward(imports: &Imports<'_>) -> Vec<Finding> {
+    let layer = |module: &str| {
+        let found = CORE_LAYERS.iter().position(|layer| layer.contains(&module));
+        found.unwrap_or(CORE_LAYERS.len())
+    };
+    let mut findings = Vec::new();
+    for (module, imported) in imports {
+        for (other, path) in imported {
+            if layer(other) > layer(module) {
+                let message = format!("`{module}` imports `{other}`, which is in a higher layer");
+                findings.push(Finding::file(path, message));
+            }
+        }
+    }
+    findings
+}
+
+/// The imports among the modules directly in `folder`, whose own path is `root`.
+fn imports<'a>(
+    folder: &str,
+    root: &str,
+    files: impl Iterator<Item = (&'a str, &'a str)>,
+) -> Imports<'a> {
     let mut imports = Imports::new();
     for (path, text) in files.filter(|(path, _)| !is_test_file(path)) {
         let Some(relative) = path.strip_prefix(folder) else {
@@ -37,10 +93,9 @@ fn imports<'a>(folder: &str, files: impl Iterator<Item = (&'a str, &'a str)>) ->
         };
         let module = relative.split(['/', '.']).next().unwrap_or_default();
         let source = Masked::new(text);
-        // In a top-level file, `super` is the crate.
-        let is_top = relative.trim_end_matches("/mod.rs").trim_end_matches(".rs") == module;
-        let roots = ["crate::", "super::"];
-        for root in &roots[..1 + usize::from(is_top)] {
+        let own_path = relative.trim_end_matches("/mod.rs");
+        let relative_root = "super::".repeat(own_path.split('/').count());
+        for root in [root, &relative_root] {
             for (at, _) in source.code.match_indices(root) {
                 let names = first_segments(&source.code[at + root.len()..]);
                 let others = names.into_iter().filter(|name| name != module);
@@ -106,8 +161,37 @@ fn indirect_cycles_are_found() {
             ("src/placement-center/src/c.rs", last),
             ("src/placement-center/src/d/tests.rs", "use crate::a::A;"),
         ];
-        cyclic(&imports("src/placement-center/src/", files.into_iter())).len()
+        let folder = "src/placement-center/src/";
+        cyclic(&imports(folder, "crate::", files.into_iter())).len()
     };
     assert_eq!(count("use crate::a::A;"), 3);
     assert_eq!(count("use crate::d::D; // crate::a"), 0);
+}
+
+#[test]
+fn imports_from_a_higher_layer_are_found() {
+    for (file, text, expected) in [
+        ("node/syncs.rs", "use crate::core::replica::Replica;", 1),
+        ("node/syncs.rs", "use super::super::shard::log::Tip;", 1),
+        ("node/mod.rs", "use super::leader::Leader;", 1),
+        ("context.rs", "use super::{Core, key::Key, Feed};", 2),
+        (
+            "shard/log/mod.rs",
+            "fn f(_: crate::core::follower::F) {}",
+            1,
+        ),
+        ("node/syncs.rs", "use crate::core::key::Key;", 0),
+        (
+            "node/syncs.rs",
+            "use super::outbox::Lane; // crate::core::replica",
+            0,
+        ),
+        ("replica/mod.rs", "use super::leader::Leader;", 0),
+        ("tests/world.rs", "use crate::core::Core;", 0),
+    ] {
+        let path = format!("{BROKER_CORE}{file}");
+        let files = [(path.as_str(), text)].into_iter();
+        let found = upward(&imports(BROKER_CORE, "crate::core::", files));
+        assert_eq!(found.len(), expected, "{file}: {text}");
+    }
 }

@@ -94,6 +94,11 @@ fn server_modules_import_one_way() {
 }
 
 #[test]
+fn broker_core_imports_only_lower_layers() {
+    none(imports::core_layers(&Tree::load()));
+}
+
+#[test]
 fn state_machines_are_pure() {
     // Its HashMap is only looked up by key, never iterated.
     let exempt = ["src/state/src/kv/cache.rs"];

@@ -4,7 +4,6 @@ use bytes::Bytes;
 use placement_client::cluster::IsrMember;
 use prost::Message as _;
 
-use super::node::settings::RetentionSetting;
 use crate::storage::HEADER_BYTES;
 use crate::{Error, Record, ShardId};
 
@@ -145,6 +144,20 @@ pub(crate) struct Update {
     /// For `Restart`: the table of producers at `offset`, if the shard has had batches.
     #[prost(bytes = "bytes", optional, tag = "15")]
     pub(super) producers: Option<Bytes>,
+}
+
+/// The retention of one group. Brokers also store this message.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct RetentionSetting {
+    /// The value in effect; empty if there is none.
+    #[prost(string, tag = "1")]
+    pub(super) value: String,
+    /// The version of the group's settings in which `value` was first seen.
+    #[prost(uint64, tag = "2")]
+    pub(super) version: u64,
+    /// The older value that a restored center offers. That value stays ignored when other settings change.
+    #[prost(string, optional, tag = "3")]
+    pub(super) outdated: Option<String>,
 }
 
 /// A [`Record`] on the wire.

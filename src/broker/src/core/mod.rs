@@ -12,7 +12,7 @@
 //! A follower sends its leader the end of its synced log. The leader has it truncate until that log is a prefix of the
 //! leader's, and from then on pushes new records. Two brokers whose shards are all idle exchange one probe a second.
 
-// The modules form layers, and each imports only from its own layer and those above it here. `tests/tidy` checks that.
+// The modules form layers, lowest first. None imports from a higher layer, which `tests/tidy` checks.
 
 // Plain data and constants.
 mod condition;

@@ -8,6 +8,7 @@ use input::retention::{Limit, RETENTION};
 use placement_client::cluster::Layout;
 
 use crate::core::condition::Warning;
+use crate::core::message::RetentionSetting;
 
 /// What this broker has seen of the groups that have settings, and of its peers. The runtime stores this message, so
 /// its tags are never reused.
@@ -19,20 +20,6 @@ pub(crate) struct Settings {
     /// first batch.
     #[prost(btree_map = "uint32, bool", tag = "2")]
     pub(crate) keeps_batches: BTreeMap<u32, bool>,
-}
-
-/// The retention of one group.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct RetentionSetting {
-    /// The value in effect; empty if there is none.
-    #[prost(string, tag = "1")]
-    value: String,
-    /// The version of the group's settings in which `value` was first seen.
-    #[prost(uint64, tag = "2")]
-    version: u64,
-    /// The older value that a restored center offers. That value stays ignored when other settings change.
-    #[prost(string, optional, tag = "3")]
-    outdated: Option<String>,
 }
 
 fn may_delete_more(offered: &str, current: &str) -> bool {
