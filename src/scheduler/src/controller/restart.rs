@@ -330,7 +330,8 @@ impl Restart {
 
     /// Adds the restart's failure, and the shards that the restart does not wait for, to a summary.
     pub fn annotate(&self, runs: &mut Runs) {
-        runs.excused.clone_from(self.rollout.already_failing());
+        runs.already_failing
+            .clone_from(self.rollout.already_failing());
         if let Phase::Failed(failure) = &self.phase {
             runs.failed_restart = Some(failure.to_string());
         }

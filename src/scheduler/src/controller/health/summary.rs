@@ -51,7 +51,7 @@ pub struct Runs {
     /// Why a rolling restart does not trust the broker that it has restarted.
     pub failed_restart: Option<String>,
     /// The shards that were already failing before the rolling restart began. The restart does not wait for them.
-    pub excused: BTreeSet<ShardId>,
+    pub already_failing: BTreeSet<ShardId>,
 }
 
 /// Where and why a shard last stopped.
@@ -182,7 +182,7 @@ impl Readiness {
             .filter(|unready| {
                 unready.leads && (unready.node == broker || was_taken_from_broker(&unready.shard))
             })
-            .filter(|unready| !self.runs.excused.contains(&unready.shard))
+            .filter(|unready| !self.runs.already_failing.contains(&unready.shard))
             .max_by_key(|unready| unready.state)
     }
 

@@ -243,7 +243,7 @@ structs! {
     ShardReport { sequence, revision, shards } since 4 { 1: copies };
     CopyProgress { copied_bytes, total_bytes, write_rate };
     Readiness { reporting, unready, taken_from } since 4 { 1: runs };
-    Runs { restarts, unstable, blamed, failed_restart, excused };
+    Runs { restarts, unstable, blamed, failed_restart, already_failing };
     Unready { shard, node, leads, state, detail };
     Summary { waiting, peak_permille, lower_bound_permille, nodes, hottest, too_hot };
     NodeUsage { node, reports, watermark, capacity, used };
