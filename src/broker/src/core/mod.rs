@@ -7,7 +7,8 @@
 //!
 //! Calls take effect in the order in which they are made, and there is nothing to cancel. A request that returns an
 //! error was not applied. An append that returns a ticket gets its result in an [`Event`]. The errors are those of the
-//! [`Broker`](crate::Broker)'s call of the same name, except that [`Error::NotLeader`] has no address.
+//! [`Broker`](crate::Broker)'s call of the same name, except that [`NotLeader`](crate::Error::NotLeader) has no
+//! address.
 //!
 //! A follower sends its leader the end of its synced log. The leader has it truncate until that log is a prefix of the
 //! leader's, and from then on pushes new records. Two brokers whose shards are all idle exchange one probe a second.
