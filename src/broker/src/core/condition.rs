@@ -1,4 +1,4 @@
-//! The condition of a replica as the center is told it, and the warnings about a whole broker.
+//! The condition of a replica as it is reported to the center, and the warnings about a whole broker.
 //!
 //! The texts here are released: administrators read them in `placement-ctl health`, and their scripts may match them.
 

@@ -24,8 +24,8 @@ impl Core {
         self.apply_excerpt(layout, None);
     }
 
-    /// Like [`Core::apply`], for the parts of an [`Excerpt`](placement_client::cluster::Excerpt): a layout that has only
-    /// the `changed` shards, or else all.
+    /// Like [`Core::apply`], for the parts of an [`Excerpt`](placement_client::cluster::Excerpt): a layout that has
+    /// only the `changed` shards, or else all.
     pub(crate) fn apply_excerpt(&mut self, layout: &Layout, changed: Option<&[ShardId]>) {
         self.settings_warning = self.settings.update(layout);
         let context = &mut self.context;

@@ -40,7 +40,7 @@ impl Leading<'_> {
         else {
             return;
         };
-        // A restart that was ordered stays in force, because the follower may carry it out at any moment.
+        // A restart that was ordered stays pending, because the follower may carry it out at any moment.
         progress.is_restart_pending =
             may_restart || progress.is_restart_pending && position.is_corrupt;
         progress.lacks_batches = !keeps_batches;

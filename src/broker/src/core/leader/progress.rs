@@ -42,7 +42,7 @@ pub(crate) struct Progress {
     bulk_until_ms: u64,
     /// Until this time, the follower's records take the bulk lane unless an oversized batch blocks that lane.
     full_until_ms: u64,
-    /// The follower was told to discard its log, and may do so at any moment.
+    /// The follower was ordered to discard its log, and may do so at any moment.
     pub(super) is_restart_pending: bool,
     /// What the follower is sent next on the main lane, even without new records.
     pub(super) control: Option<Control>,

@@ -37,7 +37,7 @@ impl Leading<'_> {
             .start_read(Reader::Client, offset, bytes, epoch, self.context)
     }
 
-    /// Reads about `bytes` of committed records. `fetched` is the result of [`Leading::start_read`], if there was a job.
+    /// Reads about `bytes` of committed records. `fetched` is the result of [`Leading::start_read`], if any.
     pub(crate) fn read(
         &mut self,
         offset: u64,

@@ -1,5 +1,5 @@
-//! What a leader sends to its followers, and when. A follower is first only queued on its link. Its update is built once
-//! that link can send, and so has the latest records and offsets.
+//! What a leader sends to its followers, and when. A follower is first only queued on its link. Its update is built
+//! once that link can send, and so has the latest records and offsets.
 
 use placement_client::cluster::IsrMember;
 
