@@ -1,4 +1,5 @@
-//! Reads what people type, the limits that they set and the details that brokers report, in the same way for every program.
+//! Reads what people type, the limits that they set and the details that brokers report, in the same way for
+//! every program.
 
 pub mod cgroup;
 pub mod detail;
