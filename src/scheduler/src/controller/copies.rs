@@ -41,6 +41,9 @@ pub(super) struct Copies {
     /// The last report of each broker that enforces the copy rate, with the epoch of its registration.
     reports: BTreeMap<NodeKey, (NodeEpoch, BTreeMap<ShardId, CopyProgress>)>,
     running: BTreeMap<OperatorId, Running>,
+    /// The last reported size of each learner whose operator has ended without finishing, as after a crash. The next
+    /// copy to that broker goes on from there, and must not count those bytes again.
+    interrupted: BTreeMap<(NodeKey, ShardId), u64>,
     throughputs: BTreeMap<Work, Throughput>,
     /// The time of the first update in this term. Bytes that were copied before that say nothing about the rate.
     since: Option<Millis>,
@@ -53,6 +56,7 @@ pub(super) struct Copies {
 struct Running {
     work: Work,
     shard: ShardId,
+    learner: NodeKey,
     /// The learner's last report; `None` before its first.
     progress: Option<CopyProgress>,
     /// Whether the copy began under an earlier Raft leader, and its learner has not reported to this leader yet.
@@ -99,6 +103,12 @@ fn work_of(state: &State, operator: &Operator) -> Option<Work> {
     Some(Work { cluster, kind, id })
 }
 
+fn is_running_or_done(state: &State, id: OperatorId) -> bool {
+    state
+        .operator(id)
+        .is_some_and(|operator| matches!(operator.progress, Progress::Running | Progress::Done))
+}
+
 impl Copies {
     /// Stores the progress that a broker has reported for its learners, if it reports any.
     pub(super) fn record(
@@ -119,7 +129,17 @@ impl Copies {
                 .node(*key)
                 .is_some_and(|broker| broker.epoch == *epoch)
         });
+        self.interrupted.retain(|(learner, shard), _| {
+            state.node(*learner).is_some() && state.shard(*shard).is_some()
+        });
         let mut ended = std::mem::take(&mut self.running);
+        // The operator that resumes a copy may begin in the same update, so the interruptions are recorded first.
+        for (_, copy) in ended.extract_if(.., |id, _| !is_running_or_done(state, *id)) {
+            if let Some(progress) = copy.progress {
+                self.interrupted
+                    .insert((copy.learner, copy.shard), progress.copied_bytes);
+            }
+        }
         for operator in state.running() {
             let learner = operator.to.filter(|to| {
                 state
@@ -129,9 +149,14 @@ impl Copies {
             let Some((node, work)) = learner.zip(work_of(state, operator)) else {
                 continue;
             };
+            let learner = NodeKey {
+                cluster: work.cluster,
+                node,
+            };
             let mut copy = ended.remove(&operator.id).unwrap_or(Running {
                 work,
                 shard: operator.shard,
+                learner,
                 progress: None,
                 is_inherited: is_first,
                 advanced_at: now,
@@ -141,17 +166,13 @@ impl Copies {
             copy.work = work;
             if let Some(reported) = self
                 .reports
-                .get(&NodeKey {
-                    cluster: work.cluster,
-                    node,
-                })
+                .get(&learner)
                 .and_then(|(_, copies)| copies.get(&copy.shard))
             {
-                let counted = copy
-                    .progress
-                    .replace(*reported)
-                    .unwrap_or_default()
-                    .copied_bytes;
+                let counted = match copy.progress.replace(*reported) {
+                    Some(previous) => previous.copied_bytes,
+                    None => self.interrupted.remove(&(learner, copy.shard)).unwrap_or(0),
+                };
                 throughput.bytes = throughput
                     .bytes
                     .saturating_add(reported.copied_bytes.saturating_sub(counted));
@@ -166,20 +187,16 @@ impl Copies {
             self.running.insert(operator.id, copy);
         }
         // A learner joins the ISR between two reports, so the rest of its copy is counted here.
-        for (id, copy) in ended.into_iter().filter(|_| !self.reports.is_empty()) {
-            if state.operator(id).is_some_and(|operator| {
-                matches!(operator.progress, Progress::Running | Progress::Done)
-            }) {
-                let rest = copy.remaining().or_else(|| {
-                    observed
-                        .targets(state, copy.work.cluster)
-                        .ledger
-                        .size(copy.shard)
-                });
-                self.throughputs.entry(copy.work).and_modify(|throughput| {
-                    throughput.bytes = throughput.bytes.saturating_add(rest.unwrap_or(0))
-                });
-            }
+        for copy in ended.into_values().filter(|_| !self.reports.is_empty()) {
+            let rest = copy.remaining().or_else(|| {
+                observed
+                    .targets(state, copy.work.cluster)
+                    .ledger
+                    .size(copy.shard)
+            });
+            self.throughputs.entry(copy.work).and_modify(|throughput| {
+                throughput.bytes = throughput.bytes.saturating_add(rest.unwrap_or(0))
+            });
         }
         self.throughputs.retain(|work, throughput| {
             while throughput
