@@ -188,11 +188,13 @@ impl Copies {
         }
         // A learner joins the ISR between two reports, so the rest of its copy is counted here.
         for copy in ended.into_values().filter(|_| !self.reports.is_empty()) {
+            let counted = self.interrupted.remove(&(copy.learner, copy.shard));
             let rest = copy.remaining().or_else(|| {
-                observed
+                let size = observed
                     .targets(state, copy.work.cluster)
                     .ledger
-                    .size(copy.shard)
+                    .size(copy.shard)?;
+                Some(size.saturating_sub(counted.unwrap_or(0)))
             });
             self.throughputs.entry(copy.work).and_modify(|throughput| {
                 throughput.bytes = throughput.bytes.saturating_add(rest.unwrap_or(0))

@@ -1,6 +1,7 @@
 //! Status is true.
 
 use super::*;
+use crate::controller::health::{CopyProgress, ShardReport};
 
 #[test]
 fn a_drain_without_room_is_blocked_until_there_is_some() {
@@ -241,4 +242,63 @@ fn a_broker_that_stays_empty_during_a_maintenance_has_a_status() {
             .iter()
             .all(|intent| intent.state == IntentState::Done)
     );
+}
+
+#[test]
+fn a_resumed_copy_that_ends_before_its_first_report_counts_only_its_rest() {
+    const SIZE: u64 = 100 * MB;
+    let mut fleet = brokers(6);
+    fleet.add_group(GroupOptions::default(), &[log_load(0, SIZE); 12]);
+    fleet.run(60);
+    fleet.copy_seconds = 4;
+    fleet.change_limits(|limits| limits.cluster = 1);
+    fleet.drain(FIRST, true);
+    fleet.run(1);
+    let first = fleet.state.running().next().expect("a move").clone();
+    let report = |fleet: &Fleet, copies: &[(ShardId, CopyProgress)]| {
+        for node in (1..=6).map(NodeId) {
+            let own = copies.iter().filter(|_| Some(node) == first.to);
+            let report = ShardReport {
+                sequence: fleet.now,
+                revision: fleet.state.revision(),
+                shards: Some(Default::default()),
+                copies: Some(own.copied().collect()),
+            };
+            assert_eq!(
+                fleet.core.record_shards(fleet.session(node), report),
+                Ok(Ok(true))
+            );
+        }
+    };
+    let progress = CopyProgress {
+        copied_bytes: SIZE * 9 / 10,
+        total_bytes: SIZE,
+        write_rate: None,
+    };
+    report(&fleet, &[(first.shard, progress)]);
+    fleet.run(1);
+    report(&fleet, &[]);
+    fleet.apply(Command::CancelOperator {
+        operator: first.id,
+        reason: String::new(),
+    });
+    let has_moved = (0..60).any(|_| {
+        fleet.run(1);
+        fleet
+            .state
+            .shard(first.shard)
+            .expect("a shard")
+            .slot(FIRST)
+            .is_none()
+    });
+    assert!(has_moved);
+    let moves = fleet
+        .state
+        .operators()
+        .filter(|operator| operator.progress == Progress::Done)
+        .count() as u64;
+    let copy = fleet
+        .intent(IntentKind::Drain)
+        .and_then(|intent| intent.copy);
+    assert_eq!(copy.expect("a copy").copied_bytes, Some(moves * SIZE));
 }
