@@ -92,7 +92,12 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
                 policy: policy.patch(),
                 ..Update::default()
             };
+            let before: Option<Response<GroupView>> =
+                shards.and_then(|_| client.get(&path(name)).ok());
             let updated = client.patch(&path(name), &body)?;
+            if let Some((before, shards)) = before.zip(*shards) {
+                typos::check_growth(&before, shards);
+            }
             let accepted = format!("group {name} updated");
             if policy.replicas.is_none() {
                 return cluster_api.done(&updated, &accepted);

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use input::retention::{self, Limit, RETENTION};
 use rest::brokers::Brokers;
+use rest::groups::GroupView;
+use scheduler::entity::GroupMode;
 use scheduler::entity::{NodeState, Rules};
 
 use super::settings::by_name;
@@ -61,6 +63,17 @@ pub(super) fn check_labels(api: &ClusterApi<'_>, rules: Option<Rules>) {
     }
 }
 
+/// Warns that a `group` which has grown to this many `shards` finds its keys elsewhere.
+pub(super) fn check_growth(group: &GroupView, shards: u32) {
+    if shards as usize > group.shards && group.mode != GroupMode::Assignment {
+        let problem = format!(
+            "keys now map to other shards of {}, and no data moves: a state machine no longer finds those keys",
+            group.name
+        );
+        warn(&problem, None);
+    }
+}
+
 /// Whether the settings have a retention of zero, which elsewhere often means no limit.
 pub(super) fn keeps_nothing(settings: &[(String, String)]) -> bool {
     settings.iter().any(|(name, text)| {
@@ -101,6 +114,9 @@ pub(super) fn explain_retention(settings: &[(String, String)]) {
             Some(size) => format!("a time in minutes: {age}; for a size, write {size}"),
             None => format!("a time: {age}"),
         },
+        (None, None) if retention::is_unlimited(text) => {
+            "no limit: all records are kept".to_owned()
+        }
         (None, None) => {
             let problem = format!(
                 "the broker library ignores retention={text}, and keeps all records; write {}",

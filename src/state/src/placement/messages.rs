@@ -56,6 +56,8 @@ pub enum BrokerRequest {
     NewerBytes(ClusterId, ShardId),
     /// See [`Core::awaited`]. Version 0.5.0 sends an empty response.
     Awaited(Session),
+    /// See [`Core::lost_shards`]. Version 0.6.0 sends an empty response.
+    LostShards(ClusterId),
     /// Asks whether the leader takes the next request. Version 0.3.0 sends an empty response.
     TakesUpdates,
     /// Proposes a partial update, with the bytes that sign its command.

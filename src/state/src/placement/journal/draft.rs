@@ -175,9 +175,21 @@ impl Draft {
                 let text = format!("group {} was recovered from the brokers' logs", group.name);
                 Some(draft(group.cluster, "group", text))
             }
-            UpdateGroup(GroupChange { group, .. }) => {
+            UpdateGroup(GroupChange {
+                group,
+                shards: wanted,
+                ..
+            }) => {
                 let group = state.group(*group)?;
-                let text = format!("group {} was changed", group.name);
+                let mut text = format!("group {} was changed", group.name);
+                let count = state.shards(group.id).len();
+                if let Some(wanted) = wanted.filter(|wanted| *wanted as usize > count)
+                    && !group.options.is_assignment()
+                {
+                    text += &format!(
+                        ": from {count} to {wanted} shards, which maps keys to other shards and moves no data"
+                    );
+                }
                 Some(draft(group.cluster, "group", text))
             }
             DeleteGroup { group } => {
