@@ -7,6 +7,9 @@ use std::fmt;
 const VERIFYING: &str = "verifying";
 const WARNING_PREFIX: &str = "warning: ";
 const REMEDY_SEPARATOR: &str = "; remedy: ";
+const LOST_PREFIX: &str = "lost group: ";
+const SKEW_PREFIX: &str = "clock was found ";
+const SKEW_SUFFIX: &str = " the center's";
 
 /// What the detail of a replica's status means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,6 +18,9 @@ pub enum Detail<'a> {
     Verifying,
     /// The broker has a fault that stops no shard, such as a wrong clock.
     Warning(Warning<'a>),
+    /// The broker has known this shard as the last of its group, but the center lacks it. Contains the group's name,
+    /// which is empty if the broker does not know it.
+    Lost(&'a str),
     /// Any other text, which the center only shows.
     Other(&'a str),
 }
@@ -28,13 +34,109 @@ pub struct Warning<'a> {
     pub remedy: Option<&'a str>,
 }
 
+/// A difference between a broker's wall clock and the center's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Skew<'a> {
+    /// The size of the difference, such as `1day 2h`.
+    pub difference: &'a str,
+    /// Where the broker's clock stands.
+    pub direction: Direction,
+}
+
+/// Where one clock stands, seen from another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    /// The clock shows a later time.
+    Ahead,
+    /// The clock shows an earlier time.
+    Behind,
+}
+
+/// A group, or the newer shards of one, that a restore of the center has lost while the brokers have kept the data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LostGroup {
+    /// The group's id before the restore.
+    pub id: u32,
+    /// Empty if no broker knows the name.
+    pub name: String,
+    /// The number of shards that the group had.
+    pub shards: u32,
+}
+
+impl LostGroup {
+    /// What an administrator has to do. `namesake` is the id of the center's group with this name, if it has one.
+    pub fn remedy(&self, namesake: Option<u32>) -> String {
+        let LostGroup { id, name, shards } = self;
+        let command = |name: &str| {
+            format!("`placement-ctl group create {name} --shards {shards} --recover-id {id}`")
+        };
+        let (own, other) = (command(name), command("NAME"));
+        match namesake {
+            Some(namesake) if namesake == *id => {
+                format!("run {own}, and do not delete the group first")
+            }
+            // The lost group could get the name only after this earlier one was deleted.
+            Some(namesake) if namesake < *id => format!(
+                "delete group {name}, which has the id {namesake} and was deleted after the backup, and then run {own} \
+                 with the lost group's flags"
+            ),
+            None if !name.is_empty() => format!(
+                "run {own} with the group's original flags; to discard the data, delete the group afterwards"
+            ),
+            Some(_) | None => format!("run {other} with a free name and the lost group's flags"),
+        }
+    }
+}
+
+impl fmt::Display for LostGroup {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a restore of the center has lost shards of group ")?;
+        match self.name.as_str() {
+            "" => write!(formatter, "id {}", self.id)?,
+            name => formatter.write_str(name)?,
+        }
+        formatter.write_str(", whose data the brokers keep")
+    }
+}
+
+impl Direction {
+    /// Where the other clock stands.
+    #[must_use]
+    pub fn opposite(self) -> Direction {
+        match self {
+            Direction::Ahead => Direction::Behind,
+            Direction::Behind => Direction::Ahead,
+        }
+    }
+
+    /// The words between the names of the two clocks.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Direction::Ahead => "ahead of",
+            Direction::Behind => "behind",
+        }
+    }
+}
+
+impl fmt::Display for Skew<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (difference, direction) = (self.difference, self.direction.as_str());
+        write!(
+            formatter,
+            "{SKEW_PREFIX}{difference} {direction}{SKEW_SUFFIX}"
+        )
+    }
+}
+
 impl<'a> Detail<'a> {
     /// Reads the text that a broker has reported. Every text has a meaning, so this cannot fail.
     pub fn parse(text: &'a str) -> Detail<'a> {
         match text.strip_prefix(WARNING_PREFIX) {
             Some(warning) => Detail::Warning(Warning::parse(warning)),
             None if text == VERIFYING => Detail::Verifying,
-            None => Detail::Other(text),
+            None => text
+                .strip_prefix(LOST_PREFIX)
+                .map_or(Detail::Other(text), Detail::Lost),
         }
     }
 }
@@ -46,6 +148,24 @@ impl<'a> Warning<'a> {
             finding,
             remedy: Some(remedy),
         }
+    }
+
+    /// The skew, if the finding is one of the broker's clock.
+    pub fn skew(&self) -> Option<Skew<'a>> {
+        let text = self
+            .finding
+            .strip_prefix("its ")?
+            .strip_prefix(SKEW_PREFIX)?
+            .strip_suffix(SKEW_SUFFIX)?;
+        [Direction::Ahead, Direction::Behind]
+            .into_iter()
+            .find_map(|direction| {
+                let difference = text.strip_suffix(direction.as_str())?.trim_end();
+                Some(Skew {
+                    difference,
+                    direction,
+                })
+            })
     }
 
     fn parse(text: &'a str) -> Warning<'a> {
@@ -64,6 +184,7 @@ impl fmt::Display for Detail<'_> {
         match self {
             Detail::Verifying => formatter.write_str(VERIFYING),
             Detail::Warning(warning) => write!(formatter, "{WARNING_PREFIX}{warning}"),
+            Detail::Lost(name) => write!(formatter, "{LOST_PREFIX}{name}"),
             Detail::Other(text) => formatter.write_str(text),
         }
     }
@@ -90,6 +211,7 @@ mod tests {
             ("verifying", Detail::Verifying),
             ("verifying a backup", Detail::Other("verifying a backup")),
             ("", Detail::Other("")),
+            ("lost group: orders", Detail::Lost("orders")),
             ("slow; remedy: wait", Detail::Other("slow; remedy: wait")),
             ("warning: verifying", warning("verifying", None)),
             ("warning: slow; remedy: wait", warning("slow", Some("wait"))),
@@ -100,6 +222,32 @@ mod tests {
         ] {
             assert_eq!(Detail::parse(text), detail);
             assert_eq!(detail.to_string(), text);
+        }
+    }
+
+    #[test]
+    fn remedy_deletes_only_an_earlier_group_of_the_name() {
+        let lost = LostGroup {
+            id: 5,
+            name: "stock".to_owned(),
+            shards: 3,
+        };
+        for (namesake, start) in [
+            (
+                None,
+                "run `placement-ctl group create stock --shards 3 --recover-id 5` with",
+            ),
+            (Some(4), "delete group stock, which has the id 4"),
+            (
+                Some(5),
+                "run `placement-ctl group create stock --shards 3 --recover-id 5`, and do not delete",
+            ),
+            (
+                Some(6),
+                "run `placement-ctl group create NAME --shards 3 --recover-id 5` with a free name",
+            ),
+        ] {
+            assert!(lost.remedy(namesake).starts_with(start), "{namesake:?}");
         }
     }
 }

@@ -40,6 +40,26 @@ impl Limit {
         }
         Some(limit)
     }
+
+    /// This limit without a time or a size that is too large to be read back, for which the other would be ignored too.
+    #[must_use]
+    pub fn representable(self) -> Limit {
+        let is_read_back = |limit: Limit| Limit::parse(&limit.to_string()) == Some(limit);
+        Limit {
+            age_ms: self.age_ms.filter(|_| {
+                is_read_back(Limit {
+                    bytes: None,
+                    ..self
+                })
+            }),
+            bytes: self.bytes.filter(|_| {
+                is_read_back(Limit {
+                    age_ms: None,
+                    ..self
+                })
+            }),
+        }
+    }
 }
 
 /// The value of the setting; empty without a limit.
@@ -52,6 +72,14 @@ impl std::fmt::Display for Limit {
             (None, None) => Ok(()),
         }
     }
+}
+
+/// Whether a value asks for all records to be kept. [`Limit::parse`] finds no limit in such a value, as in a malformed
+/// one, but it deserves no warning.
+pub fn is_unlimited(text: &str) -> bool {
+    ["-1", "forever"]
+        .iter()
+        .any(|word| text.trim().eq_ignore_ascii_case(word))
 }
 
 /// The valid spelling of a size that lacks its `B`, such as `10GiB` for `10g`.
@@ -118,5 +146,23 @@ mod tests {
         ] {
             assert_eq!(Limit::parse(text), Some(Limit { age_ms, bytes }));
         }
+    }
+
+    #[test]
+    fn unlimited_values_set_no_limit() {
+        for text in ["-1", "forever", " Forever "] {
+            assert!(is_unlimited(text) && Limit::parse(text).is_none(), "{text}");
+        }
+        assert!(!is_unlimited("-1d"));
+    }
+
+    #[test]
+    fn time_that_is_too_long_is_omitted_and_stays_ignored_where_it_is_stored() {
+        let longest = Limit {
+            age_ms: Some(i64::MAX as u64),
+            bytes: Some(1_024),
+        };
+        assert_eq!(Limit::parse(&longest.to_string()), None);
+        assert_eq!(longest.representable().to_string(), "1024B");
     }
 }

@@ -96,7 +96,7 @@ pub struct Problem {
     /// `under_replicated`, `blocked`, `address_clash`, `overloaded`, `too_hot`, `load_unknown`, `failing`,
     /// `broker_warning`, `brokers_unheard`,
     /// `starting`, `spread_broken`, `no_capacity`, `paused`, `not_split`, `retention_ignored`,
-    /// `restarting` or `avoided`.
+    /// `group_lost`, `restarting` or `avoided`.
     pub code: String,
     pub message: String,
     pub remedy: String,

@@ -88,6 +88,11 @@ impl Controller {
                     core.term().ok_or(NotLeader)?;
                     Response::Awaited(core.awaited(broker))
                 }
+                &Request::LostShards(cluster) => {
+                    core.term().ok_or(NotLeader)?;
+                    sleep(Duration::from_millis(core.reports_due_in())).await;
+                    Response::Readiness(core.lost_shards(cluster)?)
+                }
                 Request::TakesUpdates => Response::TakesUpdates,
                 Request::Update(update, signature) => {
                     Response::Updated(encode_reply(self.update(update, signature).await).into())

@@ -5,6 +5,7 @@ use super::clashes::{check_addresses, refuse_clash};
 use super::clusters::Clusters;
 use super::leader::Leader;
 use super::load::Load;
+use super::lost_groups::check_not_lost;
 use super::names::{ClusterName, find_group};
 use super::store::Store;
 use super::{Page, Result, Versioned};
@@ -130,6 +131,13 @@ impl Groups<'_> {
     }
 
     async fn create_empty(self, group: NewGroup) -> Result<Versioned<GroupId>> {
+        if self
+            .store
+            .local()
+            .read(|state| state.group_named(group.cluster, &group.name).is_none())
+        {
+            check_not_lost(self.store, self.leader, group.cluster, &group.name).await?;
+        }
         self.store
             .local()
             .read(|state| check_addresses(state, &group))?;
@@ -399,6 +407,14 @@ impl Groups<'_> {
             check_names(set.map(|(name, _)| name)).map_err(ServiceError::from)?;
             if update.rules.is_some() {
                 self.store.require(Feature::SCHEDULING).await?;
+            }
+            if let Some(count) = update.shards {
+                let grown = |state: &State, group: &Group| {
+                    (count as usize > state.shards(group.id).len()).then_some(group.cluster)
+                };
+                if let (Some(id), _) = self.get(cluster, name, grown).await? {
+                    check_not_lost(self.store, self.leader, id, name).await?;
+                }
             }
             let mut last_rejection = Rejection::StalePolicy;
             for _ in 0..ATTEMPTS_MAX {

@@ -3,6 +3,7 @@
 mod intents;
 mod load;
 mod problems;
+mod reported;
 mod retention;
 
 use super::Result;

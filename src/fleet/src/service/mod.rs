@@ -16,6 +16,7 @@ pub mod health;
 pub mod leader;
 pub mod load;
 pub mod lookup;
+mod lost_groups;
 pub mod moves;
 pub mod names;
 mod ownership;

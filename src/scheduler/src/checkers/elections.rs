@@ -94,23 +94,35 @@ fn awaits_silent(observed: &Observations, key: NodeKey) -> bool {
             .any(|other| *other != key && other.cluster == key.cluster)
 }
 
-/// Chooses the successors of a broker for its heavy shards, by priority and then the heaviest first, and for all of
-/// them while other brokers are silent. Returns whether batches may take the rest. They ignore memory, so they take
-/// nothing from a broker that can wait.
+/// Chooses the successors of a broker for its heavy shards and those with a rebuilding replica, by priority and then
+/// the heaviest first, and for all of them while other brokers are silent. Returns whether batches may take the rest.
+/// They ignore memory and rebuilding replicas, so they take nothing from a broker that can wait.
 fn choose_successors(
     state: &State,
     key: NodeKey,
     targets: &mut Targets<'_>,
     commands: &mut Vec<Command>,
 ) -> bool {
-    let can_wait = targets.ledger.guards_leaders() && state.node(key).is_some_and(Node::may_follow);
+    let led_with_rebuilding = |(id, _): &(ShardId, NodeId)| {
+        state
+            .shard(*id)
+            .is_some_and(|shard| shard.is_led_by(key.node))
+            && targets.has_rebuilding(*id)
+    };
+    let has_rebuilding = targets.rebuilding.iter().any(led_with_rebuilding);
+    let can_wait = (targets.ledger.guards_leaders() || has_rebuilding)
+        && state.node(key).is_some_and(Node::may_follow);
     let urgency = if can_wait {
         Urgency::Planned
     } else {
         Urgency::Failover
     };
     let has_silent = !targets.down.is_empty();
-    if !targets.ledger.is_by_load() && !targets.ledger.has_memory() && !has_silent {
+    if !targets.ledger.is_by_load()
+        && !targets.ledger.has_memory()
+        && !has_silent
+        && !has_rebuilding
+    {
         return !can_wait;
     }
     let evacuation = Evacuation::new(state, key, EvacuationKind::Leaderships);
@@ -127,11 +139,8 @@ fn choose_successors(
             shard,
         )| {
             let weight = weigh(targets.ledger.leadership(id));
-            (can_wait || has_silent || weight >= HEAVY_MIN).then_some((
-                Reverse((priority, weight)),
-                id,
-                shard.shard_epoch,
-            ))
+            (can_wait || has_silent || weight >= HEAVY_MIN || targets.has_rebuilding(id))
+                .then_some((Reverse((priority, weight)), id, shard.shard_epoch))
         },
     );
     let mut heavy: Vec<_> = heavy.collect();

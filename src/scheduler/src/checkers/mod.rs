@@ -43,6 +43,8 @@ pub struct Observations {
     pub copying: BTreeSet<ShardId>,
     /// Brokers that do not take a replica of a shard until an administrator acts.
     pub refusals: BTreeSet<(ShardId, NodeId)>,
+    /// Replicas that may have all records, but could not serve as the leader yet: their state machine is catching up.
+    pub rebuilding: BTreeSet<(ShardId, NodeId)>,
     /// Replicas that a serving broker has reported as failing for `replace_after`, as on a broken disk.
     pub failed_replicas: BTreeSet<(ShardId, NodeId)>,
     /// Assignment shards that fail on their owner and have found no room, each with the brokers that are worth a try.
@@ -58,6 +60,11 @@ impl Observations {
         let figures = self.figures.get(&cluster).unwrap_or(&Figures::Unmeasured);
         let mut targets = Targets::new(state, cluster, figures);
         targets.refusals.clone_from(&self.refusals);
+        targets.rebuilding.extend(
+            self.rebuilding
+                .iter()
+                .filter(|(id, _)| state.cluster_of(*id) == Some(cluster)),
+        );
         let expired = self
             .expired
             .iter()

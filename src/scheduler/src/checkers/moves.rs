@@ -373,7 +373,10 @@ impl Moves<'_, '_> {
                 && !state.needs_lagging_leader(group, shard)
                 && let Some(to) = state.leader_by_rules(group, shard)
             {
-                let to = if self.targets.ledger.guards_leaders() || !self.targets.down.is_empty() {
+                let to = if self.targets.ledger.guards_leaders()
+                    || !self.targets.down.is_empty()
+                    || self.targets.has_rebuilding(id)
+                {
                     let repairs = |to| state.repairs_leader(group, shard, to).then_some(());
                     let Some(to) = self.targets.leader_by(id, Urgency::Planned, repairs) else {
                         continue;

@@ -27,6 +27,10 @@ pub(super) fn propose_step(
     if !targets.down.is_empty() && next_moves(state, plan).any(goes_to_silent) {
         return;
     }
+    let awaits_state = |step| matches!(step, Move::Leader { shard, to } if targets.rebuilding.contains(&(shard, to)));
+    if !targets.rebuilding.is_empty() && next_moves(state, plan).any(awaits_state) {
+        return;
+    }
     // `AdvancePlan` would drop the rest of a swap.
     if planned_owners(state, cluster).any(|(id, _)| state.shard(id).is_some_and(Shard::is_waiting))
     {

@@ -112,6 +112,12 @@ fn operator_command(
     {
         return None;
     }
+    // The step could give the lead to a replica without a state, or remove one of the few that have it.
+    let is_rebuilding =
+        |node| operator.from != Some(node) && targets.rebuilding.contains(&(operator.shard, node));
+    if shard.isr().any(is_rebuilding) {
+        return None;
+    }
     let expected = shard.shard_epoch;
     // A failover has given the lead back to the source after the operator's own transfer.
     if operator.steps.first() == Some(&Step::RemoveReplica)

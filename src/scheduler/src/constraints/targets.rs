@@ -79,6 +79,8 @@ pub(crate) struct Targets<'a> {
     pub(crate) down: BTreeSet<NodeId>,
     /// Brokers that are the last choice for a replica of a shard, because they have refused one.
     pub(crate) refusals: BTreeSet<(ShardId, NodeId)>,
+    /// Replicas that get no leadership, because their state machine is catching up.
+    pub(crate) rebuilding: BTreeSet<(ShardId, NodeId)>,
     clashes: OnceCell<BTreeMap<NodeId, NodeId>>,
 }
 
@@ -104,6 +106,7 @@ impl<'a> Targets<'a> {
             usage,
             down: BTreeSet::new(),
             refusals: BTreeSet::new(),
+            rebuilding: BTreeSet::new(),
             clashes: OnceCell::new(),
         }
     }
@@ -262,11 +265,21 @@ impl<'a> Targets<'a> {
         self.ledger.book_move(id, from, to);
     }
 
+    /// Whether an in-sync replica of a shard is rebuilding its state. `apply` does not know that, and might elect it.
+    pub(crate) fn has_rebuilding(&self, id: ShardId) -> bool {
+        let shard = self.state.shard(id).filter(|_| !self.rebuilding.is_empty());
+        shard.is_some_and(|shard| {
+            shard
+                .isr()
+                .any(|node| self.rebuilding.contains(&(id, node)))
+        })
+    }
+
     /// Picks the next leader or owner of a shard by load, and accounts for it. `None` if `apply` knows enough to
     /// elect one, or no broker is fully suitable.
     pub(crate) fn leader(&mut self, id: ShardId, urgency: Urgency) -> Option<NodeId> {
         let is_known = self.ledger.is_by_load() || self.ledger.has_memory();
-        let is_needed = is_known || !self.down.is_empty();
+        let is_needed = is_known || !self.down.is_empty() || self.has_rebuilding(id);
         is_needed.then(|| self.leader_by(id, urgency, |_| Some(())))?
     }
 
@@ -292,7 +305,7 @@ impl<'a> Targets<'a> {
         let candidates = nodes.into_iter().filter_map(|node| {
             let broker = state
                 .node(NodeKey { cluster, node })
-                .filter(|_| !self.down.contains(&node))?;
+                .filter(|_| !self.down.contains(&node) && !self.rebuilding.contains(&(id, node)))?;
             let tally = self.ledger.tally(node);
             let mut candidate = state
                 .leader_candidate(cluster, &options.rules, shard, broker)

@@ -1,6 +1,7 @@
 //! Fails shards over from leaders that are alive but do not work. `health` finds those leaders, and this module chooses
 //! their successors. The failover from a dead broker is in `crate::checkers`.
 
+use super::health::Reported;
 use super::health::timing::{CATCH_UP_MS, PATTERN_COUNT};
 use super::health::{BrokerState, BrokerStates, StuckShard, is_alike};
 use super::health::{Brokers, Condition, Event, Evidence, ShardHealth, ShardState, Shards};
@@ -93,6 +94,32 @@ pub(super) fn move_failing_shards(
     }
     observed.stranded.extend(unplaced);
     commands
+}
+
+/// Returns the transfers from leaders that are rebuilding their state to in-sync replicas that have theirs. An election
+/// gives the lead to such a replica if it comes before that replica's report, or if no other could lead then.
+pub(super) fn move_rebuilding_shards(
+    evidence: Evidence<'_>,
+    observed: &Observations,
+) -> Vec<Command> {
+    let mut targets = None;
+    let transfers = evidence.rebuilding_replicas().filter_map(|(id, node)| {
+        let shard = evidence
+            .state
+            .shard(id)
+            .filter(|shard| shard.is_led_by(node) && !shard.recovering)?;
+        // A broker that has just returned may be rebuilding too, without having said so yet.
+        let is_ready = |other| {
+            let reported = evidence.reports.brokers.get(&evidence.key(other));
+            reported.is_some_and(Reported::is_informed)
+                && evidence.reported(id, other) <= Some(ShardState::Ready)
+        };
+        let targets =
+            targets.get_or_insert_with(|| observed.targets(evidence.state, evidence.cluster));
+        let to = targets.leader_by(id, Urgency::Rescue, |other| is_ready(other).then_some(()))?;
+        Some(Command::transfer(id, shard, to))
+    });
+    transfers.collect()
 }
 
 impl Failover<'_> {

@@ -31,7 +31,7 @@ struct Findings {
     fault_since: Option<Millis>,
     /// New leaders for the shards that cannot commit under a suspect leader.
     stuck_elections: Vec<LeaderChoice>,
-    /// The leadership transfers of failing shards and of canaries.
+    /// The leadership transfers of failing or rebuilding shards, and of canaries.
     transfers: Vec<Command>,
     /// The brokers that the center should try to connect to, to find unreachable leaders.
     probes: Vec<NodeKey>,
@@ -211,6 +211,9 @@ impl<H: Host> Core<H> {
             let failovers =
                 failover::move_failing_shards(evidence, &health.shards, &states, observed);
             findings.transfers.extend(failovers);
+            findings
+                .transfers
+                .extend(failover::move_rebuilding_shards(evidence, observed));
             let previous = restarts.remove(&cluster);
             let restart = match turns
                 .iter()

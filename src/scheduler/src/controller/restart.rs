@@ -358,7 +358,9 @@ impl<H: Host> Core<H> {
                 let seconds = until.saturating_sub(self.host.now_ms()).div_ceil(1_000);
                 format!("watching broker {node} for another {seconds} s (the soak time)")
             }
-            Phase::Passed => "waiting for every shard to have all its replicas in sync".to_owned(),
+            Phase::Passed => {
+                "waiting for every shard to have all its replicas in sync and started".to_owned()
+            }
             Phase::Failed(failure) => failure.to_string(),
         };
         let all_fail = self.with_health(cluster, |health, evidence| {

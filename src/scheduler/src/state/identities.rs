@@ -66,6 +66,12 @@ impl State {
         self.cluster_identity(id).map_or("", |known| &known.uuid)
     }
 
+    /// The revision at which a cluster was last restored from a backup; 0 if it never was.
+    pub fn restored_at(&self, id: ClusterId) -> u64 {
+        self.cluster_identity(id)
+            .map_or(0, |known| known.restored_at)
+    }
+
     /// The identity of a node, if its latest run presented one.
     pub fn node_identity(&self, key: NodeKey) -> Option<&NodeIdentity> {
         self.identities.nodes.get(&key)
@@ -149,8 +155,7 @@ impl State {
         let shard = group
             .filter(|group| group.cluster == key.cluster)
             .and_then(|_| self.shard(id));
-        let identity = self.cluster_identity(key.cluster);
-        let restored_at = identity.map_or(0, |known| known.restored_at);
+        let restored_at = self.restored_at(key.cluster);
         let had_number = |group: &Group| {
             group.cluster == key.cluster
                 && group.options.is_elastic

@@ -8,7 +8,7 @@ use state::placement::PlacementReader;
 use std::collections::BTreeSet;
 
 /// The problems that have a series while they are absent.
-const PROBLEMS: [&str; 23] = [
+const PROBLEMS: [&str; 24] = [
     "unavailable",
     "under_min_isr",
     "stalled",
@@ -30,6 +30,7 @@ const PROBLEMS: [&str; 23] = [
     "paused",
     "not_split",
     "retention_ignored",
+    "group_lost",
     "restarting",
     "avoided",
 ];

@@ -90,6 +90,8 @@ impl RegistryController {
         // Read last, so that it covers every handover that has finished by now.
         let readiness = core.readiness(cluster).ok()?;
         let unready = returned.and_then(|broker| readiness.unready_after_restart(broker));
-        (restart.is_forced() || unready.is_none()).then_some(command)
+        let has_rebuilding =
+            next.is_some() && self.placement.read(|state| readiness.has_rebuilding(state));
+        (restart.is_forced() || unready.is_none() && !has_rebuilding).then_some(command)
     }
 }

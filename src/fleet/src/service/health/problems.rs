@@ -11,7 +11,7 @@ use scheduler::{Intent, IntentKind, IntentState, ShardCounts, State};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum brokers listed in one message.
-const NAMED_MAX: usize = 10;
+pub(super) const NAMED_MAX: usize = 10;
 /// Maximum findings in one message, each of which is a sentence.
 const FINDINGS_MAX: usize = 3;
 const MORE_SLOTS: &str =
@@ -285,14 +285,9 @@ pub(super) fn of_readiness(
         }
         Some(problem)
     });
-    let reports = readiness.unready.iter();
-    let warnings = reports.filter_map(|report| Some((report.node, report.warning()?)));
-    let warnings = warnings.take(NAMED_MAX).map(|(broker, reported)| {
-        let message = format!("broker {broker} reports that {}", reported.finding);
-        let remedy = reported.remedy.unwrap_or("see the broker's log");
-        warning("broker_warning", message, remedy)
-    });
-    problems.chain(warnings).collect()
+    problems
+        .chain(super::reported::problems(placement, cluster, readiness))
+        .collect()
 }
 
 /// Shards that keep failing although they work in between, and brokers that are left empty after failures.

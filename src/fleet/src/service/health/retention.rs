@@ -12,6 +12,7 @@ pub(super) fn problem(state: &State, cluster: ClusterId) -> Option<Problem> {
     let findings = state.groups_by_name(cluster, "").filter_map(|group| {
         let text = group.settings.values.get(RETENTION)?;
         let is_ignored = Limit::parse(text).is_none()
+            && !retention::is_unlimited(text)
             && !group.options.is_assignment()
             && of_library
                 .iter()

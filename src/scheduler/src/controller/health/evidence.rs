@@ -1,6 +1,7 @@
 //! What is known about one cluster at this moment: the replicated state and the brokers' reports.
 
 use super::reports::{Reported, Reports, ShardState};
+use super::timing::EVIDENCE_VALID_MS;
 use super::timing::FIRST_REPORTS_MS;
 use crate::State;
 use crate::entity::*;
@@ -82,6 +83,16 @@ impl<'a> Evidence<'a> {
     pub fn failing_replicas(self) -> impl Iterator<Item = (ShardId, NodeId)> {
         let reporters = self.reporters();
         reporters.flat_map(|(node, reported)| reported.failing.iter().map(move |id| (*id, node)))
+    }
+
+    /// The [rebuilding](Reported::rebuilding) replicas of the brokers whose reports are recent.
+    pub fn rebuilding_replicas(self) -> impl Iterator<Item = (ShardId, NodeId)> {
+        let recent = self
+            .reporters()
+            .filter(move |(_, reported)| self.now <= reported.received + EVIDENCE_VALID_MS);
+        let all = recent
+            .flat_map(|(node, reported)| reported.rebuilding.iter().map(move |id| (*id, node)));
+        all.filter(move |(id, _)| self.contains(*id))
     }
 
     /// The shards that are failing on their leader and might work on another broker, each with that leader.

@@ -14,6 +14,7 @@ mod broker_state;
 mod brokers;
 mod evidence;
 mod links;
+mod lost;
 mod replicas;
 mod reports;
 mod shard;
@@ -31,7 +32,7 @@ pub(super) use broker::{Event, ProbeResult};
 pub(super) use broker_state::{BrokerState, BrokerStates};
 pub(super) use brokers::{Brokers, StuckShard};
 pub(super) use evidence::Evidence;
-pub(super) use reports::Reports;
+pub(super) use reports::{Reported, Reports};
 pub(super) use shard::*;
 pub(super) use shards::Shards;
 

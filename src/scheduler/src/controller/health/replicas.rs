@@ -67,5 +67,6 @@ impl Replicas {
         }
         observed.failed_replicas.extend(&self.failed);
         observed.refusals.extend(self.rejections.keys());
+        observed.rebuilding.extend(evidence.rebuilding_replicas());
     }
 }

@@ -3,6 +3,7 @@
 use super::super::copies::CopyProgress;
 use crate::entity::*;
 use crate::{Session, State};
+use input::detail::Detail;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -70,6 +71,17 @@ pub struct Reported {
     pub shards: BTreeMap<ShardId, ShardStatus>,
     /// The failing shards that might work on another broker, listed so that a pass need not read every status.
     pub failing: Vec<ShardId>,
+    /// The replicas that a broker of the library cannot lead yet, because it copies them or rebuilds their state.
+    pub rebuilding: Vec<ShardId>,
+    /// The shards whose detail is [`Detail::Lost`].
+    pub lost: Vec<ShardId>,
+}
+
+impl Reported {
+    /// Whether the broker had a layout when it reported. Before that, it has nothing to say about any shard.
+    pub fn is_informed(&self) -> bool {
+        self.revision >= self.epoch
+    }
 }
 
 impl Reports {
@@ -86,9 +98,20 @@ impl Reports {
                 && !status.needs_administrator
                 && state.cluster_of(**id) == Some(node.cluster)
         });
+        let select = |wanted: &dyn Fn(&ShardStatus) -> bool| {
+            Vec::from_iter(
+                shards
+                    .iter()
+                    .filter(|(_, status)| wanted(status))
+                    .map(|(id, _)| *id),
+            )
+        };
+        let uses_library = state.node(node).is_some_and(Node::uses_library);
         let reported = Reported {
             epoch,
             sequence,
+            rebuilding: select(&|status| uses_library && status.state == ShardState::Starting),
+            lost: select(&|status| matches!(Detail::parse(&status.detail), Detail::Lost(_))),
             failing: failing.map(|(id, _)| *id).collect(),
             shards,
             ..Reported::default()

@@ -4,7 +4,8 @@
 use super::evidence::Evidence;
 use super::timing::{DETAILS_MAX, EVIDENCE_VALID_MS, PATTERN_COUNT};
 use super::{ClusterHealth, ShardState};
-use crate::entity::{Millis, NodeId, Shard, ShardId};
+use crate::State;
+use crate::entity::{Millis, Node, NodeId, NodeKey, Shard, ShardId};
 use input::detail::{Detail, Warning};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -186,6 +187,27 @@ impl Readiness {
             .max_by_key(|unready| unready.state)
     }
 
+    /// Whether a broker of the library is still rebuilding the state of an in-sync replica, and so could not take over.
+    pub fn has_rebuilding(&self, state: &State) -> bool {
+        self.unready.iter().any(
+            |&Unready {
+                 shard: id,
+                 node,
+                 state: reported,
+                 ..
+             }| {
+                let broker = state
+                    .cluster_of(id)
+                    .and_then(|cluster| state.node(NodeKey { cluster, node }));
+                reported == ShardState::Starting
+                    && broker.is_some_and(Node::uses_library)
+                    && state
+                        .shard(id)
+                        .is_some_and(|shard| shard.is_complete_on(node))
+            },
+        )
+    }
+
     /// The [worst](Readiness::worst) report of each shard that is in this state.
     pub fn shards(&self, state: ShardState) -> impl Iterator<Item = &Unready> {
         let shards = self.unready.chunk_by(|one, next| one.shard == next.shard);
@@ -220,6 +242,7 @@ impl ClusterHealth {
                 summary.unready.push(found);
             }
         }
+        summary.unready.extend(super::lost::lost_shards(evidence));
         summary.unready.sort_by_key(|unready| unready.shard);
         summary.reporting = reporting;
         summary.taken_from = self.taken_from.clone();

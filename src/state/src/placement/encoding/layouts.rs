@@ -273,7 +273,7 @@ enums! {
         13 @ 4 ScalingVerdict(id), 14 @ 4 NewerBytes(cluster, id),
         15 @ 5 ReportOffsets(session, offsets), 16 @ 5 Offsets(id), 17 @ 5 Polls(heartbeats, polls),
         18 @ 5 ExtentsOf(shards), 19 @ 5 OffsetsAt(query, waited), 20 @ 5 ConsumerActivity(groups),
-        21 @ 5 Awaited(session),
+        21 @ 5 Awaited(session), 22 @ 5 LostShards(cluster),
     }
     BrokerResponse {
         0 Heartbeats(acks), 1 Contacts(heartbeats), 2 Reported, 3 LogEnds(reports), 4 ExpiredLeases(leases),
