@@ -26,6 +26,8 @@ use tokio::net::{TcpListener, TcpStream};
 
 /// Of a table that a write creates.
 const SHARDS: u32 = 4;
+/// The first byte of a tag, which no number contains.
+const TAG_MARK: u8 = 0;
 
 /// The keys of one shard. A snapshot shares the map, which the next command then copies, without the values.
 #[derive(Default)]
@@ -39,11 +41,15 @@ struct Change {
     /// `None` increments.
     #[prost(bytes = "bytes", optional, tag = "2")]
     value: Option<Bytes>,
+    /// [`TAG_MARK`] and a hash of a command with a sequence. The result ends with it, because a repeat returns the
+    /// first result whatever its own command is.
+    #[prost(bytes = "bytes", tag = "3")]
+    tag: Bytes,
 }
 
 impl Store {
     /// Returns the result of an increment, unless that has failed.
-    fn change(&mut self, Change { key, value }: Change) -> Option<Bytes> {
+    fn change(&mut self, Change { key, value, .. }: Change) -> Option<Bytes> {
         let keys = Arc::make_mut(&mut self.0);
         if let Some(value) = value {
             keys.insert(key, value);
@@ -59,9 +65,12 @@ impl Store {
 impl StateMachine for Store {
     fn apply(&mut self, _offset: u64, record: Record) -> Bytes {
         let change = Change::decode(&record.value[..]).ok();
-        change
-            .and_then(|change| self.change(change))
-            .unwrap_or_default()
+        let tag = change
+            .as_ref()
+            .map(|change| change.tag.clone())
+            .unwrap_or_default();
+        let number = change.and_then(|change| self.change(change));
+        [number.unwrap_or_default(), tag].concat().into()
     }
 
     fn snapshot(&self) -> Snapshot {
@@ -73,7 +82,8 @@ impl StateMachine for Store {
                 .next()?;
             after = Bound::Excluded(key.clone());
             let (key, value) = (key.clone(), Some(value.clone()));
-            Some(Change { key, value }.encode_to_vec().into())
+            let tag = Bytes::new();
+            Some(Change { key, value, tag }.encode_to_vec().into())
         }))
     }
 
@@ -182,16 +192,40 @@ async fn write(
         broker.create_group(NewGroup::new(&table, SHARDS)).await?;
         let shard = broker.shard_of(&table, &key)?;
         let (key, value) = (key.into(), (method == Method::PUT).then_some(body));
-        let command = Change { key, value }.encode_to_vec();
-        let result = broker.propose(shard, command, sequence).await?;
-        if method == Method::POST && result.is_empty() {
-            return Err(Error::Invalid(
-                "the value is no integer that can grow".into(),
-            ));
+        let mut change = Change {
+            key,
+            value,
+            tag: Bytes::new(),
+        };
+        if sequence.is_some() {
+            let hash = key_hash(change.encode_to_vec()).to_be_bytes();
+            change.tag = [&[TAG_MARK], &hash[..]].concat().into();
         }
-        Ok(result)
+        let mut number = broker
+            .propose(shard, change.encode_to_vec(), sequence)
+            .await?;
+        // A result that an earlier version has stored has no tag.
+        let mark = number.iter().position(|byte| *byte == TAG_MARK);
+        let is_other = mark.is_some_and(|mark| number.split_off(mark) != change.tag);
+        Ok(if is_other || method == Method::PUT && !number.is_empty() {
+            (
+                StatusCode::CONFLICT,
+                "not applied: another request has used this sequence\n",
+            )
+                .into_response()
+        } else if method == Method::POST && number.is_empty() {
+            (
+                StatusCode::BAD_REQUEST,
+                "the value is no integer that can grow; a sequence of this request is used up\n",
+            )
+                .into_response()
+        } else {
+            number.into_response()
+        })
     };
-    respond(result.await, &uri)
+    result
+        .await
+        .unwrap_or_else(|error| respond(Err(error), &uri))
 }
 
 fn respond(result: Result<Bytes, Error>, uri: &Uri) -> Response {

@@ -198,6 +198,8 @@ fn configure(group: NewGroup, replicas: u32, topic: &CreatableTopic) -> Result<N
         }
     }
     let group = group.policy(policy);
+    // Clients spell "forever" as the highest number, which the setting cannot hold.
+    let retention = retention.representable();
     if retention == RetentionLimit::default() {
         return Ok(group);
     }

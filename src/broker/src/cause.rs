@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use input::detail::LostGroup;
+
 use crate::Error;
 
 /// The text by which [`Error::is_overloaded`] recognizes its cause.
@@ -47,6 +49,10 @@ pub(crate) enum Unavailable {
     QueryTimedOut,
     #[error("the read has panicked, or the broker has stopped")]
     ReadAborted,
+    #[error("the disk has not returned these records")]
+    ReadDelayed,
+    #[error("{0}")]
+    GroupLost(HiddenData),
     #[error("{BROKER_STOPPED}")]
     BrokerStopped,
     #[error("the center has not sent its state in time")]
@@ -95,6 +101,32 @@ impl LacksBatches {
     }
 }
 
+/// A lost group whose name is not served, because that would hide the group's data.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{lost}: {}", lost.remedy(*namesake))]
+pub(crate) struct HiddenData {
+    lost: LostGroup,
+    /// The id of the center's group with that name.
+    namesake: Option<u32>,
+}
+
+impl HiddenData {
+    /// Decides whether a name may be served although a group of that name is `lost`. `has_state` says whether the
+    /// group has state machines, which would look for keys in the wrong shards if some were missing.
+    pub(crate) fn of(
+        lost: &LostGroup,
+        namesake: Option<u32>,
+        has_state: bool,
+    ) -> Option<HiddenData> {
+        // A lower id is that of an earlier group from the backup. A higher one was created on purpose.
+        let is_hidden = namesake.is_none_or(|id| id < lost.id || id == lost.id && has_state);
+        is_hidden.then(|| HiddenData {
+            lost: lost.clone(),
+            namesake,
+        })
+    }
+}
+
 /// Why a replica's state machine cannot serve. The replica is reported to the center as failing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum MachineFault {
@@ -107,6 +139,11 @@ pub(crate) enum MachineFault {
     LostRecords,
     #[error("the log has neither its first records nor a snapshot of the state machine")]
     NoSnapshot,
+    #[error(
+        "the log is empty after an unclean election, and broker {node} may have the state: once it runs, stop this \
+         leader and recover the shard again, or else remove that broker"
+    )]
+    EmptyLog { node: u32 },
 }
 
 /// Why the log cannot make records durable. The fault applies to all replicas with unsynced changes.

@@ -12,6 +12,8 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::time::{Duration, UNIX_EPOCH};
 
+use input::detail::{self, Direction};
+
 /// Clocks agree if they are at most this far apart.
 pub(crate) const TOLERANCE_MS: u64 = 10_000;
 /// A jump of the reference clock is accepted only after this time, because the center may share this machine's clock.
@@ -61,27 +63,17 @@ pub(crate) struct Skew {
     difference_ms: u64,
 }
 
-/// Where this machine's clock stands, seen from the center's clock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Direction {
-    Ahead,
-    Behind,
-}
-
 impl fmt::Display for Skew {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = Duration::from_millis(self.difference_ms)
             .as_secs_f64()
             .round();
         let difference = humantime::format_duration(Duration::from_secs(seconds as u64));
-        let direction = match self.direction {
-            Direction::Ahead => "ahead of",
-            Direction::Behind => "behind",
+        let skew = detail::Skew {
+            difference: &difference.to_string(),
+            direction: self.direction,
         };
-        write!(
-            formatter,
-            "clock was found {difference} {direction} the center's"
-        )
+        skew.fmt(formatter)
     }
 }
 
@@ -121,14 +113,11 @@ impl Reference {
             .take_if(|warning| warning.skew.direction != direction);
         // A skew in the same direction keeps its first measurement, because each change of a warning sends the states
         // of all shards again.
-        let warning = self.warning.get_or_insert_with(|| {
-            let skew = Skew {
-                direction,
-                difference_ms,
-            };
-            log::warn!("this machine's {skew}");
-            Warning { skew, until_ms: 0 }
-        });
+        let skew = Skew {
+            direction,
+            difference_ms,
+        };
+        let warning = self.warning.get_or_insert(Warning { skew, until_ms: 0 });
         warning.until_ms = self.ticked_ms + WARNING_MS;
     }
 

@@ -79,6 +79,7 @@ pub mod conformance;
 pub mod core;
 mod error;
 mod file_log;
+mod pool;
 mod producer;
 mod producer_table;
 mod runtime;

@@ -1,4 +1,7 @@
 //! The producer state of a shard, by which the shard appends each batch once and in order.
+//!
+//! Only committed batches evict producers, one batch at a time and in the order of the log. So replicas with the same
+//! commit offset have the same table, however their records and commits have arrived.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -11,24 +14,23 @@ use crate::batch::Content;
 use crate::core::mistake;
 use crate::{Appended, BATCHES_IN_FLIGHT_MAX, Error, Record, Sequence};
 
-/// How many producers a sweep keeps. It evicts those whose last batch is the oldest.
+/// How many producers are kept. Beyond that, the one whose last batch is the oldest is evicted.
 const PRODUCERS_MAX: usize = if cfg!(test) { 16 } else { 10_000 };
-/// A producer that has been idle for this long is evicted.
-const IDLE_MS: u64 = 7 * 24 * SWEEP_MS;
-/// The interval between two sweeps, by the times of the batches, so that it needs no clock.
-const SWEEP_MS: u64 = 3_600_000;
-/// A sweep also runs whenever the table has grown by this many producers beyond [`PRODUCERS_MAX`].
-const SWEEP_PRODUCERS: usize = PRODUCERS_MAX / 8;
+/// A producer is evicted once another one has appended a batch this much later than its last.
+const IDLE_MS: u64 = 7 * 24 * 3_600_000;
+/// The producer of a snapshot's held chunks. Their sequence number is their own offset plus that of the first chunk of
+/// their run, so the table knows the runs without a read from the disk. This producer is never evicted.
+const HELD_CHUNKS: u128 = 0xffff_ffff_ffff_ffff_9d3c_51e7_a6b8_042f;
 /// Beyond this many ranges of evicted producer ids, the closest two are merged.
 const FORGOTTEN_RANGES_MAX: usize = if cfg!(test) { 4 } else { 256 };
 /// The version of the table's encoding, which is its first byte.
 const VERSION: u8 = 1;
 
 /// The last batches of each producer of one shard. Only a [`Log`](crate::Log) that keeps batches needs it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, Eq)]
 pub struct ProducerTable {
     /// The batches of each producer: the uncommitted ones, and enough committed ones to outlast a truncation. Each
-    /// queue is ordered by sequence number, and is never empty.
+    /// queue is ordered by offset, and is never empty.
     producers: BTreeMap<u128, VecDeque<Entry>>,
     /// Sorted ranges that cover the id of every evicted producer, whose first batch could otherwise be appended again.
     forgotten: Vec<RangeInclusive<u128>>,
@@ -40,6 +42,10 @@ pub struct ProducerTable {
     pub(crate) has_state: bool,
     /// How many offsets the table has not seen, because their records were lost.
     pub(crate) missing: u64,
+    /// The producers of the batches that [`ProducerTable::commit`] has yet to pass, by offset.
+    unsettled: BTreeMap<u64, u128>,
+    /// Each producer's last batch that `commit` has passed, by offset, with its time. The first is evicted next.
+    by_age: BTreeMap<u64, (u128, u64)>,
 }
 
 /// One batch of a producer: its sequence number, how many offsets it takes, and where it was appended.
@@ -50,6 +56,41 @@ struct Entry {
     appended: Appended,
 }
 
+impl Entry {
+    /// Stands for a producer whose remembered batches were all truncated, although it may have had earlier ones. The
+    /// producer's next record replaces this entry.
+    fn placeholder(time_ms: u64) -> Entry {
+        Entry {
+            number: 0,
+            span: 0,
+            appended: Appended { offset: 0, time_ms },
+        }
+    }
+
+    fn is_placeholder(&self) -> bool {
+        self.span == 0
+    }
+}
+
+/// What a shard does with a batch of a producer that it does not know.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum UnknownProducers {
+    /// The producer must begin at 0, and must not be one that the shard may have evicted.
+    #[default]
+    MustBeNew,
+    /// The batch is appended whatever its sequence number, as in Kafka.
+    Accept,
+}
+
+/// Compares what is stored, and not the indexes.
+impl PartialEq for ProducerTable {
+    fn eq(&self, other: &ProducerTable) -> bool {
+        (self.time_ms, self.end, self.has_state, self.missing)
+            == (other.time_ms, other.end, other.has_state, other.missing)
+            && (&self.forgotten, &self.producers) == (&other.forgotten, &other.producers)
+    }
+}
+
 impl ProducerTable {
     /// Adds a record that was appended or repaired to the table. `committed` is the last `end` of
     /// [`Log::commit`](crate::Log::commit), or less.
@@ -57,17 +98,16 @@ impl ProducerTable {
         let Some(header) = record.header() else {
             return;
         };
-        let mut needs_sweep = header.time_ms / SWEEP_MS > self.time_ms / SWEEP_MS;
         self.time_ms = self.time_ms.max(header.time_ms);
         self.end = self.end.max(header.end());
         self.has_state |= header.content != Content::Records;
         if let Some(Sequence { producer, number }) = header.sequence {
-            let count = self.producers.len();
             let entries = self.producers.entry(producer).or_default();
-            needs_sweep |= entries.is_empty()
-                && count > PRODUCERS_MAX
-                && count.is_multiple_of(SWEEP_PRODUCERS);
-            if let Err(index) = entries.binary_search_by_key(&number, |entry| entry.number) {
+            entries.pop_front_if(|entry| entry.is_placeholder());
+            // A producer that was evicted and accepted again may have begun anew at a lower number.
+            if let Err(index) =
+                entries.binary_search_by_key(&header.offset, |entry| entry.appended.offset)
+            {
                 let appended = Appended {
                     offset: header.offset,
                     time_ms: header.time_ms,
@@ -80,17 +120,66 @@ impl ProducerTable {
                         appended,
                     },
                 );
+                self.unsettled.insert(header.offset, producer);
             }
-            while entries
-                .get(BATCHES_IN_FLIGHT_MAX)
-                .is_some_and(|entry| entry.appended.offset < committed)
+        }
+        self.commit(committed);
+    }
+
+    /// Whether [`ProducerTable::commit`] has anything to do, so that a shared table must be copied for it.
+    pub fn awaits_commit(&self, end: u64) -> bool {
+        self.unsettled
+            .first_key_value()
+            .is_some_and(|(offset, _)| *offset < end)
+    }
+
+    /// Drops the batches and the producers that the records below the commit offset `end` have made obsolete. Without
+    /// this call, that happens with the next [`ProducerTable::record`].
+    pub fn commit(&mut self, end: u64) {
+        while self.awaits_commit(end)
+            && let Some((offset, producer)) = self.unsettled.pop_first()
+        {
+            let Some(time_ms) = self.settle(producer, offset) else {
+                continue;
+            };
+            while let Some((&last, &(oldest, last_ms))) = self.by_age.first_key_value()
+                && (self.by_age.len() > PRODUCERS_MAX || time_ms.saturating_sub(last_ms) > IDLE_MS)
             {
-                entries.pop_front();
+                self.by_age.remove(&last);
+                self.evict(oldest, last);
             }
         }
-        if needs_sweep {
-            self.sweep(committed);
+    }
+
+    /// Counts a producer's batch at `offset` as committed. Returns the batch's time if it can evict other producers.
+    fn settle(&mut self, producer: u128, offset: u64) -> Option<u64> {
+        let entries = self.producers.get_mut(&producer)?;
+        let index = entries
+            .binary_search_by_key(&offset, |entry| entry.appended.offset)
+            .ok()?;
+        let time_ms = entries[index].appended.time_ms;
+        // A repair may add a batch that is older than the producer's last settled one.
+        let next = entries.get(index + 1);
+        let is_latest = next.is_none_or(|next| self.unsettled.contains_key(&next.appended.offset));
+        if let Some(previous) = index.checked_sub(1).filter(|_| is_latest) {
+            self.by_age.remove(&entries[previous].appended.offset);
         }
+        entries.drain(..(index + 1).saturating_sub(BATCHES_IN_FLIGHT_MAX));
+        (is_latest && producer != HELD_CHUNKS).then(|| {
+            self.by_age.insert(offset, (producer, time_ms));
+            time_ms
+        })
+    }
+
+    /// Drops a producer's batches up to the offset `last`. A later one, which is not committed yet, stays.
+    fn evict(&mut self, producer: u128, last: u64) {
+        if let Some(entries) = self.producers.get_mut(&producer) {
+            entries.retain(|entry| entry.appended.offset > last);
+            if entries.is_empty() {
+                self.producers.remove(&producer);
+            }
+        }
+        self.forget(producer);
     }
 
     /// Removes the batches from the offset `end` on, after a truncation of the log.
@@ -98,42 +187,73 @@ impl ProducerTable {
         let mut lost = Vec::new();
         self.end = self.end.min(end);
         self.producers.retain(|producer, entries| {
-            let had_earlier = entries[0].number > 0;
-            entries.retain(|entry| entry.appended.offset < end || mistake!(KeepsTruncatedBatches));
+            let had_earlier = entries[0].number > 0 && *producer != HELD_CHUNKS;
+            entries.retain(|entry| {
+                entry.appended.offset < end
+                    || entry.is_placeholder()
+                    || mistake!(KeepsTruncatedBatches)
+            });
             lost.extend((had_earlier && entries.is_empty()).then_some(*producer));
             !entries.is_empty()
         });
-        self.forget(lost);
+        // An id among the forgotten ones would stay there, and join ranges that cover new producers.
+        for producer in lost {
+            if mistake!(ForgetsCopiedProducers) {
+                self.forget(producer);
+            } else {
+                self.producers
+                    .insert(producer, [Entry::placeholder(self.time_ms)].into());
+            }
+        }
+        if self
+            .by_age
+            .last_key_value()
+            .is_some_and(|(last, _)| *last >= end)
+        {
+            self.reindex();
+        }
+        self.unsettled.split_off(&end);
     }
 
-    /// Evicts the producers that are idle or exceed [`PRODUCERS_MAX`]. A producer with an uncommitted batch stays.
-    fn sweep(&mut self, committed: u64) {
-        let latest = self
-            .producers
-            .iter()
-            .filter_map(|(producer, entries)| Some((*producer, entries.back()?.appended)));
-        let mut settled = Vec::from_iter(latest.filter(|(_, last)| last.offset < committed));
-        settled.sort_unstable_by_key(|(_, last)| last.offset);
-        let idle = settled.partition_point(|(_, last)| self.time_ms - last.time_ms > IDLE_MS);
-        settled.truncate(idle.max(settled.len().saturating_sub(PRODUCERS_MAX)));
-        self.forget(settled.into_iter().map(|(producer, _)| producer));
+    /// Counts all batches as unsettled. Settling a batch again evicts nothing that has survived the first time.
+    fn reindex(&mut self) {
+        self.by_age.clear();
+        self.unsettled.clear();
+        for (producer, entries) in &self.producers {
+            let batches = entries.iter().filter(|entry| !entry.is_placeholder());
+            self.unsettled
+                .extend(batches.map(|entry| (entry.appended.offset, *producer)));
+        }
     }
 
-    fn forget(&mut self, producers: impl IntoIterator<Item = u128>) {
-        for producer in producers {
-            self.producers.remove(&producer);
-            if let Err(index) = self.find_forgotten(producer) {
-                self.forgotten.insert(index, producer..=producer);
-            }
-            let ranges = &mut self.forgotten;
-            // Merging the closest two ranges rejects the fewest new producers.
-            if ranges.len() > FORGOTTEN_RANGES_MAX
-                && let Some(index) = (1..ranges.len())
-                    .min_by_key(|index| ranges[*index].start() - ranges[index - 1].end())
-            {
-                let removed = ranges.remove(index);
-                ranges[index - 1] = *ranges[index - 1].start()..=*removed.end();
-            }
+    /// The sequence that marks a chunk at `offset` as held, in the run that begins at `first`.
+    pub(crate) fn held_chunk(first: u64, offset: u64) -> Sequence {
+        Sequence::new(HELD_CHUNKS, first + offset)
+    }
+
+    /// If the record before the offset `end` is an uncommitted held chunk, the offset at which its run begins.
+    pub(crate) fn held_from(&self, end: u64) -> Option<u64> {
+        let entries = self.producers.get(&HELD_CHUNKS)?;
+        let index = entries
+            .binary_search_by_key(&end, |entry| entry.appended.offset + 1)
+            .ok()?;
+        entries[index]
+            .number
+            .checked_sub(entries[index].appended.offset)
+    }
+
+    fn forget(&mut self, producer: u128) {
+        if let Err(index) = self.find_forgotten(producer) {
+            self.forgotten.insert(index, producer..=producer);
+        }
+        let ranges = &mut self.forgotten;
+        // Merging the closest two ranges rejects the fewest new producers.
+        if ranges.len() > FORGOTTEN_RANGES_MAX
+            && let Some(index) = (1..ranges.len())
+                .min_by_key(|index| ranges[*index].start() - ranges[index - 1].end())
+        {
+            let removed = ranges.remove(index);
+            ranges[index - 1] = *ranges[index - 1].start()..=*removed.end();
         }
     }
 
@@ -143,15 +263,23 @@ impl ProducerTable {
         })
     }
 
+    /// Whether the table has a batch of a producer.
+    pub(crate) fn knows(&self, producer: u128) -> bool {
+        self.producers
+            .get(&producer)
+            .is_some_and(|entries| !entries[0].is_placeholder())
+    }
+
     /// Checks the sequence of a batch that takes `span` offsets. Returns the result of the first append if the batch is
     /// a repeat, and `None` if it is its producer's next batch.
     pub(crate) fn check(&self, sequence: Sequence, span: u64) -> Result<Option<Appended>, Error> {
         let Sequence { producer, number } = sequence;
         let entries = self.producers.get(&producer);
-        if entries.is_none()
-            && self.find_forgotten(producer).is_ok()
-            && !mistake!(TakesForgottenForNew)
-        {
+        let is_forgotten = entries.map_or_else(
+            || self.find_forgotten(producer).is_ok(),
+            |entries| entries[0].is_placeholder(),
+        );
+        if is_forgotten && !mistake!(TakesForgottenForNew) {
             return Err(Error::Forgotten);
         }
         let expected = entries
@@ -245,6 +373,7 @@ impl ProducerTable {
                     });
             }
         }
+        table.reindex();
         Ok(table)
     }
 }
@@ -263,7 +392,7 @@ mod tests {
             0,
             Appended { offset, time_ms },
         );
-        table.record(&record, offset);
+        table.record(&record, offset + 1);
     }
 
     #[test]
@@ -292,5 +421,42 @@ mod tests {
         );
         append(&mut table, 200_000, 0, IDLE_MS + 1);
         assert_eq!(table.producers.len(), 1);
+    }
+
+    #[test]
+    fn copy_of_a_log_has_the_producers_of_its_leader() {
+        const START: usize = 100;
+        let mut random = test_random::Random::scrambled(0);
+        let mut leader = ProducerTable::default();
+        let mut records = Vec::new();
+        let mut numbers = BTreeMap::<u128, u64>::new();
+        for offset in 0..400 {
+            // Four producers are busy, and the others come and go.
+            let producer = 1_000 * u128::from(random.below(if offset % 2 == 0 { 4 } else { 60 }));
+            let number = numbers
+                .entry(producer)
+                .and_modify(|number| *number += 1)
+                .or_default();
+            let batch = NewBatch::new(&["x"]).sequence(Sequence::new(producer, *number));
+            records.push(batch.into_record(1, 0, Appended { offset, time_ms: 0 }));
+            leader.record(
+                &records[offset as usize],
+                offset.saturating_sub(random.below(9)),
+            );
+        }
+        let mut copy = leader.clone();
+        copy.truncate(START as u64);
+        copy = ProducerTable::decode(&copy.encode()).unwrap();
+        assert_eq!(
+            copy.check(Sequence::new(1_000, 0), 1),
+            Err(Error::Forgotten)
+        );
+        for record in &records[START..] {
+            copy.record(record, 0);
+        }
+        for table in [&mut leader, &mut copy] {
+            table.commit(400);
+        }
+        assert_eq!(copy, leader);
     }
 }

@@ -164,6 +164,7 @@ pub type ReadJob = Box<dyn FnOnce() -> io::Result<Vec<Record>> + Send>;
 /// * A change that fails has no effect. Its replica is reported as failing until an `append` without records succeeds.
 /// * A read of corrupt data fails with [`ErrorKind::InvalidData`]. The replica is then [repaired](Log::repair), or
 ///   else copied anew from another broker.
+/// * A shard number with the highest bit set names a temporary copy of a state machine's log. Store it like any other.
 pub trait Log: Send + 'static {
     /// The shards that the log has.
     fn shards(&self) -> Vec<ShardId>;
@@ -197,7 +198,8 @@ pub trait Log: Send + 'static {
 
     /// Like [`Log::read`], as a job, if the records are not in memory. Jobs run concurrently with each other and with
     /// the other methods, or are dropped. If a job fails, as it may when its records were deleted meanwhile, `read` is
-    /// called.
+    /// called. That call should return what the job has found, or [`ErrorKind::WouldBlock`] to have a new job started,
+    /// since all shards would wait for the bad block again.
     fn start_read(&mut self, _shard: ShardId, _offset: u64, _bytes: usize) -> Option<ReadJob> {
         None
     }
@@ -240,6 +242,20 @@ pub trait Log: Send + 'static {
         Err(ErrorKind::Unsupported.into())
     }
 
+    /// Like [`Log::repair`], as a job that runs like those of [`Log::start_read`]. With `None`, `repair` is called.
+    fn start_repair(
+        &mut self,
+        _shard: ShardId,
+        _offset: u64,
+        _records: &[Record],
+    ) -> Option<SyncJob> {
+        None
+    }
+
+    /// Notifies the log that a job of [`Log::start_repair`] or [`Log::start_scrub`] may have ended, so that it can
+    /// bring its [corrupt ranges](Log::damaged_ranges) up to date.
+    fn finish_jobs(&mut self) {}
+
     /// May delete the first records of a shard, as far as they have expired. Called every second if its group has a
     /// retention. To match the leader's first offset, it is also called with an `oldest_ms` in the far future.
     fn expire(&mut self, _shard: ShardId, _retention: Retention) -> io::Result<()> {
@@ -266,9 +282,9 @@ pub trait Log: Send + 'static {
         false
     }
 
-    /// The table of producers of a shard that has had a batch since its last `reset`. Pass every append, repair and
-    /// truncation to the table, and store it so that it outlasts restarts and expired records. This method is called
-    /// often, so serve it from memory.
+    /// The table of producers of a shard that has had a batch since its last `reset`. Pass every append, repair,
+    /// commit and truncation to the table, and store it so that it outlasts restarts and expired records. This method
+    /// is called often, so serve it from memory.
     fn producers(&self, _shard: ShardId) -> Option<Arc<ProducerTable>> {
         None
     }

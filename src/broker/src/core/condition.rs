@@ -5,8 +5,10 @@
 use input::detail::{self, Detail};
 use placement_client::cluster::ShardState;
 
-use crate::cause::{Corruption, LacksBatches, LogFault, MachineFault, Unavailable};
+use crate::cause::{Corruption, HiddenData, LacksBatches, LogFault, MachineFault, Unavailable};
 use crate::clock::Skew;
+
+const READ_STUCK: &str = "a read from its disk hangs";
 
 /// What a broker reports of one replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,6 +17,8 @@ pub(crate) enum Condition {
     Failing(Fault),
     /// The replica is a learner that receives records.
     Copying,
+    /// The state machine has yet to catch up with the log, so the center prefers other replicas as the leader.
+    Rebuilding,
     /// The replica leads and has yet to read its whole log, so the center keeps the shard's surplus replicas.
     Verifying,
     /// The replica works, but an administrator should act.
@@ -33,6 +37,11 @@ pub(crate) enum Fault {
     Machine(MachineFault),
     #[error("no follower reaches this broker")]
     Isolated,
+    #[error("{READ_STUCK}")]
+    ReadStuck,
+    /// Another leader would refuse the group too.
+    #[error("{0}")]
+    GroupLost(HiddenData),
 }
 
 /// A fault that stops no shard, or that a failover would not cure.
@@ -48,6 +57,7 @@ pub(crate) enum Warning {
     },
     Overloaded,
     SlowSyncs,
+    ReadStuck,
     /// A restore of the center has brought back an older retention, which would delete more than the one in effect.
     OutdatedRetention {
         group: String,
@@ -67,7 +77,7 @@ impl Condition {
     pub(crate) fn state(&self) -> ShardState {
         match self {
             Condition::Failing(_) => ShardState::Failing,
-            Condition::Copying => ShardState::Starting,
+            Condition::Copying | Condition::Rebuilding => ShardState::Starting,
             Condition::Verifying | Condition::Warning(_) | Condition::Ready => ShardState::Ready,
         }
     }
@@ -77,6 +87,7 @@ impl Condition {
         match self {
             Condition::Failing(fault) => fault.to_string(),
             Condition::Copying => "copying".to_owned(),
+            Condition::Rebuilding => "rebuilding its state".to_owned(),
             Condition::Verifying => Detail::Verifying.to_string(),
             Condition::Warning(warning) => {
                 let finding = warning.finding();
@@ -101,6 +112,7 @@ impl Warning {
             Warning::Overloaded => {
                 "it refuses appends, because its replicas cannot store them fast enough".to_owned()
             }
+            Warning::ReadStuck => READ_STUCK.to_owned(),
             Warning::SlowSyncs => "its syncs are slow, at more than a second each".to_owned(),
             Warning::OutdatedRetention {
                 group,
@@ -136,7 +148,7 @@ impl Warning {
             }
             Warning::SlowFollower { .. } => "check that broker's disk and network",
             Warning::Overloaded => "slow the producers, or add brokers or faster disks",
-            Warning::SlowSyncs => "check its disk",
+            Warning::SlowSyncs | Warning::ReadStuck => "check its disk",
             Warning::OutdatedRetention { .. } => {
                 "change or remove that value with `placement-ctl group settings`"
             }

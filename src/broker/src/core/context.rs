@@ -16,6 +16,7 @@ use super::node::reads::BackgroundReads;
 use super::node::syncs::Syncs;
 use super::node::totals::Totals;
 use crate::Log;
+use crate::producer_table::UnknownProducers;
 
 /// The state that exists once for a broker. Every call of a replica borrows it, and it refers to no replica.
 pub(crate) struct Context {
@@ -28,6 +29,7 @@ pub(crate) struct Context {
     /// The lag limit: a follower that is behind for longer leaves the ISR.
     pub(crate) lag_ms: u64,
     pub(crate) lag_policy: LagPolicy,
+    pub(crate) unknown_producers: UnknownProducers,
     /// All brokers of the last layout, this one included. Empty before the first layout.
     pub(crate) peers: BTreeMap<u32, Peer>,
     /// The last number given to a position or to the ticket of an append.
@@ -68,6 +70,7 @@ pub(crate) struct Peer {
     pub(crate) epoch: u64,
     pub(crate) is_live: bool,
     pub(crate) is_stopping: bool,
+    pub(crate) is_removed: bool,
 }
 
 impl Peer {
@@ -76,6 +79,7 @@ impl Peer {
             epoch: node.epoch,
             is_live: matches!(node.state(), NodeState::Serving | NodeState::Draining),
             is_stopping: node.stopping,
+            is_removed: node.state() == NodeState::Removed,
         }
     }
 }
@@ -88,6 +92,7 @@ impl Context {
             now_ms: 0,
             lag_ms,
             lag_policy: LagPolicy::Fixed,
+            unknown_producers: UnknownProducers::default(),
             peers: BTreeMap::new(),
             sequence: 0,
             revision: 0,

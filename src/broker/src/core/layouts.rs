@@ -28,6 +28,7 @@ impl Core {
     /// only the `changed` shards, or else all.
     pub(crate) fn apply_excerpt(&mut self, layout: &Layout, changed: Option<&[ShardId]>) {
         self.settings_warning = self.settings.update(layout);
+        self.has_new_groups |= layout.revision > 0 && self.settings.known_groups.update(layout);
         let context = &mut self.context;
         let peers = layout.nodes.values().map(|node| (node.id, Peer::of(node)));
         context.peers = peers.collect();

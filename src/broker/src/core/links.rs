@@ -44,12 +44,19 @@ impl Core {
         let mut bytes = 0;
         while bytes < PATCH_BYTES
             && lane == Lane::Main
+            && let Some(patch) = context.outboxes.pop_supplied(link)
+        {
+            bytes += entry_bytes(&patch.records);
+            envelope.patches.push(patch);
+        }
+        while bytes < PATCH_BYTES
+            && lane == Lane::Main
             && let Some((key, task)) = context.outboxes.pop_patch(link)
         {
             let Some(replica) = self.replicas.get_mut(&key) else {
                 continue;
             };
-            for patch in replica.build_patches(task, context) {
+            for patch in replica.build_patches(link, task, context) {
                 bytes += entry_bytes(&patch.records);
                 envelope.patches.push(patch);
             }

@@ -2,11 +2,12 @@
 
 use super::Core;
 use super::key::key;
+use super::leader::{Chance, ChunkOutcome};
 use super::node::reads::Fetched;
 use super::replica::{Feed, Replica};
-use super::requests::serving;
+use super::requests::{leading, serving};
 use crate::cause::MachineFault;
-use crate::state_machine::Cursor;
+use crate::state_machine::{Cursor, NewChunk, Phase};
 use crate::{Error, ShardId};
 
 impl Core {
@@ -28,6 +29,41 @@ impl Core {
         let leading = serving(&mut self.replicas, &mut self.context, id, has_lease)?;
         leading.check_machine()?;
         Ok(leading.committed_offsets()?.end)
+    }
+
+    /// Whether a replica cannot read some of its records.
+    pub(crate) fn is_corrupt(&self, id: ShardId) -> bool {
+        self.replicas
+            .get(&key(id))
+            .is_some_and(|replica| replica.log.is_corrupt())
+    }
+
+    /// Whether the applier of a replica, which is at `cursor`, can begin a snapshot.
+    pub(crate) fn snapshot_chance(&mut self, id: ShardId, cursor: Cursor) -> Chance {
+        match leading(&mut self.replicas, &mut self.context, id) {
+            None => Chance::NotLeader,
+            Some(_) if cursor.phase != Phase::Applying => Chance::Later,
+            Some(leading) => leading.snapshot_chance(cursor, &self.settings),
+        }
+    }
+
+    /// Begins a snapshot if this broker leads the shard, and returns the leader epoch for [`Core::append_chunk`].
+    pub(crate) fn begin_snapshot(&mut self, id: ShardId) -> Option<u64> {
+        Some(leading(&mut self.replicas, &mut self.context, id)?.begin_snapshot())
+    }
+
+    /// Appends the next chunk of the snapshot that began in `epoch`, with the Unix time `time_ms`.
+    pub(crate) fn append_chunk(
+        &mut self,
+        id: ShardId,
+        chunk: &NewChunk,
+        epoch: u64,
+        time_ms: u64,
+    ) -> ChunkOutcome {
+        let leading = leading(&mut self.replicas, &mut self.context, id);
+        leading.map_or(ChunkOutcome::Abandon, |mut leading| {
+            leading.append_chunk(chunk, epoch, time_ms, &self.settings)
+        })
     }
 
     /// Takes an applier's progress, and returns its next step. See [`Replica::feed`].

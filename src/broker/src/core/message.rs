@@ -9,7 +9,9 @@ use crate::{Error, Record, ShardId};
 
 /// The version of this protocol. Release 0.5.0 has level 0. From level 1 on, a follower stays with its leader during a
 /// handover.
-pub(super) const LEVEL: u32 = 1;
+pub(super) const LEVEL: u32 = HELD_CHUNKS_LEVEL;
+/// From this level on, a leader commits no held chunk of a snapshot alone, and removes those at the end of its log.
+pub(super) const HELD_CHUNKS_LEVEL: u32 = 2;
 /// A message is full at this size, so that a copy delays the records behind it only briefly.
 pub(super) const MESSAGE_BYTES: u64 = 512 << 10;
 /// The part of a message that patches may take.

@@ -60,6 +60,7 @@ use std::ops::RangeInclusive;
 use placement_client::cluster::IsrMember;
 
 pub use event::{Batch, Event};
+pub(crate) use leader::{Chance, ChunkOutcome};
 pub(crate) use message::Envelope;
 pub use message::Message;
 pub(crate) use metrics::Snapshot;
@@ -74,12 +75,14 @@ pub use report::{Report, Verdict};
 pub use status::Status;
 
 use crate::Log;
+use crate::producer_table::UnknownProducers;
 use condition::Warning;
 use context::{Context, LagPolicy};
 use key::{Key, key};
 use leader::VERIFY_BYTES;
 use replica::Replica;
 use scrubber::Scrubber;
+use shard::log::staged_for;
 use timing::SCAN_MS;
 
 /// The replicas of one registration of a broker.
@@ -93,6 +96,8 @@ pub struct Core {
     probe_error: Option<String>,
     /// The settings that the runtime stores, and restores after a restart.
     pub(crate) settings: Settings,
+    /// Whether the known groups have changed since the runtime last cleared this.
+    pub(crate) has_new_groups: bool,
     /// Set while a value in the center's settings is ignored.
     settings_warning: Option<Warning>,
     /// The [leaders](Core::leaders) when the last layout was applied.
@@ -104,10 +109,16 @@ impl Core {
     pub fn new(me: IsrMember, log: Box<dyn Log>, lag_ms: u64) -> Core {
         let stored = log.shards();
         let mut context = Context::new(me, log, lag_ms);
-        let replicas = stored
-            .into_iter()
-            .map(|id| (key(id), Replica::open(id, &mut context)))
-            .collect();
+        let mut replicas = BTreeMap::new();
+        for id in stored {
+            let own = staged_for(id).unwrap_or(id);
+            let replica = replicas
+                .entry(key(own))
+                .or_insert_with(|| Replica::open(own, &mut context));
+            if own != id {
+                replica.log.resume_staged(&mut context);
+            }
+        }
         Core {
             replicas,
             context,
@@ -115,6 +126,7 @@ impl Core {
             scanned_ms: 0,
             probe_error: None,
             settings: Settings::default(),
+            has_new_groups: false,
             settings_warning: None,
             followed: BTreeSet::new(),
         }
@@ -123,6 +135,11 @@ impl Core {
     /// Makes the lag limit [adaptive](LagPolicy::Adaptive), because the builder has not chosen it.
     pub(crate) fn adapt_lag(&mut self) {
         self.context.lag_policy = LagPolicy::Adaptive;
+    }
+
+    /// Like [`Options::accept_unknown_producers`](crate::Options::accept_unknown_producers).
+    pub fn accept_unknown_producers(&mut self) {
+        self.context.unknown_producers = UnknownProducers::Accept;
     }
 
     /// Passes in this machine's wall clock, and the center's once that is known. The core then compares them with each

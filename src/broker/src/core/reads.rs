@@ -23,11 +23,39 @@ impl Core {
         std::mem::take(&mut self.context.reads.queued)
     }
 
+    /// Sets the shards with a job that hangs, whose replicas are then reported.
+    pub(crate) fn set_stuck_reads(&mut self, shards: impl IntoIterator<Item = ShardId>) {
+        self.context.reads.stuck = shards.into_iter().map(key).collect();
+    }
+
+    /// Whether the leader epoch of a client's read has ended, so that the read has to be started again.
+    pub(crate) fn is_outdated(&self, fetched: &Fetched) -> bool {
+        let replica = self.replicas.get(&key(fetched.shard));
+        replica.is_some_and(|replica| replica.assignment.shard.leader_epoch != fetched.leader_epoch)
+    }
+
     /// Takes the result of a read from [`Core::take_reads`].
     pub(crate) fn finish_read(&mut self, fetched: Fetched) {
         let context = &mut self.context;
+        context.storage.finish_jobs();
+        let (id, offset) = (fetched.shard, fetched.offset);
         match fetched.reader {
             Reader::Client => {}
+            Reader::Supplier { link, end } => {
+                let replica = self.replicas.get_mut(&key(id));
+                let patch = replica.and_then(|replica| replica.supply(fetched, end, context));
+                context.outboxes.finish_supply(link, id, offset, patch);
+            }
+            Reader::Repairer => {
+                if let Some(replica) = self.replicas.get_mut(&key(id)) {
+                    replica.finish_patch(fetched.content.map(drop), context);
+                }
+            }
+            Reader::Installer(_) => {
+                if let Some(replica) = self.replicas.get_mut(&key(id)) {
+                    replica.install(Some(fetched), context);
+                }
+            }
             Reader::Follower(node) => context.outboxes.finish_fetch(node, fetched),
             Reader::Verifier => {
                 if let Some(replica) = self.replicas.get_mut(&key(fetched.shard))

@@ -14,6 +14,15 @@ use super::payload::Payload;
 use super::replica::Replica;
 use crate::{Error, NewBatch, ShardId, StoredBatch};
 
+/// The leader of a shard, if it is on this broker.
+pub(super) fn leading<'a>(
+    replicas: &'a mut BTreeMap<Key, Replica>,
+    context: &'a mut Context,
+    id: ShardId,
+) -> Option<Leading<'a>> {
+    replicas.get_mut(&key(id))?.leading(context)
+}
+
 /// The leader of a shard, if it is on this broker and takes clients' requests.
 pub(super) fn serving<'a>(
     replicas: &'a mut BTreeMap<Key, Replica>,
@@ -21,9 +30,7 @@ pub(super) fn serving<'a>(
     id: ShardId,
     has_lease: bool,
 ) -> Result<Leading<'a>, Error> {
-    let replica = replicas.get_mut(&key(id));
-    let leading = replica.and_then(|replica| replica.leading(context));
-    let leading = leading.ok_or(Error::NotLeader(None))?;
+    let leading = leading(replicas, context, id).ok_or(Error::NotLeader(None))?;
     leading.check_serves(has_lease)?;
     Ok(leading)
 }

@@ -1,13 +1,15 @@
 //! What a broker reports to the center periodically: the states, ends and load of its replicas.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use input::detail::{Detail, LostGroup};
 use placement_client::broker::{CopyProgress, ShardOffsets};
-use placement_client::cluster::{Resources, ShardLogEnd, ShardStatus};
+use placement_client::cluster::{Resources, ShardLogEnd, ShardState, ShardStatus};
 
 use super::Core;
-use super::condition::Warning;
+use super::condition::{Condition, Fault, Warning};
 use super::key::key;
 use super::replica::Replica;
 use crate::ShardId;
@@ -43,12 +45,22 @@ impl Core {
         let is_isolated = context.contacts.is_isolated();
         let mut broker_warning = self.broker_warning().or(skew.map(Warning::WrongClock));
         let mut status = Status::default();
+        let lost = self.lost_groups();
         for replica in self
             .replicas
             .values()
             .filter(|replica| replica.is_assigned())
         {
-            let Some(condition) = replica.condition(&mut broker_warning, is_isolated, context)
+            let group = replica.log.id().group;
+            let hidden = replica.leader().and_then(|_| {
+                self.settings
+                    .known_groups
+                    .hidden_by(group, replica.has_machine(), &lost)
+            });
+            let needs_administrator = hidden.is_some();
+            let condition = hidden.map(|hidden| Condition::Failing(Fault::GroupLost(hidden)));
+            let Some(condition) =
+                condition.or_else(|| replica.condition(&mut broker_warning, is_isolated, context))
             else {
                 continue;
             };
@@ -59,12 +71,52 @@ impl Core {
                 leader_epoch: replica.assignment.shard.leader_epoch,
                 state: condition.state().into(),
                 detail: condition.detail(),
+                needs_administrator,
                 // A handover that has just begun counts as 1 ms, because 0 means that there is none.
                 stopping_ms: resigning.map_or(0, |handover| 1 + context.now_ms - handover.since_ms),
                 ..ShardStatus::default()
             });
         }
+        status.shards.extend(lost.iter().map(|lost| ShardStatus {
+            shard: Some(ShardId {
+                group: lost.id,
+                number: lost.shards - 1,
+            }),
+            state: ShardState::Ready.into(),
+            detail: Detail::Lost(&lost.name).to_string(),
+            ..ShardStatus::default()
+        }));
         status
+    }
+
+    /// The groups that a restore of the center may have lost: those that this broker has known, and those of which it
+    /// only has records.
+    pub(crate) fn lost_groups(&self) -> Vec<LostGroup> {
+        if self.context.revision == 0 {
+            return Vec::new();
+        }
+        let known = &self.settings.known_groups;
+        let mut lost = BTreeMap::from_iter(known.lost().map(|group| (group.id, group)));
+        let strays = self
+            .replicas
+            .iter()
+            .filter(|(_, replica)| !replica.is_assigned() && replica.log.end() > 0);
+        for (&(id, number), _) in strays.filter(|((id, _), _)| known.may_be_lost(*id)) {
+            let group = lost.entry(id).or_insert(LostGroup {
+                id,
+                name: String::new(),
+                shards: 0,
+            });
+            group.shards = group.shards.max(number + 1);
+        }
+
+        lost.into_values().collect()
+    }
+
+    /// Stops counting a group as lost, because the center has deleted it.
+    pub(crate) fn forget_group(&mut self, id: u32) {
+        self.settings.known_groups.forget(id);
+        self.has_new_groups = true;
     }
 
     /// The most urgent warning about the whole broker.

@@ -14,11 +14,13 @@
 //! open.
 
 mod checkpoint;
+mod damage;
 mod gaps;
 mod recovery;
 mod sectors;
 mod segment;
 mod shard;
+mod space;
 #[cfg(test)]
 mod tests;
 mod wal;
@@ -36,8 +38,10 @@ use tokio::time::Instant;
 use crate::storage::bytes_of;
 use crate::{Directory, Extent, Log, ProducerTable, ReadJob, Record, Retention, ShardId, SyncJob};
 use checkpoint::{Checkpoint, Running};
+use damage::Findings;
 use segment::{Cache, Mark, Reader, Segment};
 use shard::ShardLog;
+use space::{Gauge, Space};
 use wal::{Change, Wal};
 
 const SUBDIRECTORY: &str = "logs";
@@ -67,6 +71,8 @@ pub struct FileLog {
     /// The shards whose commit offset has changed since the last sync began.
     unstored_commits: HashSet<ShardId>,
     reader: Reader,
+    findings: Findings,
+    space: Gauge,
     checkpoint: Option<Running>,
     /// When the records of the last checkpoint leave the memory.
     release: Option<Instant>,
@@ -98,6 +104,8 @@ impl FileLog {
 
     fn new(path: PathBuf, shards: Shards, wal: Wal, last_segment: u64) -> FileLog {
         FileLog {
+            space: Gauge::new(&path),
+            findings: Findings::default(),
             path,
             shards,
             wal,
@@ -141,22 +149,19 @@ impl FileLog {
         }
     }
 
-    fn read_job(
+    /// The job for a read at `offset`, unless that record is in memory.
+    fn start_job(
         &mut self,
         shard: ShardId,
         offset: u64,
         bytes: usize,
         cache: Cache,
     ) -> Option<ReadJob> {
-        let log = holding(&mut self.shards, shard, offset)
+        holding(&mut self.shards, shard, offset)
             .ok()
             .filter(|log| offset < log.memory_start())?;
-        let segment = log.segment_of(offset).ok()?;
-        let path = segment.path(&self.path, shard);
-        let reader = self.reader.clone();
-        Some(Box::new(move || {
-            reader.read(&path, &segment, offset, bytes as u64, cache)
-        }))
+        self.take_findings();
+        self.read_job(shard, offset, bytes, cache).ok()
     }
 
     fn plan_checkpoint(&mut self) -> Checkpoint {
@@ -229,8 +234,10 @@ impl FileLog {
             return Err(io::Error::other(cause.clone()));
         }
         if bytes >= self.unchecked_bytes {
-            let disk = rustix::fs::statvfs(&self.path)?;
-            let free = disk.f_bavail * disk.f_frsize;
+            let Space {
+                free_bytes,
+                block_bytes,
+            } = self.space.read()?;
             let wanted = if bytes == 0 {
                 self.refused_bytes
             } else {
@@ -244,8 +251,8 @@ impl FileLog {
                     .map_or(0, |_| self.checkpoint_size());
             // Each record is written twice, and each shard may need another block.
             let needed =
-                RESERVED_BYTES + unwritten + 2 * wanted + self.shards.len() as u64 * disk.f_frsize;
-            if free < needed {
+                RESERVED_BYTES + unwritten + 2 * wanted + self.shards.len() as u64 * block_bytes;
+            if free_bytes < needed {
                 self.unchecked_bytes = 0;
                 self.refused_bytes = wanted;
                 return Err(io::Error::new(
@@ -256,6 +263,7 @@ impl FileLog {
             self.unchecked_bytes = bytes + SPACE_CHECK_BYTES;
         }
         self.unchecked_bytes -= bytes;
+        self.space.use_bytes(2 * bytes);
         Ok(())
     }
 }
@@ -299,33 +307,16 @@ impl Log for FileLog {
         if offset >= log.memory_start() {
             return Ok(log.read_memory(offset, bytes as u64));
         }
-        let segment = log.segment_of(offset)?;
-        let path = segment.path(&self.path, shard);
-        let result = self
-            .reader
-            .read(&path, &segment, offset, bytes as u64, Cache::Use);
-        if result
-            .as_ref()
-            .is_err_and(|error| error.kind() == ErrorKind::InvalidData)
-            && !log.corrupt_offsets().any(|range| range.contains(&offset))
-        {
-            self.reader.forget(segment.number);
-            log.examine(&self.path, segment.start, 0)?;
-            let segment = log.segment_of(offset)?;
-            // Read again, because the error may have been transient.
-            return self
-                .reader
-                .read(&path, &segment, offset, bytes as u64, Cache::Use);
-        }
-        result
+        self.take_findings();
+        self.read_segment(shard, offset, bytes)
     }
 
     fn start_read(&mut self, shard: ShardId, offset: u64, bytes: usize) -> Option<ReadJob> {
-        self.read_job(shard, offset, bytes, Cache::Use)
+        self.start_job(shard, offset, bytes, Cache::Use)
     }
 
     fn start_scrub(&mut self, shard: ShardId, offset: u64, bytes: usize) -> Option<ReadJob> {
-        self.read_job(shard, offset, bytes, Cache::Bypass)
+        self.start_job(shard, offset, bytes, Cache::Bypass)
     }
 
     fn damaged_ranges(&self, shard: ShardId) -> Vec<Range<u64>> {
@@ -336,15 +327,17 @@ impl Log for FileLog {
     }
 
     fn repair(&mut self, shard: ShardId, offset: u64, records: &[Record]) -> io::Result<()> {
-        let before = self.producers(shard);
-        holding(&mut self.shards, shard, offset)?.repair(&self.path, offset, records)?;
-        if let Some(changed) = self
-            .producers(shard)
-            .filter(|after| Some(after) != before.as_ref())
-        {
-            self.change(shard, Change::Producers(changed));
-        }
-        Ok(())
+        let result = self.repair_job(shard, offset, records)?();
+        self.take_findings();
+        result
+    }
+
+    fn start_repair(&mut self, shard: ShardId, offset: u64, records: &[Record]) -> Option<SyncJob> {
+        self.repair_job(shard, offset, records).ok()
+    }
+
+    fn finish_jobs(&mut self) {
+        self.take_findings();
     }
 
     fn commit(&mut self, shard: ShardId, end: u64) {
@@ -353,7 +346,7 @@ impl Log for FileLog {
             .get_mut(&shard)
             .filter(|log| log.committed < end)
         {
-            log.committed = end.min(log.end);
+            log.commit(end.min(log.end));
             self.unstored_commits.insert(shard);
         }
     }

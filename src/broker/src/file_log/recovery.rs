@@ -150,9 +150,7 @@ impl Recovery {
             apply(&mut self.shards, id, change);
         }
         for (id, end) in batch.commits {
-            self.shards
-                .entry(id)
-                .and_modify(|shard| shard.committed = end);
+            self.shards.entry(id).and_modify(|shard| shard.commit(end));
         }
     }
 

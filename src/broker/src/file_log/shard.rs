@@ -1,7 +1,6 @@
 //! One shard of the file log in memory: its segments, its epochs and its newest records.
 
 use std::collections::VecDeque;
-use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -9,9 +8,9 @@ use std::sync::Arc;
 
 use bytes::Buf;
 
-use super::recovery::CORRUPT_EXTENSION;
-use super::segment::{Chunk, CorruptRange, Reader, Segment, find_corrupt_ranges, header};
-use crate::storage::{corrupt, sync_path};
+use super::damage::{Examined, examine};
+use super::segment::{Chunk, CorruptRange, Reader, Segment, header};
+use crate::storage::{corrupt, numbered};
 use crate::{Extent, ProducerTable, Record, Retention, ShardId};
 
 const SEGMENT_BYTES: u64 = 16 << 20;
@@ -65,6 +64,8 @@ pub(super) struct ShardLog {
     pub(super) committed: u64,
     /// The ranges that are known to be unreadable, in the order of their offsets.
     corrupt_ranges: Vec<CorruptRange>,
+    /// How many repairs have ended.
+    pub(super) repairs: u64,
 }
 
 impl ShardLog {
@@ -78,6 +79,7 @@ impl ShardLog {
             producers: producers.transpose()?.map(Arc::new),
             ..ShardLog::empty(stored.id, stored.start)
         };
+        log.commit(log.committed);
         log.recount();
         Ok(log)
     }
@@ -163,6 +165,17 @@ impl ShardLog {
         }
     }
 
+    pub(super) fn commit(&mut self, end: u64) {
+        self.committed = end;
+        if let Some(table) = self
+            .producers
+            .as_mut()
+            .filter(|table| table.awaits_commit(end))
+        {
+            Arc::make_mut(table).commit(end);
+        }
+    }
+
     fn recount(&mut self) {
         let segments = self.segments.iter().map(|segment| segment.bytes);
         self.bytes = segments
@@ -197,43 +210,39 @@ impl ShardLog {
         for segment in self.segments.clone() {
             let metadata = segment.path(directory, self.id).metadata();
             if !metadata.is_ok_and(|file| file.len() >= segment.bytes) {
-                self.examine(directory, segment.start, 0)?;
+                let stored = self.segment_of(segment.start)?;
+                let examined =
+                    examine(&segment.path(directory, self.id), &stored, segment.start, 0)?;
+                self.set_corrupt_ranges(segment.number, examined);
             }
         }
         Ok(())
     }
 
-    /// Finds the corrupt ranges anew, from the record at `offset` and `position` to the end of its segment.
-    pub(super) fn examine(
-        &mut self,
-        directory: &Path,
-        offset: u64,
-        position: u64,
-    ) -> io::Result<()> {
-        let segment = self.segment_of(offset)?;
-        let offsets = offset..segment.end;
-        let path = segment.path(directory, self.id);
-        // Move another segment's file away. Its later records would pass for intact once the first was repaired.
-        if File::open(&path).is_ok_and(|file| segment.is_foreign(&file, &path)) {
-            fs::rename(&path, path.with_extension(CORRUPT_EXTENSION))?;
-        }
-        let (found, intact_bytes) = find_corrupt_ranges(&path, offsets.clone(), position)?;
-        // The size of a segment that stands for lost batches shows only as it is repaired.
-        if let Some(listed) = self
+    /// Replaces the corrupt ranges among some offsets of the segment with this `number`.
+    pub(super) fn set_corrupt_ranges(&mut self, number: u64, examined: Examined) {
+        let Some(listed) = self
             .segments
             .iter_mut()
-            .find(|listed| listed.number == segment.number)
-        {
-            listed.bytes = listed.bytes.max(intact_bytes);
-        }
+            .find(|listed| listed.number == number)
+        else {
+            return;
+        };
+        // The size of a segment that stands for lost batches shows only as it is repaired.
+        listed.bytes = listed.bytes.max(examined.intact_bytes);
+        // The segment may have been truncated since, and another one may have its offsets.
+        let end = listed.end.min(examined.offsets.end);
         self.recount();
         self.corrupt_ranges
-            .retain(|range| !offsets.contains(&range.offsets.start));
-        self.corrupt_ranges.extend(found);
+            .retain(|range| !(examined.offsets.start..end).contains(&range.offsets.start));
+        self.corrupt_ranges
+            .extend(examined.ranges.into_iter().map(|range| CorruptRange {
+                offsets: range.offsets.start..range.offsets.end.min(end),
+                ..range
+            }));
         self.corrupt_ranges.sort_by_key(|range| range.offsets.start);
         self.clip_corrupt_ranges();
         self.close_segment();
-        Ok(())
     }
 
     /// Drops the parts of corrupt ranges whose records were truncated or have expired.
@@ -251,50 +260,42 @@ impl ShardLog {
         }
     }
 
-    /// Overwrites the corrupt range that begins at `offset` with `records`. Only the bytes that belong there are
-    /// written, so a crash during the repair corrupts nothing more.
-    pub(super) fn repair(
+    /// The position in its segment of the corrupt range that begins at `offset`.
+    pub(super) fn corrupt_position(&self, offset: u64) -> Option<u64> {
+        Some(
+            self.corrupt_ranges
+                .iter()
+                .find(|range| range.offsets.start == offset)?
+                .position,
+        )
+    }
+
+    /// Takes the `records` that a repair has written from `offset` on to the segment with this `number`. Returns the
+    /// table of producers if that has changed.
+    pub(super) fn note_repair(
         &mut self,
-        directory: &Path,
+        number: u64,
         offset: u64,
         records: &[Record],
-    ) -> io::Result<()> {
-        let CorruptRange { position, .. } = *self
-            .corrupt_ranges
-            .iter()
-            .find(|range| range.offsets.start == offset)
-            .ok_or_else(|| corrupt("the damage begins in records that have expired"))?;
-        let chunk = Chunk {
-            shard: self.id,
-            segment: Segment {
-                end: offset,
-                bytes: position,
-                ..self.segment_of(offset)?
-            },
-            records: records.to_vec(),
-        };
-        chunk.write(directory)?.sync_data()?;
-        sync_path(directory)?;
-        self.examine(directory, offset, position)?;
-        if self.corrupt_offsets().any(|range| range.contains(&offset)) {
-            return Err(corrupt("the rewritten records are unreadable too"));
-        }
+    ) -> Option<Arc<ProducerTable>> {
+        self.repairs += 1;
         // A segment without a first checksum may stand for lost batches of the write-ahead log, whose records are seen
         // here for the first time.
         let index = self
             .segments
-            .partition_point(|segment| segment.end <= offset);
-        for record in records
             .iter()
-            .filter(|_| chunk.segment.first_checksum.is_none())
-        {
+            .position(|listed| listed.number == number && listed.first_checksum.is_none())?;
+        let (before, end) = (self.producers.clone(), self.segments[index].end);
+        for (_, record) in numbered(offset, records).take_while(|(offsets, _)| offsets.end <= end) {
             self.segments[index].note_times(record);
             self.note_producer(record);
             if let Some(table) = self.producers.as_mut().map(Arc::make_mut) {
                 table.missing = table.missing.saturating_sub(record.span());
             }
         }
-        Ok(())
+        self.producers
+            .clone()
+            .filter(|after| Some(after) != before.as_ref())
     }
 
     pub(super) fn read_memory(&self, offset: u64, mut bytes: u64) -> Vec<Record> {

@@ -1,5 +1,6 @@
 //! The client's side of an append, over the builder's own protocol.
 
+mod queue;
 mod sender;
 pub(crate) mod window;
 
@@ -12,13 +13,13 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use placement_client::cluster::Leaders;
 use placement_client::cluster::{KeyRange, key_hash};
-use tokio::sync::watch;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::cause::Unknown;
 use crate::{Error, Sequence};
+use queue::Queue;
 use sender::Sender;
 
 /// The capacity of one shard's queue, and the most records in one batch, for a producer without sequences.
@@ -83,10 +84,6 @@ struct Queues {
     ranges: Vec<(KeyRange, watch::Receiver<()>)>,
     tasks: JoinSet<()>,
 }
-
-/// The queue of one shard. The channel alone would let a record overtake one that has waited for room, which the fair
-/// mutex prevents.
-type Queue = Arc<tokio::sync::Mutex<mpsc::Sender<Queued>>>;
 
 /// A record that waits for its result.
 struct Queued {
@@ -198,9 +195,7 @@ impl Producer {
             deadline: Instant::now() + self.route.time,
             reply,
         };
-        // Tokio's budget could otherwise let a later record overtake this one.
-        let _ =
-            tokio::task::unconstrained(async move { queue.lock().await.send(queued).await }).await;
+        let _overflow = queue.push(queued)?;
         result
             .await
             .map_err(|_| Unknown::DeliveryPanicked.error())?
@@ -233,7 +228,7 @@ impl Producer {
         }
         let (running, task) = watch::channel(());
         ranges.extend(range.zip(Some(task)));
-        let (sender, receiver) = mpsc::channel(match self.route.guarantee {
+        let (queue, receiver) = queue::with_capacity(match self.route.guarantee {
             Guarantee::AtMostOnce => RECORDS_MAX,
             Guarantee::ExactlyOnce => BATCHED_RECORDS_MAX,
         });
@@ -245,7 +240,7 @@ impl Producer {
             serving.await;
             drop(running);
         });
-        let queue: Queue = Arc::new(sender.into());
+
         by_shard.insert(shard, (range, queue.clone()));
         Ok(queue)
     }

@@ -6,9 +6,9 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesOrdered;
 use placement_client::cluster::KeyRanges;
-use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::queue::Receiver;
 use super::window::{RetryDecision, Sent, Window};
 use super::{Delivery, Guarantee, Queued, Route, Written};
 use crate::cause::{Unavailable, Unknown};
@@ -34,7 +34,7 @@ pub(super) struct Sender {
     route: Route,
     /// The number of the shard for which the queue was created.
     own: u32,
-    queue: mpsc::Receiver<Queued>,
+    queue: Receiver,
     /// The records that have left the queue, and are in no batch in flight.
     waiting: VecDeque<Queued>,
     backoff: Duration,
@@ -62,7 +62,7 @@ fn shard_of(queued: &Queued, ranges: &KeyRanges, own: u32) -> u32 {
 }
 
 impl Sender {
-    pub(super) fn new(route: Route, own: u32, queue: mpsc::Receiver<Queued>) -> Sender {
+    pub(super) fn new(route: Route, own: u32, queue: Receiver) -> Sender {
         Sender {
             route,
             own,
@@ -93,13 +93,11 @@ impl Sender {
 
     /// Moves records from the queue to `waiting`, and returns whether the queue is still open. Cancel-safe.
     async fn receive(&mut self) -> bool {
-        let mut received = Vec::new();
-        let count = self
-            .queue
-            .recv_many(&mut received, self.queue.max_capacity())
-            .await;
-        self.waiting.extend(received);
-        count > 0
+        self.queue
+            .receive()
+            .await
+            .map(|received| self.waiting.extend(received))
+            .is_some()
     }
 
     fn is_open(&self, shard: u32) -> bool {
@@ -133,7 +131,7 @@ impl Sender {
                 (bytes <= BATCH_BYTES_MAX || *index == 0)
                     && shard_of(queued, &ranges, self.own) == shard
             });
-        let count = fitting.take(self.queue.max_capacity()).count();
+        let count = fitting.take(self.queue.capacity).count();
         self.waiting.drain(..count).collect()
     }
 

@@ -21,8 +21,8 @@ type OnCommit = Box<dyn FnOnce(&mut State, Appended) + Send>;
 
 /// Where the result of an append goes.
 pub(super) struct Reply {
-    pub(super) sender: oneshot::Sender<Result<Appended, Error>>,
-    pub(super) on_commit: Option<OnCommit>,
+    sender: oneshot::Sender<Result<Appended, Error>>,
+    on_commit: Option<OnCommit>,
 }
 
 /// An append that has entered the driver's queue, or was rejected before that.
@@ -33,7 +33,7 @@ pub(super) struct Submitted {
 }
 
 impl State {
-    pub(super) fn submit(&mut self, shard: ShardId, payload: Payload, reply: Reply) {
+    fn submit(&mut self, shard: ShardId, payload: Payload, reply: Reply) {
         if self.is_closing {
             return drop(reply.sender.send(Err(Error::NotLeader(None))));
         }
@@ -60,7 +60,7 @@ impl State {
 
 impl Broker {
     /// Queues an append for the driver. Its order among other appends is fixed once this call has returned.
-    pub(super) async fn submit(
+    pub(super) fn submit(
         &self,
         shard: ShardId,
         payload: Payload,
@@ -69,7 +69,7 @@ impl Broker {
         let began = Instant::now();
         let requests = &self.0.requests;
         let bytes = payload.bytes().min(APPEND_BYTES_MAX as u64) as u32;
-        let queueing = async {
+        let queue = || {
             // A full queue rejects the append, because an append that waited here could be overtaken.
             let room = Arc::clone(&requests.queued_bytes)
                 .try_acquire_many_owned(bytes)
@@ -79,12 +79,12 @@ impl Broker {
                 drop(room);
                 state.submit(shard, payload, Reply { sender, on_commit });
             };
-            requests.appends.send(append).await.map(|()| result)
+            requests.appends.try_send(append).map(|()| result)
         };
         Submitted {
             shard,
             began,
-            result: queueing.await,
+            result: queue(),
         }
     }
 
@@ -123,7 +123,7 @@ impl Broker {
     /// * [`Error::OutcomeUnknown`] if a fault or a timeout came between the write and its commit. Some or all of the
     ///   records may be committed, now or later.
     pub async fn append(&self, shard: ShardId, values: Vec<Bytes>) -> Result<u64, Error> {
-        let submitted = self.submit(shard, Payload::Values(values), None).await;
+        let submitted = self.submit(shard, Payload::Values(values), None);
         Ok(self.outcome(submitted).await?.offset)
     }
 
@@ -140,9 +140,7 @@ impl Broker {
     /// Those of [`Broker::append`]. With a sequence, also [`Error::OutOfSequence`] while an earlier batch is missing,
     /// and [`Error::Forgotten`] if the batch or its producer is too old to check.
     pub async fn append_batch(&self, shard: ShardId, batch: NewBatch) -> Result<Appended, Error> {
-        let submitted = self
-            .submit(shard, Payload::Batch(batch.into(), None), None)
-            .await;
+        let submitted = self.submit(shard, Payload::Batch(batch.into(), None), None);
         self.outcome(submitted).await
     }
 
@@ -176,7 +174,7 @@ impl Appender {
         batch: NewBatch,
     ) -> impl Future<Output = Result<Appended, Error>> + Send + use<> {
         let payload = Payload::Batch(batch.into(), Some(self.slot.take()));
-        let submitted = self.broker.submit(self.shard, payload, None).await;
+        let submitted = self.broker.submit(self.shard, payload, None);
         let broker = self.broker.clone();
         async move { broker.outcome(submitted).await }
     }

@@ -1,13 +1,14 @@
 //! The queues through which other threads run functions on the driver's thread.
 
+use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 
 use super::driver::State;
 use crate::Error;
 use crate::cause::Unavailable;
 
-/// The capacity of each queue. A sender waits while its queue is full.
-const CALLS_MAX: usize = 1_024;
+/// The capacity of each queue, which only a log that blocks can fill. Memory is allocated as it is needed.
+const CALLS_MAX: usize = 1 << 18;
 
 pub(super) type Call = Box<dyn FnOnce(&mut State) + Send>;
 
@@ -31,6 +32,21 @@ impl Calls {
         CALLS_MAX - self.0.capacity()
     }
 
+    /// Queues a function for a builder's future. That future may stop being polled, so it must not wait for room: the
+    /// room that is set aside for it would be lost to all others.
+    pub(super) fn try_send(
+        &self,
+        function: impl FnOnce(&mut State) + Send + 'static,
+    ) -> Result<(), Error> {
+        self.0
+            .try_send(Box::new(function))
+            .map_err(|error| match error {
+                TrySendError::Full(_) => Unavailable::Overloaded.error(),
+                TrySendError::Closed(_) => stopped(),
+            })
+    }
+
+    /// Queues a function for a task of the library, and waits while the queue is full.
     pub(super) async fn send(
         &self,
         function: impl FnOnce(&mut State) + Send + 'static,
@@ -38,19 +54,39 @@ impl Calls {
         self.0.send(Box::new(function)).await.map_err(|_| stopped())
     }
 
-    /// Runs `function` on the driver's thread, and returns its result. The function is skipped if the caller has
-    /// dropped this future by then.
+    /// Runs `function` on the driver's thread for a task of the library, and returns its result.
     pub(super) async fn call<T: Send + 'static>(
         &self,
         function: impl FnOnce(&mut State) -> T + Send + 'static,
     ) -> Result<T, Error> {
-        let (reply, result) = oneshot::channel();
-        self.send(move |state| {
-            if !reply.is_closed() {
-                let _ = reply.send(function(state));
-            }
-        })
-        .await?;
+        let (function, result) = with_result(function);
+        self.send(function).await?;
         result.await.map_err(|_| stopped())
     }
+
+    /// Like [`Calls::call`], for a builder's future; see [`Calls::try_send`].
+    pub(super) async fn request<T: Send + 'static>(
+        &self,
+        function: impl FnOnce(&mut State) -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        let (function, result) = with_result(function);
+        self.try_send(function)?;
+        result.await.map_err(|_| stopped())
+    }
+}
+
+/// Has `function` send its result. It is skipped if the receiver has been dropped by then.
+fn with_result<T: Send + 'static>(
+    function: impl FnOnce(&mut State) -> T + Send + 'static,
+) -> (
+    impl FnOnce(&mut State) + Send + 'static,
+    oneshot::Receiver<T>,
+) {
+    let (reply, result) = oneshot::channel();
+    let sending = move |state: &mut State| {
+        if !reply.is_closed() {
+            let _ = reply.send(function(state));
+        }
+    };
+    (sending, result)
 }

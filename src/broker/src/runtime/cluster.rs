@@ -63,12 +63,17 @@ impl Broker {
     ///
     /// # Errors
     /// [`Error::Invalid`] for a malformed group, or if the center has logins and the broker's user lacks the role
-    /// `create-groups`. [`Error::Unavailable`] for other rejections, such as too few brokers. After that error or
-    /// [`Error::OutcomeUnknown`], the group may exist all the same, so repeat the call.
+    /// `create-groups`. [`Error::Unavailable`] for other rejections, such as too few brokers, or a group of this name
+    /// that a restore of the center has lost. After that error or [`Error::OutcomeUnknown`], the group may exist all
+    /// the same, so repeat the call.
     pub async fn create_group(&self, group: NewGroup) -> Result<bool, Error> {
         let handle = &self.0;
         let name = group.name().to_owned();
         let is_known = handle.view.layout().group(&name).is_some();
+        if !is_known {
+            self.await_driver().await?;
+            handle.lost_groups.check(&name, &handle.view)?;
+        }
         let is_created = !is_known
             && match Box::pin(handle.center.create(&handle.cluster, group)).await {
                 Ok(_) => true,
@@ -99,13 +104,20 @@ impl Broker {
                 .ok_or_else(lagging)?
                 .map_err(Error::of_center)?;
         }
-        // Wait for the driver to apply the layout. Otherwise the first request could find this broker named as the
-        // leader, but not leading yet.
-        let revision = handle.view.layout().revision;
-        while !is_known && handle.control.call(|state| state.revision).await? < revision {
-            self.pause(RETRY_BACKOFF).await;
+        // Otherwise the first request could find this broker named as the leader, but not leading yet.
+        if !is_known {
+            self.await_driver().await?;
         }
         Ok(is_created)
+    }
+
+    /// Waits until the driver has applied the layout that the view has now.
+    async fn await_driver(&self) -> Result<(), Error> {
+        let revision = self.0.view.layout().revision;
+        while self.0.control.request(|state| state.revision).await? < revision {
+            self.pause(RETRY_BACKOFF).await;
+        }
+        Ok(())
     }
 
     /// Forwards a request for a client that follows no redirects. `attempt` gets `None` to serve it here, or the

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,18 +17,21 @@ use tokio::time::{Instant, sleep};
 
 use super::appends::Reply;
 use super::calls::{Call, Calls};
+use super::disk_reads::{DiskReads, Pace};
 use super::journal::Journal;
+use super::lost_groups::LostGroups;
 use super::machines::{self, Binding};
 use super::metrics::Meters;
 use super::peers::{self, Outlet, Upstreams};
 use super::tls::Identity;
 use crate::core::{Core, Event, Lane, Link, Read, Reader, Report};
+use crate::pool::Unfinished;
 use crate::state_machine::Waiter;
 use crate::{Appended, Error, ShardId, clock};
 
 /// The most reports about single shards that are in flight. They share a connection with the heartbeats.
 const REPORTS_MAX: usize = 64;
-/// The most reads for followers that wait for the disk at a time.
+/// The most jobs for copies and repairs that wait for the disk at a time.
 const READS_MAX: usize = 2;
 /// How long one queue of calls is served before it yields to the driver's other tasks.
 const TIME_SLICE: Duration = Duration::from_millis(1);
@@ -62,7 +66,7 @@ pub(super) struct State {
     config_version: u64,
     /// The tasks of the reports and the disk reads in flight.
     jobs: JoinSet<()>,
-    journal: Journal,
+    pub(super) journal: Journal,
     /// Set during a call of [`Driver::with`], so that it stays set if the call panics.
     is_poisoned: bool,
 }
@@ -77,7 +81,12 @@ pub(super) struct Driver {
     /// The caller's runtime, which has the connections to the center.
     pub(super) outside: tokio::runtime::Handle,
     report_permits: Arc<Semaphore>,
-    /// Limits the disk reads for followers.
+    pub(super) disk_reads: Arc<DiskReads>,
+    pub(super) lost_groups: Arc<LostGroups>,
+    /// Wakes the task that stores the names of the groups.
+    pub(super) has_new_groups: Arc<Notify>,
+    pub(super) unfinished: Unfinished,
+    /// Limits the jobs for copies and repairs.
     copy_permits: Arc<Semaphore>,
     /// Limits the core's other disk reads to one at a time.
     check_permits: Arc<Semaphore>,
@@ -101,12 +110,13 @@ impl Driver {
         view: ClusterView,
         identity: Option<Identity>,
         calls: Calls,
-        reference: Arc<Mutex<clock::Reference>>,
-    ) -> Driver {
+        machines: Vec<Binding>,
+        unfinished: Unfinished,
+    ) -> io::Result<Driver> {
         let state = State {
             core,
             lease: session.lease(),
-            reference,
+            reference: Arc::default(),
             revision: 0,
             appends: HashMap::new(),
             waiters: HashMap::new(),
@@ -117,11 +127,15 @@ impl Driver {
             applied_revision: 0,
             config_version: 0,
             jobs: JoinSet::new(),
-            journal: Journal::default(),
+            journal: Journal::start(unfinished.clone())?,
             is_poisoned: false,
         };
-        Driver {
+        Ok(Driver {
             state: Mutex::new(state),
+            disk_reads: Arc::default(),
+            lost_groups: Arc::new(LostGroups::new(machines)),
+            has_new_groups: Arc::default(),
+            unfinished,
             session,
             view,
             identity,
@@ -133,7 +147,12 @@ impl Driver {
             meters: Arc::default(),
             wants_sync: Notify::new(),
             sync_began: Notify::new(),
-        }
+        })
+    }
+
+    /// The clock against which the wall clock is checked.
+    pub(super) fn reference(&self) -> Arc<Mutex<clock::Reference>> {
+        Arc::clone(&self.state.lock().reference)
     }
 
     /// Runs the driver on the current thread until it is stopped, and then closes the log.
@@ -217,6 +236,11 @@ impl Driver {
                 state.outlets.entry((link, lane)).and_modify(Outlet::wake);
             }
         }
+        if std::mem::take(&mut state.core.has_new_groups) {
+            self.lost_groups
+                .set(state.core.settings.known_groups.lost().collect());
+            self.has_new_groups.notify_one();
+        }
         let applied = state.core.applied_revision();
         if std::mem::replace(&mut state.applied_revision, applied) != applied {
             self.session.acted_on(applied, state.config_version);
@@ -241,15 +265,20 @@ impl Driver {
     }
 
     fn read(&self, read: Read) -> impl Future<Output = ()> + use<> {
-        let permits = match read.reader {
-            Reader::Follower(_) => &self.copy_permits,
-            _ => &self.check_permits,
+        let turns = match read.reader {
+            Reader::Verifier | Reader::Scrubber | Reader::Client => &self.check_permits,
+            Reader::Follower(_)
+            | Reader::Supplier { .. }
+            | Reader::Repairer
+            | Reader::Installer(_) => &self.copy_permits,
         };
-        let permit = Arc::clone(permits).acquire_owned();
+        let (reply, fetched) = oneshot::channel();
+        let running =
+            Arc::clone(&self.disk_reads).run(read, Arc::clone(turns), Pace::NoPause, reply);
         let calls = self.calls.clone();
         async move {
-            let _permit = permit.await;
-            let fetched = spawn_blocking(|| read.run()).await;
+            running.await;
+            let fetched = fetched.await;
             let finish = |state: &mut State| {
                 state
                     .core
@@ -370,6 +399,7 @@ impl Driver {
                 if Instant::now() >= next_second {
                     next_second = Instant::now() + SECOND;
                     state.journal.end_second();
+                    state.core.set_stuck_reads(self.disk_reads.stuck_shards());
                     state.core.probe_log();
                     // Records expire only under a lease. A broker that is cut off may have missed that the retention
                     // was extended.

@@ -9,7 +9,7 @@ use placement_client::Client;
 use placement_client::broker::{Broker as Session, FleetCommand};
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::calls::Calls;
@@ -20,7 +20,8 @@ use super::requests::Requests;
 use super::tls::Identity;
 use super::{Broker, Handle, Options, REPLICATION_LISTENER, Running, reports, settings};
 use crate::core::Core;
-use crate::{Directory, Error, Log};
+use crate::producer_table::UnknownProducers;
+use crate::{Directory, Error, Log, pool};
 
 const ACCEPT_BACKLOG: usize = 256;
 /// The backoff after the center has rejected the watch for fleet commands.
@@ -76,7 +77,11 @@ impl Broker {
             let lag_ms = options.lag.unwrap_or(LAG).as_millis().min(u32::MAX.into()) as u64;
             let mut core = Core::new(me, Box::new(log), lag_ms);
             core.settings = settings::read(opened.path()).unwrap_or_default();
+            core.has_new_groups = true;
             core.read_in_background();
+            if options.unknown_producers == UnknownProducers::Accept {
+                core.accept_unknown_producers();
+            }
             if options.lag.is_none() {
                 core.adapt_lag();
             }
@@ -102,20 +107,25 @@ impl Broker {
         let mut view = session.follow();
         let mut calls_rx = Vec::new();
         let calls = Calls::new(&mut calls_rx);
-        let requests = Requests::new(&mut calls_rx);
+
         let serving = watch::Sender::new(());
         let (connections, connections_rx) = mpsc::channel(ACCEPT_BACKLOG);
         let (stop, stop_rx) = oneshot::channel();
         let (closed_tx, closed) = oneshot::channel();
-        let reference = Arc::default();
+        let (unfinished, finished) = mpsc::channel(1);
         let driver = Driver::new(
             core,
             Arc::clone(&session),
             view.clone(),
             identity,
             calls.clone(),
-            Arc::clone(&reference),
-        );
+            options.machines.clone(),
+            unfinished,
+        )
+        .map_err(Error::cannot("start a thread"))?;
+        let requests = Requests::new(&mut calls_rx, Arc::clone(&driver.disk_reads));
+        let (reference, lost_groups) = (driver.reference(), Arc::clone(&driver.lost_groups));
+        let has_new_groups = Arc::clone(&driver.has_new_groups);
         let meters = Arc::clone(&driver.meters);
         let inputs = Inputs {
             calls: calls_rx,
@@ -140,6 +150,7 @@ impl Broker {
             session: Arc::downgrade(&session),
             center,
             cluster: session.cluster(),
+            lost_groups,
             tables: Default::default(),
             cluster_view: Default::default(),
             leaders: Default::default(),
@@ -158,7 +169,11 @@ impl Broker {
             calls.clone(),
             view.clone(),
         ));
-        tasks.spawn(settings::store(calls.clone(), directory.path().to_owned()));
+        tasks.spawn(settings::store(
+            calls.clone(),
+            directory.path().to_owned(),
+            has_new_groups,
+        ));
         tasks.spawn(reports::load(
             Arc::clone(&session),
             calls,
@@ -190,6 +205,7 @@ impl Broker {
                 restart,
                 stop,
                 closed,
+                finished,
                 broker,
                 serving,
                 servers: JoinSet::new(),
@@ -198,12 +214,12 @@ impl Broker {
     }
 }
 
-/// Runs `work` on the blocking pool. An error or a panic becomes the fatal error "cannot `action`".
+/// Runs `work` on the [pool]. An error or a panic becomes the fatal error "cannot `action`".
 pub(super) async fn blocking<T: Send + 'static>(
     action: impl std::fmt::Display,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Error> {
-    spawn_blocking(work)
+    pool::spawn_within(&tokio::runtime::Handle::current(), work)
         .await
         .unwrap_or_else(|panic| Err(panic.into()))
         .map_err(Error::cannot(action))
@@ -283,7 +299,8 @@ async fn handle_fleet_commands(
                 let id = request.id();
                 let subject = request.subject().to_owned();
                 let payload = request.payload().to_owned();
-                let outcome = spawn_blocking(move || handler(id, &subject, &payload))
+                let runtime = tokio::runtime::Handle::current();
+                let outcome = pool::spawn_within(&runtime, move || handler(id, &subject, &payload))
                     .await
                     .unwrap_or_else(|panic| Err(panic.to_string()));
                 if let Err(error) = request.answer(outcome).await {

@@ -1,39 +1,38 @@
-//! Runs the state machines. Each replica has a task on the driver's thread, which calls the builder's code on tokio's
-//! blocking pool.
+//! Runs the state machines. Each replica has a task on the driver's thread, which calls the builder's code on the
+//! [pool].
 
-use std::any::{Any, type_name};
 use std::collections::HashMap;
 use std::io;
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use placement_client::cluster::Layout;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Broker;
-use super::appends::Reply;
 use super::driver::{Driver, State};
-use crate::batch::Content;
-use crate::cause::{MachineFault, Unavailable, Unknown};
-use crate::core::{Feed, Fetched, Payload};
-use crate::state_machine::{Applier, Chunks, Factory, Phase, Waiter};
-use crate::{Appended, Error, NewBatch, Record, Sequence, ShardId, StateMachine};
+use crate::cause::MachineFault;
+use crate::core::{Chance, ChunkOutcome, Feed, Fetched};
+use crate::pool::{self, Offloaded};
+use crate::state_machine::{Applier, Chunks, Cursor, Due, Factory, Phase, Waiter, exceeds};
+use crate::{Record, ShardId, clock};
 
 /// The most state machines that run at a time, not counting those whose call blocks.
 const THREADS_MAX: usize = 16;
-/// Limits all running calls of state machines in the process, including those that block. Tokio's pool has 512 threads,
-/// which the builder needs too.
-static BLOCKED: Semaphore = Semaphore::const_new(256);
+/// The most running calls of the state machines of one group, including those that block. A command that blocks in all
+/// shards of a group thus leaves threads for the other groups.
+const GROUP_THREADS_MAX: usize = 128;
 /// How long one state machine applies records before another one gets the thread.
 const TIME_SLICE: Duration = Duration::from_millis(20);
 /// A call of a state machine that takes longer makes its replica failing. A request waits as long for the state
 /// machine, and so does the next attempt after a failure.
-const STUCK_TIME: Duration = Duration::from_secs(10);
-/// The backoff before an unreadable record or a rejected snapshot chunk is tried again.
+pub(super) const STUCK_TIME: Duration = Duration::from_secs(10);
+/// The longest pause in snapshots after a state machine has failed again and again.
+const SNAPSHOT_BACKOFF_MAX: Duration = Duration::from_secs(3_600);
+/// The backoff before a chunk of a snapshot is offered again, unless its shard advances.
+const CHUNK_BACKOFF: Duration = Duration::from_millis(50);
+/// The backoff before an unreadable record or a snapshot that cannot begin is tried again.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 /// One call of [`Options::state_machine`](super::Options::state_machine): which groups get which state machine.
@@ -49,6 +48,7 @@ pub(super) struct Tasks {
     threads: Arc<Semaphore>,
     running: JoinSet<()>,
     by_shard: HashMap<ShardId, AbortHandle>,
+    group_threads: HashMap<u32, Arc<Semaphore>>,
 }
 
 /// Runs the state machine of one replica.
@@ -57,7 +57,12 @@ struct Task {
     driver: Arc<Driver>,
     shard: ShardId,
     threads: Arc<Semaphore>,
+    group_threads: Arc<Semaphore>,
+    /// The origin of the times that the task passes to its applier.
+    began: Instant,
 }
+
+type Held = Offloaded<Box<Applier>>;
 
 impl Tasks {
     pub(super) fn new(bindings: Vec<Binding>) -> Tasks {
@@ -66,6 +71,7 @@ impl Tasks {
             threads: Arc::new(Semaphore::new(THREADS_MAX)),
             running: JoinSet::new(),
             by_shard: HashMap::new(),
+            group_threads: HashMap::new(),
         }
     }
 
@@ -73,6 +79,8 @@ impl Tasks {
     pub(super) fn update(&mut self, driver: &Arc<Driver>, layout: &Layout) {
         while self.running.try_join_next().is_some() {}
         self.by_shard.retain(|_, task| !task.is_finished());
+        self.group_threads
+            .retain(|_, threads| Arc::strong_count(threads) > 1);
         let bound = |name| self.bindings.iter().find(|binding| (binding.matches)(name));
         let by_group: HashMap<_, _> = layout
             .groups
@@ -83,9 +91,15 @@ impl Tasks {
             if let Some(binding) = by_group.get(&shard.group)
                 && driver.with(|state| state.core.attach_machine(shard))
             {
+                let group_threads = self
+                    .group_threads
+                    .entry(shard.group)
+                    .or_insert_with(|| Arc::new(Semaphore::new(GROUP_THREADS_MAX)));
                 let task = Task {
                     driver: Arc::clone(driver),
                     shard,
+                    group_threads: Arc::clone(group_threads),
+                    began: Instant::now(),
                     threads: Arc::clone(&self.threads),
                 };
                 let running = self.running.spawn(task.run(Arc::clone(&binding.factory)));
@@ -99,7 +113,7 @@ impl Tasks {
 }
 
 impl State {
-    fn wait_for_machine(
+    pub(super) fn wait_for_machine(
         &mut self,
         shard: ShardId,
         end: u64,
@@ -133,9 +147,15 @@ impl State {
 
 impl Task {
     async fn run(self, factory: Factory) {
-        while let Err(error) = self.serve(Arc::clone(&factory)).await {
+        let mut backoff = Duration::ZERO;
+        while let Err(error) = self
+            .serve(Arc::clone(&factory), Instant::now() + backoff)
+            .await
+        {
             self.fail(MachineFault::Failed(error.to_string()));
             sleep(STUCK_TIME).await;
+            // If the snapshot is what fails, the state machine can serve in the time between two attempts.
+            backoff = (2 * backoff).clamp(STUCK_TIME, SNAPSHOT_BACKOFF_MAX);
         }
     }
 
@@ -144,14 +164,35 @@ impl Task {
             .with(|state| state.core.fail_machine(self.shard, cause));
     }
 
-    /// Runs the builder's code on the blocking pool, and reports the replica as failing if the call is stuck.
+    fn now_ms(&self) -> u64 {
+        self.began.elapsed().as_millis() as u64
+    }
+
+    /// Returns a function that has a value of the builder's dropped on the pool.
+    fn offloader<T: Send + 'static>(&self) -> impl FnOnce(T) -> Offloaded<T> + use<T> {
+        let (runtime, unfinished) = (self.driver.outside.clone(), self.driver.unfinished.clone());
+        move |value| Offloaded::new(value, &runtime, Some(unfinished))
+    }
+
+    /// Runs the builder's code on the pool, and reports the replica as failing if the call is stuck.
     async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> io::Result<T> {
-        let _thread = BLOCKED.acquire().await;
+        let thread = Arc::clone(&self.group_threads).acquire_owned();
+        let mut thread = std::pin::pin!(thread);
+        let thread = match timeout(STUCK_TIME, &mut thread).await {
+            Ok(thread) => thread,
+            Err(_) => {
+                self.fail(MachineFault::Stuck(STUCK_TIME));
+                thread.await
+            }
+        };
         let permit = self.threads.acquire().await;
-        let mut running = self.driver.outside.spawn_blocking(work);
+        let mut running = pool::spawn_within(&self.driver.outside, move || {
+            let _thread = thread;
+            work()
+        });
         if let Ok(ended) = timeout(2 * TIME_SLICE, &mut running).await {
             return Ok(ended?);
         }
@@ -166,18 +207,22 @@ impl Task {
         Ok(ended?)
     }
 
-    /// Feeds the log to a new state machine, and writes its snapshots. Returns `Ok` when the replica has left this
-    /// broker.
-    async fn serve(&self, factory: Factory) -> io::Result<()> {
-        let shard = self.shard;
-        let mut applier = self.blocking(|| Box::new(Applier::new(factory))).await?;
+    /// Feeds the log to a new state machine, and writes its snapshots from the time `snapshots_from` on. Returns `Ok`
+    /// when the replica has left this broker.
+    async fn serve(&self, factory: Factory, snapshots_from: Instant) -> io::Result<()> {
+        let (shard, offload) = (self.shard, self.offloader());
+        let mut applier = self
+            .blocking(|| offload(Box::new(Applier::new(factory))))
+            .await?;
+        // Has at most one task, which writes a snapshot or measures the state.
         let mut writer = JoinSet::new();
+        let mut has_shrunk = false;
         let mut fetched = None;
         loop {
-            writer.try_join_next().transpose()?.transpose()?;
-            let (feed, mut advanced) = self.driver.with(|state| {
+            let (feed, is_corrupt, mut advanced) = self.driver.with(|state| {
                 (
                     state.feed(shard, &mut applier, fetched.take()),
+                    state.core.is_corrupt(shard),
                     state.readers.entry(shard).or_default().subscribe(),
                 )
             });
@@ -185,62 +230,159 @@ impl Task {
             if applier.cursor.phase == Phase::New {
                 writer.shutdown().await;
             }
-            match feed {
-                Feed::End => return self.blocking(|| drop(applier)).await,
-                Feed::Unreadable => sleep(RETRY_BACKOFF).await,
-                Feed::Fetch(read) => fetched = Some(self.blocking(|| read.run()).await?),
-                Feed::Records(records) => {
-                    let is_at_end = records.is_empty() && applier.cursor.phase != Phase::New;
-                    if !is_at_end || !applier.waiters.is_empty() {
-                        applier = self.blocking(|| run_time_slice(applier, records)).await??;
-                    }
-                    let leads = |state: &mut State| {
-                        state.core.committed(shard, state.lease.holds()).is_ok()
-                    };
-                    if applier.is_snapshot_due() && writer.is_empty() && self.driver.with(leads) {
-                        let chunks;
-                        (chunks, applier) = self.blocking(|| (applier.snapshot(), applier)).await?;
-                        writer.spawn(self.clone().write(chunks));
-                    }
-                    if is_at_end {
-                        let _ = advanced.changed().await;
-                    }
+            let records = match feed {
+                Feed::End => return Ok(()),
+                Feed::Unreadable => {
+                    sleep(RETRY_BACKOFF).await;
+                    continue;
+                }
+                Feed::Fetch(read) => {
+                    fetched = Some(self.blocking(|| read.run()).await?);
+                    continue;
+                }
+                Feed::Records(records) => records,
+            };
+            let is_at_end = records.is_empty() && applier.cursor.phase != Phase::New;
+            if !is_at_end || !applier.waiters.is_empty() {
+                applier = self.blocking(|| run_time_slice(applier, records)).await??;
+            }
+            if let Some(ended) = writer.try_join_next() {
+                has_shrunk |= self.end_writer(ended??, &mut applier);
+            }
+            let scheduled = if has_shrunk {
+                Due::Snapshot
+            } else {
+                applier.schedule.due(self.now_ms())
+            };
+            let due = if writer.is_empty() && (scheduled != Due::Nothing || is_corrupt) {
+                self.due(scheduled, applier.cursor, snapshots_from)
+            } else {
+                Due::Nothing
+            };
+            if let Due::Snapshot | Due::Measure { .. } = due {
+                has_shrunk = false;
+                applier = self.start_writer(due, applier, &mut writer).await?;
+            }
+            if is_at_end {
+                tokio::select! {
+                    _ = advanced.changed() => {}
+                    () = sleep(RETRY_BACKOFF), if due == Due::Later => {}
+                    Some(ended) = writer.join_next() => has_shrunk |= self.end_writer(ended??, &mut applier),
                 }
             }
         }
     }
 
-    /// Appends the chunks of a snapshot, each after the commit of the previous one. Gives up if another broker leads,
-    /// or if a chunk may be missing.
-    async fn write(self, mut chunks: Chunks) -> io::Result<()> {
+    /// What the replica should do about its next snapshot now, if its applier's schedule says `scheduled`.
+    fn due(&self, scheduled: Due, cursor: Cursor, snapshots_from: Instant) -> Due {
+        let chance = self.driver.with(|state| {
+            if state.is_closing {
+                Chance::NotLeader
+            } else {
+                state.core.snapshot_chance(self.shard, cursor)
+            }
+        });
+        match chance.decide(scheduled) {
+            Due::Nothing => Due::Nothing,
+            _ if Instant::now() < snapshots_from => Due::Later,
+            due => due,
+        }
+    }
+
+    /// Takes a view of the state, and starts the task that measures it or writes it to the log.
+    async fn start_writer(
+        &self,
+        due: Due,
+        mut applier: Held,
+        writer: &mut JoinSet<io::Result<Done>>,
+    ) -> io::Result<Held> {
+        if let Due::Measure { bytes } = due {
+            applier.schedule.begin_measure();
+            let (began, offload) = (Instant::now(), self.offloader());
+            let pieces;
+            (pieces, applier) = self
+                .blocking(|| (offload(applier.pieces()), applier))
+                .await?;
+            // The whole iterator may take long without being stuck.
+            let measuring = pool::spawn_within(&self.driver.outside, move || {
+                exceeds(pieces.into_inner(), bytes)
+            });
+            writer.spawn(async move {
+                Ok(Done::Measured {
+                    has_shrunk: !measuring.await?,
+                    took: began.elapsed(),
+                })
+            });
+        } else if let Some(epoch) = self
+            .driver
+            .with(|state| state.core.begin_snapshot(self.shard))
+        {
+            let offload = self.offloader();
+            let chunks;
+            (chunks, applier) = self
+                .blocking(|| (offload(applier.snapshot()), applier))
+                .await?;
+            writer.spawn(self.clone().write(chunks, epoch));
+        }
+        Ok(applier)
+    }
+
+    /// Takes the result of a task from [`Task::start_writer`], and returns whether the state was found to have shrunk.
+    fn end_writer(&self, done: Done, applier: &mut Applier) -> bool {
+        match done {
+            Done::Written => {}
+            Done::Abandoned => applier.schedule.forget_measure(),
+            Done::Measured { took, .. } => applier
+                .schedule
+                .end_measure(self.now_ms(), took.as_millis() as u64),
+        }
+        matches!(
+            done,
+            Done::Measured {
+                has_shrunk: true,
+                ..
+            }
+        )
+    }
+
+    /// Appends the chunks of a snapshot. Gives up when the leader `epoch` has ended.
+    async fn write(self, mut chunks: Offloaded<Chunks>, epoch: u64) -> io::Result<Done> {
         while let (Some(chunk), rest) = self.blocking(|| (chunks.next(), chunks)).await? {
             chunks = rest;
             loop {
-                let (sender, result) = oneshot::channel();
-                let payload = Payload::Batch(chunk.clone().into(), None);
-                self.driver.with(|state| {
-                    state.submit(
-                        self.shard,
-                        payload,
-                        Reply {
-                            sender,
-                            on_commit: None,
-                        },
+                let (outcome, mut advanced) = self.driver.with(|state| {
+                    let outcome = if state.is_closing {
+                        ChunkOutcome::Abandon
+                    } else {
+                        state
+                            .core
+                            .append_chunk(self.shard, &chunk, epoch, clock::unix_ms())
+                    };
+                    (
+                        outcome,
+                        state.readers.entry(self.shard).or_default().subscribe(),
                     )
                 });
-                match result.await {
-                    Ok(Ok(_)) => break,
-                    Ok(Err(Error::Unavailable(_))) => sleep(RETRY_BACKOFF).await,
-                    _ => return Ok(()),
+                match outcome {
+                    ChunkOutcome::Written { .. } => break,
+                    ChunkOutcome::Wait => drop(timeout(CHUNK_BACKOFF, advanced.changed()).await),
+                    ChunkOutcome::Abandon => return Ok(Done::Abandoned),
                 }
             }
         }
-        Ok(())
+        Ok(Done::Written)
     }
 }
 
+/// How the task that works on a view of the state has ended.
+enum Done {
+    Written,
+    Abandoned,
+    Measured { has_shrunk: bool, took: Duration },
+}
+
 /// Passes `records` to the applier for one time slice. The core feeds the remaining records again.
-fn run_time_slice(mut applier: Box<Applier>, records: Vec<Record>) -> io::Result<Box<Applier>> {
+fn run_time_slice(mut applier: Held, records: Vec<Record>) -> io::Result<Held> {
     let mut began = None;
     applier.take(
         records
@@ -248,78 +390,4 @@ fn run_time_slice(mut applier: Box<Applier>, records: Vec<Record>) -> io::Result
             .take_while(|_| began.get_or_insert_with(Instant::now).elapsed() < TIME_SLICE),
     )?;
     Ok(applier)
-}
-
-impl Broker {
-    /// Appends a command for the shard's [`StateMachine`], and returns what `apply` has returned. With a `sequence`, a
-    /// repeat is not applied again and returns the same result. Order, failure and cancellation are as for
-    /// [`Broker::append_batch`].
-    ///
-    /// # Errors
-    /// Besides the errors of a batch: [`Error::Invalid`] if the group has no state machine, and [`Error::Unavailable`]
-    /// while the state machine is failing or far behind. [`Error::OutcomeUnknown`] if the command is committed but has
-    /// no result after ten seconds, and [`Error::Forgotten`] if the result of a repeat is no longer kept.
-    pub async fn propose(
-        &self,
-        shard: ShardId,
-        command: impl AsRef<[u8]>,
-        sequence: Option<Sequence>,
-    ) -> Result<Bytes, Error> {
-        let batch = NewBatch::of(Content::Command, command.as_ref()).sequence(sequence);
-        let (reply, result) = oneshot::channel();
-        let on_commit = Box::new(move |state: &mut State, Appended { offset, .. }| {
-            state.wait_for_machine(shard, offset + 1, move |applier| {
-                drop(reply.send(applier.results.get(offset)))
-            });
-        });
-        let submitted = self
-            .submit(shard, Payload::Batch(batch.into(), None), Some(on_commit))
-            .await;
-        self.outcome(submitted).await?;
-        match self.0.requests.within(STUCK_TIME, result).await {
-            Some(Ok(Some(result))) => Ok(result),
-            Some(Ok(None)) if sequence.is_some() => Err(Error::Forgotten),
-            _ => Err(Unknown::NoResult.error()),
-        }
-    }
-
-    /// Reads the state of a shard that this broker leads, with every command that was acknowledged before the call. The
-    /// shard's commands wait for `read`. Cancel-safe.
-    ///
-    /// # Errors
-    /// Those of [`Broker::committed`]. [`Error::Invalid`] if the group has no state machine of the type `M`, and
-    /// [`Error::Unavailable`] if the state machine is failing, is far behind, or has not caught up within ten seconds.
-    ///
-    /// # Panics
-    /// If `read` panics. The state machine goes on.
-    pub async fn query<M: StateMachine, T: Send + 'static>(
-        &self,
-        shard: ShardId,
-        read: impl FnOnce(&M) -> T + Send + 'static,
-    ) -> Result<T, Error> {
-        let (reply, result) = oneshot::channel();
-        let callback = move |applier: &Applier| {
-            let machine: &dyn Any = &*applier.machine;
-            if !reply.is_closed() {
-                let _ = reply.send(catch_unwind(AssertUnwindSafe(|| {
-                    machine.downcast_ref().map(read)
-                })));
-            }
-        };
-        let queued = self.0.requests.reads.call(move |state| {
-            let end = state.core.read_barrier(shard, state.lease.holds())?;
-            state.wait_for_machine(shard, end, callback);
-            Ok(())
-        });
-        self.with_leader(shard, queued.await?).await?;
-        match self.0.requests.within(STUCK_TIME, result).await {
-            Some(Ok(Ok(Some(value)))) => Ok(value),
-            Some(Ok(Ok(None))) => Err(Error::Invalid(format!(
-                "the group's state machine is no {}",
-                type_name::<M>()
-            ))),
-            Some(Ok(Err(panic))) => resume_unwind(panic),
-            Some(Err(_)) | None => Err(Unavailable::QueryTimedOut.error()),
-        }
-    }
 }

@@ -152,7 +152,7 @@ impl Broker {
     /// The call waits for the log for at most a second, and does not fail. Cancel-safe.
     pub async fn metrics(&self) -> String {
         let handle = &self.0;
-        let snapshot = handle.control.call(|state| state.core.snapshot());
+        let snapshot = handle.control.request(|state| state.core.snapshot());
         let snapshot = handle
             .requests
             .within(SNAPSHOT_TIME, snapshot)

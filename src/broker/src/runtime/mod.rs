@@ -5,13 +5,16 @@ mod appends;
 mod calls;
 mod cluster;
 mod connections;
+mod disk_reads;
 mod driver;
 mod journal;
 mod lifecycle;
+mod lost_groups;
 mod machines;
 mod metrics;
 pub(crate) mod options;
 mod peers;
+mod proposals;
 mod reports;
 mod requests;
 mod settings;
@@ -36,6 +39,7 @@ pub use appends::Appender;
 pub use options::Options;
 pub use shutdown::{Exit, Running};
 
+use self::lost_groups::LostGroups;
 use crate::{Error, ShardId};
 
 /// The name of the listener at which other brokers replicate. Without that listener, they use the default address.
@@ -64,6 +68,7 @@ struct Handle {
     session: Weak<Session>,
     center: Client,
     cluster: ClusterName,
+    lost_groups: Arc<LostGroups>,
     cluster_view: OnceLock<ClusterView>,
     tables: OnceLock<LeaderTables>,
     /// The cached tables of leaders for redirects, by group id.
@@ -75,7 +80,8 @@ impl Broker {
     ///
     /// # Errors
     /// [`Error::NotFound`] if the view lacks the group or the number, and [`Error::Invalid`] for an assignment group.
-    /// The number of an elastic shard is checked only when it is used.
+    /// The number of an elastic shard is checked only when it is used. [`Error::Unavailable`], with the remedy, if a
+    /// restore of the center has lost the group.
     pub fn shard(&self, group: &str, number: u32) -> Result<ShardId, Error> {
         self.find(group, |_| number)
     }
@@ -91,6 +97,7 @@ impl Broker {
     }
 
     fn find(&self, name: &str, choose: impl FnOnce(&Layout) -> u32) -> Result<ShardId, Error> {
+        self.0.lost_groups.check(name, &self.0.view)?;
         let layout = self.0.view.layout();
         let group = layout
             .group(name)
@@ -123,7 +130,7 @@ impl Broker {
             .0
             .requests
             .reads
-            .call(move |state| state.core.committed(shard, state.lease.holds()));
+            .request(move |state| state.core.committed(shard, state.lease.holds()));
         self.with_leader(shard, offsets.await?).await
     }
 
@@ -141,7 +148,7 @@ impl Broker {
             (is_at_end && !state.core.is_sealed(shard))
                 .then(|| state.readers.entry(shard).or_default().subscribe())
         };
-        while let Ok(Some(mut advanced)) = self.0.requests.reads.call(subscribe).await {
+        while let Ok(Some(mut advanced)) = self.0.requests.reads.request(subscribe).await {
             let _ = advanced.changed().await;
         }
     }

@@ -9,6 +9,7 @@ use placement_client::cluster::Resources;
 
 use super::machines::Binding;
 use crate::StateMachine;
+use crate::producer_table::UnknownProducers;
 
 /// The default of [`Options::lag`].
 pub(super) const LAG: Duration = Duration::from_secs(10);
@@ -28,6 +29,7 @@ pub struct Options {
     pub(super) shares_port: bool,
     pub(super) is_durable: bool,
     pub(super) lag: Option<Duration>,
+    pub(super) unknown_producers: UnknownProducers,
     pub(super) shutdown_timeout: Duration,
     pub(super) capacity: Resources,
     pub(super) machines: Vec<Binding>,
@@ -47,6 +49,7 @@ impl Options {
             shares_port: false,
             is_durable: true,
             lag: None,
+            unknown_producers: UnknownProducers::default(),
             shutdown_timeout: SHUTDOWN_TIMEOUT,
             capacity: Resources::default(),
             machines: Vec::new(),
@@ -101,6 +104,18 @@ impl Options {
     /// they lead, and after a crash of all of them, an administrator has to recover the shards.
     pub fn not_durable(mut self) -> Options {
         self.is_durable = false;
+        self
+    }
+
+    /// Follows Kafka's rule: a producer that a shard does not know, or has forgotten, is accepted at any
+    /// [sequence number](crate::Sequence). A quiet producer then goes on, where it would get
+    /// [`Error::Forgotten`](crate::Error::Forgotten) for good. All brokers need the same choice.
+    ///
+    /// In exchange, the repeat of a forgotten producer's batch is appended again, and the first batch that arrives
+    /// from a producer is accepted although an earlier one is missing. Keep one batch in flight until the first is
+    /// acknowledged, or pass the batches through an [`Appender`](crate::Appender).
+    pub fn accept_unknown_producers(mut self) -> Options {
+        self.unknown_producers = UnknownProducers::Accept;
         self
     }
 

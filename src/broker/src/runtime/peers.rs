@@ -310,10 +310,11 @@ async fn follow(driver: Arc<Driver>, leader: Upstream) -> Infallible {
             let Upstream {
                 member, address, ..
             } = &leader;
-            log::warn!(
+            let line = format!(
                 "cannot replicate from broker {} at {address:?}: {cause}",
                 member.node
             );
+            driver.with(|state| state.journal.write_line(log::Level::Warn, line));
         }
     }
 }

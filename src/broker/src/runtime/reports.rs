@@ -9,13 +9,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use placement_client::broker::{Broker as Session, LoadReport};
-use placement_client::cluster::{ClusterView, Load, Resources};
+use placement_client::cluster::{ClusterView, Load, Resources, ShardLogEnd};
 use rustix::time::{ClockId, clock_gettime};
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::calls::Calls;
-use crate::{Error, clock};
+use crate::{Error, ShardId, clock, pool};
 
 const STATES_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause between reports of states grows by one interval for every this many shards, because each report goes
@@ -78,6 +77,10 @@ pub(super) async fn states(
             reference
                 .lock()
                 .compare(sent_ms..=clock::unix_ms(), reporter.center_time_ms());
+            let found = reference.lock().skew();
+            if let Some(found) = found.filter(|_| found != skew) {
+                log::warn!("this machine's {found}");
+            }
         }
         sleep(STATES_PAUSE_MAX.min(intervals * STATES_INTERVAL)).await;
     }
@@ -131,17 +134,28 @@ pub(super) async fn logs(
     let mut logged = BTreeMap::new();
     loop {
         sleep(LOGS_INTERVAL).await;
-        let (leaderless, strays) = calls
-            .call(|state| (state.core.leaderless(), state.core.strays()))
+        let (leaderless, strays, lost) = calls
+            .call(|state| {
+                let lost = Vec::from_iter(state.core.settings.known_groups.lost());
+                (state.core.leaderless(), state.core.strays(), lost)
+            })
             .await?;
+        // Whether a lost group was deleted shows in the same way as for a replica of it.
+        let last_shards = lost.iter().map(|group| ShardLogEnd {
+            shard: Some(ShardId {
+                group: group.id,
+                number: group.shards - 1,
+            }),
+            ..ShardLogEnd::default()
+        });
+        let asked = Vec::from_iter(strays.iter().copied().chain(last_shards));
         rejections[0].check(
             "the ends of logs",
             session.report_log_ends(&leaderless).await,
         );
-        let Some(removed) = rejections[1].check(
-            "the stray replicas",
-            session.removed_replicas(&strays).await,
-        ) else {
+        let Some(removed) =
+            rejections[1].check("the stray replicas", session.removed_replicas(&asked).await)
+        else {
             continue;
         };
         let removed: HashSet<_> = removed.into_iter().collect();
@@ -170,6 +184,15 @@ pub(super) async fn logs(
         logged = kept;
         let deleted = calls
             .call(|state| {
+                let deleted_groups = lost.into_iter().filter(|group| {
+                    removed.contains(&ShardId {
+                        group: group.id,
+                        number: group.shards - 1,
+                    })
+                });
+                for group in deleted_groups {
+                    state.core.forget_group(group.id);
+                }
                 removed
                     .into_iter()
                     .filter(|id| state.core.delete(*id))
@@ -206,7 +229,7 @@ pub(super) async fn load(
                 .await?,
         );
         let directory = directory.clone();
-        match spawn_blocking(move || with_disk(report, &directory))
+        match pool::spawn(move || with_disk(report, &directory))
             .await
             .map_err(Error::cannot("measure the disk"))?
         {

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, mpsc, oneshot};
-use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::Broker;
 use super::calls::{Call, Calls};
+use super::disk_reads::{DiskReads, Pace};
 use super::driver::State;
 use crate::cause::Unavailable;
 use crate::core::Read;
@@ -21,28 +21,33 @@ const QUEUED_BYTES_MAX: usize = 4 * APPEND_BYTES_MAX;
 const LOOKUP_BYTES: usize = 128 << 10;
 /// The most reads of clients that wait for the disk at a time.
 const DISK_READS_MAX: usize = 2;
+/// A disk read is started at most this often, if the leader epoch keeps changing while it runs.
+const ATTEMPTS_MAX: usize = 3;
 /// For this long after a sync, each disk read of a client is followed by a pause of its own length, which leaves the
 /// disk time for syncs.
 const WRITING_TIME: Duration = Duration::from_secs(1);
-/// A disk read that is faster than this gets no pause, because the timer would lengthen so short a pause too much.
-const PAUSE_MIN: Duration = Duration::from_micros(300);
 
 pub(super) struct Requests {
     pub(super) appends: Calls,
     pub(super) reads: Calls,
     pub(super) queued_bytes: Arc<Semaphore>,
-    disk_reads: Arc<Semaphore>,
+    disk_reads: Arc<DiskReads>,
+    turns: Arc<Semaphore>,
     /// The runtime on which the broker was started. A builder may poll its requests on threads without a runtime.
     pub(super) runtime: tokio::runtime::Handle,
 }
 
 impl Requests {
-    pub(super) fn new(receivers: &mut Vec<mpsc::Receiver<Call>>) -> Requests {
+    pub(super) fn new(
+        receivers: &mut Vec<mpsc::Receiver<Call>>,
+        disk_reads: Arc<DiskReads>,
+    ) -> Requests {
         Requests {
             appends: Calls::new(receivers),
             reads: Calls::new(receivers),
             queued_bytes: Arc::new(Semaphore::new(QUEUED_BYTES_MAX)),
-            disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
+            disk_reads,
+            turns: Arc::new(Semaphore::new(DISK_READS_MAX)),
             runtime: tokio::runtime::Handle::current(),
         }
     }
@@ -65,7 +70,7 @@ impl Requests {
         loop {
             let seek =
                 move |state: &mut State| state.core.seek(shard, from, time_ms, state.lease.holds());
-            let rest = self.reads.call(seek).await??;
+            let rest = self.reads.request(seek).await??;
             if rest.is_empty() {
                 return Ok(rest.end);
             }
@@ -105,26 +110,33 @@ impl Requests {
                     .read_stored(shard, offset, bytes, state.lease.holds()),
             ),
         };
-        let (read, is_writing) = match self.reads.call(start).await? {
-            Start::Done(result) => return result,
-            Start::OnDisk { read, synced } => (read, synced.elapsed() < WRITING_TIME),
-        };
-        let permit = Arc::clone(&self.disk_reads).acquire_owned().await;
-        let (reply, fetched) = oneshot::channel();
-        self.runtime.spawn(async move {
-            let began = Instant::now();
-            let _ = spawn_blocking(move || drop(reply.send(read.run()))).await;
-            if is_writing && began.elapsed() >= PAUSE_MIN {
-                sleep(began.elapsed().min(WRITING_TIME)).await;
+        for _ in 0..ATTEMPTS_MAX {
+            let (read, pace) = match self.reads.request(start).await? {
+                Start::Done(result) => return result,
+                Start::OnDisk { read, synced } if synced.elapsed() < WRITING_TIME => {
+                    (read, Pace::HalfSpeed)
+                }
+                Start::OnDisk { read, .. } => (read, Pace::NoPause),
+            };
+            let (reply, fetched) = oneshot::channel();
+            self.runtime.spawn(Arc::clone(&self.disk_reads).run(
+                read,
+                Arc::clone(&self.turns),
+                pace,
+                reply,
+            ));
+            let fetched = fetched
+                .await
+                .map_err(|_| Unavailable::ReadAborted.error())?;
+            let finish = move |state: &mut State| {
+                (!state.core.is_outdated(&fetched))
+                    .then(|| state.core.read_fetched(fetched, bytes, state.lease.holds()))
+            };
+            if let Some(result) = self.reads.request(finish).await? {
+                return result;
             }
-            drop(permit);
-        });
-        let fetched = fetched
-            .await
-            .map_err(|_| Unavailable::ReadAborted.error())?;
-        self.reads
-            .call(move |state| state.core.read_fetched(fetched, bytes, state.lease.holds()))
-            .await?
+        }
+        Err(Unavailable::ReadDelayed.error())
     }
 }
 

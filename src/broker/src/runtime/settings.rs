@@ -4,11 +4,13 @@ use std::convert::Infallible;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crc32c::crc32c;
 use prost::Message;
-use tokio::time::sleep;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
 
 use super::calls::Calls;
 use super::lifecycle::blocking;
@@ -19,6 +21,8 @@ use crate::storage::sync_path;
 /// The name of the settings file, which has the prefix that a [`Directory`](crate::Directory) reserves.
 const FILE: &str = "placement-identity-retention";
 const INTERVAL: Duration = Duration::from_millis(500);
+/// The least pause between two writes, while many groups are created.
+const PAUSE_MIN: Duration = Duration::from_millis(50);
 
 pub(super) fn read(directory: &Path) -> Option<Settings> {
     let bytes = fs::read(directory.join(FILE)).ok()?;
@@ -42,10 +46,16 @@ fn write(directory: &Path, message: &[u8]) -> io::Result<()> {
 
 /// Writes the settings to the file whenever they have changed. A failed write is retried without a warning, because the
 /// log reports the disk's faults.
-pub(super) async fn store(calls: Calls, directory: PathBuf) -> Result<Infallible, Error> {
+pub(super) async fn store(
+    calls: Calls,
+    directory: PathBuf,
+    has_new_groups: Arc<Notify>,
+) -> Result<Infallible, Error> {
     let mut stored = Vec::new();
     loop {
-        sleep(INTERVAL).await;
+        // The name of a new group is stored at once, since it may get records at once.
+        sleep(PAUSE_MIN).await;
+        let _ = timeout(INTERVAL, has_new_groups.notified()).await;
         let message = calls
             .call(|state| state.core.settings.encode_to_vec())
             .await?;

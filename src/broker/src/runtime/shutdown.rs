@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::{FutureExt, Stream, StreamExt, stream};
 use placement_client::broker::{Broker as Session, ShutdownEnd};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -24,6 +24,9 @@ const FINISH_TIME: Duration = Duration::from_secs(5);
 /// How long a broker keeps running once no append waits for it. In this time, clients get their last responses and
 /// learn of the new leaders, and records in flight arrive.
 const LINGER: Duration = Duration::from_millis(250);
+
+/// How long a shutdown waits for the calls of the state machines, and for their `Drop`.
+const MACHINES_TIME: Duration = Duration::from_secs(2);
 
 /// Why a broker has shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +69,8 @@ pub struct Running {
     /// The result of the driver's thread. The thread is not joined, because a disk that hangs would then block the
     /// runtime.
     pub(super) closed: oneshot::Receiver<Result<(), Error>>,
+    /// Closes once the state machines are dropped and the last events are logged.
+    pub(super) finished: mpsc::Receiver<Infallible>,
     pub(super) broker: Broker,
     pub(super) serving: watch::Sender<()>,
     pub(super) servers: JoinSet<()>,
@@ -186,6 +191,9 @@ impl Running {
             self.directory.set_clean_shutdown(me.epoch)
         })
         .await?;
+        if timeout(MACHINES_TIME, self.finished.recv()).await.is_err() {
+            log::warn!("a call of a state machine has not returned, and is left running");
+        }
         let exit = exit?;
         log::info!("node {}: stopped cleanly", me.node);
         // A restart would discard a signal that came while the log was closing.

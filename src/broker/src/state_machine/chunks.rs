@@ -13,7 +13,7 @@ const CHUNK_BYTES: usize = if cfg!(test) { 200 } else { 1 << 20 };
 
 /// The value of one snapshot batch in the log.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Chunk {
+pub(crate) struct Chunk {
     /// The snapshot covers the records before this offset.
     #[prost(uint64, tag = "1")]
     pub(super) end: u64,
@@ -26,17 +26,34 @@ pub(super) struct Chunk {
     pub(super) bytes: Bytes,
 }
 
-/// Cuts a snapshot into chunks, each as a batch to append.
+/// A chunk that a leader has yet to append.
+pub(crate) struct NewChunk {
+    pub(crate) batch: NewBatch,
+    pub(crate) part: Part,
+}
+
+/// Whether a chunk may be committed before its snapshot is complete.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Part {
+    Ordinary,
+    /// The log has no room for this chunk if its snapshot is abandoned.
+    Held,
+}
+
+/// Cuts a snapshot into chunks.
 pub(crate) struct Chunks {
     pieces: Snapshot,
     unsent: BytesMut,
     previous: Chunk,
+    /// The chunks that end behind this position are held, except for the last.
+    unheld_bytes: u64,
 }
 
 impl Chunks {
-    pub(super) fn new(end: u64, pieces: Snapshot) -> Chunks {
+    pub(super) fn new(end: u64, pieces: Snapshot, unheld_bytes: u64) -> Chunks {
         Chunks {
             pieces,
+            unheld_bytes,
             unsent: BytesMut::new(),
             previous: Chunk {
                 end,
@@ -47,9 +64,9 @@ impl Chunks {
 }
 
 impl Iterator for Chunks {
-    type Item = NewBatch;
+    type Item = NewChunk;
 
-    fn next(&mut self) -> Option<NewBatch> {
+    fn next(&mut self) -> Option<NewChunk> {
         let chunk = Some(&mut self.previous).filter(|previous| !previous.is_last)?;
         while self.unsent.len() <= CHUNK_BYTES
             && let Some(piece) = self.pieces.next()
@@ -63,14 +80,19 @@ impl Iterator for Chunks {
             .split_to(CHUNK_BYTES.min(self.unsent.len()))
             .freeze();
         chunk.is_last = self.unsent.is_empty();
-        Some(NewBatch::of(Content::Snapshot, &chunk.encode_to_vec()))
+        let is_held =
+            !chunk.is_last && chunk.position + chunk.bytes.len() as u64 > self.unheld_bytes;
+        Some(NewChunk {
+            batch: NewBatch::of(Content::Snapshot, &chunk.encode_to_vec()),
+            part: if is_held { Part::Held } else { Part::Ordinary },
+        })
     }
 }
 
 /// Reassembles the last snapshot that has begun in the log. Two leaders may encode one state differently, so a snapshot
 /// counts only if all its chunks are of one leader epoch.
 #[derive(Default)]
-pub(super) struct Assembly {
+pub(crate) struct Assembly {
     epoch: u64,
     end: u64,
     position: u64,
@@ -94,6 +116,21 @@ impl Assembly {
         }
         self.position += chunk.bytes.len() as u64;
         Ok(Some(chunk))
+    }
+
+    /// Takes the next record of a log that begins at `start`. Returns whether the log now has a whole snapshot that
+    /// replaces the records before `start`.
+    pub(crate) fn completes(&mut self, record: &Record, start: u64) -> bool {
+        record
+            .header()
+            .is_some_and(|header| header.content == Content::Snapshot)
+            && matches!(self.accept(record), Ok(Some(chunk)) if chunk.is_last && chunk.end >= start)
+    }
+
+    /// Whether the last chunk was the first of its snapshot.
+    #[cfg(test)]
+    pub(crate) fn has_only_first(&self) -> bool {
+        self.position <= CHUNK_BYTES as u64
     }
 
     /// The next complete piece of the snapshot, with its index. The piece is a copy, so that a state machine that keeps

@@ -6,6 +6,7 @@
 
 mod chunks;
 mod results;
+mod schedule;
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -17,15 +18,10 @@ use bytes::Bytes;
 use crate::batch::Content;
 use crate::core::mistake;
 use crate::{Record, StoredBatch};
-use chunks::Assembly;
-pub(crate) use chunks::Chunks;
+pub(crate) use chunks::{Assembly, Chunks, NewChunk, Part};
 use results::Results;
-
-/// A snapshot is due after this many bytes of commands, and after this many times the size of the last one.
-const SNAPSHOT_BYTES: u64 = if cfg!(test) { 2 << 10 } else { 1 << 20 };
-const SNAPSHOT_FACTOR: u64 = 2;
-/// Snapshots count as overdue once the commands since the last complete one take this many snapshot intervals.
-const OVERDUE_FACTOR: u64 = 64;
+use schedule::Schedule;
+pub(crate) use schedule::{Due, exceeds};
 
 /// A snapshot of a state machine, as pieces of any size. The pieces are taken on another thread while commands are
 /// applied.
@@ -40,7 +36,8 @@ pub trait StateMachine: Any + Send {
     /// and result, so use no clock but the record's. Return a result for a malformed command too.
     fn apply(&mut self, offset: u64, record: Record) -> Bytes;
 
-    /// A view of the current state. The shard waits for this call, so leave the encoding to the iterator.
+    /// A view of the current state. The shard waits for this call, so leave the encoding to the iterator. The leader
+    /// also takes views to measure the state, and may drop an iterator before its end.
     fn snapshot(&self) -> Snapshot;
 
     /// Restores one piece of a snapshot. A new state machine gets all pieces in order before any other call. The
@@ -97,12 +94,7 @@ pub(crate) struct Applier {
     pub(crate) waiters: VecDeque<Waiter>,
     pub(crate) results: Results,
     assembly: Assembly,
-    /// The size of the last complete snapshot.
-    snapshot_bytes: u64,
-    /// The size of the commands since the last snapshot began, which decides when the next one is due.
-    command_bytes: u64,
-    /// The size of the commands since the last snapshot was completed, which decides when snapshots are overdue.
-    uncovered_bytes: u64,
+    pub(crate) schedule: Schedule,
 }
 
 impl Applier {
@@ -114,9 +106,7 @@ impl Applier {
             waiters: VecDeque::new(),
             results: Results::default(),
             assembly: Assembly::default(),
-            snapshot_bytes: 0,
-            command_bytes: 0,
-            uncovered_bytes: 0,
+            schedule: Schedule::default(),
         }
     }
 
@@ -131,6 +121,7 @@ impl Applier {
         if self.cursor.phase == Phase::New {
             self.clear();
             self.assembly = Assembly::default();
+            self.schedule = Schedule::default();
             self.cursor.phase = if self.cursor.next == 0 {
                 Phase::Applying
             } else {
@@ -169,10 +160,8 @@ impl Applier {
     }
 
     fn apply(&mut self, first: u64, record: Record) {
-        self.command_bytes += record.bytes();
-        self.uncovered_bytes += record.bytes();
-        self.cursor.is_snapshot_overdue =
-            self.uncovered_bytes > OVERDUE_FACTOR * self.snapshot_interval();
+        self.schedule.add_command(record.bytes());
+        self.cursor.is_snapshot_overdue = self.schedule.is_overdue();
         let sequence = record.header().and_then(|header| header.sequence);
         for (offset, command) in (first..).zip(StoredBatch::of(first, record).records()) {
             let result = self.machine.apply(offset, command);
@@ -182,6 +171,7 @@ impl Applier {
     }
 
     fn take_chunk(&mut self, record: &Record) -> io::Result<()> {
+        self.schedule.add_chunk(record.bytes());
         let Some(chunk) = self
             .assembly
             .accept(record)?
@@ -190,7 +180,7 @@ impl Applier {
             return Ok(());
         };
         if chunk.position == 0 {
-            self.command_bytes = 0;
+            self.schedule.begin();
         }
         let is_restoring = self.cursor.phase == Phase::Restoring;
         if is_restoring {
@@ -206,8 +196,8 @@ impl Applier {
             }
         }
         if chunk.is_last || !is_restoring && mistake!(TrimsBeforeSnapshotEnds) {
-            self.snapshot_bytes = chunk.position + chunk.bytes.len() as u64;
-            self.uncovered_bytes = 0;
+            self.schedule
+                .complete(chunk.position + chunk.bytes.len() as u64);
             self.cursor.is_snapshot_overdue = false;
             self.cursor.snapshot = chunk.end;
             if is_restoring {
@@ -218,18 +208,21 @@ impl Applier {
         Ok(())
     }
 
-    fn snapshot_interval(&self) -> u64 {
-        SNAPSHOT_BYTES.max(SNAPSHOT_FACTOR * self.snapshot_bytes)
+    /// Takes a snapshot at the cursor, as the chunks that a leader appends.
+    pub(crate) fn snapshot(&self) -> Chunks {
+        Chunks::new(
+            self.cursor.next,
+            self.pieces(),
+            self.schedule.unheld_bytes(),
+        )
     }
 
-    pub(crate) fn is_snapshot_due(&self) -> bool {
-        self.cursor.phase == Phase::Applying && self.command_bytes >= self.snapshot_interval()
-    }
-
-    /// Takes a snapshot at the cursor, as the batches that a leader appends, each after the commit of the previous one.
-    pub(crate) fn snapshot(&mut self) -> Chunks {
-        self.command_bytes = 0;
-        let pieces = std::iter::once(self.results.encode()).chain(self.machine.snapshot());
-        Chunks::new(self.cursor.next, Box::new(pieces.fuse()))
+    /// A view of the state with its results.
+    pub(crate) fn pieces(&self) -> Snapshot {
+        Box::new(
+            std::iter::once(self.results.encode())
+                .chain(self.machine.snapshot())
+                .fuse(),
+        )
     }
 }

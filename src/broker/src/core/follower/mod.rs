@@ -19,6 +19,7 @@ use super::shard::log::{RepairStep, ReplicaLog, Tip};
 use super::shard::machine::MachineSlot;
 use super::shard::pending::PendingAppends;
 use super::timing::RETRY_MS;
+use crate::cause::{LogFault, SyncFault};
 
 /// The state of a replica that follows. It begins anew with each leader epoch.
 #[derive(Default)]
@@ -37,6 +38,8 @@ pub(crate) struct Follower {
     /// The end to claim in the next position. A leader of version 0.5.0 knows no patches, but then sends the corrupt
     /// records from there on again.
     refetch_from: Option<u64>,
+    /// The disk has refused a staged log, so the replica's own log has to make room for the leader's.
+    lacks_room: bool,
     copy: IncomingCopy,
 }
 
@@ -116,6 +119,19 @@ impl Following<'_> {
         self.send_position();
     }
 
+    /// Begins a handshake for a log that has been cut or exchanged, so that responses to earlier positions are ignored.
+    fn restart_handshake(&mut self) {
+        self.follower.outdated_sequence = self.context.last_sequence();
+        self.begin_handshake();
+    }
+
+    /// Whether the storage has refused a write or a sync, as a full disk does. One that is only slow has not.
+    fn refuses_writes(&self) -> bool {
+        self.log
+            .failure()
+            .is_some_and(|cause| !matches!(cause, LogFault::Sync(SyncFault::Overdue { .. })))
+    }
+
     /// Lets the leader know of a new failure of the log. Call this after any call of the log that may fail.
     pub(crate) fn report_failure(&mut self) {
         if self.log.is_failing() && !self.follower.has_reported_failure {
@@ -128,10 +144,12 @@ impl Following<'_> {
         if leader != self.assignment.shard.leader {
             return None;
         }
-        let synced = self.log.synced()?;
+        let synced = self.log.reported_tip()?;
+        let is_replaced = self.log.is_staging() || self.log.is_installing();
         // The leader takes a position with epoch 0 unchecked, so it must have checked the real position.
         let refetch_from = self.follower.refetch_from.take();
-        let refetch_from = refetch_from.filter(|end| self.follower.is_matched && *end < synced.end);
+        let refetch_from = refetch_from
+            .filter(|end| self.follower.is_matched && *end < synced.end && !is_replaced);
         let tip = refetch_from.map_or(synced, |end| Tip { end, epoch: 0 });
         let is_throttled = self.context.copy_rate.is_limited();
         Some(Position {
@@ -141,8 +159,8 @@ impl Following<'_> {
             end: tip.end,
             last_epoch: tip.epoch,
             needs_response: !self.follower.is_matched || refetch_from.is_some(),
-            is_failing: self.log.is_failing(),
-            is_corrupt: self.log.needs_copy(),
+            is_failing: self.log.is_failing() || self.log.is_installing(),
+            is_corrupt: self.log.needs_copy() && !is_replaced,
             credit: is_throttled.then_some(self.follower.copy.credit),
         })
     }
@@ -157,7 +175,13 @@ impl Following<'_> {
         if isr.filter(|node| **node != self.context.me.node).count() >= self.assignment.min_isr {
             self.log.check_producer_table(self.context);
         }
-        let needs_response = !self.follower.is_matched || self.log.needs_copy();
+        if self.log.is_staging() && self.refuses_writes() {
+            self.log.cancel_staging(self.context);
+            self.follower.lacks_room = true;
+            self.restart_handshake();
+        }
+        let needs_response =
+            !self.follower.is_matched || self.log.needs_copy() && !self.log.is_staging();
         if needs_response && self.context.now_ms >= self.follower.handshake_ms + RETRY_MS {
             self.begin_handshake();
         }
@@ -192,7 +216,7 @@ impl Following<'_> {
         if start > self.log.start()
             && (self.log.retention().is_some()
                 && !self.machine.has_state(self.log.id(), self.context)
-                || self.log.is_corrupt())
+                || self.log.is_corrupt() && !self.log.is_staging())
         {
             self.log.delete_before(start, self.context);
         }

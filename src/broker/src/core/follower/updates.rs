@@ -3,6 +3,7 @@
 use super::{Following, LeaderStart};
 use crate::core::event::Event;
 use crate::core::message::{Kind, Update};
+use crate::core::mistake::mistake;
 use crate::storage::{bytes_of, numbered};
 use crate::{Error, ProducerTable, Record};
 
@@ -12,14 +13,19 @@ impl Following<'_> {
         if update.leader_epoch != self.assignment.shard.leader_epoch {
             return;
         }
+        if self.log.is_installing() {
+            // The repeated handshake tells the leader that this broker is alive.
+            self.follower.is_matched = false;
+            return;
+        }
         let follower = &mut *self.follower;
         follower.leader_end = follower.leader_end.max(update.end);
         let leader_start = update.start.map_or(LeaderStart::NotSent, LeaderStart::At);
         let has_start_moved = leader_start > follower.leader_start;
         follower.leader_start = follower.leader_start.max(leader_start);
         // A correction holds only for the log that its position has described.
-        let fits_log =
-            update.responds_to > follower.outdated_sequence && update.begin == self.log.end();
+        let fits_log = update.responds_to > follower.outdated_sequence
+            && update.begin == self.log.received_end();
         match Kind::try_from(update.kind) {
             Ok(Kind::Records | Kind::Probe) => self.receive_records(update),
             Ok(Kind::Truncate | Kind::Restart) if fits_log => self.correct_log(&update),
@@ -63,7 +69,7 @@ impl Following<'_> {
 
     /// Appends the update's records that the log lacks, and takes over the commit offset.
     fn extend_log(&mut self, update: Update) {
-        let end = self.log.end();
+        let end = self.log.received_end();
         if update.begin > end {
             // An earlier update was lost.
             return self.begin_handshake();
@@ -77,10 +83,17 @@ impl Following<'_> {
         let first_batch = records.first().and_then(Record::header);
         if first_batch.is_some_and(|first| first.offset < end) {
             // The log records a failure, and the handshake reports it.
-            let _ = self
-                .log
-                .restart(0, None, self.pending, self.machine, self.context);
-            return self.begin_handshake();
+            let _ = self.start_over(0, None, update.committed);
+            return self.restart_handshake();
+        }
+        if self.log.is_staging() {
+            self.traffic.bytes_in += bytes_of(&records);
+            self.context.totals.replicated.add(&records);
+            if !records.is_empty() && self.log.stage(&records, self.context).is_err() {
+                self.follower.lacks_room = true;
+                self.restart_handshake();
+            }
+            return;
         }
         if records.is_empty() || self.log.write(&records, self.context).is_ok() {
             self.traffic.bytes_in += bytes_of(&records);
@@ -93,18 +106,18 @@ impl Following<'_> {
     /// Truncates or discards the log, and has the leader check the result.
     fn correct_log(&mut self, update: &Update) {
         self.follower.outdated_sequence = self.context.last_sequence();
+        let end = self.log.end();
         let result = match update.kind() {
             Kind::Truncate => self.truncate(update),
-            _ => self.start_over(update),
+            _ => self.restart(update),
         };
         if result.is_err() {
             return;
         }
-        if self.log.end() < update.begin {
+        if self.log.end() < end {
             let text = format!(
-                "removed the offsets {}..{} to match broker {}",
+                "removed the offsets {}..{end} to match broker {}",
                 self.log.end(),
-                update.begin,
                 self.assignment.shard.leader
             );
             self.context
@@ -116,25 +129,52 @@ impl Following<'_> {
 
     /// Removes what the leader lacks. The logs may diverge even earlier, which the next position shows.
     fn truncate(&mut self, update: &Update) -> Result<(), Error> {
-        let end = self
-            .log
-            .end_of_epoch(update.epoch, self.context)?
-            .min(update.offset);
+        if self.log.is_staging() {
+            return self.start_over(0, None, update.committed);
+        }
+        let mut end = self.log.end_of_epoch(update.epoch, self.context)?;
+        // Only where both logs have the same epoch is the leader's offset known to lie between two batches.
+        if update.offset < end
+            && (update.offset <= self.log.start()
+                || self.log.epoch_at(update.offset - 1, self.context)? == update.epoch)
+        {
+            end = update.offset;
+        }
+        if end < self.log.committed() && self.machine.has_state(self.log.id(), self.context) {
+            return self.start_over(0, None, update.committed);
+        }
         self.log
             .truncate(end, self.pending, self.machine, self.context)
     }
 
-    /// Discards the log, and goes on at the leader's start with the leader's table of producers.
-    fn start_over(&mut self, update: &Update) -> Result<(), Error> {
+    /// Goes on at the leader's start, with the leader's table of producers.
+    fn restart(&mut self, update: &Update) -> Result<(), Error> {
         let decoded = update.producers.as_deref().map(ProducerTable::decode);
         // A table that cannot be decoded counts as a fault of this log.
         let producers = self.log.call(self.context, |_, _| decoded.transpose())?;
-        self.log.restart(
-            update.offset,
-            producers,
-            self.pending,
-            self.machine,
-            self.context,
-        )
+        self.start_over(update.offset, producers, update.committed)
+    }
+
+    /// Replaces the log with the leader's from `start` on. A log with a state stays until the new one has a state too,
+    /// unless the disk has no room for both. `committed` is the leader's commit offset.
+    fn start_over(
+        &mut self,
+        start: u64,
+        producers: Option<ProducerTable>,
+        committed: u64,
+    ) -> Result<(), Error> {
+        let log = self.log.bounds();
+        let has_state = self.machine.has_state(self.log.id(), self.context)
+            && log.committed > log.start
+            && !self.machine.lacks_snapshot(log);
+        let has_room = !self.follower.lacks_room && !self.refuses_writes();
+        if has_state && has_room && committed > start && !mistake!(DiscardsStateFirst) {
+            return self
+                .log
+                .begin_staging(start, producers, committed, self.context);
+        }
+        self.log.drop_staged(self.context);
+        self.log
+            .restart(start, producers, self.pending, self.machine, self.context)
     }
 }

@@ -19,6 +19,7 @@ use crate::core::node::settings::Settings;
 use crate::core::payload::{AppenderSlot, Payload};
 use crate::core::shard::pending::Receipt;
 use crate::core::timing::RETRY_MS;
+use crate::producer_table::UnknownProducers;
 use crate::storage::{HEADER_BYTES, bytes_of};
 use crate::{APPEND_BYTES_MAX, Appended, Error, Record};
 
@@ -98,7 +99,7 @@ impl Leading<'_> {
 
     /// Checks that every replica can keep batches, before the shard's first batch. From then on, a replica that cannot
     /// is excluded, so that it does not stop the shard.
-    fn check_replicas_keep_batches(&self, settings: &Settings) -> Result<(), Error> {
+    pub(super) fn check_replicas_keep_batches(&self, settings: &Settings) -> Result<(), Error> {
         let me = self.context.me.node;
         if !self.context.storage.keeps_batches() {
             return Err(Error::Invalid(LacksBatches { node: me }.to_string()));
@@ -134,20 +135,23 @@ impl Leading<'_> {
         matches!(self.deduplicate(batch.header, None), Ok(Some(_)))
     }
 
-    /// Whether an append may be written now: the leader is ready, and every broker of the ISR has room in its window.
+    /// Whether an append may be written now: the leader is ready, holds no chunks, and has room in the windows.
     fn has_room(&self, append: &Append) -> bool {
         if matches!(append.payload, Payload::Batch(..)) && self.context.clocks.awaits_center() {
             return false;
         }
+        !self.leader.snapshot.is_holding(self.context.now_ms) && self.has_window(append.bytes)
+    }
+
+    /// Whether every broker of the ISR can take `bytes` more of this shard.
+    pub(super) fn has_window(&self, bytes: u64) -> bool {
         // A follower that never learns of this epoch could not take its records in a handover.
         let mut in_sync = self.leader.in_sync_followers(self.assignment);
         let awaits_follower = self.context.now_ms < self.leader.since_ms + RETRY_MS
             && in_sync.any(|progress| progress.matched.is_none());
         let fits = self.assignment.shard.isr.iter().all(|&node| {
             let in_flight = self.pending.charged_bytes(node);
-            self.context
-                .admission
-                .has_room(node, in_flight, append.bytes)
+            self.context.admission.has_room(node, in_flight, bytes)
         });
         !awaits_follower && (fits || mistake!(AdmitsEverything))
     }
@@ -170,7 +174,10 @@ impl Leading<'_> {
             return Ok(());
         }
         self.check_writable()?;
-        self.write(append)
+        let bytes = append.bytes;
+        self.write(append)?;
+        self.leader.snapshot.add_command(bytes);
+        Ok(())
     }
 
     /// Checks a batch against its appender's and its producer's order. Returns the result of the first attempt if the
@@ -193,11 +200,19 @@ impl Leading<'_> {
         if is_sealed && mistake!(AnswersSealedFirst) {
             return Err(Error::Sealed);
         }
-        let table = self.context.storage.producers(self.log.id());
-        match table
-            .unwrap_or_default()
-            .check(sequence, header.span.into())
-        {
+        let table = self
+            .context
+            .storage
+            .producers(self.log.id())
+            .unwrap_or_default();
+        let is_accepted = self.context.unknown_producers == UnknownProducers::Accept
+            && !table.knows(sequence.producer);
+        let checked = if is_accepted {
+            Ok(None)
+        } else {
+            table.check(sequence, header.span.into())
+        };
+        match checked {
             Ok(Some(first)) => Ok(Some(first)),
             // After a loss in the write-ahead log, the table of producers lacks the corrupt records too.
             _ if self.awaits_patch() => Err(Unavailable::Repairing.error()),
@@ -209,7 +224,7 @@ impl Leading<'_> {
     }
 
     /// Checks that the shard takes new records.
-    fn check_writable(&self) -> Result<(), Error> {
+    pub(super) fn check_writable(&self) -> Result<(), Error> {
         self.check_leads()?;
         if !self.assignment.is_open() && !mistake!(AppendsWhileSealing) {
             return Err(Error::Sealed);
@@ -224,7 +239,7 @@ impl Leading<'_> {
     }
 
     /// Turns an append into records at the end of the log, and has them sent to the followers.
-    fn write(&mut self, append: Append) -> Result<(), Error> {
+    pub(super) fn write(&mut self, append: Append) -> Result<(), Error> {
         let epoch = self.assignment.shard.leader_epoch;
         let offset = self.log.end();
         let stamp = self.stamp(&append);
@@ -264,7 +279,10 @@ impl Leading<'_> {
             None => self.stored_times(),
         };
         let context = &self.context;
-        let mut stamp = context.clocks.stamp(append.time_ms, &context.contacts);
+        let last_ms = last.batch_ms.max(last.plain_ms);
+        let mut stamp = context
+            .clocks
+            .stamp(append.time_ms, last_ms, &context.contacts);
         if !mistake!(LetsTimesDecrease) {
             stamp.batch_ms = last.raise(stamp.batch_ms);
             stamp.retention_ms = last.raise(stamp.retention_ms);

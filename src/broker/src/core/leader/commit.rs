@@ -35,8 +35,7 @@ impl Leading<'_> {
         let end = awaited
             .map(|progress| progress.matched)
             .fold(self.log.synced_end(), Ord::min);
-        self.log
-            .commit(end.unwrap_or(0), self.pending, self.context);
+        self.commit_unless_held(end.unwrap_or(0));
     }
 
     /// Commits below the min ISR. The center can then elect only the in-sync and the eligible replicas, so what all of
@@ -62,7 +61,7 @@ impl Leading<'_> {
         if shard.isr.len() + shard.elr.len() >= self.assignment.min_isr
             && let Some(end) = end
         {
-            self.log.commit(end, self.pending, self.context);
+            self.commit_unless_held(end);
         }
     }
 

@@ -7,6 +7,7 @@
 //! | `replicate` | what a follower is sent next |
 //! | `positions` | whether a follower's log matches, and how far |
 //! | `commit` | the commit offset |
+//! | `snapshots` | the chunks of a state machine's snapshot |
 //! | `isr`, `proposals` | who is in sync, and the reports to the center |
 //! | `reads`, `repair`, `copies`, `seal` | clients' reads, corruption, learners, and the end of an elastic shard |
 
@@ -21,13 +22,17 @@ mod reads;
 mod repair;
 mod replicate;
 mod seal;
+mod snapshots;
 
 use self::append::LastTimes;
 use self::progress::{Control, Progress};
 use self::proposals::Proposals;
 pub(super) use self::repair::VERIFY_BYTES;
 use self::repair::Verification;
+use self::snapshots::SnapshotProgress;
+pub(crate) use self::snapshots::{Chance, ChunkOutcome};
 use super::context::Context;
+use super::event::Event;
 use super::message::Kind;
 use super::mistake::mistake;
 use super::shard::Traffic;
@@ -51,6 +56,7 @@ pub(crate) struct Leader {
     followers: Vec<Progress>,
     proposals: Proposals,
     verification: Verification,
+    snapshot: SnapshotProgress,
     /// The bytes appended in this epoch, from which a learner estimates the write rate.
     appended_bytes: u64,
     /// When the leader may next request the deletion of its sealed shard.
@@ -114,6 +120,33 @@ impl Leader {
     /// records of this epoch.
     pub(crate) fn records_behind(&self, progress: &Progress, log: &ReplicaLog) -> u64 {
         log.end() - progress.matched().unwrap_or(self.inherited)
+    }
+
+    /// A broker that may have the state of the shard, if an unclean election has chosen this replica with an empty log.
+    /// Such a leader would erase the other replicas, so it serves only once each is known to be empty or gone.
+    pub(crate) fn possible_holder(
+        &self,
+        assignment: &Assignment,
+        log: &ReplicaLog,
+        machine: &MachineSlot,
+        context: &Context,
+    ) -> Option<u32> {
+        if !assignment.shard.recovering
+            || log.end() > 0
+            || !machine.is_attached()
+            || mistake!(EmptyLeaderErases)
+        {
+            return None;
+        }
+        let holder = self.followers.iter().find(|progress| {
+            let is_listed = context
+                .peers
+                .get(&progress.node())
+                .is_some_and(|peer| !peer.is_removed);
+            let is_empty = progress.member.epoch > 0 && progress.position.end == 0;
+            is_listed && assignment.shard.replicas.contains(&progress.node()) && !is_empty
+        });
+        holder.map(Progress::node)
     }
 
     /// Asserts that no follower is believed to have, or was sent, records beyond the log.
@@ -196,6 +229,10 @@ impl Leading<'_> {
     pub(crate) fn tick(&mut self) {
         if self.log.is_repair_due(self.context.now_ms) {
             self.request_patches();
+            if self.machine.is_attached() {
+                // An idle applier has to learn that a snapshot would heal the log.
+                self.context.events.push(Event::Advanced(self.log.id()));
+            }
         }
         self.verify_log();
         self.probe_followers();

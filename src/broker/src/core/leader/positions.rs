@@ -100,7 +100,12 @@ impl Leading<'_> {
             || self.assignment.is_eligible(node);
         if !is_electable {
             // The follower may have the only whole snapshot.
-            if self.machine.is_restoring(self.log.bounds()) {
+            let is_empty = self.assignment.shard.recovering
+                && self.log.end() == 0
+                && self.machine.is_attached();
+            if self.machine.is_restoring(self.log.bounds())
+                || is_empty && !mistake!(EmptyLeaderErases)
+            {
                 return LogCheck::Deferred;
             }
             // An empty log that ends beyond the inherited records has the producers of a history that is lost.

@@ -104,7 +104,10 @@ impl Leading<'_> {
     /// The most urgent thing that the center does not know yet.
     fn due_subject(&self) -> Option<Subject> {
         if self.assignment.shard.recovering {
-            return self.log.synced().map(|_| Subject::Recovered);
+            let holder =
+                self.leader
+                    .possible_holder(self.assignment, self.log, self.machine, self.context);
+            return (self.log.synced().is_some() && holder.is_none()).then_some(Subject::Recovered);
         }
         self.due_isr()
             .or_else(|| self.due_seal())

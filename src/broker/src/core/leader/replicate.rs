@@ -39,7 +39,7 @@ impl Leader {
         })
     }
 
-    /// The first offset that a live follower still needs, unless the log is too large to keep its records for that.
+    /// The first offset that a live follower still needs, unless the log is too large for that, or corrupt.
     pub(crate) fn needed_by_followers(
         &self,
         assignment: &Assignment,
@@ -51,7 +51,7 @@ impl Leader {
             assignment.has_replica_on(progress.node()) && progress.is_live(context)
         });
         let needed = live.map(|progress| progress.matched.unwrap_or(0)).min()?;
-        (log.bytes(context) < KEPT_BYTES_MAX).then_some(needed)
+        (log.bytes(context) < KEPT_BYTES_MAX && !log.is_corrupt()).then_some(needed)
     }
 }
 
@@ -231,6 +231,7 @@ impl Leading<'_> {
         }
 
         let wanted = allowance.unwrap_or(MESSAGE_BYTES) as usize;
+        let fetched = fetched.filter(|fetched| fetched.fits(offsets.start, epoch));
         if fetched.is_none()
             && let Some(read) = self.log.start_read(
                 Reader::Follower(node),

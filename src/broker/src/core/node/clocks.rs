@@ -6,11 +6,15 @@
 //!
 //! If the leader's clock is over ten seconds from the center's and from all followers', a batch gets the nearest of
 //! those instead.
+//!
+//! The leader and the center may share a machine, and so a wrong clock. A majority of the brokers' clocks therefore
+//! overrules any time that lies ahead of it, unless that majority contradicts the shard's own last time.
 
 use std::ops::RangeInclusive;
 
 use super::contacts::Contacts;
 use crate::clock::TOLERANCE_MS;
+use crate::core::mistake::mistake;
 
 /// With this many followers, the leader's clock counts for retention only if another clock agrees. A single follower
 /// may share the center's machine.
@@ -47,27 +51,62 @@ impl Clocks {
         time_ms.min(followers_ms.unwrap_or(u64::MAX))
     }
 
-    /// The times for an append that this machine's clock dates at `own_ms`.
-    pub(crate) fn stamp(&self, own_ms: u64, contacts: &Contacts) -> Stamp {
+    /// The times for an append that this machine's clock dates at `own_ms`, to a shard whose last time is `last_ms`.
+    pub(crate) fn stamp(&self, own_ms: u64, last_ms: u64, contacts: &Contacts) -> Stamp {
         let followers = contacts.running_clocks().filter(|_| self.wall_ms.is_some());
         let center = self.center_ms.clone().unwrap_or(own_ms..=own_ms);
         let earliest_ms = followers.clone().fold(*center.start(), u64::min);
         let latest_ms = followers.clone().fold(*center.end(), u64::max);
         let nearest_ms = own_ms.clamp(earliest_ms, latest_ms);
-        let batch_ms = if nearest_ms.abs_diff(own_ms) <= TOLERANCE_MS {
+        let batch_ms = if agree(nearest_ms, own_ms) {
             own_ms
         } else {
             nearest_ms
         };
-        let trusted_ms = if followers.clone().count() < WITNESSES_MIN {
-            own_ms
-        } else {
-            batch_ms
-        };
-        let others_ms = followers.min().unwrap_or(0).max(*center.end());
-        Stamp {
+        let has_witnesses = followers.clone().count() >= WITNESSES_MIN;
+        let trusted_ms = if has_witnesses { batch_ms } else { own_ms };
+        let others_ms = followers.clone().min().unwrap_or(0).max(*center.end());
+        let stamp = Stamp {
             batch_ms,
             retention_ms: trusted_ms.max(others_ms.saturating_sub(ESTIMATE_MS)),
+        };
+        if !has_witnesses
+            || agree(earliest_ms, latest_ms) && agree(nearest_ms, own_ms)
+            || mistake!(TrustsSharedClock)
+        {
+            return stamp;
+        }
+        let majority = majority_ms(std::iter::once(own_ms).chain(followers));
+        let Some(voted_ms) =
+            majority.filter(|voted_ms| voted_ms.saturating_add(TOLERANCE_MS) >= last_ms)
+        else {
+            return stamp;
+        };
+        // A later time would stick to the shard, so it also needs the center's clock from before its jump.
+        let may_advance = agree(voted_ms, *center.end());
+        let overrule = |time_ms: u64| {
+            let is_outvoted = !agree(time_ms, voted_ms) && (time_ms > voted_ms || may_advance);
+            if is_outvoted { voted_ms } else { time_ms }
+        };
+        Stamp {
+            batch_ms: overrule(stamp.batch_ms),
+            retention_ms: overrule(stamp.retention_ms),
         }
     }
+}
+
+fn agree(one_ms: u64, other_ms: u64) -> bool {
+    one_ms.abs_diff(other_ms) <= TOLERANCE_MS
+}
+
+/// The first of the `clocks` with which more than half of them agree, if there is one.
+fn majority_ms(clocks: impl Iterator<Item = u64> + Clone) -> Option<u64> {
+    let count = clocks.clone().count();
+    clocks.clone().find(|one_ms| {
+        2 * clocks
+            .clone()
+            .filter(|other_ms| agree(*one_ms, *other_ms))
+            .count()
+            > count
+    })
 }

@@ -81,6 +81,13 @@ impl Contacts {
             .is_some_and(|contact| contact.level == Some(0))
     }
 
+    /// Whether a follower has sent a message of at least this protocol level.
+    pub(crate) fn has_level(&self, node: u32, level: u32) -> bool {
+        self.0
+            .get(&node)
+            .is_some_and(|contact| contact.level >= Some(level))
+    }
+
     /// Takes the time that a follower took to acknowledge records, which is long if it exceeds `limit_ms`.
     pub(crate) fn record_wait(&mut self, node: u32, wait: Wait, limit_ms: u64) {
         self.0

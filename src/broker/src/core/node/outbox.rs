@@ -9,6 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::reads::Fetched;
 use crate::ShardId;
 use crate::core::key::{Key, key};
+use crate::core::message::Patch;
+
+/// The most patches of one link that are read from the disk, or wait to be sent after that.
+const SUPPLIES_MAX: usize = 64;
 
 /// One direction of the traffic with the broker of this id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,6 +69,8 @@ struct Outbox {
     oversized_until_ms: u64,
     fetch: Fetch,
     patches: BTreeSet<(Key, PatchTask)>,
+    /// The requested patches that are read from the disk, by their first offset. Each is `None` until it has been read.
+    supplies: BTreeMap<(Key, u64), Option<Patch>>,
 }
 
 /// The shards in one queue.
@@ -154,10 +160,48 @@ impl Outboxes {
         self.0.get_mut(&link)?.patches.pop_first()
     }
 
+    /// Reserves the read of a patch that begins at `begin`. Returns false if that read is running already, because the
+    /// request was repeated, or if the link has enough reads.
+    pub(crate) fn begin_supply(&mut self, link: Link, id: ShardId, begin: u64) -> bool {
+        let supplies = &mut self.of(link).supplies;
+        let is_free = supplies.len() < SUPPLIES_MAX && !supplies.contains_key(&(key(id), begin));
+        if is_free {
+            supplies.insert((key(id), begin), None);
+        }
+        is_free
+    }
+
+    /// Ends the read of [`Outboxes::begin_supply`], and queues the patch, if there is one.
+    pub(crate) fn finish_supply(
+        &mut self,
+        link: Link,
+        id: ShardId,
+        begin: u64,
+        patch: Option<Patch>,
+    ) {
+        let supplies = &mut self.of(link).supplies;
+        match patch {
+            Some(patch) => supplies.insert((key(id), begin), Some(patch)),
+            None => supplies.remove(&(key(id), begin)),
+        };
+    }
+
+    /// The next patch that has been read from the disk.
+    pub(crate) fn pop_supplied(&mut self, link: Link) -> Option<Patch> {
+        self.0
+            .get_mut(&link)?
+            .supplies
+            .extract_if(.., |_, patch| patch.is_some())
+            .next()?
+            .1
+    }
+
     /// The links that may have a message for `lane`.
     pub(crate) fn ready(&self, lane: Lane) -> impl Iterator<Item = Link> {
         let ready = self.0.iter().filter(move |(_, outbox)| {
-            outbox.next_queue(lane).is_some() || lane == Lane::Main && !outbox.patches.is_empty()
+            outbox.next_queue(lane).is_some()
+                || lane == Lane::Main
+                    && (!outbox.patches.is_empty() || outbox.supplies.values().any(Option::is_some))
         });
         ready.map(|(link, _)| *link)
     }

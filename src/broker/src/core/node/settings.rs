@@ -1,4 +1,4 @@
-//! The settings that a broker stores itself: each group's retention, and which peers keep batches.
+//! The settings that a broker stores itself: each group's name and retention, and which peers keep batches.
 //!
 //! A restore of the center can bring back an older retention, which must delete nothing.
 
@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use input::retention::{Limit, RETENTION};
 use placement_client::cluster::Layout;
 
+use super::known_groups::KnownGroups;
 use crate::core::condition::Warning;
 use crate::core::message::RetentionSetting;
 
@@ -20,6 +21,8 @@ pub(crate) struct Settings {
     /// first batch.
     #[prost(btree_map = "uint32, bool", tag = "2")]
     pub(crate) keeps_batches: BTreeMap<u32, bool>,
+    #[prost(message, required, tag = "3")]
+    pub(crate) known_groups: KnownGroups,
 }
 
 fn may_delete_more(offered: &str, current: &str) -> bool {

@@ -1,7 +1,12 @@
 //! Tells a disk or a follower that stays slow from one that has stalled once.
 
-/// A disk or follower counts as slow once its waits have been long for this time after the first long wait.
+use crate::core::mistake::mistake;
+
+/// A disk or follower counts as slow once its long waits after the first add up to this time.
 const CONFIRM_MS: u64 = 2_500;
+/// Long waits are one series unless the quick time between two is this many times as long as the first of them. A disk
+/// that stalls again and again has many quick waits in the moments between.
+const QUICK_FACTOR: u64 = 3;
 /// A disk or follower counts as slow for this time after its last long wait, so that its state does not flap.
 const HOLD_MS: u64 = 20_000;
 
@@ -23,9 +28,13 @@ impl Wait {
 pub(crate) enum Slowness {
     #[default]
     Quick,
-    /// All waits since the one that ended at `since_ms` were long.
+    /// A series of long waits has begun.
     Late {
+        /// When the first wait ended.
         since_ms: u64,
+        last: Wait,
+        /// The time that the waits after the first have taken, without their overlaps.
+        total_ms: u64,
     },
     Slow {
         until_ms: u64,
@@ -35,25 +44,52 @@ pub(crate) enum Slowness {
 impl Slowness {
     /// Takes a wait, which is long if it exceeds `limit_ms`.
     pub(crate) fn record(&mut self, wait: Wait, limit_ms: u64) {
-        if wait.took_ms() <= limit_ms {
-            if !self.is_slow(wait.ended_ms) {
-                *self = Slowness::Quick;
+        let is_long = wait.took_ms() > limit_ms;
+        let has_ended = match *self {
+            Slowness::Quick => false,
+            Slowness::Late { .. } if mistake!(ForgetsStalls) => !is_long,
+            Slowness::Late { last, .. } => {
+                wait.began_ms > last.ended_ms + QUICK_FACTOR * last.took_ms() && !is_long
             }
+            Slowness::Slow { until_ms } => wait.ended_ms >= until_ms && !is_long,
+        };
+        if has_ended {
+            *self = Slowness::Quick;
+        }
+        if !is_long {
             return;
         }
+        let slow = Slowness::Slow {
+            until_ms: wait.ended_ms + HOLD_MS,
+        };
         *self = match *self {
             Slowness::Quick => Slowness::Late {
                 since_ms: wait.ended_ms,
+                last: wait,
+                total_ms: 0,
             },
             // A wait that began before the first one ended may be long for the same stall.
-            Slowness::Late { since_ms }
-                if wait.began_ms < since_ms || wait.ended_ms < since_ms + CONFIRM_MS =>
-            {
-                *self
+            Slowness::Late { since_ms, .. } if wait.began_ms < since_ms => *self,
+            Slowness::Late {
+                since_ms,
+                last,
+                total_ms,
+            } => {
+                let total_ms = total_ms
+                    + wait
+                        .ended_ms
+                        .saturating_sub(wait.began_ms.max(last.ended_ms));
+                if total_ms >= CONFIRM_MS {
+                    slow
+                } else {
+                    Slowness::Late {
+                        since_ms,
+                        last: wait,
+                        total_ms,
+                    }
+                }
             }
-            Slowness::Late { .. } | Slowness::Slow { .. } => Slowness::Slow {
-                until_ms: wait.ended_ms + HOLD_MS,
-            },
+            Slowness::Slow { .. } => slow,
         };
     }
 

@@ -6,6 +6,7 @@
 use placement_client::cluster::{Lineage, Shard};
 
 use super::{Replica, Role};
+use crate::cause::Unknown;
 use crate::core::context::Context;
 use crate::core::event::Event;
 use crate::core::key::key;
@@ -49,6 +50,9 @@ impl Replica {
                 assignment.shard.elr.clone_from(&next.elr);
             }
             let id = self.log.id();
+            if let Some(first) = self.log.held_from(self.log.end(), context) {
+                self.pending.abandon(first, Unknown::Truncated, context);
+            }
             context.resigning.entry(key(id)).or_insert(context.revision);
             context.events.push(Event::Advanced(id));
         }

@@ -6,6 +6,7 @@ use crate::cause::MachineFault;
 use crate::core::context::Context;
 use crate::core::event::Event;
 use crate::core::node::reads::{Fetched, Read, Reader};
+use crate::core::shard::machine::Standing;
 use crate::state_machine::Cursor;
 
 /// An applier gets about this many bytes of records at a time.
@@ -34,6 +35,10 @@ impl Replica {
         is_free
     }
 
+    pub(crate) fn has_machine(&self) -> bool {
+        self.machine.is_attached()
+    }
+
     /// Marks the state machine as failing. Only the first of a series of failures causes a warning.
     pub(crate) fn fail_machine(&mut self, cause: MachineFault, context: &mut Context) {
         if let Some(machine) = self.machine.get_mut()
@@ -50,18 +55,24 @@ impl Replica {
     pub(crate) fn feed(
         &mut self,
         cursor: &mut Cursor,
-        mut fetched: Option<Fetched>,
+        fetched: Option<Fetched>,
         context: &mut Context,
     ) -> Feed {
         if !self.is_assigned() {
             self.machine.detach();
         }
+        let standing = match self.leader() {
+            Some(_) => Standing::Leader,
+            None if self.assignment.is_in_isr(context.me.node) => Standing::InSync,
+            None => Standing::OutOfSync,
+        };
         let Some(machine) = self.machine.get_mut() else {
             return Feed::End;
         };
-        if !machine.resume(cursor, self.log.start()) {
-            fetched = None;
-        }
+        let epoch = self.assignment.shard.leader_epoch;
+        let continues = machine.resume(cursor, self.log.start());
+        let fetched = fetched.filter(|fetched| continues && fetched.fits(cursor.next, epoch));
+        machine.track(self.log.committed(), standing, context.now_ms);
         if fetched.is_none() {
             machine.begin_read(self.log.committed());
         }
@@ -73,7 +84,6 @@ impl Replica {
         self.log
             .delete_before(cursor.snapshot.min(needed.unwrap_or(u64::MAX)), context);
 
-        let epoch = self.assignment.shard.leader_epoch;
         let feed = if fetched.is_none()
             && !offsets.is_empty()
             && let Some(read) =

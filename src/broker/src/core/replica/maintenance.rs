@@ -7,7 +7,8 @@ use crate::cause::{LogFault, Unknown};
 use crate::core::context::Context;
 use crate::core::message::Patch;
 use crate::core::mistake::mistake;
-use crate::core::node::outbox::PatchTask;
+use crate::core::node::outbox::{Link, PatchTask};
+use crate::core::node::reads::Fetched;
 
 /// How often a sealed replica is checked for timeouts.
 const SEALED_SCAN_MS: u64 = 1_000;
@@ -28,6 +29,7 @@ impl Replica {
             following.begin_handshake();
         }
         self.log.sync_commit_if_due(context);
+        self.install(None, context);
         self.tick_handover(context);
         if let Some(mut leading) = self.leading(context) {
             leading.tick();
@@ -64,6 +66,7 @@ impl Replica {
     /// Acts on a successful sync that has covered this replica.
     pub(crate) fn finish_sync(&mut self, context: &mut Context) {
         self.log.finish_sync();
+        self.install(None, context);
         if let Some(mut leading) = self.leading(context) {
             return leading.on_synced();
         }
@@ -100,10 +103,49 @@ impl Replica {
     }
 
     /// Builds the patches that were queued on a link.
-    pub(crate) fn build_patches(&mut self, task: PatchTask, context: &mut Context) -> Vec<Patch> {
-        let patches = self.log.build_patches(task, context);
+    pub(crate) fn build_patches(
+        &mut self,
+        link: Link,
+        task: PatchTask,
+        context: &mut Context,
+    ) -> Vec<Patch> {
+        let patches = self.log.build_patches(link, task, context);
         self.report_failure(context);
         patches
+    }
+
+    /// Builds a requested patch from the result of its background read.
+    pub(crate) fn supply(
+        &mut self,
+        fetched: Fetched,
+        end: u64,
+        context: &mut Context,
+    ) -> Option<Patch> {
+        let patch = self.log.supply(fetched.offset..end, Some(fetched), context);
+        self.report_failure(context);
+        patch
+    }
+
+    /// Takes the result of the job that has written a patch.
+    pub(crate) fn finish_patch(&mut self, result: io::Result<()>, context: &mut Context) {
+        if self.log.finish_patch(result, context) {
+            self.request_patches(context);
+        }
+    }
+
+    /// Goes on with the installation of a staged log, if there is one. `fetched` is the result of its last read.
+    pub(crate) fn install(&mut self, fetched: Option<Fetched>, context: &mut Context) {
+        if !self.log.is_installing() {
+            return;
+        }
+        if self
+            .log
+            .install(fetched, &mut self.pending, &mut self.machine, context)
+            && let Some(mut following) = self.following(context)
+        {
+            following.begin_handshake();
+        }
+        self.report_failure(context);
     }
 
     /// Handles a patch from broker `from`: its request for records, or its response with records.

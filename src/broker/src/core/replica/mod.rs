@@ -158,6 +158,7 @@ impl Replica {
 
     /// Takes the role that the assignment's leader epoch gives this replica.
     fn begin_leader_epoch(&mut self, context: &mut Context) {
+        self.log.cancel_staging(context);
         // The new leader must check the whole log, and not only its synced part.
         if !self.log.is_synced() {
             self.log.await_sync(context);
@@ -170,12 +171,14 @@ impl Replica {
         } = self.assignment.shard;
         let activity;
         if (leader, leader_node_epoch) == (context.me.node, context.me.epoch) {
+            self.log.drop_staged(context);
             // After an unclean election, the log of a sealed shard may have records that were never committed.
-            if let Some(end) = self
+            let sealed_end = self
                 .assignment
                 .sealed_end()
-                .filter(|end| self.log.end() > *end)
-            {
+                .filter(|end| self.log.end() > *end);
+            let sealed_end = sealed_end.map(|end| self.log.batch_start(end, context));
+            if let Some(end) = sealed_end.or(self.log.held_from(self.log.end(), context)) {
                 let _ = self
                     .log
                     .truncate(end, &mut self.pending, &mut self.machine, context);
@@ -204,6 +207,7 @@ impl Replica {
         }
         self.role = Role::Unassigned;
         context.has_lost_peers = true;
+        self.log.cancel_staging(context);
         self.pending.abandon(0, Unknown::Unassigned, context);
         self.pending.release_charges(context);
         self.end_handover(context);
@@ -216,11 +220,13 @@ impl Replica {
 
     /// Discards the log of an unassigned replica. Returns whether it did.
     pub(super) fn discard(&mut self, context: &mut Context) -> bool {
-        !self.is_assigned()
-            && self
-                .log
-                .restart(0, None, &mut self.pending, &mut self.machine, context)
-                .is_ok()
+        if self.is_assigned() {
+            return false;
+        }
+        self.log.drop_staged(context);
+        self.log
+            .restart(0, None, &mut self.pending, &mut self.machine, context)
+            .is_ok()
     }
 
     /// Passes a follower's position to the leader.

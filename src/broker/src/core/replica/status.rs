@@ -4,8 +4,10 @@ use placement_client::broker::CopyProgress;
 use placement_client::cluster::ShardLogEnd;
 
 use super::{Replica, Role};
+use crate::cause::MachineFault;
 use crate::core::condition::{Condition, Fault, Warning};
 use crate::core::context::Context;
+use crate::core::key::key;
 
 impl Replica {
     /// The condition to report; `None` if the ISR says everything, as it does for a follower without a fault.
@@ -23,6 +25,9 @@ impl Replica {
         }
         if self.copy_progress(context).is_some() {
             return Some(Condition::Copying);
+        }
+        if self.machine.is_rebuilding(self.log.bounds()) {
+            return Some(Condition::Rebuilding);
         }
         if !self.assignment.is_in_isr(context.me.node) {
             return None;
@@ -53,6 +58,15 @@ impl Replica {
         if let Some(cause) = self.machine.failure_as_leader(self.log.bounds()) {
             return Some(Fault::Machine(cause));
         }
+        if let Some(node) =
+            leader.possible_holder(&self.assignment, &self.log, &self.machine, context)
+        {
+            return Some(Fault::Machine(MachineFault::EmptyLog { node }));
+        }
+        if context.reads.stuck.contains(&key(self.log.id())) && self.assignment.shard.isr.len() > 1
+        {
+            return Some(Fault::ReadStuck);
+        }
         // The center finds the other isolated leaders by their shrinking ISRs.
         let needs_successor =
             is_isolated && leader.keeps_unresponsive_followers(&self.assignment, &self.log);
@@ -61,6 +75,9 @@ impl Replica {
 
     /// The replica's own warning, if any.
     fn warning(&self, context: &Context) -> Option<Warning> {
+        if context.reads.stuck.contains(&key(self.log.id())) {
+            return Some(Warning::ReadStuck);
+        }
         if let Some(cause) = self.log.lasting_corruption(context.now_ms)
             && self.has_lost_records(context)
         {
@@ -108,7 +125,11 @@ impl Replica {
     /// The end with which the replica stands for election, if its shard has no leader. A record that could still be
     /// lost must not decide an election, and a log without its snapshot counts as empty.
     pub(crate) fn candidacy(&self) -> Option<ShardLogEnd> {
-        if !self.is_assigned() || self.assignment.shard.leader != 0 || !self.log.is_synced() {
+        if !self.is_assigned()
+            || self.assignment.shard.leader != 0
+            || !self.log.is_synced()
+            || self.log.is_installing()
+        {
             return None;
         }
         let mut log_end = self.log_end();

@@ -9,10 +9,13 @@ use crate::cause::{MachineFault, Unavailable};
 use crate::core::condition::Warning;
 use crate::core::context::Context;
 use crate::core::event::Event;
+use crate::core::mistake::mistake;
 use crate::state_machine::{Cursor, Phase};
 
 /// Requests are refused while this many committed records are not applied.
 const BACKLOG_MAX: u64 = 16_384;
+/// A follower has caught up once it applies all committed records within this time.
+const CAUGHT_UP_MS: u64 = 1_000;
 
 /// A replica's place for a state machine, which is empty unless an applier is attached.
 #[derive(Default)]
@@ -30,6 +33,29 @@ pub(crate) struct Machine {
     /// The commit offset when the running read began. Later records may have been replaced since.
     readable: u64,
     failure: Option<MachineFault>,
+    catch_up: CatchUp,
+}
+
+/// Whether a state machine is close enough to the end of its log for the replica to take over as the leader.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum CatchUp {
+    #[default]
+    Restoring,
+    /// The machine has been applying the records below `end` since `since_ms`.
+    Applying {
+        end: u64,
+        since_ms: u64,
+    },
+    Done,
+}
+
+/// What a replica does in its shard, as far as that decides when its state machine has caught up.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Standing {
+    Leader,
+    InSync,
+    /// The replica may get records much faster than they were written.
+    OutOfSync,
 }
 
 impl Machine {
@@ -58,6 +84,28 @@ impl Machine {
             self.failure = None;
         }
         next..self.readable
+    }
+
+    /// Follows the applier as it catches up with the commit offset.
+    pub(crate) fn track(&mut self, committed: u64, standing: Standing, now_ms: u64) {
+        let Cursor { next, phase, .. } = self.cursor;
+        let round = CatchUp::Applying {
+            end: committed,
+            since_ms: now_ms,
+        };
+        self.catch_up = match self.catch_up {
+            _ if phase != Phase::Applying => CatchUp::Restoring,
+            _ if next >= committed => CatchUp::Done,
+            CatchUp::Applying { end, .. } if next < end => self.catch_up,
+            // A leader's backlog is its clients' doing.
+            CatchUp::Applying { since_ms, .. }
+                if standing == Standing::Leader || now_ms < since_ms + CAUGHT_UP_MS =>
+            {
+                CatchUp::Done
+            }
+            CatchUp::Done if standing != Standing::OutOfSync => CatchUp::Done,
+            CatchUp::Restoring | CatchUp::Applying { .. } | CatchUp::Done => round,
+        };
     }
 
     /// Records a failure, and returns whether the machine had none.
@@ -95,6 +143,7 @@ impl MachineSlot {
         if let Some(machine) = &mut self.0 {
             machine.is_current = false;
             machine.cursor = Cursor::default();
+            machine.catch_up = CatchUp::Restoring;
             context.events.push(Event::Advanced(id));
         }
     }
@@ -110,6 +159,16 @@ impl MachineSlot {
     pub(crate) fn lacks_snapshot(&self, log: Bounds) -> bool {
         let machine = self.0.as_ref();
         self.is_restoring(log) && machine.is_some_and(|machine| machine.cursor.next == log.end)
+    }
+
+    /// Whether the replica could not serve as the leader yet, because its machine is far from the end of its log.
+    pub(crate) fn is_rebuilding(&self, log: Bounds) -> bool {
+        log.committed > 0
+            && self
+                .0
+                .as_ref()
+                .is_some_and(|machine| machine.catch_up != CatchUp::Done)
+            && !mistake!(HidesRebuilding)
     }
 
     /// Why the applier cannot go on, if that is so.

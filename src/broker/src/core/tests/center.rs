@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 use placement_client::cluster::{self as view, IsrMember, Layout};
 use scheduler::controller::health::{ShardReport, ShardState, ShardStatus};
 use scheduler::controller::liveness::Heartbeat;
-use scheduler::controller::{Core as Controller, Host, Settings};
+use scheduler::controller::{Core as Controller, Host, LogEnd, Settings};
 use scheduler::entity::*;
-use scheduler::{Command, IsrReport, Registration, ReplicaReport, Reply, Session, State};
+use scheduler::{
+    Command, IsrReport, Registration, ReplicaReport, Reply, Session, State, StrayAction,
+};
 
 use crate::core::report::Subject;
 use crate::core::{Report, Status, Verdict};
@@ -168,6 +170,37 @@ impl Center {
             copies: Some(copies.collect()),
         };
         let _ = self.0.record_shards(session(member), report);
+    }
+
+    /// Takes the logs of a broker's leaderless shards and of its strays, and has it delete the removed replicas.
+    pub(super) fn report_logs(&mut self, member: IsrMember, core: &mut crate::core::Core) {
+        let ends = core.leaderless().into_iter().map(|log| LogEnd {
+            shard: shard_id(log.shard.unwrap().number),
+            leader_epoch: log.leader_epoch,
+            last_epoch: log.last_epoch,
+            end: log.end,
+        });
+        self.0
+            .record_log_ends(session(member), &Vec::from_iter(ends))
+            .expect("it leads");
+        for stray in core.strays() {
+            let id = stray.shard.unwrap();
+            let (session, shard) = (session(member), shard_id(id.number));
+            match self.state().classify_stray(
+                session.node,
+                shard,
+                stray.leader_epoch.max(stray.last_epoch),
+            ) {
+                StrayAction::Removed => _ = core.delete(id),
+                StrayAction::Candidate if stray.end > 0 => {
+                    drop(self.apply(Command::ClaimReplicas {
+                        session,
+                        shards: vec![shard],
+                    }))
+                }
+                StrayAction::Candidate | StrayAction::Keep => {}
+            }
+        }
     }
 
     pub(super) fn report(&mut self, member: IsrMember, report: &Report) -> Verdict {

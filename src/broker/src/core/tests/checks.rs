@@ -23,6 +23,8 @@ pub(super) struct History {
     pub(super) expires: bool,
     /// The records that were corrupted on at least one of their replicas.
     pub(super) flipped: Vec<super::elastic::Place>,
+    /// The highest commit offset that a leader of each shard has shown.
+    pub(super) committed: BTreeMap<u32, u64>,
 }
 
 /// The first bytes of a value, which identify it however large it is.
@@ -169,7 +171,8 @@ impl World {
             {
                 return Err(format!("shard {number} has records beyond its sealed end"));
             }
-            for node in shard.isr().chain(shard.elr()) {
+            // The leader of an unclean election serves nothing before it has recovered.
+            for node in shard.isr().chain(shard.elr()).filter(|_| !shard.recovering) {
                 let machine = &self.machines[&node.0];
                 if machine.is_wiped
                     || state

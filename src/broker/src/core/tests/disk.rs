@@ -242,8 +242,13 @@ impl Log for Disk {
 
     fn commit(&mut self, id: ShardId, end: u64) {
         if !self.0.lock().is_basic {
-            self.change(id, move |stored| stored.committed = end)
-                .unwrap();
+            self.change(id, move |stored| {
+                stored.committed = end;
+                if let Some(table) = &mut stored.producers {
+                    Arc::make_mut(table).commit(end);
+                }
+            })
+            .unwrap();
         }
     }
 

@@ -4,7 +4,8 @@ use scheduler::entity::{Kind, NodeId, Policy, Step};
 use scheduler::{Command, GroupChange, IsrReport, LeaderChoice, MoveRequest};
 
 use super::center::{GROUP, session, shard_id};
-use super::world::{BROKERS, CENTER, LOAD, World, WrongClock};
+use super::pressure::ensure;
+use super::world::{BROKERS, CENTER, LOAD, Machine, World, WrongClock};
 use super::{Checked, MISTAKE, Mistake};
 
 const DEADLINE_SECONDS: usize = 30;
@@ -70,6 +71,16 @@ impl World {
             self.crash(node, 0);
         }
         self.await_shards("serve reads from full disks", World::serves_all)?;
+        if !self.states.is_active {
+            self.expire_on_full_disks()?;
+        }
+        for machine in self.machines.values() {
+            machine.disk.0.lock().is_full = false;
+        }
+        Ok(())
+    }
+
+    fn expire_on_full_disks(&mut self) -> Checked {
         self.history.expires = true;
         self.center.apply(Command::UpdateGroup(GroupChange {
             group: GROUP,
@@ -78,11 +89,51 @@ impl World {
         }));
         self.await_shards("expire on full disks", |world, number| {
             world.has_freed(number, world.history.end(number))
-        })?;
-        for machine in self.machines.values() {
-            machine.disk.0.lock().is_full = false;
+        })
+    }
+
+    /// Sets the clock of a machine that has the center and a broker a year ahead for a few seconds.
+    pub(super) fn share_wrong_clock(&mut self) -> Checked {
+        const YEAR_MS: i64 = 365 * 86_400_000;
+        self.await_calm()?;
+        let until_ms = self.now() + 3_000;
+        for node in [CENTER, 1 + self.random.below(3) as u32] {
+            self.wrong_clocks.insert(
+                node,
+                WrongClock {
+                    offset_ms: YEAR_MS,
+                    until_ms,
+                },
+            );
         }
-        Ok(())
+        self.run(4_000)?;
+        self.wrong_clocks.clear();
+        let now_ms = self.wall_ms(CENTER);
+        let is_past = |machine: &Machine| {
+            let platter = machine.disk.0.lock();
+            let mut records = platter.visible.values().flat_map(|stored| &stored.records);
+            records.all(|record| record.time_ms.max(record.lookup_ms()) <= now_ms)
+        };
+        ensure(
+            self.machines.values().all(is_past),
+            "a record has a time in the future",
+        )
+    }
+
+    /// Runs until each shard has a leader and all its replicas in sync.
+    pub(super) fn await_calm(&mut self) -> Checked {
+        self.await_shards("calm down", |world, number| {
+            let mut machines = world.machines.values();
+            machines.all(|machine| {
+                machine
+                    .process
+                    .as_ref()
+                    .is_some_and(|process| process.stopping_ms.is_none())
+            }) && !world.center.state().is_unhealthy(shard_id(number))
+                && world.center.state().operator_of(shard_id(number)).is_none()
+                && world.serves_all(number)
+        })?;
+        self.run(1_000)
     }
 }
 

@@ -16,19 +16,20 @@ impl World {
     pub(super) fn play(&mut self) -> Checked {
         let min_isr = *self.random.pick(&[1, 2, 2, 2]);
         self.history.expires = self.random.one_in(3);
-        let is_basic = self.random.one_in(4);
+        let is_basic = self.random.one_in(4) && !self.states.is_active;
         for machine in self.machines.values() {
             machine.disk.0.lock().is_basic = is_basic;
         }
-        self.states.is_active = !is_basic && !self.is_elastic && self.random.one_in(3);
+        self.states.is_active |= !is_basic && !self.is_elastic && self.random.one_in(3);
         let retention = if self.history.expires { "5s" } else { "7d" };
         self.history.expires |= self.states.is_active;
         self.begin(min_isr, Some(retention))?;
         match self.random.below(20) {
             4 | 5 => self.change_in_order()?,
-            _ if self.is_elastic || self.states.is_active => {}
+            _ if self.is_elastic => {}
             0 | 1 => self.firewall_idle_leader()?,
             2 | 3 => self.fill_disks_and_restart()?,
+            9 if self.states.is_active => self.slow_one_follower()?,
             _ if is_basic || self.history.expires => {}
             6 | 7 => self.overload()?,
             8 => self.catch_up_with_slow_syncs()?,
@@ -38,6 +39,19 @@ impl World {
         }
         if !is_basic {
             self.start_producers()?;
+        }
+        match self.random.below(20) {
+            _ if is_basic || self.is_elastic => {}
+            0 | 1 => self.restore_center()?,
+            2 | 3 => self.share_wrong_clock()?,
+            _ if !self.states.is_active => {}
+            4..=6 => self.interrupt_snapshots()?,
+            7 | 8 => self.shrink_state()?,
+            9 | 10 => self.lose_segment_everywhere()?,
+            11 | 12 => self.elect_empty_replica()?,
+            13 | 14 => self.stop_leader_beside_rebuilding_follower()?,
+            15..=17 => self.send_snapshot_to_follower()?,
+            _ => {}
         }
         self.noise = *self.random.pick(&[0, 10, 100]);
         // With a minimum ISR of two, each record has two replicas, so one replica may be destroyed in a run.
@@ -222,7 +236,17 @@ impl World {
         }
         let is_basic = self.machine(nodes[0]).disk.0.lock().is_basic;
         for _ in 0..if is_basic { 1 } else { 4 } {
-            let offset = self.random.below(end);
+            // A lost segment has consecutive records.
+            let previous = self
+                .history
+                .flipped
+                .last()
+                .filter(|(shard, _)| *shard == number && self.random.one_in(2));
+            let offset = match previous {
+                Some((_, previous)) => (previous + 3).min(end - 1),
+                None if self.states.is_active => end - 1 - self.random.below(end.min(60)),
+                None => self.random.below(end),
+            };
             let offset = nodes.iter().fold(offset, |offset, node| {
                 let platter = self.machines[node].disk.0.lock();
                 platter
@@ -283,6 +307,10 @@ impl World {
                 })?;
                 self.await_producers()?;
                 self.await_shards("apply", World::has_applied)?;
+                self.load = 0;
+                self.await_shards("become whole", World::is_whole)?;
+                self.await_shards("free their disks", World::is_bounded)?;
+                self.await_shards("respond alike to producers", World::responds_alike)?;
                 return self.check_last(usize::MAX);
             }
         }

@@ -1,5 +1,6 @@
 //! The core in a seeded simulation, against the real scheduler and its controller. `SIM_FIRST` and `SIM_SEEDS` select
-//! the seeds, and `SIM_LOG` prints the brokers' logs. A test of many seeds prints their [hash](digest).
+//! the seeds, `SIM_MISTAKES` the mistakes, and `SIM_LOG` prints the brokers' logs.
+//! A test of many seeds prints their [hash](digest).
 
 mod center;
 mod checks;
@@ -13,6 +14,8 @@ mod faults;
 mod layouts;
 mod pressure;
 mod producers;
+mod restores;
+mod snapshots;
 mod states;
 mod world;
 
@@ -56,6 +59,17 @@ pub(crate) enum Mistake {
     GoesOnAfterFailure,
     LetsTimesDecrease,
     TrimsBeforeSnapshotEnds,
+    CountsAbandonedSnapshots,
+    IgnoresShrinking,
+    HoldsNoChunks,
+    CommitsHeldChunks,
+    NeverHealsBySnapshot,
+    EmptyLeaderErases,
+    HidesRebuilding,
+    DiscardsStateFirst,
+    ForgetsStalls,
+    TrustsSharedClock,
+    ForgetsCopiedProducers,
 }
 
 thread_local! {
@@ -64,10 +78,21 @@ thread_local! {
 
 type Checked = Result<(), String>;
 
+/// What the group of a run is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Group {
+    /// A third of these groups have state machines.
+    Fixed,
+    Elastic,
+    /// A fixed group that always has state machines.
+    States,
+}
+
 /// Simulates one seed, and returns the hash of the run, or the violation.
-fn play(seed: u64, is_elastic: bool) -> Result<u64, String> {
+fn play(seed: u64, group: Group) -> Result<u64, String> {
     let mut world = World::new(seed);
-    world.is_elastic = is_elastic;
+    world.is_elastic = group == Group::Elastic;
+    world.states.is_active = group == Group::States;
     world.play().map_err(|violation| {
         format!(
             "seed {seed}, at {} ms: {violation}\n{}",
@@ -78,7 +103,7 @@ fn play(seed: u64, is_elastic: bool) -> Result<u64, String> {
     Ok(world.digest.value())
 }
 
-fn check_seeds(default_count: u64, is_elastic: bool) {
+fn check_seeds(default_count: u64, group: Group) {
     let variable = |name| {
         std::env::var(name)
             .ok()
@@ -89,14 +114,14 @@ fn check_seeds(default_count: u64, is_elastic: bool) {
     let mut digest = Digest::default();
     let mut violations = Vec::new();
     for seed in seeds.clone() {
-        match play(seed, is_elastic) {
+        match play(seed, group) {
             Ok(hash) => digest.add(seed, 0, hash),
             Err(violation) => violations.push(violation),
         }
     }
-    let kind = if is_elastic { "elastic" } else { "fixed" };
+
     println!(
-        "hash of the seeds {seeds:?}, with {kind} shards: {:016x}",
+        "hash of the seeds {seeds:?}, {group:?}: {:016x}",
         digest.value()
     );
     assert!(
@@ -109,28 +134,40 @@ fn check_seeds(default_count: u64, is_elastic: bool) {
 
 #[test]
 fn no_record_is_lost_in_a_sample_of_seeds() {
-    check_seeds(50, false);
+    check_seeds(50, Group::Fixed);
 }
 
 #[test]
 #[ignore = "takes minutes: make test-long"]
 fn no_record_is_lost_in_thousands_of_seeds() {
-    check_seeds(5_000, false);
+    check_seeds(5_000, Group::Fixed);
 }
 
 #[test]
 fn keys_keep_their_order_in_a_sample_of_seeds() {
-    check_seeds(50, true);
+    check_seeds(50, Group::Elastic);
 }
 
 #[test]
 #[ignore = "takes minutes: make test-long"]
 fn keys_keep_their_order_in_thousands_of_seeds() {
-    check_seeds(5_000, true);
+    check_seeds(5_000, Group::Elastic);
+}
+
+#[test]
+fn states_survive_in_a_sample_of_seeds() {
+    check_seeds(50, Group::States);
+}
+
+#[test]
+#[ignore = "takes minutes: make test-long"]
+fn states_survive_in_thousands_of_seeds() {
+    check_seeds(2_000, Group::States);
 }
 
 #[test]
 fn every_mistake_is_found() {
+    let mut survivors = Vec::new();
     use Mistake::*;
     for mistake in [
         SkipsTruncation,
@@ -165,25 +202,51 @@ fn every_mistake_is_found() {
         GoesOnAfterFailure,
         LetsTimesDecrease,
         TrimsBeforeSnapshotEnds,
+        CountsAbandonedSnapshots,
+        IgnoresShrinking,
+        HoldsNoChunks,
+        CommitsHeldChunks,
+        NeverHealsBySnapshot,
+        EmptyLeaderErases,
+        HidesRebuilding,
+        DiscardsStateFirst,
+        ForgetsStalls,
+        TrustsSharedClock,
+        ForgetsCopiedProducers,
     ] {
-        let simulate = |seed| {
-            play(
-                seed,
-                matches!(
-                    mistake,
-                    SealsEarly | AppendsWhileSealing | RetriesInChild | AnswersSealedFirst
-                ),
-            )
+        if std::env::var("SIM_MISTAKES").is_ok_and(|names| !names.contains(&format!("{mistake:?}")))
+        {
+            continue;
+        }
+        let group = match mistake {
+            SealsEarly | AppendsWhileSealing | RetriesInChild | AnswersSealedFirst => {
+                Group::Elastic
+            }
+            CountsAbandonedSnapshots
+            | IgnoresShrinking
+            | HoldsNoChunks
+            | CommitsHeldChunks
+            | NeverHealsBySnapshot
+            | EmptyLeaderErases
+            | HidesRebuilding
+            | DiscardsStateFirst
+            | ForgetsCopiedProducers => Group::States,
+            _ => Group::Fixed,
         };
+        let simulate = |seed| play(seed, group);
         MISTAKE.set(Some(mistake));
         let caught = |seed| {
             std::panic::catch_unwind(|| simulate(seed))
                 .unwrap_or(Err("an invariant fails".to_owned()))
         };
         let found = (0..500).find_map(|seed| Some((seed, caught(seed).err()?)));
-        let (seed, violation) = found.unwrap_or_else(|| panic!("{mistake:?} survives"));
+        let Some((seed, violation)) = found else {
+            survivors.push(mistake);
+            continue;
+        };
         println!("{mistake:?}: {:.120}", violation);
         MISTAKE.set(None);
         assert_eq!(simulate(seed).err(), None);
     }
+    assert_eq!(survivors, []);
 }

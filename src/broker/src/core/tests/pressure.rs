@@ -20,6 +20,8 @@ const LARGEST: u64 = APPEND_BYTES_MAX as u64 - 24;
 /// The most bytes that may wait for admission, a sync or a commit on one broker.
 const MEMORY_BYTES_MAX: u64 = 220 * MIB;
 const COLD_READERS: u64 = 16;
+const STALL_MS: u64 = 3_000;
+const STALL_PERIOD_MS: u64 = 3_300;
 /// A buffer that begins with random bytes. Large values are slices of it, so that they are all different and take no
 /// memory.
 static NOISE: LazyLock<Bytes> = LazyLock::new(|| {
@@ -37,6 +39,8 @@ pub(super) struct Pressure {
     /// The probability in thousandths that a layout is held back for another step, and so may be skipped.
     pub(super) late_layouts: u64,
     sync_ms: BTreeMap<u32, u64>,
+    /// The broker whose disk stalls for [`STALL_MS`] in each [`STALL_PERIOD_MS`].
+    stalling: Option<u32>,
     disk_rate: u64,
     link_rate: u64,
     /// The rate at which large records are appended to shard 0.
@@ -51,13 +55,15 @@ fn time_ms(bytes: u64, rate: u64) -> u64 {
     (1_000 * bytes).checked_div(rate).unwrap_or(0)
 }
 
-fn ensure(holds: bool, violation: impl Into<String>) -> Checked {
+pub(super) fn ensure(holds: bool, violation: impl Into<String>) -> Checked {
     holds.then_some(()).ok_or_else(|| violation.into())
 }
 
 impl Pressure {
-    pub(super) fn sync_ms(&self, node: u32, bytes: u64) -> u64 {
-        self.sync_ms.get(&node).unwrap_or(&0) + time_ms(bytes, self.disk_rate)
+    pub(super) fn sync_ms(&self, node: u32, bytes: u64, now_ms: u64) -> u64 {
+        let stall_ms = u64::from(self.stalling == Some(node))
+            * STALL_MS.saturating_sub(now_ms % STALL_PERIOD_MS);
+        self.sync_ms.get(&node).unwrap_or(&0) + time_ms(bytes, self.disk_rate) + stall_ms
     }
 
     pub(super) fn send_ms(&self, message: &Message) -> u64 {
@@ -137,7 +143,7 @@ impl World {
         Ok(())
     }
 
-    fn isr(&self, number: u32) -> Vec<u32> {
+    pub(super) fn isr(&self, number: u32) -> Vec<u32> {
         let shard = self
             .center
             .state()
@@ -155,7 +161,7 @@ impl World {
         )
     }
 
-    fn transfer(&mut self, number: u32, to: u32) {
+    pub(super) fn transfer(&mut self, number: u32, to: u32) {
         self.center.apply(Command::TransferLeader {
             shard: shard_id(number),
             to: Some(NodeId(to)),
@@ -228,10 +234,15 @@ impl World {
 
     pub(super) fn slow_one_follower(&mut self) -> Checked {
         self.without_faults(|world| {
-            world
-                .pressure
-                .sync_ms
-                .insert(3, world.random.between(1_000, 4_000));
+            if world.random.one_in(2) {
+                world.pressure.stalling = Some(3);
+                world.load = 1_000;
+            } else {
+                world
+                    .pressure
+                    .sync_ms
+                    .insert(3, world.random.between(1_000, 4_000));
+            }
             world.run(20_000)?;
             world.history.slowest_ms.clear();
             world.run(40_000)?;
@@ -242,7 +253,7 @@ impl World {
         })
     }
 
-    fn stop(&mut self, node: u32) {
+    pub(super) fn stop(&mut self, node: u32) {
         let now = self.now();
         if let Some(process) = &mut self.machine(node).process {
             process.stopping_ms.get_or_insert(now);

@@ -9,6 +9,7 @@ use super::Checked;
 use super::center::{GROUP, shard_id};
 use super::elastic::Place;
 use super::world::{BROKERS, Process, SHARDS, World};
+use crate::Log;
 use crate::batch::Content;
 use crate::cause::Unknown;
 use crate::core::{AppenderSlot, Payload};
@@ -26,7 +27,7 @@ pub(super) struct Producers {
     /// The responses that have reached the producers, by the id of their attempt.
     responses: BTreeMap<u64, Result<Appended, Error>>,
     acknowledged: Vec<Request>,
-    times: BTreeMap<Place, u64>,
+    pub(super) times: BTreeMap<Place, u64>,
 }
 
 struct Client {
@@ -62,7 +63,7 @@ pub(super) enum Origin {
 /// The batches that one broker has accepted and not completed yet, and its appenders.
 #[derive(Default)]
 pub(super) struct Pending {
-    by_ticket: BTreeMap<u64, Request>,
+    pub(super) by_ticket: BTreeMap<u64, Request>,
     /// The broker's current appender: its id, its shard and its next slot.
     appender: Option<(u64, u32, AppenderSlot)>,
     /// The serial number of the first rejected batch of each appender, by the appender's id.
@@ -130,6 +131,39 @@ impl World {
             self.run(200)?;
         }
         Err("a producer makes no progress".to_owned())
+    }
+
+    /// Whether all replicas of a shard would respond alike to each acknowledged batch, and to a new producer next to
+    /// the id of its producer.
+    pub(super) fn responds_alike(&mut self, number: u32) -> bool {
+        let shard = self
+            .center
+            .state()
+            .shard(shard_id(number))
+            .expect("a shard");
+        let requests = self
+            .producers
+            .acknowledged
+            .iter()
+            .filter(|request| request.shard == number);
+        let mut responses = shard.replicas().map(|node| {
+            let table = self.machines[&node.0]
+                .disk
+                .producers(ShardId {
+                    group: GROUP.0,
+                    number,
+                })
+                .unwrap_or_default();
+            Vec::from_iter(requests.clone().filter_map(|request| {
+                let (own, span) = (request.sequence?, request.values.len() as u64);
+                Some(
+                    [own, Sequence::new(own.producer + 1, 0)]
+                        .map(|sequence| table.check(sequence, span)),
+                )
+            }))
+        });
+        let first = responses.next();
+        responses.all(|other| Some(other) == first)
     }
 
     fn route(&self, key: u8) -> u32 {
@@ -355,12 +389,6 @@ impl World {
             (Origin::Appender { id, serial }, Err(error)) if error.may_retry() => {
                 refused.entry(id).or_insert(serial);
                 self.history.refuse(request.shard, &request.values)?;
-            }
-            (Origin::Snapshot, result) => {
-                process
-                    .appliers
-                    .entry(request.shard)
-                    .and_modify(|running| running.end_chunk(result.is_ok()));
             }
             _ => {}
         }

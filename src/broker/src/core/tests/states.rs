@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::io;
+use std::iter::Peekable;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
@@ -14,14 +15,20 @@ use super::center::{GROUP, shard_id};
 use super::elastic::Place;
 use super::producers::{Origin, Request};
 use super::world::{Process, SHARDS, World};
-use crate::core::{Feed, Fetched, Payload};
-use crate::state_machine::{Applier, Chunks, Phase, Waiter};
+use crate::core::{ChunkOutcome, Feed, Fetched};
+use crate::state_machine::{Applier, Chunks, Due, Phase, Waiter, exceeds};
 use crate::{Record, ShardId, Snapshot, StateMachine};
+
+/// The prefix of a command that sets the size of the state.
+pub(super) const RESIZE: &str = "size=";
+const HASH_PIECE_BYTES: usize = 240;
 
 #[derive(Default)]
 pub(super) struct States {
     pub(super) is_active: bool,
     truth: Arc<Mutex<Truth>>,
+    /// The broker whose appliers take only one record in many steps.
+    pub(super) slow: Option<u32>,
 }
 
 #[derive(Default)]
@@ -43,12 +50,23 @@ struct Chain {
     node: u32,
     shard: u32,
     hash: u32,
+    /// The bytes by which the state is larger than its hash.
+    padding: usize,
     truth: Arc<Mutex<Truth>>,
 }
 
 impl StateMachine for Chain {
     fn apply(&mut self, offset: u64, record: Record) -> Bytes {
         self.hash = crc32c::crc32c_append(self.hash ^ record.time_ms as u32, &record.value);
+        if let Some(command) = record.value.strip_prefix(RESIZE.as_bytes()) {
+            self.padding = String::from_utf8_lossy(command)
+                .split(' ')
+                .next()
+                .unwrap()
+                .parse()
+                .unwrap();
+        }
+        self.hash ^= self.padding as u32;
         self.truth.lock().compare((self.shard, offset), self.hash);
         self.hash.to_be_bytes().to_vec().into()
     }
@@ -58,28 +76,31 @@ impl StateMachine for Chain {
         Box::new(
             [self.node, self.hash ^ self.node]
                 .into_iter()
-                .map(|part| part.to_be_bytes().repeat(60).into()),
+                .map(|part| part.to_be_bytes().repeat(60).into())
+                .chain([vec![0; 1 + self.padding].into()]),
         )
     }
 
     fn restore(&mut self, mut piece: Bytes) -> io::Result<()> {
-        self.hash ^= piece.try_get_u32()?;
+        match piece.len() {
+            HASH_PIECE_BYTES => self.hash ^= piece.try_get_u32()?,
+            length => self.padding = length - 1,
+        }
         Ok(())
     }
 }
 
 pub(super) struct Running {
-    applier: Applier,
+    pub(super) applier: Applier,
     fetched: Option<Fetched>,
-    chunks: Option<Chunks>,
-    awaits_chunk: bool,
+    pub(super) writer: Option<Writer>,
 }
 
-impl Running {
-    pub(super) fn end_chunk(&mut self, is_committed: bool) {
-        self.awaits_chunk = false;
-        self.chunks.take_if(|_| !is_committed);
-    }
+/// A snapshot that is being written.
+pub(super) struct Writer {
+    chunks: Peekable<Chunks>,
+    epoch: u64,
+    pub(super) written: usize,
 }
 
 impl World {
@@ -96,6 +117,7 @@ impl World {
                         node,
                         shard: number,
                         hash: 0,
+                        padding: 0,
                         truth: Arc::clone(&truth),
                     })
                 }));
@@ -104,12 +126,17 @@ impl World {
                     Running {
                         applier,
                         fetched: None,
-                        chunks: None,
-                        awaits_chunk: false,
+                        writer: None,
                     },
                 );
             }
-            if !self.random.one_in(4) {
+            let is_slow = self.states.slow == Some(process.member.node);
+            let steps = if is_slow {
+                self.random.one_in(200)
+            } else {
+                !self.random.one_in(4)
+            };
+            if steps {
                 self.step_applier(process, id)?;
             }
         }
@@ -130,7 +157,7 @@ impl World {
             .core
             .feed(id, &mut applier.cursor, running.fetched.take());
         running
-            .chunks
+            .writer
             .take_if(|_| applier.cursor.phase == Phase::New);
         match feed {
             Feed::End => {
@@ -144,27 +171,57 @@ impl World {
             }
             Feed::Unreadable => {}
         }
-        if running.chunks.is_none()
-            && applier.is_snapshot_due()
-            && process.core.committed(id, true).is_ok()
-        {
-            running.chunks = Some(applier.snapshot());
+        let now_ms = self.now();
+        if running.writer.is_none() {
+            let chance = process.core.snapshot_chance(id, applier.cursor);
+            let mut due = chance.decide(applier.schedule.due(now_ms));
+            if let Due::Measure { bytes } = due {
+                applier.schedule.begin_measure();
+                applier.schedule.end_measure(now_ms, 0);
+                due = if exceeds(applier.pieces(), bytes) {
+                    Due::Nothing
+                } else {
+                    Due::Snapshot
+                };
+            }
+            if due == Due::Snapshot
+                && let Some(epoch) = process.core.begin_snapshot(id)
+            {
+                running.writer = Some(Writer {
+                    chunks: applier.snapshot().peekable(),
+                    epoch,
+                    written: 0,
+                });
+            }
         }
-        if running.awaits_chunk {
-            return Ok(());
-        }
-        let Some(chunk) = running.chunks.as_mut().and_then(Chunks::next) else {
-            running.chunks = None;
+        let Some(writer) = &mut running.writer else {
             return Ok(());
         };
-        running.awaits_chunk = true;
-        let request = Request {
-            shard: id.number,
-            values: Vec::new(),
-            sequence: None,
-            origin: Origin::Snapshot,
-        };
-        self.submit(process, Payload::Batch(chunk.into(), None), request)
+        let time_ms = self.wall_ms(process.member.node);
+        let outcome = writer
+            .chunks
+            .peek()
+            .map(|chunk| process.core.append_chunk(id, chunk, writer.epoch, time_ms));
+        match outcome {
+            Some(ChunkOutcome::Written { ticket }) => {
+                writer.chunks.next();
+                writer.written += 1;
+                let request = Request {
+                    shard: id.number,
+                    values: Vec::new(),
+                    sequence: None,
+                    origin: Origin::Snapshot,
+                };
+                process.batches.by_ticket.insert(ticket, request);
+            }
+            Some(ChunkOutcome::Wait) => {}
+            Some(ChunkOutcome::Abandon) => {
+                running.writer = None;
+                running.applier.schedule.forget_measure();
+            }
+            None => running.writer = None,
+        }
+        Ok(())
     }
 
     /// Expects a proposal to return the state after its command, also when it is repeated on another broker.

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use placement_client::cluster::{IsrMember, Layout};
 use scheduler::entity::{NodeId, Policy};
-use scheduler::{Command, NewGroup, Reply, StrayAction};
+use scheduler::{Command, NewGroup, Reply};
 use test_random::Random;
 
 use super::Checked;
-use super::center::{CLUSTER, Center, GROUP, node_key, session, shard_id};
+use super::center::{CLUSTER, Center, GROUP, session};
 use super::checks::History;
 use super::digest::Digest;
 use super::disk::Disk;
@@ -107,7 +107,7 @@ pub(super) struct World {
     pub(super) has_large_records: bool,
     pub(super) elastic: super::elastic::Elastic,
     /// Reports whose caller has given up, each with the time at which it reaches the center.
-    late_reports: Vec<(u64, IsrMember, Report)>,
+    pub(super) late_reports: Vec<(u64, IsrMember, Report)>,
     pub(super) serial: u64,
 }
 
@@ -334,7 +334,9 @@ impl World {
                 job()
             });
         }
-        let disk_ms = self.pressure.sync_ms(node, process.core.unsynced_bytes());
+        let disk_ms = self
+            .pressure
+            .sync_ms(node, process.core.unsynced_bytes(), now);
         if let Some(job) = process.core.start_sync() {
             process.sync = Some((
                 now + disk_ms + self.random.exponential(self.machines[&node].sync_ms),
@@ -494,17 +496,7 @@ impl World {
             self.center
                 .report_status(process.member, process.layout.revision, status);
         }
-        for stray in process.core.strays() {
-            let id = stray.shard.unwrap();
-            if self.center.state().classify_stray(
-                node_key(node),
-                shard_id(id.number),
-                stray.leader_epoch.max(stray.last_epoch),
-            ) == StrayAction::Removed
-            {
-                process.core.delete(id);
-            }
-        }
+        self.center.report_logs(process.member, &mut process.core);
     }
 
     pub(super) fn append(
@@ -558,7 +550,14 @@ impl World {
         let Ok(committed) = committed else {
             return Ok(());
         };
-        if committed.end < self.history.end(number) {
+        let highest = self.history.committed.entry(number).or_default();
+        *highest = committed.end.max(*highest);
+        if committed.end
+            < self
+                .history
+                .end(number)
+                .max(self.history.committed[&number])
+        {
             return Err(format!(
                 "broker {} reads shard {number} only up to {}",
                 process.member.node, committed.end

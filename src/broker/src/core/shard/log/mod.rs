@@ -9,6 +9,7 @@
 mod reads;
 mod repair;
 mod retention;
+mod staging;
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -16,6 +17,8 @@ use std::sync::Arc;
 use self::repair::Repair;
 pub(crate) use self::repair::RepairStep;
 use self::retention::Expiry;
+use self::staging::Staged;
+pub(crate) use self::staging::staged_for;
 use super::Bounds;
 use super::machine::MachineSlot;
 use super::pending::PendingAppends;
@@ -54,6 +57,8 @@ pub(crate) struct ReplicaLog {
     /// The table of producers was opened from the disk, and may lack records that the log has lost.
     has_unchecked_table: bool,
     expiry: Expiry,
+    /// The leader's records that will replace this log.
+    staged: Option<Box<Staged>>,
 }
 
 /// The end of a log.
@@ -68,6 +73,28 @@ pub(crate) struct Tip {
 struct Failure {
     cause: LogFault,
     retry_ms: u64,
+}
+
+/// The table of producers that the log `id` in the storage had at `offset`.
+fn producers_at(id: ShardId, offset: u64, context: &Context) -> Option<ProducerTable> {
+    let table = context.storage.producers(id).filter(|_| offset > 0)?;
+    let mut table = Arc::unwrap_or_clone(table);
+    table.truncate(offset);
+    table.missing = 0;
+    Some(table)
+}
+
+/// Empties the log `id` in the storage, so that it goes on at `start`.
+fn reset(
+    storage: &mut dyn Log,
+    id: ShardId,
+    start: u64,
+    producers: Option<ProducerTable>,
+) -> io::Result<()> {
+    match producers {
+        Some(producers) => storage.reset_with(id, start, producers),
+        None => storage.reset(id, start),
+    }
 }
 
 impl ReplicaLog {
@@ -143,9 +170,9 @@ impl ReplicaLog {
         self.failure.is_some()
     }
 
-    /// The size of the log in the storage.
+    /// The size of the log in the storage, with the records that are staged to replace it.
     pub(crate) fn bytes(&self, context: &Context) -> u64 {
-        context.storage.extent(self.id).bytes
+        context.storage.extent(self.id).bytes + self.staged_bytes(context)
     }
 
     /// Whether the shard has ever had a batch, and so has a table of producers.
@@ -155,11 +182,13 @@ impl ReplicaLog {
 
     /// The table of producers for a log that starts over at `offset`.
     pub(crate) fn producers_at(&self, offset: u64, context: &Context) -> Option<ProducerTable> {
-        let table = context.storage.producers(self.id).filter(|_| offset > 0)?;
-        let mut table = Arc::unwrap_or_clone(table);
-        table.truncate(offset);
-        table.missing = 0;
-        Some(table)
+        producers_at(self.id, offset, context)
+    }
+
+    /// If the records before `end` are held chunks of a snapshot, and none is committed, the offset of the first.
+    pub(crate) fn held_from(&self, end: u64, context: &Context) -> Option<u64> {
+        let first = context.storage.producers(self.id)?.held_from(end)?;
+        (first >= self.committed).then_some(first)
     }
 
     /// Appends records. They become durable with the next sync.
@@ -195,7 +224,7 @@ impl ReplicaLog {
         context.events.push(Event::Advanced(self.id));
     }
 
-    /// Removes the records from `end` on, and gives up their appends. A batch is removed whole.
+    /// Removes the records from `end` on, which is not within a batch, and gives up their appends.
     pub(crate) fn truncate(
         &mut self,
         end: u64,
@@ -203,7 +232,6 @@ impl ReplicaLog {
         machine: &mut MachineSlot,
         context: &mut Context,
     ) -> Result<(), Error> {
-        let end = self.batch_start(end, context);
         // After an unclean election, the rest may lack the snapshot that has replaced the first records.
         if end < self.committed && machine.has_state(self.id, context) {
             return self.restart(0, None, pending, machine, context);
@@ -227,10 +255,7 @@ impl ReplicaLog {
         machine: &mut MachineSlot,
         context: &mut Context,
     ) -> Result<(), Error> {
-        self.call(context, |storage, id| match producers {
-            Some(producers) => storage.reset_with(id, start, producers),
-            None => storage.reset(id, start),
-        })?;
+        self.call(context, |storage, id| reset(storage, id, start, producers))?;
         machine.discard_state(self.id, context);
         self.repair = None;
         pending.abandon(0, Unknown::LogDiscarded, context);
@@ -267,12 +292,18 @@ impl ReplicaLog {
     /// Records that a sync begins, which covers the log as it is now.
     pub(crate) fn begin_sync(&mut self) {
         self.syncing = Some(self.tip);
+        if let Some(staged) = &mut self.staged {
+            staged.begin_sync();
+        }
         self.commit_sync_ms = None;
     }
 
     /// Records that the sync has succeeded.
     pub(crate) fn finish_sync(&mut self) {
         let covered = self.syncing.take();
+        if let Some(staged) = &mut self.staged {
+            staged.finish_sync();
+        }
         self.synced = covered.map(|tip| {
             if mistake!(AcknowledgesUnsynced) {
                 self.tip

@@ -1,9 +1,10 @@
 //! Reads from a replica's log. A read that fails marks the log as failing or corrupt.
 
-use std::io;
+use std::io::{self, ErrorKind};
 use std::ops::Range;
 
 use super::ReplicaLog;
+use crate::cause::Unavailable;
 use crate::core::context::Context;
 use crate::core::node::reads::{Fetched, Read, Reader};
 use crate::storage::{NO_RECORD, numbered};
@@ -42,8 +43,8 @@ impl ReplicaLog {
         self.read_unless_found(offsets, bytes, None, context)
     }
 
-    /// Like [`ReplicaLog::read`], but takes the records of a background read if they are from the same offset and
-    /// `leader_epoch`. A background read that has failed is repeated on this thread, which locates corrupt records.
+    /// Like [`ReplicaLog::read`], but takes the result of a background read, if there was one. After a failure, the
+    /// storage is asked again on this thread, so that it locates corrupt records.
     pub(crate) fn read_fetched(
         &mut self,
         offsets: Range<u64>,
@@ -52,10 +53,17 @@ impl ReplicaLog {
         leader_epoch: u64,
         context: &mut Context,
     ) -> Result<Vec<Record>, Error> {
-        let fitting = fetched
-            .filter(|read| read.offset == offsets.start && read.leader_epoch == leader_epoch);
-        let found = fitting.and_then(|read| read.content.ok());
-        self.read_unless_found(offsets, bytes, found, context)
+        match fetched.filter(|_| !offsets.is_empty()) {
+            Some(fetched) if !fetched.fits(offsets.start, leader_epoch) || fetched.is_void() => {
+                Err(Unavailable::ReadDelayed.error())
+            }
+            fetched => self.read_unless_found(
+                offsets,
+                bytes,
+                fetched.and_then(|fetched| fetched.content.ok()),
+                context,
+            ),
+        }
     }
 
     fn read_unless_found(
@@ -68,12 +76,17 @@ impl ReplicaLog {
         if offsets.is_empty() {
             return Ok(Vec::new());
         }
-        let mut records = self.call(context, |storage, id| {
-            match found.map_or_else(|| storage.read(id, offsets.start, bytes.max(1)), Ok)? {
-                records if records.is_empty() => Err(io::Error::other(NO_RECORD)),
-                records => Ok(records),
+        let read = match found.map_or_else(
+            || context.storage.read(self.id, offsets.start, bytes.max(1)),
+            Ok,
+        ) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                return Err(Unavailable::ReadDelayed.error());
             }
-        })?;
+            Ok(records) if records.is_empty() => Err(io::Error::other(NO_RECORD)),
+            read => read,
+        };
+        let mut records = self.call(context, |_, _| read)?;
         let wanted = numbered(offsets.start, &records)
             .take_while(|(own, _)| own.start < offsets.end)
             .count();
@@ -100,9 +113,9 @@ impl ReplicaLog {
         Ok(unknown.start)
     }
 
-    /// Where the batch that contains `offset` begins, or else `offset`. Only a batch that diverges from the leader's
-    /// log is ever cut, so the rest of an unreadable batch goes with the next truncation.
-    pub(super) fn batch_start(&self, offset: u64, context: &mut Context) -> u64 {
+    /// Where the batch that contains `offset` begins, or else `offset`. This may wait for the disk, and is needed only
+    /// after an unclean election in a sealed shard.
+    pub(crate) fn batch_start(&self, offset: u64, context: &mut Context) -> u64 {
         if !(self.start..self.end()).contains(&offset) || !self.has_had_batches(context) {
             return offset;
         }

@@ -4,7 +4,9 @@
 //! that cannot read a requested range either thereby finds its own corruption, so records reach any replica from any
 //! other. A log that cannot be patched is copied anew, once its leader has verified its own.
 
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
+use std::ops::Range;
 
 use super::ReplicaLog;
 use crate::Record;
@@ -13,7 +15,8 @@ use crate::core::context::Context;
 use crate::core::event::Event;
 use crate::core::message::{Entry, PATCH_BYTES, Patch};
 use crate::core::mistake::mistake;
-use crate::core::node::outbox::PatchTask;
+use crate::core::node::outbox::{Link, PatchTask};
+use crate::core::node::reads::{Fetched, Read, Reader};
 use crate::core::timing::RETRY_MS;
 use crate::storage::{is_full, numbered};
 
@@ -34,6 +37,10 @@ pub(super) struct Repair {
     supplied_ms: u64,
     /// When to request patches again.
     retry_ms: u64,
+    /// The patches that wait to be written, by their first offset.
+    received: BTreeMap<u64, Vec<Record>>,
+    /// A job is writing a patch.
+    is_writing: bool,
 }
 
 /// How a corrupt log gets its records back.
@@ -49,7 +56,7 @@ enum Method {
 
 /// What a replica's role has to do for the repair of its log.
 pub(crate) enum RepairStep {
-    /// Nothing: the log is intact, or waits to be copied anew.
+    /// Nothing: the log is intact, is writing a patch, or waits to be copied anew.
     Wait,
     /// The last corrupt record has just been patched, or has expired.
     Finished,
@@ -77,6 +84,8 @@ impl ReplicaLog {
             since_ms: context.now_ms,
             supplied_ms: context.now_ms,
             retry_ms: 0,
+            received: BTreeMap::new(),
+            is_writing: false,
         });
     }
 
@@ -91,7 +100,7 @@ impl ReplicaLog {
         if error.kind() != ErrorKind::InvalidData || offset < self.start {
             return None;
         }
-        // Only a read on this thread has the storage record the range.
+        // A storage may record the range only in a read on this thread.
         let _ = self.read(offset..self.end(), 1, context);
         let mut ranges = context.storage.damaged_ranges(self.id).into_iter();
         Some(ranges.find(|range| range.contains(&offset))?.end)
@@ -145,7 +154,9 @@ impl ReplicaLog {
         };
         repair.retry_ms = context.now_ms + RETRY_MS;
         match context.storage.damaged_ranges(self.id).first() {
-            Some(first) if repair.method == Method::Patch => RepairStep::RequestFrom(first.start),
+            Some(first) if repair.method == Method::Patch && !repair.is_writing => {
+                RepairStep::RequestFrom(first.start)
+            }
             Some(_) => RepairStep::Wait,
             None => {
                 self.repair = None;
@@ -156,35 +167,80 @@ impl ReplicaLog {
         }
     }
 
-    /// The requests for this log's corrupt ranges, or the response to another replica's request.
-    pub(crate) fn build_patches(&mut self, task: PatchTask, context: &mut Context) -> Vec<Patch> {
+    /// The requests for this log's corrupt ranges, or the response to another replica's request on `link`. A response
+    /// that needs the disk is read in the background, for [`ReplicaLog::supply`].
+    pub(crate) fn build_patches(
+        &mut self,
+        link: Link,
+        task: PatchTask,
+        context: &mut Context,
+    ) -> Vec<Patch> {
         let shard = self.id;
-        let patch = |begin, end, records| Patch {
-            shard,
+        let PatchTask::Supply { begin, end } = task else {
+            let ranges = context
+                .storage
+                .damaged_ranges(shard)
+                .into_iter()
+                .take(RANGES_MAX);
+            return ranges
+                .map(|range| Patch {
+                    shard,
+                    begin: range.start,
+                    end: range.end,
+                    records: Vec::new(),
+                })
+                .collect();
+        };
+        if (self.start..self.end()).contains(&begin)
+            && let Some(read) = self.start_read(
+                Reader::Supplier { link, end },
+                begin,
+                PATCH_BYTES as usize,
+                0,
+                context,
+            )
+        {
+            if context.outboxes.begin_supply(link, shard, begin) {
+                context.reads.queued.push(read);
+            }
+            return Vec::new();
+        }
+        Vec::from_iter(self.supply(begin..end, None, context))
+    }
+
+    /// The patch with the first of the requested `offsets`, if this log can read them. The receiver checks the epoch of
+    /// each record, so `fetched` may be of any leader epoch.
+    pub(crate) fn supply(
+        &mut self,
+        offsets: Range<u64>,
+        fetched: Option<Fetched>,
+        context: &mut Context,
+    ) -> Option<Patch> {
+        let Range { start: begin, end } = offsets;
+        if begin < self.start {
+            return None;
+        }
+        let records = self
+            .read_fetched(
+                begin..end.min(self.end()),
+                PATCH_BYTES as usize,
+                fetched,
+                0,
+                context,
+            )
+            .ok()?;
+        let records = Vec::from_iter(records.into_iter().map(Entry::from));
+        // A patch without records would be taken for a request.
+        (!records.is_empty()).then_some(Patch {
+            shard: self.id,
             begin,
             end,
             records,
-        };
-        match task {
-            PatchTask::Request => {
-                let ranges = context.storage.damaged_ranges(shard).into_iter();
-                ranges
-                    .take(RANGES_MAX)
-                    .map(|range| patch(range.start, range.end, Vec::new()))
-                    .collect()
-            }
-            PatchTask::Supply { begin, .. } if begin < self.start => Vec::new(),
-            PatchTask::Supply { begin, end } => {
-                let records = self.read(begin..end.min(self.end()), PATCH_BYTES as usize, context);
-                let entries = Vec::from_iter(records.into_iter().flatten().map(Entry::from));
-                // A patch without records would be taken for a request.
-                Vec::from_iter((!entries.is_empty()).then(|| patch(begin, end, entries)))
-            }
-        }
+        })
     }
 
-    /// Replaces corrupt records from `begin` on, and returns whether it has replaced any. The entries may come from any
-    /// replica: two records with the same offset and epoch are the same.
+    /// Takes records to replace the corrupt ones from `begin` on, and returns whether any have been replaced already.
+    /// The entries may come from any replica: two records with the same offset and epoch are the same.
     pub(crate) fn apply_patch(
         &mut self,
         begin: u64,
@@ -192,36 +248,85 @@ impl ReplicaLog {
         context: &mut Context,
     ) -> bool {
         let repair = self.repair.as_mut();
-        let Some(repair) = repair.filter(|repair| repair.method == Method::Patch) else {
+        let Some(repair) = repair
+            .filter(|repair| repair.method == Method::Patch && repair.received.len() < RANGES_MAX)
+        else {
             return false;
         };
-        let mut ranges = context.storage.damaged_ranges(self.id).into_iter();
-        let offsets = ranges
-            .find(|range| range.start == begin)
-            .unwrap_or_default();
-        let mut records = Vec::from_iter(entries.iter().cloned().map(Record::from));
-        let fitting = numbered(begin, &records).take_while(|(own, record)| {
-            offsets.contains(&own.start)
-                && context.storage.epoch_at(self.id, own.start).ok() == Some(record.epoch)
-        });
-        records.truncate(fitting.count());
-        if records.is_empty() {
-            return false;
+        repair
+            .received
+            .insert(begin, entries.iter().cloned().map(Record::from).collect());
+        self.write_patches(context)
+    }
+
+    /// Writes the received patches, until one needs a job. Returns whether it has replaced any records.
+    fn write_patches(&mut self, context: &mut Context) -> bool {
+        let mut has_repaired = false;
+        while let Some(repair) = self
+            .repair
+            .as_mut()
+            .filter(|repair| repair.method == Method::Patch && !repair.is_writing)
+            && let Some((begin, mut records)) = repair.received.pop_first()
+        {
+            let mut ranges = context.storage.damaged_ranges(self.id).into_iter();
+            let offsets = ranges
+                .find(|range| range.start == begin)
+                .unwrap_or_default();
+            let fitting = numbered(begin, &records).take_while(|(own, record)| {
+                offsets.contains(&own.start)
+                    && context.storage.epoch_at(self.id, own.start).ok() == Some(record.epoch)
+            });
+            records.truncate(fitting.count());
+            if records.is_empty() {
+                continue;
+            }
+            repair.supplied_ms = context.now_ms;
+            if context.reads.is_enabled
+                && let Some(job) = context.storage.start_repair(self.id, begin, &records)
+            {
+                repair.is_writing = true;
+                let content = Box::new(|| job().map(|()| Vec::new()));
+                context.reads.queued.push(Read {
+                    reader: Reader::Repairer,
+                    shard: self.id,
+                    leader_epoch: 0,
+                    offset: begin,
+                    content,
+                });
+            } else {
+                let result = context.storage.repair(self.id, begin, &records);
+                has_repaired |= self.record_repair(result, context);
+            }
         }
-        repair.supplied_ms = context.now_ms;
-        let result = context.storage.repair(self.id, begin, &records);
-        match &result {
+        has_repaired
+    }
+
+    /// Takes the result of the job that has written a patch, and goes on with the next. Returns whether that job or the
+    /// next patch has replaced any records.
+    pub(crate) fn finish_patch(&mut self, result: io::Result<()>, context: &mut Context) -> bool {
+        let Some(repair) = self.repair.as_mut().filter(|repair| repair.is_writing) else {
+            return false;
+        };
+        repair.is_writing = false;
+        self.record_repair(result, context) | self.write_patches(context)
+    }
+
+    /// Takes the result of writing a patch, and returns whether that has succeeded.
+    fn record_repair(&mut self, result: io::Result<()>, context: &mut Context) -> bool {
+        match (&result, &mut self.repair) {
             // The table of producers may have changed.
-            Ok(()) => context.syncs.request(self.id),
-            // A full disk may take the same patch later, and a copy would need more room.
-            Err(error) if is_full(error) => {}
-            Err(error) => {
+            (Ok(()), _) => context.syncs.request(self.id),
+            // A full or busy disk may take the same patch later, and a copy would need more of it.
+            (Err(error), Some(repair))
+                if !is_full(error) && error.kind() != ErrorKind::WouldBlock =>
+            {
                 repair.method = Method::CopyUnlessExpired;
                 let text = format!(
                     "the replica must be copied anew, because its repair has failed: {error}"
                 );
                 context.events.push(Event::Warning(self.id, text));
             }
+            (Err(_), _) => {}
         }
         result.is_ok()
     }

@@ -1,6 +1,6 @@
 //! Deletes the records at the start of a log. The replica's role decides how far that may go.
 
-use input::retention::Limit;
+use input::retention::{Limit, is_unlimited};
 
 use super::ReplicaLog;
 use crate::Retention;
@@ -73,7 +73,7 @@ impl ReplicaLog {
             return;
         }
         self.expiry.limit = Limit::parse(text);
-        if self.expiry.limit.is_none() && !text.is_empty() {
+        if self.expiry.limit.is_none() && !text.is_empty() && !is_unlimited(text) {
             let warning = format!(
                 "all records are kept, because retention={text:?} is neither a time such as 7d nor a \
                  size such as 10GiB"

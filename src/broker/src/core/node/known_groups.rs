@@ -1,0 +1,146 @@
+//! Remembers the name and the size of each group, to notice when a restore of the center has lost one. A new group of
+//! that name would be empty, and hide the records that the brokers have kept.
+
+use std::collections::BTreeMap;
+
+use input::detail::LostGroup;
+use placement_client::cluster::Layout;
+
+use crate::cause::HiddenData;
+
+/// Each restore makes the center's revision jump by a multiple of two to this power.
+const RESTORE_BITS: u32 = 40;
+
+/// The groups of the last layout, and the lost ones. The runtime stores this message, so its tags are never reused.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct KnownGroups {
+    #[prost(btree_map = "uint32, message", tag = "1")]
+    groups: BTreeMap<u32, KnownGroup>,
+    /// The high bits of the last layout's revision, which change with each restore.
+    #[prost(uint64, tag = "2")]
+    era: u64,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct KnownGroup {
+    #[prost(string, tag = "1")]
+    name: String,
+    /// 0 for an elastic group.
+    #[prost(uint32, tag = "2")]
+    shards: u32,
+    /// Since a restore, the center has lacked the group or some of its shards.
+    #[prost(bool, tag = "3")]
+    is_lost: bool,
+}
+
+impl KnownGroups {
+    /// Takes the groups of a layout. Returns whether that has changed anything.
+    pub(crate) fn update(&mut self, layout: &Layout) -> bool {
+        let era = layout.revision >> RESTORE_BITS;
+        let is_restored = std::mem::replace(&mut self.era, era) != era;
+        let mut has_changed = is_restored;
+        self.groups.retain(|id, known| {
+            let listed = layout.groups.get(id);
+            let is_whole = listed.is_some_and(|group| group.shards >= known.shards);
+            let is_lost = !is_whole && (known.is_lost || is_restored);
+            let stays = is_lost
+                || listed.is_some_and(|group| group.shards == known.shards && !known.is_lost);
+            known.is_lost = is_lost;
+            has_changed |= !stays;
+            stays
+        });
+        for group in layout
+            .groups
+            .values()
+            .filter(|group| !placement_client::cluster::is_assignment_group(group))
+        {
+            self.groups.entry(group.id).or_insert_with(|| {
+                has_changed = true;
+                KnownGroup {
+                    name: group.name.clone(),
+                    shards: group.shards,
+                    is_lost: false,
+                }
+            });
+        }
+        has_changed
+    }
+
+    /// Whether the center has been restored, and a stored replica of this group may thus be one that it has lost.
+    pub(crate) fn may_be_lost(&self, id: u32) -> bool {
+        self.era > 0 && self.groups.get(&id).is_none_or(|known| known.is_lost)
+    }
+
+    /// Why the group `id` is not served, if that would hide the data of one of the `lost` groups.
+    pub(crate) fn hidden_by(
+        &self,
+        id: u32,
+        has_state: bool,
+        lost: &[LostGroup],
+    ) -> Option<HiddenData> {
+        let has_name = |lost: &&LostGroup| {
+            self.groups
+                .get(&id)
+                .is_some_and(|known| known.name == lost.name)
+        };
+        HiddenData::of(lost.iter().rfind(has_name)?, Some(id), has_state)
+    }
+
+    /// The groups that the center has lacked since a restore. One may also have been deleted while this broker was
+    /// away.
+    pub(crate) fn lost(&self) -> impl Iterator<Item = LostGroup> {
+        let candidates = self.groups.iter().take_while(|_| self.era > 0);
+        candidates
+            .filter(|(_, known)| known.is_lost)
+            .map(|(id, known)| LostGroup {
+                id: *id,
+                name: known.name.clone(),
+                shards: known.shards.max(1),
+            })
+    }
+
+    /// Drops a lost group that the center has deleted.
+    pub(crate) fn forget(&mut self, id: u32) {
+        if self.groups.get(&id).is_some_and(|known| known.is_lost) {
+            self.groups.remove(&id);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use placement_client::cluster::Group;
+
+    use super::*;
+
+    #[test]
+    fn only_a_restore_loses_groups_and_shards() {
+        const RESTORED: u64 = 1 << RESTORE_BITS;
+        let mut known = KnownGroups::default();
+        for (revision, groups, lost) in [
+            (1, &[(1, 2), (2, 2), (3, 2)][..], &[][..]),
+            (2, &[(1, 4), (2, 2)], &[]),
+            (RESTORED, &[(1, 2)], &[(1, 4), (2, 2)]),
+            (RESTORED + 1, &[(1, 3), (2, 2)], &[(1, 4)]),
+            (RESTORED + 2, &[(1, 4)], &[]),
+        ] {
+            let mut layout = Layout::default();
+            layout.revision = revision;
+            for &(id, shards) in groups {
+                layout.groups.insert(
+                    id,
+                    Group {
+                        id,
+                        shards,
+                        ..Group::default()
+                    },
+                );
+            }
+            assert!(known.update(&layout) && !known.update(&layout));
+            assert_eq!(
+                Vec::from_iter(known.lost().map(|group| (group.id, group.shards))),
+                lost
+            );
+        }
+    }
+}

@@ -1,0 +1,336 @@
+//! Finds and repairs the corrupt records of segments.
+//!
+//! A bad block can take seconds to fail, and a repair needs two syncs. So that work is done by jobs, which need nothing
+//! of the log, and leave a [`Finding`] that the log takes in with its next call.
+
+use std::collections::HashMap;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::recovery::CORRUPT_EXTENSION;
+use super::segment::{Cache, Chunk, CorruptRange, Reader, Segment, find_corrupt_ranges};
+use super::wal::Change;
+use super::{FileLog, holding};
+use crate::storage::{corrupt, sync_path};
+use crate::{Log, ReadJob, Record, ShardId, SyncJob};
+
+/// The most failed reads that are remembered. Beyond that, all are dropped.
+const FAILURES_MAX: usize = 10_000;
+
+/// What jobs have found.
+#[derive(Default)]
+pub(super) struct Findings {
+    new: Arc<Mutex<Vec<Finding>>>,
+    /// Why the last job has failed to read a shard at an offset.
+    failures: HashMap<(ShardId, u64), io::Error>,
+}
+
+/// The corrupt ranges among some offsets of a segment.
+pub(super) struct Examined {
+    pub(super) offsets: Range<u64>,
+    pub(super) ranges: Vec<CorruptRange>,
+    /// The position at which the last intact record ends.
+    pub(super) intact_bytes: u64,
+}
+
+/// The segment on which a job works.
+struct Place {
+    directory: PathBuf,
+    shard: ShardId,
+    segment: Segment,
+    offset: u64,
+    /// The number of repairs that the shard had had when the job began.
+    repairs: u64,
+}
+
+struct Finding {
+    place: Place,
+    examined: Option<Examined>,
+    outcome: Outcome,
+}
+
+enum Outcome {
+    /// A read has succeeded at its second attempt.
+    Read,
+    ReadFailed(io::Error),
+    Repaired(Vec<Record>),
+    RepairFailed,
+}
+
+fn copy_of(error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), error.to_string())
+}
+
+/// Finds the corrupt ranges of a segment, from the record at `offset` and `position` to the segment's end.
+pub(super) fn examine(
+    path: &Path,
+    segment: &Segment,
+    offset: u64,
+    position: u64,
+) -> io::Result<Examined> {
+    // Move another segment's file away. Its later records would pass for intact once the first was repaired.
+    if File::open(path).is_ok_and(|file| segment.is_foreign(&file, path)) {
+        fs::rename(path, path.with_extension(CORRUPT_EXTENSION))?;
+    }
+    let offsets = offset..segment.end;
+    let (ranges, intact_bytes) = find_corrupt_ranges(path, offsets.clone(), position)?;
+    Ok(Examined {
+        offsets,
+        ranges,
+        intact_bytes,
+    })
+}
+
+impl Examined {
+    fn is_corrupt_at(&self, offset: u64) -> bool {
+        self.ranges
+            .iter()
+            .any(|range| range.offsets.contains(&offset))
+    }
+}
+
+impl Place {
+    fn path(&self) -> PathBuf {
+        self.segment.path(&self.directory, self.shard)
+    }
+
+    /// Reads about `bytes`. After corruption, it examines the whole segment.
+    fn read(
+        self,
+        reader: &Reader,
+        bytes: u64,
+        cache: Cache,
+        findings: &Mutex<Vec<Finding>>,
+    ) -> io::Result<Vec<Record>> {
+        let path = self.path();
+        let read = |segment: &Segment| reader.read(&path, segment, self.offset, bytes, cache);
+        let error = match read(&self.segment) {
+            Ok(records) => return Ok(records),
+            Err(error) => error,
+        };
+        let examined = (error.kind() == ErrorKind::InvalidData).then(|| {
+            reader.forget(self.segment.number);
+            examine(&path, &self.segment, self.segment.start, 0)
+        });
+        let (result, examined) = match examined {
+            // The error may have been transient, or the size of a segment that stands for lost batches was unknown.
+            Some(Ok(examined)) if !examined.is_corrupt_at(self.offset) => {
+                let bytes = self.segment.bytes.max(examined.intact_bytes);
+                (
+                    read(&Segment {
+                        bytes,
+                        ..self.segment.clone()
+                    }),
+                    Some(examined),
+                )
+            }
+            Some(Ok(examined)) => (Err(error), Some(examined)),
+            Some(Err(error)) => (Err(error), None),
+            None => (Err(error), None),
+        };
+        let outcome = result
+            .as_ref()
+            .err()
+            .map_or(Outcome::Read, |error| Outcome::ReadFailed(copy_of(error)));
+        findings.lock().push(Finding {
+            place: self,
+            examined,
+            outcome,
+        });
+        result
+    }
+
+    /// Overwrites the corrupt range that begins at `position` with `records`. Only the bytes that belong there are
+    /// written, so a crash during the repair corrupts nothing more.
+    fn repair(
+        self,
+        position: u64,
+        records: Vec<Record>,
+        findings: &Mutex<Vec<Finding>>,
+    ) -> io::Result<()> {
+        let segment = Segment {
+            end: self.offset,
+            bytes: position,
+            ..self.segment.clone()
+        };
+        let chunk = Chunk {
+            shard: self.shard,
+            segment,
+            records,
+        };
+        let written = chunk.write(&self.directory).and_then(|file| {
+            file.sync_data()?;
+            sync_path(&self.directory)?;
+            examine(&self.path(), &self.segment, self.offset, position)
+        });
+        let (result, examined) = match written {
+            Ok(examined) if examined.is_corrupt_at(self.offset) => (
+                Err(corrupt("the rewritten records are unreadable too")),
+                Some(examined),
+            ),
+            Ok(examined) => (Ok(()), Some(examined)),
+            Err(error) => (Err(error), None),
+        };
+        let outcome = if result.is_ok() {
+            Outcome::Repaired(chunk.records)
+        } else {
+            Outcome::RepairFailed
+        };
+        findings.lock().push(Finding {
+            place: self,
+            examined,
+            outcome,
+        });
+        result
+    }
+}
+
+impl FileLog {
+    /// The place of the record at `offset`, which is not in memory.
+    fn place(&mut self, shard: ShardId, offset: u64) -> io::Result<Place> {
+        let log = holding(&mut self.shards, shard, offset)?;
+        Ok(Place {
+            directory: self.path.clone(),
+            shard,
+            segment: log.segment_of(offset)?,
+            offset,
+            repairs: log.repairs,
+        })
+    }
+
+    /// The job that reads a segment at `offset`. It does not touch records that are known to be corrupt.
+    pub(super) fn read_job(
+        &mut self,
+        shard: ShardId,
+        offset: u64,
+        bytes: usize,
+        cache: Cache,
+    ) -> io::Result<ReadJob> {
+        let place = self.place(shard, offset)?;
+        if self.is_known_corrupt(shard, offset) {
+            let known = self
+                .failure(shard, offset)
+                .filter(|error| error.kind() == ErrorKind::InvalidData);
+            let error = known.unwrap_or_else(|| {
+                corrupt(format!(
+                    "{}: record {offset} is corrupt",
+                    place.path().display()
+                ))
+            });
+            return Ok(Box::new(|| Err(error)));
+        }
+        self.findings.failures.remove(&(shard, offset));
+        let (reader, findings) = (self.reader.clone(), Arc::clone(&self.findings.new));
+        Ok(Box::new(move || {
+            place.read(&reader, bytes as u64, cache, &findings)
+        }))
+    }
+
+    fn is_known_corrupt(&self, shard: ShardId, offset: u64) -> bool {
+        self.damaged_ranges(shard)
+            .iter()
+            .any(|range| range.contains(&offset))
+    }
+
+    /// Why the last job has failed to read at `offset`, if it has.
+    fn failure(&self, shard: ShardId, offset: u64) -> Option<io::Error> {
+        self.findings.failures.get(&(shard, offset)).map(copy_of)
+    }
+
+    /// Reads a segment on this thread, unless a job has just failed to.
+    pub(super) fn read_segment(
+        &mut self,
+        shard: ShardId,
+        offset: u64,
+        bytes: usize,
+    ) -> io::Result<Vec<Record>> {
+        let is_known = self.is_known_corrupt(shard, offset);
+        match self.failure(shard, offset) {
+            Some(error) if !is_known || error.kind() == ErrorKind::InvalidData => {
+                return Err(error);
+            }
+            _ => {}
+        }
+        let result = self.read_job(shard, offset, bytes, Cache::Use)?();
+        self.take_findings();
+        // A caller without jobs expects the next read to try again.
+        self.findings.failures.remove(&(shard, offset));
+        result
+    }
+
+    /// The job that overwrites the corrupt range which begins at `offset` with `records`.
+    pub(super) fn repair_job(
+        &mut self,
+        shard: ShardId,
+        offset: u64,
+        records: &[Record],
+    ) -> io::Result<SyncJob> {
+        let place = self.place(shard, offset)?;
+        let position = holding(&mut self.shards, shard, offset)?.corrupt_position(offset);
+        let position =
+            position.ok_or_else(|| corrupt("the damage begins in records that have expired"))?;
+        let (records, findings) = (records.to_vec(), Arc::clone(&self.findings.new));
+        Ok(Box::new(move || place.repair(position, records, &findings)))
+    }
+
+    /// Takes in what the jobs have found since the last call.
+    pub(super) fn take_findings(&mut self) {
+        let findings = std::mem::take(&mut *self.findings.new.lock());
+        findings
+            .into_iter()
+            .for_each(|finding| self.take_finding(finding));
+    }
+
+    fn take_finding(
+        &mut self,
+        Finding {
+            place,
+            examined,
+            outcome,
+        }: Finding,
+    ) {
+        let Place { shard, offset, .. } = place;
+        let number = place.segment.number;
+        let log = self.shards.get_mut(&shard);
+        let Some(log) = log.filter(|log| log.segments.iter().any(|listed| listed.number == number))
+        else {
+            // A repair may have recreated the file of a segment that was deleted meanwhile.
+            return self.wal.garbage.truncated.push(place.path());
+        };
+        // A read that ran beside a repair may have seen the records before they were replaced.
+        let is_outdated = log.repairs != place.repairs
+            && matches!(outcome, Outcome::Read | Outcome::ReadFailed(_));
+        if let Some(examined) = examined.filter(|_| !is_outdated) {
+            log.set_corrupt_ranges(number, examined);
+        }
+        match outcome {
+            Outcome::ReadFailed(error) => {
+                if self.findings.failures.len() >= FAILURES_MAX {
+                    self.findings.failures.clear();
+                }
+                let error = if is_outdated {
+                    ErrorKind::WouldBlock.into()
+                } else {
+                    error
+                };
+                self.findings.failures.insert((shard, offset), error);
+            }
+            Outcome::Repaired(records) => {
+                // The reads that have failed before this repair may succeed now.
+                let failures = self.findings.failures.iter_mut();
+                failures
+                    .filter(|((own, _), _)| *own == shard)
+                    .for_each(|(_, error)| *error = ErrorKind::WouldBlock.into());
+                if let Some(changed) = log.note_repair(number, offset, &records) {
+                    self.change(shard, Change::Producers(changed));
+                }
+            }
+            Outcome::Read | Outcome::RepairFailed => {}
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! Refuses to serve or create a group in place of one that a restore of the center has lost.
+
+use input::detail::LostGroup;
+use parking_lot::RwLock;
+use placement_client::cluster::ClusterView;
+
+use super::machines::Binding;
+use crate::Error;
+use crate::cause::{HiddenData, Unavailable};
+
+/// The lost groups that this broker has known, as of the driver's last layout.
+pub(super) struct LostGroups {
+    groups: RwLock<Vec<LostGroup>>,
+    machines: Vec<Binding>,
+}
+
+impl LostGroups {
+    pub(super) fn new(machines: Vec<Binding>) -> LostGroups {
+        LostGroups {
+            groups: RwLock::default(),
+            machines,
+        }
+    }
+
+    pub(super) fn set(&self, groups: Vec<LostGroup>) {
+        *self.groups.write() = groups;
+    }
+
+    /// Checks that what the `view` shows under a group's `name` hides none of that group's data.
+    pub(super) fn check(&self, name: &str, view: &ClusterView) -> Result<(), Error> {
+        let newest = self
+            .groups
+            .read()
+            .iter()
+            .rfind(|lost| lost.name == name)
+            .cloned();
+        let Some(lost) = newest else {
+            return Ok(());
+        };
+        let shown = view
+            .layout()
+            .group(name)
+            .map(|group| (group.id, group.shards));
+        // The view may show the group as recovered before the driver has seen that.
+        let is_whole = shown.is_some_and(|(id, shards)| id == lost.id && shards >= lost.shards);
+        let has_state = !is_whole && self.machines.iter().any(|binding| (binding.matches)(name));
+        let hidden = HiddenData::of(&lost, shown.map(|(id, _)| id), has_state);
+        hidden.map_or(Ok(()), |hidden| Err(Unavailable::GroupLost(hidden).error()))
+    }
+}
