@@ -101,6 +101,9 @@ def topics_are_created_grown_expired_and_deleted(directory: Path) -> None:
     partitions = [TopicPartition("retention.ms", 0), TopicPartition("retention.bytes", 0)]
     until("the expiry", lambda: list(map(consumer.get_watermark_offsets, partitions)) == [(6, 6), (4, 6)])
 
+    fleet.create("endless", 1, {"retention.ms": str(2**63 - 1), "retention.bytes": "1000000"})
+    assert fleet.show("group show endless")["settings"] == {"retention": "1000000B"}
+
     assert refusal(lambda: fleet.create("a b", 1)) == "TOPIC_EXCEPTION"
     assert refusal(lambda: fleet.create(TOPIC, 1, {"cleanup.policy": "compact"})) == "INVALID_CONFIG"
     fleet.create(TOPIC, 1)

@@ -222,3 +222,24 @@ async fn server_that_panics_stops_its_broker() -> Result<()> {
     ensure!(ended.unwrap_err().to_string().contains("panicked"));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn forgotten_producer_goes_on_under_kafkas_rule() -> Result<()> {
+    let server = Server::center()?;
+    let center = Client::new([server.url()])?;
+    let configure = placement_broker::Options::accept_unknown_producers;
+    let (brokers, _running) = start_with(&center, &server.dir().join("brokers"), configure).await?;
+    let (broker, shard) = super::in_process::leader_of(&brokers).await?;
+    let append = |producer, number| {
+        broker.append_batch(
+            shard,
+            NewBatch::new(&["x"]).sequence(Sequence::new(producer, number)),
+        )
+    };
+    append(1, 0).await?;
+    futures::future::try_join_all((2..11_402).map(|producer| append(producer, 0))).await?;
+    let resumed = append(1, 1).await?;
+    assert_eq!(append(1, 1).await?, resumed);
+    assert_eq!(append(1, 3).await, Err(Error::OutOfSequence(2)));
+    Ok(())
+}

@@ -7,6 +7,7 @@ use harness::clock::{Clock, SEEN_WITHIN};
 use harness::{binary, wait};
 use tempfile::TempDir;
 
+use super::DEADLINE;
 use super::tiny::{Client, Fleet, Launch};
 
 const DAY_SECONDS: i64 = 86_400;
@@ -84,4 +85,65 @@ async fn clock_that_was_ahead_does_not_spoil_lookups_by_time() -> Result<()> {
         serde_json::json!(["late"])
     );
     Ok(())
+}
+
+#[tokio::test]
+async fn two_followers_outvote_the_machine_of_the_center_and_the_leader() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let clock = Clock::of(data.path());
+    clock.set(0)?;
+    let launch = Launch {
+        environment: clock.environment()?,
+        ..Launch::default()
+    };
+    let launches = [(VICTIM, launch), (super::tiny::CENTER, Launch::default())];
+    let (fleet, client) = Fleet::start_with(data.path(), launches.into())?;
+    fleet.transfer_to(VICTIM)?;
+    let write = |query: &str, value| {
+        wait::until(query, DEADLINE, || {
+            client
+                .request(&format!("?shard=0{query}"), Some(value))
+                .ok()
+        })
+    };
+    write("&producer=1&sequence=0", "first")?;
+    fleet.center.clock().set(365 * DAY_SECONDS)?;
+    shift(&clock, 365).await?;
+    write("", "early")?;
+    write("&producer=2&sequence=0", "early")?;
+    fleet.center.clock().set(0)?;
+    shift(&clock, 0).await?;
+
+    fleet.transfer_to(1)?;
+    let time_ms = std::time::UNIX_EPOCH.elapsed()?.as_millis();
+    write("", "late")?;
+    assert_eq!(
+        client.request(&format!("/0?time_ms={time_ms}"), None)?["records"],
+        serde_json::json!(["late"])
+    );
+    write("&producer=1&sequence=1", "second")?;
+    fleet.shows("cluster health", "ahead of the clocks of brokers 1, 3")
+}
+
+#[test]
+fn retention_without_a_limit_is_no_problem() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (fleet, client) = Fleet::start(data.path())?;
+    client.writes_everywhere()?;
+    let ctl = fleet.center.ctl();
+    for (value, is_ignored) in [("-1", false), ("10G", true), ("forever", false)] {
+        let output = ctl.output(&format!("group settings orders retention={value}"))?;
+        assert_eq!(
+            String::from_utf8(output.stderr)?.contains("warning"),
+            is_ignored,
+            "{value}"
+        );
+        assert_eq!(
+            ctl.run("cluster health -o json")?
+                .contains("retention_ignored"),
+            is_ignored,
+            "{value}"
+        );
+    }
+    client.check()
 }

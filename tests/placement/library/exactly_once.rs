@@ -318,3 +318,55 @@ async fn increments_of_the_store_are_linearizable() -> Result<()> {
     println!("{total} increments");
     Ok(())
 }
+
+#[test]
+fn copied_replica_accepts_the_new_producers_that_its_leader_would() -> Result<()> {
+    const PRODUCERS: u64 = 600;
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (fleet, client) = Fleet::start(data.path())?;
+    let ctl = fleet.center.ctl();
+    let write = |producer: u64, sequence: u64| {
+        let path = format!("orders?shard=0&producer={producer}&sequence={sequence}");
+        let is_final = |(status, _): &(u16, String)| !matches!(status, 307 | 503 | 504);
+        wait::until("a response", DEADLINE, || {
+            (1..=BROKERS)
+                .filter_map(|node| client.ask(node, &path, Some("x")).ok())
+                .find(is_final)
+        })
+    };
+    let write_all = |first: u64, sequences: std::ops::Range<u64>| {
+        std::thread::scope(|scope| {
+            let threads = Vec::from_iter((0..8).map(|thread| {
+                let sequences = sequences.clone();
+                scope.spawn(move || {
+                    let producers = (thread..PRODUCERS)
+                        .step_by(8)
+                        .map(|index| first + 10 * index);
+                    let writes = producers.flat_map(|producer| {
+                        sequences.clone().map(move |sequence| (producer, sequence))
+                    });
+                    writes
+                        .filter(|(producer, sequence)| {
+                            write(*producer, *sequence).unwrap().0 != 200
+                        })
+                        .count()
+                })
+            }));
+            threads
+                .into_iter()
+                .map(|thread| thread.join().unwrap())
+                .sum::<usize>()
+        })
+    };
+    // A copy begins with the leader's table only if the log no longer begins at 0.
+    fleet.transfer_to(1)?;
+    ensure!(write(1, 0)?.0 == 200);
+    ctl.run("group settings orders retention=1s")?;
+    client.sees_all_expire()?;
+    ctl.run("group settings orders --remove retention")?;
+    assert_eq!(write_all(10, 0..7), 0);
+    ctl.retry("shard move orders/0 --from 2 --to 4", DEADLINE)?;
+    fleet.transfer_to(4)?;
+    assert_eq!(write_all(15, 0..1), 0, "new producers are refused");
+    Ok(())
+}

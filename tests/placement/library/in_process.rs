@@ -50,6 +50,23 @@ pub(super) async fn start_with(
     Ok(started)
 }
 
+/// The leader of `orders/0`, once it has taken a record.
+pub(super) async fn leader_of(
+    brokers: &BTreeMap<String, Broker>,
+) -> Result<(&Broker, placement_broker::ShardId)> {
+    let any = brokers.values().next().unwrap();
+    wait::until_async("the group", DEADLINE, || any.shard("orders", 0).is_ok()).await?;
+    let shard = any.shard("orders", 0)?;
+    let attempt = |address: Option<String>| async move {
+        let broker = address.map_or(any, |address| &brokers[&address]);
+        broker
+            .append(shard, vec!["first".into()])
+            .await
+            .map(|_| (broker, shard))
+    };
+    Ok(any.at_leader(DEADLINE, attempt).await?)
+}
+
 async fn producer(center: &Client, brokers: BTreeMap<String, Broker>) -> Result<Producer> {
     let deliver = move |delivery: Delivery| {
         let broker = brokers[&delivery.address].clone();

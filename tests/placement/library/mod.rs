@@ -12,8 +12,11 @@ mod orderly;
 mod own_log;
 mod pressure;
 mod restore;
+mod sick_parts;
+mod state_machines;
 mod subscriptions;
 pub(crate) mod tiny;
+mod unpolled;
 mod upgrade;
 mod visibility;
 

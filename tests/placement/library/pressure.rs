@@ -35,7 +35,7 @@ pub enum Disk {
     ReadMs(u64),
 }
 
-fn preloading(library: &std::path::Path, name: &str, value: impl ToString) -> Launch {
+pub fn preloading(library: &std::path::Path, name: &str, value: impl ToString) -> Launch {
     let environment = vec![
         ("LD_PRELOAD".to_owned(), library.display().to_string()),
         (name.to_owned(), value.to_string()),
@@ -73,10 +73,10 @@ impl Slow {
             Disk::BytesPerSecond(rate) => format!("0 {rate} 0"),
             Disk::ReadMs(time) => format!("0 0 {time}"),
         };
-        Ok(std::fs::write(
-            self.data.path().join(format!("disk{node}")),
-            text,
-        )?)
+        // The broker may read the file at any time.
+        let path = self.data.path().join(format!("disk{node}"));
+        std::fs::write(path.with_extension("new"), text)?;
+        Ok(std::fs::rename(path.with_extension("new"), path)?)
     }
 }
 

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use harness::Kind;
 use harness::network::Network;
 use harness::process::Process;
 use harness::{Server, binary, ports, wait};
@@ -15,7 +16,8 @@ use serde_json::Value;
 
 use super::DEADLINE;
 
-const CENTER: u64 = 100;
+/// The center's id in the network. A launch with this id gives the center a clock that can be set.
+pub const CENTER: u64 = 100;
 pub const BROKERS: u64 = 4;
 pub const SHARDS: u64 = 4;
 const WRITERS: usize = 3;
@@ -66,7 +68,13 @@ impl Fleet {
         };
         let mut fleet = Fleet {
             processes: BTreeMap::new(),
-            center: Server::center()?,
+            center: Server::start(
+                Kind::Center,
+                harness::Options {
+                    clock: launches.contains_key(&CENTER),
+                    ..Default::default()
+                },
+            )?,
             network: Network::new((1..=BROKERS).chain([CENTER]))?,
             launches,
             data: data.to_owned(),
@@ -139,6 +147,23 @@ impl Fleet {
         (1..BROKERS).try_for_each(|node| self.kill(node))?;
         (1..BROKERS).try_for_each(|node| self.spawn(node))?;
         (1..BROKERS).try_for_each(|node| self.has_registered(node))
+    }
+
+    /// Kills the center and the brokers, and starts them again with the center restored from a `backup`.
+    pub fn restore(&mut self, backup: &Path) -> Result<()> {
+        std::mem::take(&mut self.processes)
+            .values_mut()
+            .try_for_each(Process::kill)?;
+        self.center.kill()?;
+        let path = self.center.data();
+        std::fs::remove_dir_all(&path)?;
+        let (backup, path, port) = (backup.display(), path.display(), self.center.peer_port());
+        let line = format!(
+            "snapshot restore {backup} --data-path {path} --cluster-name test --nodes 1=127.0.0.1:{port}"
+        );
+        self.center.ctl().run(&line)?;
+        self.center.restart()?;
+        (1..=BROKERS).try_for_each(|node| self.spawn(node))
     }
 
     pub fn has_registered(&self, node: u64) -> Result<()> {
