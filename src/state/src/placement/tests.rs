@@ -209,10 +209,8 @@ fn journal_records_group_updates_and_rebalances() {
     let entries = page.entries.iter();
     let entries: Vec<_> = entries.map(|entry| (entry.kind, &*entry.text)).collect();
     let started = "plan 1 with 1 move started rebalancing";
-    assert_eq!(
-        entries,
-        [("group", "group orders was changed"), ("plan", started)]
-    );
+    let changed = "group orders was changed: from 4 to 5 shards, which maps keys to other shards and moves no data";
+    assert_eq!(entries, [("group", changed), ("plan", started)]);
 }
 
 #[test]
