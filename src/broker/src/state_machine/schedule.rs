@@ -137,7 +137,8 @@ impl Schedule {
     pub(super) fn unheld_bytes(&self) -> u64 {
         match self.chunk_bytes {
             0 => u64::MAX,
-            _ if mistake!(HoldsNoChunks) || mistake!(CountsAbandonedSnapshots) => u64::MAX,
+            _ if mistake!(HoldsNoChunks) => u64::MAX,
+            _ if mistake!(CountsAbandonedSnapshots) => u64::MAX,
             abandoned => self.snapshot_bytes.saturating_sub(abandoned),
         }
     }
