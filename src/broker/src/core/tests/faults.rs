@@ -273,6 +273,24 @@ impl World {
         }
     }
 
+    /// Lowers a min ISR that needs every replica, as the manual asks for a log that cannot be patched. Such a replica
+    /// has to leave the ISR to be copied anew, and no leader stops its shard's writes for that.
+    fn allow_copies(&mut self) {
+        let group = self.center.state().group(GROUP).expect("a group");
+        let mut policy = group.policy.clone();
+        let mut machines = self.machines.values();
+        if policy.min_isr == policy.replicas
+            && machines.any(|machine| machine.disk.0.lock().is_basic)
+        {
+            policy.min_isr -= 1;
+            self.center.apply(Command::UpdateGroup(GroupChange {
+                group: GROUP,
+                policy: Some(policy),
+                ..GroupChange::default()
+            }));
+        }
+    }
+
     fn recover(&mut self) -> Checked {
         self.noise = 0;
         self.load = LOAD;
@@ -308,6 +326,7 @@ impl World {
                 self.await_producers()?;
                 self.await_shards("apply", World::has_applied)?;
                 self.load = 0;
+                self.allow_copies();
                 self.await_shards("become whole", World::is_whole)?;
                 self.await_shards("free their disks", World::is_bounded)?;
                 self.await_shards("respond alike to producers", World::responds_alike)?;
