@@ -242,6 +242,7 @@ fn backup_has_the_lineage_and_offsets_and_later_shards_are_recovered() -> Result
     rig.after_records("shard list", "sealed")?;
     load.stop()?;
     rig.restore(4)?;
+    rig.healthy()?;
     assert_eq!(stored(&rig)?, before);
     rig.ctl()
         .run("group create events --elastic --shards 6 --recover-id 2")?;

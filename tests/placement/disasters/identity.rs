@@ -98,6 +98,10 @@ fn a_center_from_an_older_backup_loses_no_record() -> Result<()> {
     rig.load("newer")?.stop()?;
     let newer = rig.get("/groups/newer")?["id"].clone();
     rig.restore(6)?;
+    rig.health("the lost group as the only problem", |health| {
+        let problems = health["problems"].as_array().into_iter().flatten();
+        problems.map(|problem| &problem["code"]).eq(["group_lost"]) && health["writable"] == 6
+    })?;
     ensure!(rig.text("", "uuid")? == uuid);
     rig.brokers.check(GROUP)?;
 

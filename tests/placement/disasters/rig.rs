@@ -100,6 +100,11 @@ impl Rig {
 
     /// Waits until every broker runs under a later registration than in `before`, and the cluster is healthy.
     pub fn recovered(&self, before: &Value) -> Result<()> {
+        self.registered_again(before)?;
+        self.healthy()
+    }
+
+    fn registered_again(&self, before: &Value) -> Result<()> {
         let epochs = |list: &Value| -> Vec<u64> {
             let nodes = list["nodes"].as_array().into_iter().flatten();
             nodes.filter_map(|node| node["epoch"].as_u64()).collect()
@@ -111,7 +116,7 @@ impl Rig {
                 .all(|epoch| !now.contains(epoch))
                 .then_some(())
         })?;
-        self.healthy()
+        Ok(())
     }
 
     /// Saves a backup of a center of one member.
@@ -137,7 +142,7 @@ impl Rig {
         ))?;
         self.center.restart(1)?;
         (1..=brokers).try_for_each(|node| self.brokers.start(node))?;
-        self.recovered(&before)
+        self.registered_again(&before)
     }
 
     /// Starts a load on a group, and returns once some thousand records are acknowledged.
