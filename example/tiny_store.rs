@@ -26,8 +26,8 @@ use tokio::net::{TcpListener, TcpStream};
 
 /// Of a table that a write creates.
 const SHARDS: u32 = 4;
-/// The first byte of a tag, which no number contains.
-const TAG_MARK: u8 = 0;
+/// The start of a receipt, which no number has.
+const RECEIPT_PREFIX: &str = "put ";
 
 /// The keys of one shard. A snapshot shares the map, which the next command then copies, without the values.
 #[derive(Default)]
@@ -41,15 +41,11 @@ struct Change {
     /// `None` increments.
     #[prost(bytes = "bytes", optional, tag = "2")]
     value: Option<Bytes>,
-    /// [`TAG_MARK`] and a hash of a command with a sequence. The result ends with it, because a repeat returns the
-    /// first result whatever its own command is.
-    #[prost(bytes = "bytes", tag = "3")]
-    tag: Bytes,
 }
 
 impl Store {
     /// Returns the result of an increment, unless that has failed.
-    fn change(&mut self, Change { key, value, .. }: Change) -> Option<Bytes> {
+    fn change(&mut self, Change { key, value }: Change) -> Option<Bytes> {
         let keys = Arc::make_mut(&mut self.0);
         if let Some(value) = value {
             keys.insert(key, value);
@@ -62,15 +58,19 @@ impl Store {
     }
 }
 
+/// The result of a command that stores a value. It names the command, because a repeat of a sequence returns the first
+/// result whatever its own command is. Increments have none: version 0.6.0 passes stored results on to its clients.
+fn receipt(command: &[u8]) -> Bytes {
+    format!("{RECEIPT_PREFIX}{:x}", key_hash(command)).into()
+}
+
 impl StateMachine for Store {
     fn apply(&mut self, _offset: u64, record: Record) -> Bytes {
-        let change = Change::decode(&record.value[..]).ok();
-        let tag = change
-            .as_ref()
-            .map(|change| change.tag.clone())
-            .unwrap_or_default();
-        let number = change.and_then(|change| self.change(change));
-        [number.unwrap_or_default(), tag].concat().into()
+        let Ok(change) = Change::decode(&record.value[..]) else {
+            return Bytes::new();
+        };
+        let receipt = change.value.is_some().then(|| receipt(&record.value));
+        self.change(change).or(receipt).unwrap_or_default()
     }
 
     fn snapshot(&self) -> Snapshot {
@@ -82,8 +82,7 @@ impl StateMachine for Store {
                 .next()?;
             after = Bound::Excluded(key.clone());
             let (key, value) = (key.clone(), Some(value.clone()));
-            let tag = Bytes::new();
-            Some(Change { key, value, tag }.encode_to_vec().into())
+            Some(Change { key, value }.encode_to_vec().into())
         }))
     }
 
@@ -192,40 +191,30 @@ async fn write(
         broker.create_group(NewGroup::new(&table, SHARDS)).await?;
         let shard = broker.shard_of(&table, &key)?;
         let (key, value) = (key.into(), (method == Method::PUT).then_some(body));
-        let mut change = Change {
-            key,
-            value,
-            tag: Bytes::new(),
+        let change = Change { key, value };
+        let command = change.encode_to_vec();
+        let own_receipt = receipt(&command);
+        let result = broker.propose(shard, command, sequence).await?;
+        let response = match change.value {
+            None if result.is_empty() => {
+                let text =
+                    "the value is no integer that can grow; a sequence of this request is used up";
+                return Err(Error::Invalid(text.into()));
+            }
+            None => (!result.starts_with(RECEIPT_PREFIX.as_bytes())).then_some(result),
+            // An empty result is that of a failed increment, or of a PUT in a snapshot of version 0.6.0.
+            Some(value) if result.is_empty() => {
+                let is_stored = move |store: &Store| store.0.get(&change.key) == Some(&value);
+                broker.query(shard, is_stored).await?.then(Bytes::new)
+            }
+            Some(_) => (result == own_receipt).then(Bytes::new),
         };
-        if sequence.is_some() {
-            let hash = key_hash(change.encode_to_vec()).to_be_bytes();
-            change.tag = [&[TAG_MARK], &hash[..]].concat().into();
-        }
-        let mut number = broker
-            .propose(shard, change.encode_to_vec(), sequence)
-            .await?;
-        // A result that an earlier version has stored has no tag.
-        let mark = number.iter().position(|byte| *byte == TAG_MARK);
-        let is_other = mark.is_some_and(|mark| number.split_off(mark) != change.tag);
-        Ok(if is_other || method == Method::PUT && !number.is_empty() {
-            (
-                StatusCode::CONFLICT,
-                "not applied: another request has used this sequence\n",
-            )
-                .into_response()
-        } else if method == Method::POST && number.is_empty() {
-            (
-                StatusCode::BAD_REQUEST,
-                "the value is no integer that can grow; a sequence of this request is used up\n",
-            )
-                .into_response()
-        } else {
-            number.into_response()
-        })
+        Ok(response)
     };
-    result
-        .await
-        .unwrap_or_else(|error| respond(Err(error), &uri))
+    match result.await.transpose() {
+        Some(result) => respond(result, &uri),
+        None => (StatusCode::CONFLICT, "this sequence has been used before\n").into_response(),
+    }
 }
 
 fn respond(result: Result<Bytes, Error>, uri: &Uri) -> Response {
