@@ -126,6 +126,8 @@ impl World {
     pub(super) fn interrupt_snapshots(&mut self) -> Checked {
         const CHUNKS: usize = 28;
         self.grow(6_000)?;
+        // A successor may lack the end of this snapshot, and its last complete one is then of the smaller state.
+        let grown = self.leaders_usage().unwrap_or_default().snapshot;
         for _ in 0..6 {
             self.await_step("begin a snapshot", |world| {
                 let process = world
@@ -135,8 +137,8 @@ impl World {
                 Ok(writer.is_some_and(|writer| writer.written >= CHUNKS))
             })?;
             let usage = self.leaders_usage().unwrap_or_default();
-            let is_bounded = usage.later_chunks <= 5 * usage.snapshot / 2
-                && usage.commands <= 4 * usage.snapshot;
+            let state = usage.snapshot.max(grown);
+            let is_bounded = usage.later_chunks <= 5 * state / 2 && usage.commands <= 4 * state;
             ensure(
                 is_bounded,
                 format!("abandoned snapshots fill the disk: {usage:?}"),
