@@ -67,6 +67,21 @@ impl Message {
         self.0.msg_type == eraftpb::MessageType::MsgAppend as i32 && self.0.entries.is_empty()
     }
 
+    /// Whether this is a leader's heartbeat. It may overtake appends, and may be sent twice.
+    pub fn is_heartbeat(&self) -> bool {
+        self.0.msg_type == eraftpb::MessageType::MsgHeartbeat as i32
+    }
+
+    /// Whether the message promises only its sender's term, and nothing about its log.
+    pub(super) fn promises_only_term(&self) -> bool {
+        [
+            eraftpb::MessageType::MsgHeartbeatResponse,
+            eraftpb::MessageType::MsgReadIndex,
+        ]
+        .iter()
+        .any(|kind| self.0.msg_type == *kind as i32)
+    }
+
     /// Size on the wire, in bytes.
     pub fn encoded_len(&self) -> usize {
         self.0.encoded_len()

@@ -26,6 +26,7 @@ mod ready;
 mod roll_call;
 mod rounds;
 mod snapshots;
+mod windows;
 
 pub use change::ChangeRefused;
 pub use check::StepError;
@@ -114,6 +115,8 @@ pub struct Core {
     /// Tick of the last message from each member.
     heard: BTreeMap<u64, u64>,
     roll_call: roll_call::RollCall,
+    /// The followers that have yet to store a large entry.
+    windows: BTreeMap<u64, windows::Window>,
     loss: Loss,
     outgoing_snapshots: OutgoingSnapshots,
     installing: Option<Install>,
@@ -155,6 +158,7 @@ impl Core {
             ticks: 0,
             heard: BTreeMap::new(),
             roll_call: roll_call::RollCall::default(),
+            windows: BTreeMap::new(),
             loss: Loss::None,
             outgoing_snapshots: OutgoingSnapshots::default(),
             installing: None,
@@ -186,6 +190,7 @@ impl Core {
             self.effects.reads.push((round, ReadOutcome::NoLeader));
         }
         self.tick_snapshots();
+        self.tick_windows();
         self.settle();
         self.persist_lazily();
     }
@@ -213,7 +218,8 @@ impl Core {
         let is_append = message.msg_type == MessageType::MsgAppend as i32;
         if is_append
             && !message.entries.is_empty()
-            && self.apply_backlog_bytes >= self.config.bounds.backlog_bytes_max
+            && (self.apply_backlog_bytes >= self.config.bounds.backlog_bytes_max
+                || self.has_write_backlog())
         {
             return Err(StepError::Busy);
         }
@@ -247,7 +253,7 @@ impl Core {
             self.settle();
             return Ok(());
         }
-        match self.raw.step(message) {
+        match self.step_within_window(message) {
             Ok(()) | Err(raft::Error::ProposalDropped) => {}
             Err(raft::Error::StepPeerNotFound) => return Err(StepError::Sender(from)),
             Err(error) => {
@@ -266,6 +272,7 @@ impl Core {
     pub fn propose(&mut self, payload: Vec<u8>) -> Result<Position, ProposalRefused> {
         self.refuse_unless_leader()?;
         let stamp = crate::payload::time_ms(&payload);
+        self.narrow_windows(payload.len());
         match self.raw.propose(Vec::new(), payload) {
             Ok(()) => {
                 self.time_ms = self.time_ms.max(stamp.unwrap_or(0));

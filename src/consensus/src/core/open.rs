@@ -11,7 +11,7 @@ use storage::{Applied, LogStore};
 
 /// Maximum append messages in flight to one peer. Full ones total 32 MiB, which the driver reads in one go for a
 /// returning member. A member that keeps up has one per leader sync.
-const MESSAGES_IN_FLIGHT_MAX: usize = 256;
+pub(super) const MESSAGES_IN_FLIGHT_MAX: usize = 256;
 /// Maximum bytes of committed entries per `Ready`.
 const COMMITTED_BYTES_MAX: u64 = 4 << 20;
 

@@ -100,6 +100,18 @@ impl Core {
         best.map(|peer| peer.node_id)
     }
 
+    /// Whether the voters that have stored this leader's whole log could elect a successor without the leader. An
+    /// election waits for the disks of its voters.
+    pub(crate) fn is_dispensable(&self) -> bool {
+        let peers = self.progress().into_iter();
+        let stored = peers
+            .filter(|peer| peer.matched == self.last_index() && self.is_responsive(peer.node_id));
+        self.raw
+            .raft
+            .prs()
+            .has_quorum(&stored.map(|peer| peer.node_id).collect())
+    }
+
     /// Starts a leadership transfer. Proposals are rejected until it completes or an election timeout elapses. Returns
     /// false if this member is not the leader or `to` is not another voter.
     pub fn transfer(&mut self, to: u64) -> bool {

@@ -8,6 +8,8 @@ use raft::{ReadState, Ready};
 
 /// Per-entry memory overhead in the apply backlog. Without it, a log of tiny entries would never reach the limit.
 const ENTRY_OVERHEAD_BYTES: usize = 128;
+/// Maximum writes of a follower that are not durable yet. A leader with a full window causes half as many.
+const WRITES_MAX: usize = 2 * super::open::MESSAGES_IN_FLIGHT_MAX;
 
 fn split_messages(
     messages: Vec<raft::eraftpb::Message>,
@@ -61,6 +63,11 @@ impl Core {
         let committed = ready.take_committed_entries();
         let bytes_max = self.config.bounds.message_bytes_max;
         waiting.extend(split_messages(ready.take_persisted_messages(), bytes_max));
+        // A follower whose disk stalls still confirms its leader, on which reads and brokers' leases depend.
+        if !self.outstanding.is_empty() && !self.is_ballot_pending(&ready) {
+            let early = waiting.extract_if(.., |message| message.promises_only_term());
+            self.queue_messages(early);
+        }
         #[cfg(feature = "mutants")]
         let waiting = mutation::released_early(&mut self.effects, waiting);
         self.persist_ready(&mut ready, waiting);
@@ -84,8 +91,7 @@ impl Core {
     fn send_if_vote_durable(&mut self, ready: &mut Ready) -> Vec<Message> {
         let bytes_max = self.config.bounds.message_bytes_max;
         let messages = split_messages(ready.take_messages(), bytes_max).collect();
-        let vote_pending =
-            self.has_new_ballot(ready) || self.outstanding.iter().any(|ready| ready.has_ballot);
+        let vote_pending = self.is_ballot_pending(ready);
         #[cfg(feature = "mutants")]
         let vote_pending =
             vote_pending && !mutation::is_mutant_active(mutation::Mutation::LeadsBeforeVote);
@@ -94,6 +100,18 @@ impl Core {
         }
         self.queue_messages(messages);
         Vec::new()
+    }
+
+    /// Whether the current term or vote is not durable yet.
+    fn is_ballot_pending(&self, ready: &Ready) -> bool {
+        self.has_new_ballot(ready) || self.outstanding.iter().any(|ready| ready.has_ballot)
+    }
+
+    /// Whether so many writes wait for the disk that further entries are dropped. A leader sends one more message for
+    /// each heartbeat response, so its window alone does not bound them.
+    pub(super) fn has_write_backlog(&self) -> bool {
+        let writes = self.outstanding.iter().filter(|ready| ready.awaits_write);
+        self.outstanding.len() >= WRITES_MAX && writes.count() >= WRITES_MAX
     }
 
     fn has_new_ballot(&self, ready: &Ready) -> bool {

@@ -12,3 +12,4 @@ mod members;
 mod reads;
 mod simulation;
 mod snapshots;
+mod stalls;

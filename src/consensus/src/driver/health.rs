@@ -50,6 +50,7 @@ pub(super) struct LeaderHealth {
     /// Commit index at each sample.
     committed: VecDeque<u64>,
     cooldown: u32,
+    is_stuck: bool,
 }
 
 impl LeaderHealth {
@@ -74,6 +75,7 @@ impl LeaderHealth {
         let is_behind = self.committed.len() == OVERDUE_SAMPLES
             && overdue.is_some_and(|committed| sample.applied_index < committed);
         self.last = sample;
+        self.is_stuck = is_stuck;
         push(&mut self.committed, sample.committed_index, OVERDUE_SAMPLES);
         push(&mut self.samples, (is_slow, is_behind), WINDOW);
         if self.cooldown > 0 {
@@ -83,6 +85,16 @@ impl LeaderHealth {
         let reason = self.reason()?;
         self.cooldown = COOLDOWN_SAMPLES;
         Some(reason)
+    }
+
+    /// Whether no sync has completed between the last two samples, although a write was waiting.
+    pub(super) fn is_stuck(&self) -> bool {
+        self.is_stuck
+    }
+
+    /// Cancels the cooldown, because no transfer has followed the last decision.
+    pub(super) fn postpone(&mut self) {
+        self.cooldown = 0;
     }
 
     fn reason(&self) -> Option<Reason> {

@@ -380,12 +380,17 @@ impl<R: Send + 'static> Driver<R> {
             committed_index: self.core.committed_index(),
             applied_index: self.core.applied_index(),
         });
+        let Some(reason) = reason else { return };
+        // A transfer ends this term. Without enough working disks, no leader would follow and no lease be renewed.
+        let may_elect = !self.health.is_stuck() || self.core.is_dispensable();
         let successor = self.core.successor();
-        let successor = successor.filter(|successor| self.core.has_caught_up(*successor));
-        if let (Some(reason), Some(successor)) = (reason, successor) {
-            ::log::warn!(target: "raft", "transferring leadership to node {successor}: {reason}");
-            self.controls
-                .transfer(&mut self.core, Some(successor), None);
+        match successor.filter(|successor| may_elect && self.core.has_caught_up(*successor)) {
+            Some(successor) => {
+                ::log::warn!(target: "raft", "transferring leadership to node {successor}: {reason}");
+                self.controls
+                    .transfer(&mut self.core, Some(successor), None);
+            }
+            None => self.health.postpone(),
         }
     }
 

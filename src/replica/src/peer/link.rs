@@ -29,12 +29,18 @@ use tokio_util::sync::CancellationToken;
 const REASONS_MAX: usize = 32;
 /// How long a member that has connected to this one is dialed before it is asked to call back.
 const DIRECT_HEAD_START: Duration = Duration::from_millis(250);
+/// Once this many bytes have waited in a queue, its heartbeats are [copied](super::heartbeats).
+const BUSY_BYTES: usize = 64 << 10;
+/// Heartbeats are copied for this long afterwards. The connection's window takes about as long on a link of 1 Mbit/s.
+const BUSY_TIME: Duration = Duration::from_secs(60);
 
 /// Outgoing messages for one member, limited in bytes.
 #[derive(Default)]
 pub(super) struct Queue {
     waiting: Mutex<Waiting>,
     arrived: Notify,
+    /// The newest heartbeat that was queued while the link was busy.
+    pub(super) heartbeat: watch::Sender<Option<Message>>,
 }
 
 #[derive(Default)]
@@ -44,6 +50,8 @@ struct Waiting {
     bytes: usize,
     connected: bool,
     dropped: u64,
+    /// Until when heartbeats may be delayed by other messages.
+    busy_until: Option<Instant>,
 }
 
 impl Queue {
@@ -51,6 +59,16 @@ impl Queue {
     pub(super) fn push(&self, message: Message, bytes_max: usize) -> bool {
         let mut waiting = self.waiting.lock();
         let bytes = message.encoded_len();
+        if waiting.bytes + bytes >= BUSY_BYTES {
+            waiting.busy_until = Some(Instant::now() + BUSY_TIME);
+        }
+        if message.is_heartbeat()
+            && waiting
+                .busy_until
+                .is_some_and(|until| Instant::now() < until)
+        {
+            self.heartbeat.send_replace(Some(message.clone()));
+        }
         // An empty queue accepts any message, or one above the limit could never be sent.
         let is_full = waiting.bytes > 0 && waiting.bytes + bytes > bytes_max;
         if !waiting.connected || is_full {

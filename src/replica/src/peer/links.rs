@@ -2,6 +2,7 @@
 
 use super::connection::{Local, Negotiated, Protocol};
 use super::dismissal::{Dismissal, Dismissals};
+use super::heartbeats::Heartbeats;
 use super::link::{Link, Queue};
 use super::requests::{CALLS_MAX, CALLS_RESERVED, Call, RequestError, Requests};
 use super::route::{Destination, Fallbacks, Route};
@@ -165,7 +166,15 @@ impl Links {
             calls_rx,
             stop: stop.clone(),
         };
+        let heartbeats = Heartbeats {
+            node_id,
+            local: Arc::clone(&self.local),
+            destination: destination.clone(),
+            newest: queue.heartbeat.subscribe(),
+            stop: stop.clone(),
+        };
         self.spawn(link.run());
+        self.spawn(heartbeats.run());
         self.spawn(requests.run());
         Entry {
             queue,

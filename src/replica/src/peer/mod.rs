@@ -16,6 +16,7 @@ mod dismissal;
 pub mod fuzzing;
 mod grpc;
 mod handshake;
+mod heartbeats;
 mod incoming;
 mod introduction;
 mod join;

@@ -172,7 +172,10 @@ impl Port {
         {
             log::info!(target: LOG_TARGET, "{line}");
         }
-        let is_exclusive = matches!(purpose, Purpose::Messages | Purpose::Requests);
+        let is_exclusive = matches!(
+            purpose,
+            Purpose::Messages | Purpose::Requests | Purpose::Heartbeats
+        );
         let session = Session {
             hello: accepted.hello,
             purpose,

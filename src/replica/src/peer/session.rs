@@ -62,7 +62,7 @@ async fn dispatch(
     let traffic = port.local.traffic(from);
     let incoming = Arc::clone(&traffic).incoming(incoming);
     let response = match purpose {
-        Purpose::Messages => return messages(port, from, incoming).await,
+        Purpose::Messages | Purpose::Heartbeats => return messages(port, from, incoming).await,
         Purpose::Requests => return requests(port, from, incoming, responses, &traffic).await,
         Purpose::Join => join(port, incoming).await?,
         Purpose::Snapshot => match port.snapshots.try_acquire() {

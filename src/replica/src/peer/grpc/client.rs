@@ -155,8 +155,11 @@ async fn authenticate(
     headers.insert_bin(metadata::CHALLENGE, MetadataValue::from_bytes(&challenge));
     metadata::put(headers, metadata::HELLO, &greeting.proven);
     // Snapshots and joins have their own time limits.
-    let keepalive = matches!(call.purpose, Purpose::Messages | Purpose::Requests)
-        .then(|| (call.local.settings.dead_after / 2).max(KEEPALIVE_MIN));
+    let keepalive = matches!(
+        call.purpose,
+        Purpose::Messages | Purpose::Requests | Purpose::Heartbeats
+    )
+    .then(|| (call.local.settings.dead_after / 2).max(KEEPALIVE_MIN));
     if let Some(interval) = keepalive {
         let millis = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX);
         headers.insert(metadata::KEEPALIVE, millis.into());
@@ -193,6 +196,7 @@ pub(super) fn start<'a>(
 ) -> BoxFuture<'a, tonic::Result<Response<Streaming<Batch>>>> {
     match purpose {
         Purpose::Messages | Purpose::Unspecified => client.raft(request).boxed(),
+        Purpose::Heartbeats => client.heartbeats(request).boxed(),
         Purpose::Requests => client.forward(request).boxed(),
         Purpose::Snapshot => client.snapshot(request).boxed(),
         Purpose::Join => client.join(request).boxed(),

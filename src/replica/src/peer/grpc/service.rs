@@ -160,6 +160,7 @@ fn with_keepalives(mut batches: Outgoing, millis: u64) -> Outgoing {
 #[tonic::async_trait]
 impl Peer for Service {
     type RaftStream = Responses;
+    type HeartbeatsStream = Responses;
     type ForwardStream = Responses;
     type SnapshotStream = Responses;
     type JoinStream = Responses;
@@ -180,6 +181,13 @@ impl Peer for Service {
 
     async fn raft(&self, call: Request<Streaming<Batch>>) -> tonic::Result<Response<Responses>> {
         self.start(call, Purpose::Messages)
+    }
+
+    async fn heartbeats(
+        &self,
+        call: Request<Streaming<Batch>>,
+    ) -> tonic::Result<Response<Responses>> {
+        self.start(call, Purpose::Heartbeats)
     }
 
     async fn forward(&self, call: Request<Streaming<Batch>>) -> tonic::Result<Response<Responses>> {

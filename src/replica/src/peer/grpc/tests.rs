@@ -265,6 +265,7 @@ where
     F: Fn(&[u8], &[u8]) -> tonic::Result<MetadataMap> + Send + Sync + 'static,
 {
     type RaftStream = Responses;
+    type HeartbeatsStream = Responses;
     type ForwardStream = Responses;
     type SnapshotStream = Responses;
     type JoinStream = Responses;
@@ -283,6 +284,13 @@ where
         let mut response = Response::new(call.into_inner().boxed());
         *response.metadata_mut() = self.0(&hello.nonce, &proven.hello)?;
         Ok(response)
+    }
+
+    async fn heartbeats(
+        &self,
+        call: Request<Streaming<Batch>>,
+    ) -> tonic::Result<Response<Responses>> {
+        self.raft(call).await
     }
 
     async fn forward(&self, call: Request<Streaming<Batch>>) -> tonic::Result<Response<Responses>> {

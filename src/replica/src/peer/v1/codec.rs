@@ -21,7 +21,7 @@ impl Codec {
     /// From the connecting side.
     pub(super) fn requests(purpose: Purpose) -> Codec {
         let kind = match purpose {
-            Purpose::Messages => Some(MESSAGES),
+            Purpose::Messages | Purpose::Heartbeats => Some(MESSAGES),
             Purpose::Requests => Some(REQUEST),
             Purpose::Snapshot => Some(SNAPSHOT),
             Purpose::Join => Some(JOIN),
@@ -36,7 +36,7 @@ impl Codec {
             Purpose::Requests => Some(RESPONSE),
             Purpose::Snapshot => Some(TAKEN),
             Purpose::Join => Some(JOINED),
-            Purpose::Messages | Purpose::Unspecified => None,
+            Purpose::Messages | Purpose::Heartbeats | Purpose::Unspecified => None,
         };
         Codec { kind }
     }

@@ -1,0 +1,106 @@
+//! Followers whose disks or links are slow: they go on confirming their leader, and nothing piles up for them.
+
+use super::harness::*;
+use crate::core::*;
+use raft::eraftpb::MessageType;
+
+/// Ticks all members and delivers their messages, but lets only the disk of node 1 write. A follower may drop appends.
+fn tick_with_stalled_followers(cluster: &mut Cluster) {
+    cluster.tick_all();
+    for _ in 0..4 {
+        cluster.member(1).settle();
+        let members = cluster.members.values_mut();
+        for message in Vec::from_iter(members.flat_map(|member| member.outgoing.drain(..))) {
+            let receiver = cluster.member(message.to());
+            assert!(matches!(
+                receiver.core.step(message),
+                Ok(()) | Err(StepError::Busy)
+            ));
+            receiver.take();
+        }
+    }
+}
+
+#[test]
+fn followers_with_stalled_disks_confirm_the_leader_and_acknowledge_nothing() {
+    let mut cluster = Cluster::led_by_one();
+    let entry = cluster.member(1).propose("stalled");
+    (0..3 * ELECTION_TICKS).for_each(|_| tick_with_stalled_followers(&mut cluster));
+    assert_eq!(cluster.member(1).core.role(), Role::Leader);
+    for id in [1, 2] {
+        let round = cluster.member(id).read();
+        tick_with_stalled_followers(&mut cluster);
+        let index = entry.index - 1;
+        assert_eq!(
+            cluster.member(id).reads.get(&round),
+            Some(&ReadOutcome::Ready { index })
+        );
+    }
+    assert!(!cluster.member(1).core.is_dispensable());
+    cluster.settle();
+    assert_eq!(cluster.member(1).core.committed_index(), entry.index);
+    assert!(cluster.member(1).core.is_dispensable());
+}
+
+#[test]
+fn heartbeat_of_a_new_term_is_answered_only_once_that_term_is_durable() {
+    let mut cluster = Cluster::led_by_one();
+    let mut heartbeat = raft::eraftpb::Message {
+        from: 3,
+        to: 2,
+        term: cluster.member(2).core.term() + 1,
+        ..Default::default()
+    };
+    heartbeat.set_msg_type(MessageType::MsgHeartbeat);
+    for _ in 0..2 {
+        cluster.deliver_message(Message(heartbeat.clone()));
+    }
+    assert_eq!(cluster.member(2).outgoing, []);
+    cluster.member(2).persist();
+    assert_eq!(cluster.member(2).outgoing.len(), 2);
+}
+
+#[test]
+fn writes_do_not_pile_up_behind_a_stalled_disk() {
+    const ENTRIES: usize = 700;
+    let mut cluster = Cluster::led_by_one();
+    for _ in 0..ENTRIES {
+        cluster.member(1).propose("stalled");
+        tick_with_stalled_followers(&mut cluster);
+    }
+    assert!(cluster.member(2).unwritten.len() < 600);
+    for _ in 0..ELECTION_TICKS {
+        cluster.tick_all();
+        cluster.settle();
+    }
+    let last = cluster.member(1).core.last_index();
+    assert_eq!(cluster.member(2).applied.index, last);
+}
+
+#[test]
+fn large_entries_in_flight_are_bounded_and_lost_ones_are_sent_again() {
+    const ENTRIES: usize = 40;
+    let mut cluster = Cluster::led_by_one();
+    cluster.hold = |message| message.0.msg_type == MessageType::MsgAppend as i32;
+    let value = "x".repeat(1_000_000);
+    for _ in 0..ENTRIES {
+        cluster.member(1).propose(&value);
+        cluster.tick_all();
+        cluster.settle();
+    }
+    let held = cluster.held.iter().filter(|message| message.to() == 2);
+    let in_flight: usize = held.map(|message| message.0.entries.len()).sum();
+    assert!(
+        (16..=16 + ENTRIES / ELECTION_TICKS).contains(&in_flight),
+        "{in_flight} entries"
+    );
+
+    cluster.hold = |_| false;
+    for _ in 0..2 * ELECTION_TICKS {
+        cluster.tick_all();
+        cluster.settle();
+    }
+    let last = cluster.member(1).core.last_index();
+    assert_eq!(cluster.member(2).applied.index, last);
+    assert!(cluster.member(1).core.windows.is_empty());
+}
