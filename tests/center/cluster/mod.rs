@@ -24,3 +24,4 @@ mod reads;
 mod record;
 mod rejection;
 mod rolling;
+mod sick_members;

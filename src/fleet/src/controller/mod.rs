@@ -14,6 +14,7 @@
 
 mod balancing;
 mod forwarded;
+mod freshness;
 mod probe;
 mod proof;
 mod reconcile;
@@ -23,6 +24,7 @@ mod updates;
 
 pub use balancing::{run_balancer, run_load_balancer};
 pub use forwarded::{BrokerRequest, BrokerResponse, LoadRequest, LoadResponse, no_reports};
+pub(crate) use freshness::Freshness;
 pub use proof::run_proof_renewal;
 pub use reconcile::run_controller;
 
@@ -137,6 +139,8 @@ pub struct Controller {
     stepped_down: Notify,
     /// The registrations that have reported to this member that they obey the limits on copies.
     pub(crate) copy_limiters: watch::Sender<BTreeMap<NodeKey, NodeEpoch>>,
+    /// Whether this member keeps up with the leader. Receivers are notified each time that it is found not to.
+    pub(crate) freshness: watch::Sender<Freshness>,
     /// Exported as metrics.
     pub counters: Counters,
 }
@@ -176,6 +180,7 @@ impl Controller {
             proof: Mutex::default(),
             lease: config.lease,
             copy_limiters: watch::Sender::default(),
+            freshness: watch::Sender::default(),
             stepped_down: Notify::new(),
             counters: Counters::default(),
         }

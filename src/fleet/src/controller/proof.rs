@@ -49,8 +49,8 @@ impl Proof {
     }
 }
 
-/// Renews the proof while this member is the leader, and ticks the sessions' stall detection, until `stop` is
-/// cancelled.
+/// Renews the proof while this member is the leader, and otherwise checks its [freshness](super::freshness). Also ticks
+/// the sessions' stall detection. Runs until `stop` is cancelled.
 pub fn run_proof_renewal(
     controller: Arc<Controller>,
     stop: CancellationToken,
@@ -76,6 +76,7 @@ pub fn run_proof_renewal(
             () = stop.cancelled() => Ok(()),
             ended = ticking => ended,
             ended = renewing => ended,
+            ended = controller.check_freshness() => ended,
         }
     })
 }

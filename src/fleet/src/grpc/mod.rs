@@ -66,10 +66,7 @@ native_service! {
             request: Request<WatchClusterRequest>,
         ) -> Result<Response<Streamed<Encoded>>, Status> {
             let (call, request) = Call::native(&self.frontend, Rpc::WatchCluster, request)?;
-            let store = self.service.services(call.deadline()).store();
-            // After this linearizable read, the member has every revision that the client can have seen.
-            let found = async { store.cluster(&translate::cluster_from(request.cluster)?).await };
-            match found.await {
+            match watch::admit(&self.service, &call, &request).await {
                 Ok(cluster) => {
                     let options = WatchOptions {
                         cluster,

@@ -7,14 +7,18 @@
 mod response;
 
 use super::translate;
+use crate::controller::Freshness;
 use crate::service::{Placement, Result};
+use data_path::error::ServiceError;
+use data_path::raft::Caller;
 use data_path::server::grpc::call::Call;
 use data_path::server::grpc::feed::{Source, feed};
 use data_path::server::grpc::streaming::Streamed;
 use protocol::Encoded;
 use response::ResponseBuilder;
 use scheduler::entity::{ClusterId, ConfigScope, GroupId, NodeEpoch, NodeId, NodeKey, Shard};
-use scheduler::{COPY_RATE, MOVES_PAUSED, RESTART_SOAK, State};
+use scheduler::{COPY_RATE, LAST_OUTAGE, MOVES_PAUSED, RESTART_SOAK, State};
+use state::auth::ClusterAccess;
 use state::placement::{Delta, Interest, PlacementReader, Scan, Subject};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -38,8 +42,8 @@ const CHANGE_PAUSE_STEPS: u32 = 50;
 /// The maximum pause, as a multiple of the initial one.
 const CHANGE_PAUSE_GROWTH: u32 = 16;
 
-/// The broker settings that the center itself reads.
-const OWN_SETTINGS: [&str; 3] = [COPY_RATE, MOVES_PAUSED, RESTART_SOAK];
+/// The broker settings that the center itself reads or writes.
+const OWN_SETTINGS: [&str; 4] = [COPY_RATE, LAST_OUTAGE, MOVES_PAUSED, RESTART_SOAK];
 
 /// What to watch.
 #[derive(Clone, Copy, Debug)]
@@ -81,6 +85,32 @@ enum Stage {
     Following,
 }
 
+/// Checks that this member can serve a watch, and passes a read barrier. The member then has every revision that the
+/// client can have seen.
+pub(super) async fn admit(
+    service: &Placement,
+    call: &Call,
+    request: &wire::WatchClusterRequest,
+) -> Result<ClusterId> {
+    if *service.controller.freshness.borrow() == Freshness::Frozen {
+        return Err(ServiceError::Behind { leader: None });
+    }
+    let cluster = translate::cluster_from(request.cluster.clone())?;
+    let is_broker = |caller: Arc<Caller>| {
+        let access = caller.access(&cluster.to_string());
+        access.is_ok_and(|access| access >= ClusterAccess::Broker)
+    };
+    // A broker must learn of a failover although other clients have used up the memory.
+    if request.only_node != 0 && Caller::current().is_none_or(is_broker) {
+        call.exempt_from_budget();
+    }
+    service
+        .services(call.deadline())
+        .store()
+        .cluster(&cluster)
+        .await
+}
+
 /// Opens a watch stream.
 pub(super) fn watch(
     service: &Placement,
@@ -102,7 +132,8 @@ pub(super) fn watch(
     if options.after == 0 {
         watcher.start_snapshot();
     }
-    feed(call, watcher)
+    let freshness = service.controller.freshness.subscribe();
+    feed(call, FreshWatcher { watcher, freshness })
 }
 
 /// The staggered initial pause of a watcher.
@@ -111,11 +142,21 @@ fn initial_pause(options: WatchOptions) -> Duration {
     CHANGE_PAUSE + CHANGE_PAUSE_STEP * (node % CHANGE_PAUSE_STEPS)
 }
 
-impl Source for Watcher {
+/// A watcher, which ends when its member is found not to keep up.
+struct FreshWatcher {
+    watcher: Watcher,
+    freshness: watch::Receiver<Freshness>,
+}
+
+impl Source for FreshWatcher {
     type Message = Encoded;
 
     async fn message(&mut self) -> Result<Option<Encoded>> {
-        Ok(self.next_message().await.map(ResponseBuilder::finish))
+        tokio::select! {
+            biased;
+            Ok(()) = self.freshness.changed() => Err(ServiceError::Behind { leader: None }),
+            message = self.watcher.next_message() => Ok(message.map(ResponseBuilder::finish)),
+        }
     }
 }
 

@@ -72,11 +72,7 @@ impl Call {
     /// Authorizes the caller again: it was admitted when the headers arrived, possibly long before the message.
     fn begin<T>(frontend: &Arc<Frontend>, rpc: Rpc, request: &Request<T>) -> Result<Call, Status> {
         frontend.metrics.rpc(rpc).begin();
-        if rpc.keeps_alive()
-            && let Some(account) = Account::current()
-        {
-            account.exempt();
-        }
+
         let deadline =
             Deadline::of_request(request.metadata(), frontend.raft.limits.request_timeout);
         let call = Call {
@@ -85,6 +81,9 @@ impl Call {
             deadline,
             finished: false,
         };
+        if rpc.keeps_alive() {
+            call.exempt_from_budget();
+        }
         if let Err(failure) = frontend.raft.check_integrity()
             && !ADMINISTRATION.contains(&rpc.service())
         {
@@ -97,6 +96,13 @@ impl Call {
         match frontend.raft.reauthorize() {
             Ok(()) => Ok(call),
             Err(refusal) => Err(call.reject(ServiceError::from(refusal).into_etcd_status())),
+        }
+    }
+
+    /// Lets the call proceed however much of the memory for clients is in use.
+    pub fn exempt_from_budget(&self) {
+        if let Some(account) = Account::current() {
+            account.exempt();
         }
     }
 

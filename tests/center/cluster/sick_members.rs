@@ -1,0 +1,177 @@
+//! A busy or sick center keeps its brokers: they hold their leases, and they learn of changes.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use bytes::Bytes;
+use futures::FutureExt;
+use harness::cluster::Plan;
+use harness::{Cluster, client, wait};
+use placement_client::Client;
+use placement_client::broker::{Broker, Registration};
+use placement_client::cluster::{ClusterView, NodeState, cluster};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::helpers::DEADLINE;
+
+/// A broker that only holds a lease, and its view. It tries the members in the order of `ids`.
+async fn serving_broker(center: &Cluster, ids: &[u64], node: u32) -> Result<(Broker, ClusterView)> {
+    let urls: Result<Vec<_>> = ids.iter().map(|id| center.url(*id)).collect();
+    let registration = Registration::new(cluster("log", "main"), node)?;
+    let broker = Client::new(urls?)?.register(&registration, |_| ()).await?;
+    broker.acted_on(broker.member().epoch, 0);
+    wait::until_async("a lease", DEADLINE, || broker.lease().holds()).await?;
+    let mut view = broker.follow();
+    view.wait_for(|layout| layout.nodes.contains_key(&node))
+        .await?;
+    Ok((broker, view))
+}
+
+/// Checks that a broker holds its lease at every moment of `time`.
+async fn keeps_lease(broker: &Broker, time: Duration) -> Result<()> {
+    let began = Instant::now();
+    let is_over = || began.elapsed() > time || !broker.lease().holds();
+    wait::until_async("the end of the fault", time + DEADLINE, is_over).await?;
+    ensure!(
+        broker.lease().holds(),
+        "the lease has expired after {:?}",
+        began.elapsed()
+    );
+    Ok(())
+}
+
+/// Starts `count` clients that put values of `bytes` with a pause after each, until the result is dropped.
+async fn put_values(url: &str, count: usize, bytes: usize, pause: Duration) -> Result<JoinSet<()>> {
+    let (mut clients, value) = (JoinSet::new(), Bytes::from(vec![7; bytes]));
+    for number in 0..count {
+        let (mut kv, value) = (client::kv(url).await?, value.clone());
+        clients.spawn(
+            timeout(4 * DEADLINE, async move {
+                loop {
+                    // Some puts are expected to fail.
+                    let _ = timeout(
+                        DEADLINE,
+                        kv.put(client::put(format!("key-{number}"), value.clone())),
+                    )
+                    .await;
+                    wait::rest(pause).await;
+                }
+            })
+            .map(|_: Result<(), _>| ()),
+        );
+    }
+    Ok(clients)
+}
+
+/// Waits until a view shows that broker `node` is fenced.
+async fn sees_fence(view: &mut ClusterView, node: u32, time: Duration) -> Result<()> {
+    let fenced = view.wait_for(|layout| {
+        layout
+            .nodes
+            .get(&node)
+            .is_some_and(|node| node.state() == NodeState::Fenced)
+    });
+    ensure!(
+        timeout(time, fenced).await.is_ok(),
+        "the broker does not learn of the failover"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_values_on_slow_links_cost_no_lease_and_hide_no_failover() -> Result<()> {
+    const LINK_BYTES_PER_SECOND: u32 = 100_000_000 / 8;
+    let center = Cluster::three_with_network()?;
+    let leader = center.leader(DEADLINE)?;
+    let ids = [center.others(leader), vec![leader]].concat();
+    let (broker, mut view) = serving_broker(&center, &ids, 1).await?;
+    let (doomed, _) = serving_broker(&center, &ids, 2).await?;
+    for (from, to) in center
+        .ids()
+        .into_iter()
+        .flat_map(|from| center.others(from).into_iter().map(move |to| (from, to)))
+    {
+        center.network()?.throttle(from, to, LINK_BYTES_PER_SECOND);
+    }
+    let _direct = put_values(
+        &center.url(leader)?,
+        48,
+        1_000_000,
+        Duration::from_millis(50),
+    )
+    .await?;
+    let _forwarded = put_values(
+        &center.url(ids[0])?,
+        16,
+        1_000_000,
+        Duration::from_millis(50),
+    )
+    .await?;
+    keeps_lease(&broker, Duration::from_secs(10)).await?;
+    drop(doomed);
+    keeps_lease(&broker, Duration::from_secs(10)).await?;
+    sees_fence(&mut view, 2, Duration::from_secs(20)).await
+}
+
+mod disks {
+    use super::*;
+
+    const DISK_BYTES: u64 = 320 << 20;
+
+    fn on_disks() -> Result<Cluster> {
+        Cluster::start(Plan {
+            disks: BTreeMap::from([1, 2, 3].map(|id| (id, DISK_BYTES))),
+            ..Plan::default()
+        })
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs root and loop devices: make test"]
+    async fn broker_leaves_a_member_whose_syncs_hang() -> Result<()> {
+        let mut center = on_disks()?;
+        let leader = center.leader(DEADLINE)?;
+        let ids = [center.others(leader), vec![leader]].concat();
+        let (broker, mut view) = serving_broker(&center, &ids, 1).await?;
+        let (doomed, _) = serving_broker(&center, &[leader], 2).await?;
+        let _frozen = center.disk(ids[0])?.freeze()?;
+        drop(doomed);
+        sees_fence(&mut view, 2, Duration::from_secs(20)).await?;
+        ensure!(broker.lease().holds());
+        Ok(())
+    }
+
+    /// Stalls the disks of the members that `ids` chooses from the leader and its followers.
+    async fn stall(ids: impl FnOnce(u64, Vec<u64>) -> Vec<u64>) -> Result<()> {
+        let mut center = on_disks()?;
+        let leader = center.leader(DEADLINE)?;
+        let (broker, _view) = serving_broker(&center, &center.ids(), 1).await?;
+        let _load = put_values(&center.url(leader)?, 10, 100, Duration::from_secs(1)).await?;
+        let stalled = ids(leader, center.others(leader)).into_iter();
+        let frozen: Result<Vec<_>> = stalled.map(|id| center.disk(id)?.freeze()).collect();
+        let frozen = frozen?;
+        // Longer than a leader with a hung disk waits before it hands over.
+        keeps_lease(&broker, Duration::from_secs(16)).await?;
+        drop(frozen);
+        keeps_lease(&broker, Duration::from_secs(4)).await
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs root and loop devices: make test"]
+    async fn stall_of_both_followers_costs_no_lease() -> Result<()> {
+        stall(|_, followers| followers).await
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs root and loop devices: make test"]
+    async fn stall_of_the_leader_and_a_follower_costs_no_lease() -> Result<()> {
+        stall(|leader, followers| vec![leader, followers[0]]).await
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs root and loop devices: make test"]
+    async fn stall_of_all_members_costs_no_lease() -> Result<()> {
+        stall(|leader, followers| [followers, vec![leader]].concat()).await
+    }
+}
