@@ -77,7 +77,8 @@ async fn main() -> anyhow::Result<()> {
         .rack(flags.rack);
     let options = Options::new(registration, flags.data)
         .replication(&flags.replication)
-        .bind(flags.bind_replication.unwrap_or(flags.replication));
+        .bind(flags.bind_replication.unwrap_or(flags.replication))
+        .serve_without_center();
     let (broker, running) = Broker::start(center, options, FileLog::open).await?;
     let listener = TcpListener::bind(&flags.listen).await?;
 

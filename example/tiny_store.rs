@@ -124,6 +124,7 @@ async fn main() -> anyhow::Result<()> {
     let options = Options::new(registration.address(&flags.listen), flags.data)
         .replication(&flags.replication)
         .bind(flags.bind_replication.unwrap_or(flags.replication))
+        .serve_without_center()
         .state_machine(|_group| true, Store::default);
     let (broker, running) = Broker::start(center, options, FileLog::open).await?;
     let clients = Clients(broker.clone(), TcpListener::bind(&flags.listen).await?);

@@ -3,6 +3,7 @@
 
 mod batches;
 mod nats;
+mod outage;
 
 use std::path::PathBuf;
 use std::thread::sleep;
@@ -38,7 +39,7 @@ struct Flags {
     #[arg(long, default_value = "nats-server")]
     nats: PathBuf,
     /// The parts to run
-    #[arg(long, value_delimiter = ',', default_value = "speed,idle,drain,nats,batches,producers,state", value_parser = ["speed", "idle", "drain", "nats", "batches", "producers", "state"])]
+    #[arg(long, value_delimiter = ',', default_value = "speed,idle,drain,nats,batches,producers,state,outage", value_parser = ["speed", "idle", "drain", "nats", "batches", "producers", "state", "outage"])]
     only: Vec<String>,
     /// Measurements of each speed; the median is printed
     #[arg(long, default_value_t = 3)]
@@ -58,12 +59,16 @@ struct Fleet {
 
 impl Fleet {
     fn start(program: Option<PathBuf>, shards: u32) -> Result<Fleet> {
+        Fleet::start_with(shards, |brokers| brokers.program = program)
+    }
+
+    fn start_with(shards: u32, configure: impl FnOnce(&mut Brokers)) -> Result<Fleet> {
         let center = Cluster::start(Plan {
             size: 1,
             ..Plan::default()
         })?;
         let mut brokers = Brokers::under(&center)?;
-        brokers.program = program;
+        configure(&mut brokers);
         (1..=3).try_for_each(|node| brokers.add(node, ""))?;
         brokers.create_group(GROUP, shards)?;
         let fleet = Fleet { brokers, center };
@@ -270,6 +275,7 @@ fn main() -> Result<()> {
         "idle" => idle(),
         "nats" => nats::compare(&flags),
         "drain" => drains(),
+        "outage" => outage::compare(&flags),
         part => batches::run(part, &flags),
     })
 }

@@ -61,6 +61,9 @@ pub struct Serve {
     /// Keep leading while the center is unreachable. Acknowledged records stay safe, but reads can be stale.
     #[arg(long)]
     keep_roles: bool,
+    /// Go on serving while the center is away, for as long as all replicas confirm their leader. No read is stale.
+    #[arg(long)]
+    serve_without_center: bool,
     /// Join the cluster with this UUID although the data belongs to another cluster or broker.
     #[arg(long, value_name = "UUID")]
     adopt: Option<String>,
@@ -106,6 +109,9 @@ impl Serve {
             });
         if let Some(lag_ms) = self.lag_ms {
             options = options.lag(Duration::from_millis(lag_ms));
+        }
+        if self.serve_without_center {
+            options = options.serve_without_center();
         }
         if self.not_durable {
             options = options.not_durable();

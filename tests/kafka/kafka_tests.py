@@ -19,6 +19,7 @@ from confluent_kafka.admin import ConfigResource, NewPartitions
 
 import kafka_faults
 from kafka_fleet import BROKERS, CONFIG, Fleet, enter_namespace, read, write
+from kafka_outage import clients_go_on
 from kafka_released import released_directories_keep_their_records_and_commits
 from rig import BINARIES, DEADLINE_S, ROOT, run, run_tests, until
 
@@ -32,13 +33,15 @@ LIBRARIES = {
 KCAT = {"produce": "-P -t", "consume": "-u -X auto.offset.reset=earliest -G readers"}
 
 
+def client_command(client: str, mode: str) -> list[str]:
+    if client == "kcat":
+        return ["kcat", "-b", BROKERS, *KCAT[mode].split(), TOPIC]
+    return [*LIBRARIES[client], mode, BROKERS, TOPIC]
+
+
 def client_fails_over(client: str, directory: Path) -> None:
     """Each broker dies once, and so does the group's coordinator."""
-
-    def command(mode: str) -> list[str]:
-        if client == "kcat":
-            return ["kcat", "-b", BROKERS, *KCAT[mode].split(), TOPIC]
-        return [*LIBRARIES[client], mode, BROKERS, TOPIC]
+    command = partial(client_command, client)
 
     def exchange() -> None:
         values = [f"record-{len(sent) + index}" for index in range(40)]
@@ -233,6 +236,7 @@ TESTS: dict[str, Callable[[Path], None]] = {
     "faults_with_idempotence": partial(kafka_faults.run, is_idempotent=True),
     "faults_without_idempotence": partial(kafka_faults.run, is_idempotent=False),
     **{f"client_{client}": partial(client_fails_over, client) for client in ("kcat", *LIBRARIES)},
+    **{f"outage_{client}": partial(clients_go_on, partial(client_command, client)) for client in ("kcat", *LIBRARIES)},
     **{
         test.__name__: test
         for test in (

@@ -39,8 +39,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A broker that is cut off would go on naming itself as a leader. Its client asks another if the connection closes.
 async fn current_view(server: &Server) -> anyhow::Result<ClusterView> {
     ensure!(
-        server.broker.has_lease(),
-        "this broker has no lease from the center"
+        server.broker.is_serving(),
+        "this broker is cut off from the center"
     );
     Ok(server.broker.cluster_view().await?)
 }

@@ -24,6 +24,14 @@ pub(crate) enum Unavailable {
     BelowMinIsr,
     #[error("the broker's lease has expired")]
     LeaseExpired,
+    #[error(
+        "the broker's lease has expired, and broker {node} does not let it serve without the center"
+    )]
+    Declined { node: u32 },
+    #[error("the center is away, and broker {node} does not confirm this leader")]
+    Unconfirmed { node: u32 },
+    #[error("the center is away, and broker {node} does not keep up with this leader")]
+    ReplicaBehind { node: u32 },
     #[error("the leader is recovering")]
     Recovering,
     #[error("the new leader has yet to learn from enough in-sync replicas what is committed")]

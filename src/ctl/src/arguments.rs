@@ -363,6 +363,8 @@ pub enum SnapshotCommand {
         file: PathBuf,
     },
     /// Create the data directory of a new cluster from a backup
+    ///
+    /// Brokers that serve without the center go on until a replica hears of the restore, or until their time limit.
     #[command(
         after_help = "Example:\n  placement-ctl snapshot restore backup.snap --data-path ./data --node-id 1"
     )]

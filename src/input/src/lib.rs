@@ -4,6 +4,7 @@
 pub mod cgroup;
 pub mod detail;
 pub mod encoding;
+pub mod labels;
 pub mod quantity;
 pub mod retention;
 pub mod spelling;

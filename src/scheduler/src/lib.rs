@@ -47,7 +47,9 @@ pub use freeze::Freeze;
 pub use intents::{CopyStatus, Intent, IntentKind, IntentState};
 #[cfg(test)]
 pub use mutation::{Mutation, plant};
-pub use own_settings::{COPY_RATE, MOVES_PAUSED, RESTART_SOAK, UNLIMITED, check_setting};
+pub use own_settings::{
+    COPY_RATE, LAST_OUTAGE, MOVES_PAUSED, RESTART_SOAK, UNLIMITED, check_setting,
+};
 pub use planner::{self, counted, counted_as};
 pub use proposal::{PlannerInput, omitted_moves};
 pub use record::{Counters, Key, Record};

@@ -1,5 +1,5 @@
-//! The broker settings that the center itself reads. Brokers receive, override and confirm them like any other.
-//! `apply` never reads them.
+//! The broker settings that the center itself reads or writes. Brokers receive, override and confirm them like any
+//! other. `apply` never reads them.
 
 use crate::entity::{ClusterId, ConfigScope, Millis, NodeId, NodeKey};
 use crate::{Rejection, State};
@@ -12,6 +12,9 @@ pub const UNLIMITED: &str = "unlimited";
 pub const MOVES_PAUSED: &str = "placement.moves_paused";
 /// The setting of a cluster with the time for which a rolling restart watches each broker.
 pub const RESTART_SOAK: &str = "placement.restart_soak_ms";
+/// The setting of a broker in which the center records for how many milliseconds it has last served without the center.
+/// Each change leaves an event, for which data format 5 has no command of its own.
+pub const LAST_OUTAGE: &str = "placement.served_without_center_ms";
 const DEFAULT_SOAK_MS: u32 = 30_000;
 
 /// Returns whether a setting limits copies.

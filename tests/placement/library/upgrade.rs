@@ -143,3 +143,28 @@ fn format_4_brokers_never_get_a_batch() -> Result<()> {
     }
     client.check()
 }
+
+#[test]
+#[ignore = "needs a released broker: make upgrade-test"]
+fn format_5_replica_of_the_release_stops_only_its_shards_without_the_center() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (mut fleet, client) = start(&data, &[3])?;
+    fleet.center.ctl().run("broker cordon 3")?;
+    fleet.center.ctl().run("group create news --shards 1")?;
+    fleet.transfer("news", 1)?;
+    fleet.transfer_to(1)?;
+    client.writes_everywhere()?;
+    let responds = |path: &str, body, wanted: u16, text: &str| {
+        wait::until(text, DEADLINE, || {
+            let (status, response) = client.ask(1, path, body).ok()?;
+            (status == wanted && response.contains(text)).then_some(())
+        })
+    };
+    responds("news?key=a", Some("before"), 200, "offset")?;
+    fleet.center.kill()?;
+    responds("orders/0?offset=0", None, 503, "lease has expired")?;
+    responds("news?key=a", Some("during"), 200, "offset")?;
+    fleet.center.restart()?;
+    client.writes_everywhere()?;
+    client.check()
+}

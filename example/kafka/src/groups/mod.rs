@@ -73,7 +73,8 @@ fn with_group<T>(
     name: &str,
     call: impl FnOnce(&mut Group, Instant) -> Result<T, ResponseError>,
 ) -> Result<T, ResponseError> {
-    let current = leadership(server, shard_of(server, name)?).filter(|_| server.broker.has_lease());
+    let current =
+        leadership(server, shard_of(server, name)?).filter(|_| server.broker.is_serving());
     let mut led = server.coordinator.0.lock();
     let groups = led
         .entry(current.ok_or(ResponseError::NotCoordinator)?)

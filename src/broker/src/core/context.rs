@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use input::labels::SERVES_WITHOUT_CENTER;
 use placement_client::cluster::{IsrMember, Node, NodeState};
 
 use super::event::Event;
@@ -11,6 +12,7 @@ use super::node::admission::Admission;
 use super::node::clocks::Clocks;
 use super::node::contacts::Contacts;
 use super::node::copy_rate::CopyRate;
+use super::node::lease::Leases;
 use super::node::outbox::Outboxes;
 use super::node::reads::BackgroundReads;
 use super::node::syncs::Syncs;
@@ -48,6 +50,7 @@ pub(crate) struct Context {
     pub(crate) clocks: Clocks,
     pub(crate) contacts: Contacts,
     pub(crate) copy_rate: CopyRate,
+    pub(crate) leases: Leases,
     pub(crate) outboxes: Outboxes,
     pub(crate) reads: BackgroundReads,
     pub(crate) syncs: Syncs,
@@ -71,6 +74,14 @@ pub(crate) struct Peer {
     pub(crate) is_live: bool,
     pub(crate) is_stopping: bool,
     pub(crate) is_removed: bool,
+    /// The broker may go on leading without a lease, so its followers tell it when they leave.
+    pub(crate) serves_without_center: bool,
+}
+
+/// Whether a broker has announced that it serves without the center.
+pub(crate) fn serves_without_center(node: &Node) -> bool {
+    let labels = node.labels.as_ref();
+    labels.is_some_and(|labels| labels.others.contains_key(SERVES_WITHOUT_CENTER))
 }
 
 impl Peer {
@@ -80,6 +91,7 @@ impl Peer {
             is_live: matches!(node.state(), NodeState::Serving | NodeState::Draining),
             is_stopping: node.stopping,
             is_removed: node.state() == NodeState::Removed,
+            serves_without_center: serves_without_center(node),
         }
     }
 }
@@ -104,6 +116,7 @@ impl Context {
             clocks: Clocks::default(),
             contacts: Contacts::default(),
             copy_rate: CopyRate::default(),
+            leases: Leases::default(),
             outboxes: Outboxes::default(),
             reads: BackgroundReads::default(),
             syncs: Syncs::default(),

@@ -22,6 +22,9 @@ pub enum Event {
     Notice(ShardId, String),
     /// The batch with this ticket is committed. The failure of a batch is an [`Event::Appended`].
     BatchAppended(u64, Appended),
+    /// The replicas have confirmed the answer with this ticket, or the error takes its place. Only a
+    /// [`Broker`](crate::Broker) that serves without the center has such answers.
+    Confirmed(u64, Result<(), Error>),
 }
 
 /// Committed records of one shard.

@@ -6,7 +6,9 @@ use placement_client::cluster::IsrMember;
 use super::Core;
 use super::key::key;
 use super::message::{Envelope, LEVEL, MESSAGE_BYTES, Message, PATCH_BYTES, Update, entry_bytes};
+use super::node::lease::Lease;
 use super::node::outbox::{Lane, Link};
+use super::requests::leading;
 
 impl Core {
     /// The links that may have a message.
@@ -39,6 +41,7 @@ impl Core {
             wall_ms: context.clocks.wall_ms,
             level: LEVEL,
             keeps_batches: context.storage.keeps_batches(),
+            has_lease: context.leases.own == Lease::Held,
             ..Envelope::default()
         };
         let mut bytes = 0;
@@ -67,7 +70,9 @@ impl Core {
             let Some(replica) = self.replicas.get_mut(&key) else {
                 continue;
             };
-            if let Link::ToLeader(_) = link {
+            if link == Link::ToLeader(node) && replica.followed() != Some(node) {
+                envelope.departures.extend(replica.departure(node, context));
+            } else if let Link::ToLeader(_) = link {
                 let following = replica.following(context);
                 envelope
                     .positions
@@ -84,8 +89,8 @@ impl Core {
                 envelope.updates.push(update);
             }
         }
-        (envelope.positions.len() + envelope.updates.len() + envelope.patches.len() > 0)
-            .then_some(Message(envelope))
+        let parts = envelope.positions.len() + envelope.updates.len() + envelope.patches.len();
+        (parts + envelope.departures.len() > 0).then_some(Message(envelope))
     }
 
     /// Handles a message from the registration `from`.
@@ -98,6 +103,8 @@ impl Core {
             wall_ms,
             level,
             keeps_batches,
+            departures,
+            has_lease,
         } = message.0;
         if to != self.context.me {
             return;
@@ -107,6 +114,16 @@ impl Core {
             self.context
                 .contacts
                 .record_message(from.node, wall_ms, level);
+        }
+        if has_lease {
+            self.context.leases.record_leased_peer(self.context.now_ms);
+        }
+        for departure in departures {
+            if let Some(mut leading) =
+                leading(&mut self.replicas, &mut self.context, departure.shard)
+            {
+                leading.receive_departure(from, &departure);
+            }
         }
         for patch in patches {
             if let Some(replica) = self.replicas.get_mut(&key(patch.shard)) {

@@ -57,6 +57,12 @@ pub(crate) struct Envelope {
     /// Whether the sender's log can keep batches. Any other log would take a batch for a single record.
     #[prost(bool, tag = "7")]
     pub(super) keeps_batches: bool,
+    /// A broker of version 0.6.0 ignores departures.
+    #[prost(message, repeated, tag = "8")]
+    pub(super) departures: Vec<Departure>,
+    /// Whether the sender is known to hold its lease.
+    #[prost(bool, tag = "9")]
+    pub(super) has_lease: bool,
 }
 
 /// A request for the records `begin..end`, which the sender cannot read, or a response with the first of them.
@@ -100,6 +106,26 @@ pub(crate) struct Position {
     /// The bytes that a learner with a copy rate takes next.
     #[prost(uint64, optional, tag = "9")]
     pub(super) credit: Option<u64>,
+    /// The leader's latest round that the follower has received; 0 before the first. It is absent if the follower does
+    /// not confirm the leader: it is of version 0.6.0, has heard of a later epoch, or was refused by the center.
+    #[prost(uint64, optional, tag = "10")]
+    pub(super) confirmed_round: Option<u64>,
+}
+
+/// Tells a leader that serves without the center that a replica no longer follows it.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Departure {
+    #[prost(message, required, tag = "1")]
+    pub(super) shard: ShardId,
+    /// The last leader epoch that the replica knows. If that is the receiver's, the replica has left the shard.
+    #[prost(uint64, tag = "2")]
+    pub(super) leader_epoch: u64,
+    /// The leader of that epoch; 0 if it has none.
+    #[prost(uint32, tag = "3")]
+    pub(super) leader: u32,
+    /// The number that orders this message among the sender's positions.
+    #[prost(uint64, tag = "4")]
+    pub(super) sequence: u64,
 }
 
 /// A leader's records or instruction.
@@ -146,6 +172,9 @@ pub(crate) struct Update {
     /// For `Restart`: the table of producers at `offset`, if the shard has had batches.
     #[prost(bytes = "bytes", optional, tag = "15")]
     pub(super) producers: Option<Bytes>,
+    /// The leader's latest round, which a follower confirms with its next position; 0 before the first.
+    #[prost(uint64, tag = "16")]
+    pub(super) round: u64,
 }
 
 /// The retention of one group. Brokers also store this message.

@@ -42,6 +42,7 @@ mod replica;
 // The calls of `Core`, which find a replica and its role.
 mod copies;
 mod layouts;
+mod leases;
 mod links;
 mod machines;
 mod metrics;
@@ -59,12 +60,15 @@ use std::ops::RangeInclusive;
 
 use placement_client::cluster::IsrMember;
 
+pub(crate) use context::serves_without_center;
 pub use event::{Batch, Event};
 pub(crate) use leader::{Chance, ChunkOutcome};
+pub(crate) use leases::Observation;
 pub(crate) use message::Envelope;
 pub use message::Message;
 pub(crate) use metrics::Snapshot;
 pub(crate) use mistake::mistake;
+pub(crate) use node::lease::Lease;
 pub(crate) use node::outbox::Lane;
 pub use node::outbox::Link;
 pub(crate) use node::reads::{Fetched, Read, Reader};

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::Broker;
 use super::driver::State;
 use crate::cause::{Unavailable, Unknown};
-use crate::core::{AppenderSlot, Payload};
+use crate::core::{AppenderSlot, Lease, Payload};
 use crate::{APPEND_BYTES_MAX, Appended, Error, NewBatch, ShardId, clock};
 
 /// A rejection for overload takes at least this long, so that a client that retries at once does not spin.
@@ -37,9 +37,10 @@ impl State {
         if self.is_closing {
             return drop(reply.sender.send(Err(Error::NotLeader(None))));
         }
+        let has_lease = self.check_lease() == Lease::Held;
         match self
             .core
-            .submit(shard, payload, clock::unix_ms(), self.lease.holds())
+            .submit(shard, payload, clock::unix_ms(), has_lease)
         {
             Ok(ticket) => drop(self.appends.insert(ticket, reply)),
             Err(error) => drop(reply.sender.send(Err(error))),
@@ -117,7 +118,8 @@ impl Broker {
     ///
     /// * [`Error::NotLeader`] on any broker but the shard's leader, or [`Error::NotFound`] if the shard is gone.
     /// * [`Error::Unavailable`] without a lease, below the minimum ISR, or if the log refuses the records. While the
-    ///   replicas are behind, the call first waits for about two seconds.
+    ///   replicas are behind, the call first waits for about two seconds. A broker that
+    ///   [serves without the center](crate::Options::serve_without_center) needs all replicas in place of the lease.
     /// * [`Error::Sealed`] if an elastic shard is being replaced, or has been.
     /// * [`Error::Invalid`] without a record, or above [`APPEND_BYTES_MAX`].
     /// * [`Error::OutcomeUnknown`] if a fault or a timeout came between the write and its commit. Some or all of the

@@ -27,7 +27,7 @@ impl Broker {
     }
 
     /// Whether the center has renewed this broker's lease lately. Without a lease, the broker's views may be stale, and
-    /// it serves no shard.
+    /// it serves no shard unless it [serves without the center](crate::Options::serve_without_center).
     pub fn has_lease(&self) -> bool {
         self.0
             .session
@@ -42,10 +42,7 @@ impl Broker {
     /// [`Error::Unavailable`] if the center has not sent the first state within five seconds.
     pub async fn cluster_view(&self) -> Result<ClusterView, Error> {
         let handle = &self.0;
-        let mut view = handle
-            .cluster_view
-            .get_or_init(|| handle.center.follow(handle.cluster.clone()))
-            .clone();
+        let mut view = self.follow_cluster().clone();
         let first = async { view.wait_for(|layout| layout.revision > 0).await.map(drop) };
         handle
             .requests
@@ -54,6 +51,14 @@ impl Broker {
             .ok_or_else(lagging)?
             .map_err(Error::of_center)?;
         Ok(view)
+    }
+
+    /// The view of all shards. The first call begins to watch them.
+    pub(super) fn follow_cluster(&self) -> &ClusterView {
+        let handle = &self.0;
+        handle
+            .cluster_view
+            .get_or_init(|| handle.center.follow(handle.cluster.clone()))
     }
 
     /// Creates a group unless one with its name exists, and returns once this broker's views show the group. The result

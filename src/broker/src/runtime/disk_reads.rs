@@ -73,7 +73,7 @@ impl<K: Eq + Hash> Permits<K> {
     }
 }
 
-/// Counts a job as running until its thread has ended, whoever still waits for it.
+/// Counts a job as running until its thread has ended, even if no request waits for it any more.
 struct Running {
     reads: Arc<DiskReads>,
     place: Place,

@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use log::Level;
 use parking_lot::Mutex;
-use placement_client::broker::{Broker as Session, LeadershipLease};
+use placement_client::broker::Broker as Session;
 use placement_client::cluster::ClusterView;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep};
 
+use super::Options;
 use super::appends::Reply;
 use super::calls::{Call, Calls};
 use super::disk_reads::{DiskReads, Pace};
@@ -22,9 +23,10 @@ use super::journal::Journal;
 use super::lost_groups::LostGroups;
 use super::machines::{self, Binding};
 use super::metrics::Meters;
+use super::outage::Tenure;
 use super::peers::{self, Outlet, Upstreams};
 use super::tls::Identity;
-use crate::core::{Core, Event, Lane, Link, Read, Reader, Report};
+use crate::core::{Core, Event, Lane, Lease, Link, Read, Reader, Report};
 use crate::pool::Unfinished;
 use crate::state_machine::Waiter;
 use crate::{Appended, Error, ShardId, clock};
@@ -44,12 +46,14 @@ const LAYOUT_PAUSE_MAX: Duration = Duration::from_millis(100);
 /// The core and all else that the driver's tasks share. They reach it through [`Driver::with`].
 pub(super) struct State {
     pub(super) core: Core,
-    pub(super) lease: LeadershipLease,
+    pub(super) tenure: Tenure,
     pub(super) reference: Arc<Mutex<clock::Reference>>,
     /// The revision of the last layout that was applied.
     pub(super) revision: u64,
     /// The replies of the appends that the core has accepted, by ticket.
     pub(super) appends: HashMap<u64, Reply>,
+    /// The replies of the answers that wait for their round, by ticket.
+    pub(super) rounds: HashMap<u64, oneshot::Sender<Result<(), Error>>>,
     /// The requests that the state machines have yet to take.
     pub(super) waiters: HashMap<ShardId, Vec<Waiter>>,
     /// A channel for each shard with waiting readers. Dropping the sender wakes the readers that wait at the shard's
@@ -110,12 +114,13 @@ impl Driver {
         view: ClusterView,
         identity: Option<Identity>,
         calls: Calls,
-        machines: Vec<Binding>,
+        options: &Options,
         unfinished: Unfinished,
     ) -> io::Result<Driver> {
         let state = State {
             core,
-            lease: session.lease(),
+            tenure: Tenure::new(session.lease(), options.outage_limit),
+            rounds: HashMap::new(),
             reference: Arc::default(),
             revision: 0,
             appends: HashMap::new(),
@@ -133,7 +138,7 @@ impl Driver {
         Ok(Driver {
             state: Mutex::new(state),
             disk_reads: Arc::default(),
-            lost_groups: Arc::new(LostGroups::new(machines)),
+            lost_groups: Arc::new(LostGroups::new(options.machines.clone())),
             has_new_groups: Arc::default(),
             unfinished,
             session,
@@ -148,6 +153,10 @@ impl Driver {
             wants_sync: Notify::new(),
             sync_began: Notify::new(),
         })
+    }
+
+    pub(super) fn tenure(&self) -> Tenure {
+        self.state.lock().tenure.clone()
     }
 
     /// The clock against which the wall clock is checked.
@@ -219,6 +228,10 @@ impl Driver {
                     .complete_append(ticket, result.map(|offset| Appended { offset, time_ms: 0 })),
                 Event::BatchAppended(ticket, appended) => {
                     state.complete_append(ticket, Ok(appended))
+                }
+                Event::Confirmed(ticket, result) => {
+                    let reply = state.rounds.remove(&ticket);
+                    drop(reply.map(|reply| reply.send(result)))
                 }
                 Event::Advanced(shard) => drop(state.readers.remove(&shard)),
                 Event::Report(report) => {
@@ -392,8 +405,9 @@ impl Driver {
                 state.reference.lock().tick(now_ms);
                 let center_ms = state.reference.lock().times();
                 state.core.set_clocks(clock::unix_ms(), center_ms);
+                let lease = state.tick_lease();
                 let pause_ms = state.core.tick(now_ms);
-                if !state.lease.holds() {
+                if !lease.allows_requests() {
                     state.readers.clear();
                 }
                 if Instant::now() >= next_second {
@@ -403,7 +417,7 @@ impl Driver {
                     state.core.probe_log();
                     // Records expire only under a lease. A broker that is cut off may have missed that the retention
                     // was extended.
-                    if state.lease.holds() {
+                    if lease == Lease::Held {
                         let time_ms = state.reference.lock().earliest(clock::unix_ms());
                         state.core.expire(time_ms);
                     }

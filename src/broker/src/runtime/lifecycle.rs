@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use input::labels::SERVES_WITHOUT_CENTER;
 use placement_client::Client;
 use placement_client::broker::{Broker as Session, FleetCommand};
 use tokio::net::TcpListener;
@@ -16,6 +17,7 @@ use super::calls::Calls;
 use super::connections::{PEEKS_MAX, accept_peers, raise_descriptor_limit};
 use super::driver::{Driver, Inputs};
 use super::options::{LAG, OnBroadcast};
+
 use super::requests::Requests;
 use super::tls::Identity;
 use super::{Broker, Handle, Options, REPLICATION_LISTENER, Running, reports, settings};
@@ -82,6 +84,9 @@ impl Broker {
             if options.unknown_producers == UnknownProducers::Accept {
                 core.accept_unknown_producers();
             }
+            if options.outage_limit.is_some() {
+                core.serve_without_center();
+            }
             if options.lag.is_none() {
                 core.adapt_lag();
             }
@@ -105,6 +110,7 @@ impl Broker {
     ) -> Result<(Broker, Running), Error> {
         let me = session.member();
         let mut view = session.follow();
+
         let mut calls_rx = Vec::new();
         let calls = Calls::new(&mut calls_rx);
 
@@ -119,14 +125,14 @@ impl Broker {
             view.clone(),
             identity,
             calls.clone(),
-            options.machines.clone(),
+            &options,
             unfinished,
         )
         .map_err(Error::cannot("start a thread"))?;
         let requests = Requests::new(&mut calls_rx, Arc::clone(&driver.disk_reads));
         let (reference, lost_groups) = (driver.reference(), Arc::clone(&driver.lost_groups));
         let has_new_groups = Arc::clone(&driver.has_new_groups);
-        let meters = Arc::clone(&driver.meters);
+        let (meters, tenure) = (Arc::clone(&driver.meters), driver.tenure());
         let inputs = Inputs {
             calls: calls_rx,
             connections: connections_rx,
@@ -148,6 +154,7 @@ impl Broker {
             connections,
             view: view.clone(),
             session: Arc::downgrade(&session),
+            tenure: tenure.clone(),
             center,
             cluster: session.cluster(),
             lost_groups,
@@ -156,12 +163,17 @@ impl Broker {
             leaders: Default::default(),
         }));
 
+        if options.outage_limit.is_some() {
+            broker.follow_cluster();
+        }
+
         let restart = Arc::new(Notify::new());
         let mut tasks = JoinSet::new();
         tasks.spawn(reports::states(
             Arc::clone(&session),
             calls.clone(),
             reference,
+            tenure.outages,
         ));
         tasks.spawn(reports::offsets(Arc::clone(&session), broker.clone()));
         tasks.spawn(reports::logs(
@@ -257,6 +269,9 @@ async fn register(
         .clean_shutdown_of(directory.clean_shutdown());
     if options.is_durable {
         registration = registration.durable();
+    }
+    if options.outage_limit.is_some() {
+        registration = registration.label(SERVES_WITHOUT_CENTER, true.to_string());
     }
     if let Some(address) = &options.replication {
         registration = registration.listener(REPLICATION_LISTENER, address);

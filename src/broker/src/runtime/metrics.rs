@@ -6,6 +6,7 @@ use network::prometheus::{Kind, Observed, Page};
 
 use super::Broker;
 use crate::Error;
+use crate::core::Lease;
 use crate::core::Snapshot;
 
 /// A driver that does not respond within this time is blocked in its log.
@@ -168,8 +169,22 @@ impl Broker {
             .is_some_and(|session| session.lease().holds());
         page.gauge(
             &prefixed("has_lease"),
-            "1 if it may lead.",
+            "1 if it holds its lease.",
             u8::from(has_lease),
+        );
+        let is_outage = handle.tenure.lease() == Lease::Outage;
+        let help = "1 while it serves without the center.";
+        page.gauge(
+            &prefixed("serving_without_center"),
+            help,
+            u8::from(is_outage),
+        );
+        let seconds = handle.tenure.outages.lock().total().as_secs_f64();
+        let help = "Time that it has served without the center.";
+        page.counter(
+            &prefixed("served_without_center_seconds_total"),
+            help,
+            seconds,
         );
         let calls = [
             ("append", handle.requests.appends.queued()),

@@ -13,6 +13,7 @@ mod lost_groups;
 mod machines;
 mod metrics;
 pub(crate) mod options;
+mod outage;
 mod peers;
 mod proposals;
 mod reports;
@@ -40,6 +41,7 @@ pub use options::Options;
 pub use shutdown::{Exit, Running};
 
 use self::lost_groups::LostGroups;
+use crate::core::Lease;
 use crate::{Error, ShardId};
 
 /// The name of the listener at which other brokers replicate. Without that listener, they use the default address.
@@ -66,6 +68,7 @@ struct Handle {
     view: ClusterView,
     /// The broker's registration. The reference is weak, so that the heartbeats end with [`Running`].
     session: Weak<Session>,
+    tenure: outage::Tenure,
     center: Client,
     cluster: ClusterName,
     lost_groups: Arc<LostGroups>,
@@ -124,14 +127,14 @@ impl Broker {
     /// # Errors
     /// [`Error::NotLeader`] on any broker but the shard's leader, or [`Error::NotFound`] if the center says that the
     /// shard is gone. [`Error::Unavailable`] without a lease, after the broker has stopped, and until a new leader
-    /// knows what is committed.
+    /// knows what is committed. A broker that [serves without the center](Options::serve_without_center) needs the
+    /// confirmation of all replicas in place of the lease.
     pub async fn committed(&self, shard: ShardId) -> Result<Range<u64>, Error> {
-        let offsets = self
-            .0
-            .requests
-            .reads
-            .request(move |state| state.core.committed(shard, state.lease.holds()));
-        self.with_leader(shard, offsets.await?).await
+        let offsets = self.0.requests.reads.request(move |state| {
+            state.answer(shard, |core, has_lease| core.committed(shard, has_lease))
+        });
+        let offsets = offsets.await?.confirmed().await;
+        self.with_leader(shard, offsets).await
     }
 
     /// Waits while a [`read`](Broker::read) at `offset` would return no records and no error, unless the shard is
@@ -141,11 +144,10 @@ impl Broker {
     /// has the error. Cancel-safe.
     pub async fn wait_for(&self, shard: ShardId, offset: u64) {
         let subscribe = move |state: &mut driver::State| {
-            let is_at_end = state
+            state.check_lease();
+            state
                 .core
-                .committed(shard, state.lease.holds())
-                .is_ok_and(|committed| committed.end == offset);
-            (is_at_end && !state.core.is_sealed(shard))
+                .is_at_end(shard, offset)
                 .then(|| state.readers.entry(shard).or_default().subscribe())
         };
         while let Ok(Some(mut advanced)) = self.0.requests.reads.request(subscribe).await {
@@ -238,8 +240,26 @@ impl Broker {
             .shards
             .get(&shard)
             .map(|known| known.leader);
+        // Never redirect to this broker: a client that is sent back here would retry without a pause.
+        let me = handle.session.upgrade()?.member().node;
+        let is_outage = handle.tenure.lease() == Lease::Outage;
         let leader = match hosted {
+            Some(leader) if leader == me && is_outage => {
+                let successor = handle
+                    .control
+                    .request(move |state| state.core.successor(shard));
+                successor.await.ok()??
+            }
             Some(leader) => leader,
+            None if is_outage => {
+                handle
+                    .cluster_view
+                    .get()?
+                    .layout()
+                    .shards
+                    .get(&shard)?
+                    .leader
+            }
             None if let Some(open) = self.leaders(shard.group).await?.shard(shard.number) => {
                 open.node
             }
@@ -260,8 +280,6 @@ impl Broker {
                 }
             }
         };
-        // Never redirect to this broker: a client that is sent back here would retry without a pause.
-        let me = handle.session.upgrade()?.member().node;
         let layout = handle.view.layout();
         let broker = layout.nodes.get(&leader).filter(|_| leader != me)?;
         Some(Error::NotLeader(broker.addresses.first().cloned()))

@@ -14,6 +14,8 @@ use crate::producer_table::UnknownProducers;
 /// The default of [`Options::lag`].
 pub(super) const LAG: Duration = Duration::from_secs(10);
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time limit of [`Options::serve_without_center`].
+const OUTAGE_LIMIT: Duration = Duration::from_hours(12);
 
 pub(super) type OnBroadcast = Arc<dyn Fn(u64, &str, &str) -> Result<String, String> + Send + Sync>;
 
@@ -29,6 +31,8 @@ pub struct Options {
     pub(super) shares_port: bool,
     pub(super) is_durable: bool,
     pub(super) lag: Option<Duration>,
+    /// For how long the broker serves without the center, if at all.
+    pub(super) outage_limit: Option<Duration>,
     pub(super) unknown_producers: UnknownProducers,
     pub(super) shutdown_timeout: Duration,
     pub(super) capacity: Resources,
@@ -49,6 +53,7 @@ impl Options {
             shares_port: false,
             is_durable: true,
             lag: None,
+            outage_limit: None,
             unknown_producers: UnknownProducers::default(),
             shutdown_timeout: SHUTDOWN_TIMEOUT,
             capacity: Resources::default(),
@@ -83,6 +88,24 @@ impl Options {
     /// much slower than the other replicas leaves it too, if min ISR allows.
     pub fn lag(mut self, lag: Duration) -> Options {
         self.lag = Some(lag);
+        self
+    }
+
+    /// Goes on appending, reading, proposing and querying for up to 12 hours while the center is away. A shard does so
+    /// as long as all its replicas confirm its leader, and its answers stay linearizable.
+    ///
+    /// An `Ok` then no longer implies a lease, so use [`Broker::is_serving`](crate::Broker::is_serving) where you
+    /// would check [`Broker::has_lease`](crate::Broker::has_lease). The broker also follows the
+    /// [whole cluster](crate::Broker::cluster_view) from its start, so that it can redirect without the center.
+    pub fn serve_without_center(self) -> Options {
+        self.serve_without_center_for(OUTAGE_LIMIT)
+    }
+
+    /// Like [`Options::serve_without_center`], with a time limit that counts from the end of the lease. If no replica
+    /// of a shard hears of its deletion, of a forced removal or of a restore of the center, its old leader goes on
+    /// until this limit.
+    pub fn serve_without_center_for(mut self, limit: Duration) -> Options {
+        self.outage_limit = Some(limit).filter(|limit| !limit.is_zero());
         self
     }
 

@@ -26,7 +26,7 @@ use tonic_prost::ProstCodec;
 use super::REPLICATION_LISTENER;
 use super::driver::Driver;
 use crate::APPEND_BYTES_MAX;
-use crate::core::{Envelope, Lane, Link, Message};
+use crate::core::{Envelope, Lane, Link, Message, serves_without_center};
 
 const METHOD: &str = "/placement.broker.v1.Replication/Follow";
 const BULK_METHOD: &str = "/placement.broker.v1.Replication/FollowBulk";
@@ -252,7 +252,14 @@ impl Upstream {
 
 /// The follower's side: one task for each leader, by the leader's id. Removing an entry aborts its task.
 #[derive(Default)]
-pub(super) struct Upstreams(HashMap<u32, (Upstream, JoinSet<Infallible>)>);
+pub(super) struct Upstreams(HashMap<u32, Connection>);
+
+struct Connection {
+    upstream: Upstream,
+    /// No replica follows that broker any more. It may serve on without the center, so it still has to hear of that.
+    is_former: bool,
+    _task: JoinSet<Infallible>,
+}
 
 impl Upstreams {
     pub(super) fn update(
@@ -262,16 +269,29 @@ impl Upstreams {
         leaders: &BTreeSet<u32>,
     ) {
         let upstream = |leader: &u32| Upstream::of(layout, *leader, driver.session.member().node);
-        self.0.retain(|leader, (known, _)| {
-            leaders.contains(leader) && upstream(leader).as_ref() == Some(known)
+        let may_serve_on = |leader: &u32| {
+            layout.nodes.get(leader).is_some_and(|node| {
+                serves_without_center(node) && !(node.stopping && node.state() == NodeState::Fenced)
+            })
+        };
+        self.0.retain(|leader, known| {
+            let was_former = std::mem::replace(&mut known.is_former, !leaders.contains(leader));
+            // A broker that leads again gets a new connection, because the old one may be in a long backoff.
+            let is_wanted = if known.is_former {
+                may_serve_on(leader)
+            } else {
+                !was_former
+            };
+            is_wanted && upstream(leader).as_ref() == Some(&known.upstream)
         });
         for wanted in leaders.iter().filter_map(upstream) {
-            self.0.entry(wanted.member.node).or_insert_with(|| {
-                (
-                    wanted.clone(),
-                    JoinSet::from_iter([follow(Arc::clone(driver), wanted)]),
-                )
-            });
+            self.0
+                .entry(wanted.member.node)
+                .or_insert_with(|| Connection {
+                    upstream: wanted.clone(),
+                    is_former: false,
+                    _task: JoinSet::from_iter([follow(Arc::clone(driver), wanted)]),
+                });
         }
     }
 }
@@ -301,7 +321,8 @@ async fn follow(driver: Arc<Driver>, leader: Upstream) -> Infallible {
         };
         sleep(backoff).await;
         backoff = RECONNECT_BACKOFF_MAX.min(2 * backoff);
-        if is_notable && Instant::now() >= next_warning {
+        let is_followed = || driver.with(|state| state.core.followed.contains(&leader.member.node));
+        if is_notable && Instant::now() >= next_warning && is_followed() {
             next_warning = Instant::now() + WARNING_INTERVAL;
             let mut cause: &dyn std::error::Error = &*error;
             while let Some(source) = cause.source() {

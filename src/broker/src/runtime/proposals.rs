@@ -73,11 +73,15 @@ impl Broker {
             }
         };
         let queued = self.0.requests.reads.request(move |state| {
-            let end = state.core.read_barrier(shard, state.lease.holds())?;
-            state.wait_for_machine(shard, end, callback);
-            Ok(())
+            let barrier =
+                state.answer(shard, |core, has_lease| core.read_barrier(shard, has_lease));
+            if let Some(&end) = barrier.peek() {
+                state.wait_for_machine(shard, end, callback);
+            }
+            barrier
         });
-        self.with_leader(shard, queued.await?).await?;
+        let confirmed = queued.await?.confirmed().await;
+        self.with_leader(shard, confirmed).await?;
         match self.0.requests.within(STUCK_TIME, result).await {
             Some(Ok(Ok(Some(value)))) => Ok(value),
             Some(Ok(Ok(None))) => Err(Error::Invalid(format!(

@@ -14,6 +14,7 @@ use rustix::time::{ClockId, clock_gettime};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::calls::Calls;
+use super::outage::Outages;
 use crate::{Error, ShardId, clock, pool};
 
 const STATES_INTERVAL: Duration = Duration::from_millis(100);
@@ -53,6 +54,7 @@ pub(super) async fn states(
     session: Arc<Session>,
     calls: Calls,
     reference: Arc<Mutex<clock::Reference>>,
+    outages: Arc<Mutex<Outages>>,
 ) -> Result<Infallible, Error> {
     let mut reporter = session.shard_reporter();
     let mut rejections = Rejections::default();
@@ -71,6 +73,7 @@ pub(super) async fn states(
         let (revision, status) = response?;
         let intervals = 1 + (status.shards.len() / STATES_PER_INTERVAL) as u32;
         reporter.set_copies(status.copies);
+        reporter.add_outage(std::mem::take(&mut outages.lock().unreported));
         let sent_ms = clock::unix_ms();
         let result = reporter.send(revision, status.shards).await;
         if rejections.check("the shards", result).is_some() {

@@ -10,6 +10,7 @@ use super::Broker;
 use super::calls::{Call, Calls};
 use super::disk_reads::{DiskReads, Pace};
 use super::driver::State;
+use super::outage::Unconfirmed;
 use crate::cause::Unavailable;
 use crate::core::Read;
 use crate::storage::{end_of, numbered};
@@ -68,9 +69,12 @@ impl Requests {
     async fn offset_at(&self, shard: ShardId, time_ms: u64) -> Result<u64, Error> {
         let mut from = 0;
         loop {
-            let seek =
-                move |state: &mut State| state.core.seek(shard, from, time_ms, state.lease.holds());
-            let rest = self.reads.request(seek).await??;
+            let seek = move |state: &mut State| {
+                state.answer(shard, |core, has_lease| {
+                    core.seek(shard, from, time_ms, has_lease)
+                })
+            };
+            let rest = self.reads.request(seek).await?.confirmed().await?;
             if rest.is_empty() {
                 return Ok(rest.end);
             }
@@ -95,7 +99,7 @@ impl Requests {
     /// the driver's thread.
     async fn read(&self, shard: ShardId, offset: u64, bytes: usize) -> Result<Batch, Error> {
         enum Start {
-            Done(Result<Batch, Error>),
+            Done(Unconfirmed<Batch>),
             OnDisk { read: Read, synced: Instant },
         }
         let bytes = bytes.min(APPEND_BYTES_MAX);
@@ -104,15 +108,13 @@ impl Requests {
                 read,
                 synced: state.synced,
             },
-            None => Start::Done(
-                state
-                    .core
-                    .read_stored(shard, offset, bytes, state.lease.holds()),
-            ),
+            None => Start::Done(state.answer(shard, |core, has_lease| {
+                core.read_stored(shard, offset, bytes, has_lease)
+            })),
         };
         for _ in 0..ATTEMPTS_MAX {
             let (read, pace) = match self.reads.request(start).await? {
-                Start::Done(result) => return result,
+                Start::Done(answer) => return answer.confirmed().await,
                 Start::OnDisk { read, synced } if synced.elapsed() < WRITING_TIME => {
                     (read, Pace::HalfSpeed)
                 }
@@ -129,11 +131,14 @@ impl Requests {
                 .await
                 .map_err(|_| Unavailable::ReadAborted.error())?;
             let finish = move |state: &mut State| {
-                (!state.core.is_outdated(&fetched))
-                    .then(|| state.core.read_fetched(fetched, bytes, state.lease.holds()))
+                (!state.core.is_outdated(&fetched)).then(|| {
+                    state.answer(shard, |core, has_lease| {
+                        core.read_fetched(fetched, bytes, has_lease)
+                    })
+                })
             };
-            if let Some(result) = self.reads.request(finish).await? {
-                return result;
+            if let Some(answer) = self.reads.request(finish).await? {
+                return answer.confirmed().await;
             }
         }
         Err(Unavailable::ReadDelayed.error())

@@ -15,6 +15,8 @@ use tokio::time::{sleep, timeout};
 use super::Broker;
 use super::driver::State;
 use super::lifecycle::blocking;
+use super::outage::Tenure;
+use crate::core::Lease;
 use crate::{Directory, Error};
 
 /// How long a shutdown waits for the driver to close the log.
@@ -162,7 +164,7 @@ impl Running {
             reason = self.session.ended() => Err(Error::Fatal(format!("the registration has ended, so start the broker again: {reason}"))),
             ended = self.tasks.join_next() => Err(Error::Fatal(format!("a task of the broker has ended: {ended:?}"))),
             panic = panicked(&mut self.servers) => Err(Error::cannot("serve clients")(panic)),
-            exit = transfer_leadership(&self.session, &self.restart, &mut stops, self.shutdown_timeout) => Ok(exit?),
+            exit = transfer_leadership(&self.session, &self.broker.0.tenure, &self.restart, &mut stops, self.shutdown_timeout) => Ok(exit?),
         };
         let finishing = async {
             if exit.is_ok() {
@@ -214,25 +216,43 @@ async fn panicked(servers: &mut JoinSet<()>) -> tokio::task::JoinError {
 /// Waits for a signal or a rolling restart, and then has the center move the broker's leaderships within `limit`.
 async fn transfer_leadership(
     session: &Session,
+    tenure: &Tenure,
     restart: &Notify,
     mut stops: impl Stream<Item = ()> + Unpin,
     limit: Duration,
 ) -> Result<Exit, Error> {
-    let exit = tokio::select! {
+    let mut exit = tokio::select! {
         _ = stops.next() => Exit::Stop,
         () = restart.notified() => Exit::Restart,
     };
     log::info!("transferring leadership; a second signal stops the broker immediately");
-    let ending = session.shut_down_within(limit, |left| {
-        log::info!(
-            "stopping: leads {} shards, in sync for {}",
-            left.leaders_left,
-            left.in_sync_left
-        )
-    });
-    let end = tokio::select! {
-        end = ending => end.map_err(Error::cannot("shut down"))?,
-        _ = stops.next() => return Err(Error::Fatal("stopped by a second signal".to_owned())),
+    let end = loop {
+        let ending = session.shut_down_within(limit, |left| {
+            log::info!(
+                "stopping: leads {} shards, in sync for {}",
+                left.leaders_left,
+                left.in_sync_left
+            )
+        });
+        let end = tokio::select! {
+            end = ending => end.map_err(Error::cannot("shut down"))?,
+            _ = stops.next() => return Err(Error::Fatal("stopped by a second signal".to_owned())),
+        };
+        if exit == Exit::Stop
+            || !matches!(
+                end,
+                ShutdownEnd::CenterUnreachable(_) | ShutdownEnd::TimedOut
+            )
+            || tenure.lease() != Lease::Outage
+        {
+            break end;
+        }
+        // A new process could not register, and its shards would stop until the center returns.
+        log::warn!("the restart waits for the center");
+        tokio::select! {
+            () = tenure.outage_ended() => {}
+            _ = stops.next() => exit = Exit::Stop,
+        }
     };
     match end {
         ShutdownEnd::NoSuccessor(shards) => log::warn!(

@@ -136,6 +136,12 @@ impl Heartbeater {
                     Ok(Err(error)) => {
                         // Other rejections can clear once a role or password is fixed. Meanwhile the lease expires.
                         is_refused |= matches!(error, Error::Refused { .. });
+                        if matches!(
+                            error.code(),
+                            Some(Code::PermissionDenied | Code::Unauthenticated)
+                        ) {
+                            self.lease.record_refusal();
+                        }
                         next = next.min(Instant::now() + backoff.next_delay());
                         causes.insert(url, error.to_string());
                     }

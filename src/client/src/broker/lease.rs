@@ -24,6 +24,8 @@ struct Grant {
     suspended_ms: i64,
     /// When the last suspend was noticed.
     resumed: Option<Instant>,
+    /// The center has denied the broker access since the last renewal.
+    is_refused: bool,
 }
 
 impl Default for Grant {
@@ -33,6 +35,7 @@ impl Default for Grant {
             // Of two readings, at most one is likely to be interrupted.
             suspended_ms: suspended_ms().max(suspended_ms()),
             resumed: None,
+            is_refused: false,
         }
     }
 }
@@ -123,6 +126,23 @@ impl LeadershipLease {
         self.ends().map(|it| it.effective)
     }
 
+    /// For how long the center's own grant has been over without a word from the center; zero while it is valid. `None`
+    /// if the center has never granted the lease, has ended it, or has denied the broker access.
+    pub fn unanswered_for(&self) -> Option<Duration> {
+        let grant = self.grant();
+        let ends = grant.ends.filter(|_| !grant.is_refused)?;
+        Some(
+            tokio::time::Instant::now()
+                .into_std()
+                .saturating_duration_since(ends.granted),
+        )
+    }
+
+    /// Records that the center has denied the broker access. The lease still lasts until it expires.
+    pub(super) fn record_refusal(&self) {
+        self.grant().is_refused = true;
+    }
+
     /// Extends the lease after the heartbeat sent at `sent` was acknowledged. It counts from the send time because the
     /// center counts from the later arrival time. For brokers that send their own heartbeats.
     pub fn renew(&self, sent: Instant, length: Duration) {
@@ -132,6 +152,7 @@ impl LeadershipLease {
         if grant.resumed.is_some_and(|resumed| sent <= resumed) {
             return;
         }
+        grant.is_refused = false;
         let ends = &mut grant.ends;
         // Responses may arrive out of order.
         let granted = ends.map_or(end, |it| it.granted.max(end));

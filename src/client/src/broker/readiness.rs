@@ -52,6 +52,8 @@ pub struct ShardReporter {
     copies: Option<Vec<wire::CopyProgress>>,
     shards: Vec<ShardStatus>,
     restarts: Vec<wire::ShardRestarts>,
+    /// The time without the center that has yet to be reported.
+    outage: Duration,
     /// When the center last confirmed that it has `shards`.
     confirmed: Option<Instant>,
     center_time_ms: Option<u64>,
@@ -67,6 +69,7 @@ impl Broker {
             is_asynchronous: false,
             copies: None,
             restarts: Vec::new(),
+            outage: Duration::ZERO,
             shards: Vec::new(),
             confirmed: None,
             center_time_ms: None,
@@ -108,6 +111,12 @@ impl ShardReporter {
             self.confirmed = None;
             self.sequence += 1;
         }
+    }
+
+    /// Adds a time in which the broker has served without the center. The next report leaves an event in a center of
+    /// version 0.7.0 or later.
+    pub fn add_outage(&mut self, time: Duration) {
+        self.outage += time;
     }
 
     /// The center's wall clock during the last [`send`](ShardReporter::send), in Unix milliseconds. `None` if that
@@ -164,6 +173,7 @@ impl ShardReporter {
             },
             enforces_copy_rate: self.copies.is_some(),
             copies: self.copies.clone().unwrap_or_default(),
+            served_without_center_ms: self.outage.as_millis() as u64,
         };
         let pending = self.client.call(
             CallOptions::IDEMPOTENT,
@@ -175,6 +185,7 @@ impl ShardReporter {
             },
         );
         let response = pending.await?;
+        self.outage = Duration::ZERO;
         self.center_time_ms = (response.time_ms > 0).then_some(response.time_ms);
         Ok(response.needs_full)
     }

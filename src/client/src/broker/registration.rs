@@ -136,6 +136,13 @@ impl Registration {
         self
     }
 
+    /// Adds a label of your own, which a later call of [`labels`](Registration::labels) replaces.
+    pub fn label(mut self, name: impl Into<String>, value: impl Into<String>) -> Registration {
+        let labels = self.request.labels.get_or_insert_default();
+        labels.others.insert(name.into(), value.into());
+        self
+    }
+
     /// All topology labels.
     pub fn labels(mut self, labels: Labels) -> Registration {
         self.request.labels = Some(labels);

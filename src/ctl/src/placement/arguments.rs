@@ -283,6 +283,8 @@ pub enum GroupCommand {
         wait: Wait,
     },
     /// Delete a group and its shards
+    ///
+    /// Brokers that serve without the center go on until a replica hears of the deletion, or until their time limit.
     #[command(after_help = "Example:\n  placement-ctl group delete orders")]
     Delete {
         /// Group name; several groups succeed or fail separately

@@ -8,6 +8,7 @@ use consensus::Role;
 use data_path::members::features::Gate;
 use futures::future::BoxFuture;
 use scheduler::controller::Host;
+use scheduler::controller::liveness::ProbeOutcome;
 use scheduler::entity::ClusterId;
 use scheduler::entity::{Millis, NodeKey, Symptom};
 use scheduler::{Command, Recovery, Session, State};
@@ -291,13 +292,12 @@ impl Controller {
     fn probe(&self, brokers: Vec<(Session, Vec<String>)>, probes: &mut JoinSet<()>) {
         for (broker, addresses) in brokers {
             if probes.len() >= PROBES_MAX || addresses.is_empty() {
-                self.core.probed(broker, false);
+                self.core.probed(broker, ProbeOutcome::Unanswered);
                 continue;
             }
             let (core, time) = (Arc::clone(&self.core), self.lease / 3);
             probes.spawn(async move {
-                let accepts = probe::accepts(addresses, time).await;
-                core.probed(broker, accepts.unwrap_or(false));
+                core.probed(broker, probe::connect(addresses, time).await);
             });
         }
     }

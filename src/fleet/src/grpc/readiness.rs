@@ -57,6 +57,12 @@ pub(super) async fn report_shards(
     if request.asynchronous {
         services.readiness().declare_asynchronous(&session).await?;
     }
+    if request.served_without_center_ms > 0 {
+        services
+            .readiness()
+            .record_outage(&session, request.served_without_center_ms)
+            .await?;
+    }
     Ok(wire::ReportShardsResponse {
         needs_full,
         time_ms: services.store().raft.handle.wall_ms(),

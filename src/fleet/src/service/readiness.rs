@@ -8,8 +8,10 @@ use crate::controller::BrokerRequest;
 use data_path::members::features::Feature;
 use scheduler::controller::Offsets;
 use scheduler::controller::health::{Readiness, ShardReport};
-use scheduler::entity::ShardId;
-use scheduler::{BATCH_MAX, Command, NewAddress, Rejection, Session, State};
+use scheduler::entity::{ConfigScope, ShardId};
+use scheduler::{
+    BATCH_MAX, Command, ConfigChange, LAST_OUTAGE, NewAddress, Rejection, Session, State,
+};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -91,6 +93,32 @@ impl ShardReports<'_> {
             self.store
                 .change(Command::MarkAsynchronous(session))
                 .await?;
+        }
+        Ok(())
+    }
+
+    /// Leaves an event for a broker that has served without the center for `time_ms`. A repeat changes nothing.
+    pub(crate) async fn record_outage(self, session: &SessionName, time_ms: u64) -> Result<()> {
+        let broker = self.store.session(session).await?.node;
+        let change = ConfigChange {
+            scope: ConfigScope {
+                cluster: broker.cluster,
+                node: Some(broker.node),
+            },
+            expected: None,
+            values: vec![(LAST_OUTAGE.to_owned(), Some(time_ms.to_string()))],
+        };
+        // The event must not fail the report, which the broker would then repeat in place of newer ones.
+        if let Err(error) = self
+            .store
+            .briefly()
+            .change(Command::SetConfig(change))
+            .await
+        {
+            log::warn!(
+                "cannot record that broker {} has served without the center: {error}",
+                broker.node
+            );
         }
         Ok(())
     }

@@ -169,8 +169,7 @@ impl<'a> Store<'a> {
         {
             return;
         }
-        let deadline = self.deadline.no_later_than(OPTIONAL_CHANGE_TIMEOUT);
-        let store = Store { deadline, ..self };
+        let store = self.briefly();
         let enforcing = async {
             store.require(Feature::ENFORCED_CAPS).await?;
             store.change(Command::EnforceCaps(cluster)).await
@@ -181,6 +180,12 @@ impl<'a> Store<'a> {
                 cluster.0
             );
         }
+    }
+
+    /// The store for a change that the request can do without.
+    pub(super) fn briefly(self) -> Store<'a> {
+        let deadline = self.deadline.no_later_than(OPTIONAL_CHANGE_TIMEOUT);
+        Store { deadline, ..self }
     }
 
     /// Proposes a command, and returns only its revision.

@@ -96,7 +96,7 @@ fn awaits_silent(observed: &Observations, key: NodeKey) -> bool {
 
 /// Chooses the successors of a broker for its heavy shards and those with a rebuilding replica, by priority and then
 /// the heaviest first, and for all of them while other brokers are silent. Returns whether batches may take the rest.
-/// They ignore memory and rebuilding replicas, so they take nothing from a broker that can wait.
+/// Batches ignore memory and rebuilding replicas, so they take nothing from a broker that can wait.
 fn choose_successors(
     state: &State,
     key: NodeKey,

@@ -48,15 +48,9 @@ pub(super) struct Inputs<'a> {
     pub(super) now: Millis,
 }
 
-/// Whether a broker has announced failsafe mode, in the labels of its process or in its stored labels.
+/// Whether a broker has announced failsafe mode.
 fn is_failsafe(broker: &Node) -> bool {
-    let mut labels = broker
-        .run
-        .labels
-        .as_deref()
-        .into_iter()
-        .chain([&broker.labels]);
-    labels.any(|labels| labels.others.contains_key(FAILSAFE_LABEL))
+    broker.has_label(FAILSAFE_LABEL)
 }
 
 /// The brokers that may have a shard's confirmed writes: every replica that is not out of sync, and a deposed leader.

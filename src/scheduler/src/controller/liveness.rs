@@ -14,6 +14,8 @@
 
 mod expiry;
 mod handovers;
+mod isolation;
+mod probes;
 mod snapshot;
 
 use crate::entity::{ClusterId, Liveness, Millis, NodeKey, NodeState};
@@ -21,6 +23,8 @@ use crate::mutation::mutant;
 use crate::{Session, State};
 pub use expiry::ExpiredLease;
 use handovers::PendingHandovers;
+use probes::Probe;
+pub use probes::ProbeOutcome;
 use serde::{Deserialize, Serialize};
 use snapshot::BrokerInfo;
 pub use snapshot::BrokerSnapshot;
@@ -142,22 +146,15 @@ struct BrokerSession {
     /// When the last lease of any earlier incarnation expires.
     earlier_until: u64,
     probe: Probe,
+    /// When the last probe began.
+    probed_at: u64,
+    /// Until when the broker is not fenced, because the center has heard no broker; see [`isolation`].
+    spared_until: u64,
     /// Whether the broker was reported for fencing. Heartbeats then no longer renew the lease, so a late heartbeat
     /// cannot race with the fence.
     pending_fence: bool,
     /// Whether a new process of the broker has tried to register since the last heartbeat.
     restarted: bool,
-}
-
-/// The center's attempt to connect to a broker that has missed heartbeats.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Probe {
-    NotStarted,
-    Pending,
-    /// The broker accepted a connection, so it may only be slow, and gets a grace period.
-    Accepted,
-    /// The center could not connect to the broker.
-    Failed,
 }
 
 impl Sessions {
@@ -298,20 +295,6 @@ impl Sessions {
         })
     }
 
-    /// Records whether a probed broker accepted a connection.
-    pub fn probed(&mut self, session: Session, accepts: bool) {
-        if let Some(broker) = self.brokers.get_mut(&session.node)
-            && broker.info.epoch == session.epoch
-            && broker.probe == Probe::Pending
-        {
-            broker.probe = if accepts {
-                Probe::Accepted
-            } else {
-                Probe::Failed
-            };
-        }
-    }
-
     /// Checks every session against its timeout, based on the last snapshot.
     pub fn check(&mut self, now: u64) -> LivenessReport {
         let mut report = LivenessReport {
@@ -322,6 +305,7 @@ impl Sessions {
         let is_stalled = self
             .last_tick
             .is_some_and(|last_tick| now.saturating_sub(last_tick) > STALL_MS);
+        self.delay_fences(now);
         for (key, broker) in &mut self.brokers {
             let session = Session {
                 node: *key,
@@ -356,9 +340,14 @@ impl Sessions {
             let needs_probe = self.config.probe_ms > 0 && broker.probe == Probe::NotStarted;
             if needs_probe && elapsed >= self.config.lease_ms / 2 {
                 broker.probe = Probe::Pending;
+                broker.probed_at = now;
                 report.probes.push(session);
             }
             if elapsed < broker.timeout(&self.config) {
+                continue;
+            }
+            if broker.is_spared(now) {
+                broker.repeat_probe(now, &self.config);
                 continue;
             }
             broker.pending_fence = true;
@@ -441,6 +430,8 @@ impl BrokerSession {
             leased_until,
             earlier_until: leased_until,
             probe: Probe::NotStarted,
+            probed_at: now,
+            spared_until: 0,
             pending_fence: false,
             restarted: false,
         }
@@ -470,7 +461,7 @@ impl BrokerSession {
             // A probe would reach the new process, so it proves nothing about the old process.
             _ if self.restarted => lease,
             Probe::Accepted | Probe::Pending => lease + config.probe_ms,
-            Probe::Failed | Probe::NotStarted => lease,
+            Probe::Failed | Probe::Refused | Probe::NotStarted => lease,
         }
     }
 }

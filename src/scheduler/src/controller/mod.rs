@@ -36,7 +36,9 @@ use crate::entity::{ClusterId, GroupId, Millis, Node, NodeKey, ShardId};
 use crate::{
     DownNodes, Freeze, Intent, LoadFingerprint, LogReport, Missing, Rejection, Session, State,
 };
-use liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, LivenessConfig, Sessions};
+use liveness::{
+    ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, LivenessConfig, ProbeOutcome, Sessions,
+};
 use log_ends::LogEnds;
 use parking_lot::{Mutex, MutexGuard};
 use restart::Restart;
@@ -255,15 +257,15 @@ impl<H: Host> Core<H> {
     }
 
     /// Records whether a probed broker accepted a connection, for failure detection and for the broker's health.
-    pub fn probed(&self, session: Session, accepts: bool) {
-        self.sessions.lock().probed(session, accepts);
+    pub fn probed(&self, session: Session, outcome: ProbeOutcome) {
+        self.sessions.lock().probed(session, outcome);
         let NodeKey { cluster, node } = session.node;
         if let Some(health) = self.health.lock().clusters.get_mut(&cluster)
             && let Some(broker) = health.brokers.records.get_mut(&node)
         {
             broker.probe = Some(health::ProbeResult {
                 ended_at: self.host.now_ms(),
-                accepts,
+                accepts: outcome == ProbeOutcome::Accepted,
             });
         }
     }

@@ -168,6 +168,12 @@ impl Node {
             && self.maintenance.is_none()
     }
 
+    /// Whether it has a label of this name, among those of its process or its stored ones.
+    pub fn has_label(&self, name: &str) -> bool {
+        let mut labels = self.run.labels.as_deref().into_iter().chain([&self.labels]);
+        labels.any(|labels| labels.others.contains_key(name))
+    }
+
     /// Why it is suspect.
     pub fn symptom(&self) -> Option<Symptom> {
         self.suspicion.map(|suspicion| suspicion.symptom)

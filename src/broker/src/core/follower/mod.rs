@@ -35,6 +35,8 @@ pub(crate) struct Follower {
     leader_start: LeaderStart,
     /// The highest end of its log that the leader has sent.
     leader_end: u64,
+    /// The latest round that the leader has sent.
+    round: u64,
     /// The end to claim in the next position. A leader of version 0.5.0 knows no patches, but then sends the corrupt
     /// records from there on again.
     refetch_from: Option<u64>,
@@ -152,6 +154,7 @@ impl Following<'_> {
             .filter(|end| self.follower.is_matched && *end < synced.end && !is_replaced);
         let tip = refetch_from.map_or(synced, |end| Tip { end, epoch: 0 });
         let is_throttled = self.context.copy_rate.is_limited();
+        let confirms = self.assignment.handover.is_none() && self.context.leases.confirms();
         Some(Position {
             shard: self.log.id(),
             leader_epoch: self.assignment.shard.leader_epoch,
@@ -162,6 +165,7 @@ impl Following<'_> {
             is_failing: self.log.is_failing() || self.log.is_installing(),
             is_corrupt: self.log.needs_copy() && !is_replaced,
             credit: is_throttled.then_some(self.follower.copy.credit),
+            confirmed_round: confirms.then_some(self.follower.round),
         })
     }
 

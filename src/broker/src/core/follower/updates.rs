@@ -13,6 +13,10 @@ impl Following<'_> {
         if update.leader_epoch != self.assignment.shard.leader_epoch {
             return;
         }
+        if update.round > self.follower.round {
+            self.follower.round = update.round;
+            self.send_position();
+        }
         if self.log.is_installing() {
             // The repeated handshake tells the leader that this broker is alive.
             self.follower.is_matched = false;

@@ -160,10 +160,21 @@ impl Leading<'_> {
     /// append was waiting.
     fn admit(&mut self, mut append: Append) -> Result<(), Error> {
         self.check_leads()?;
+        let checked = match &append.payload {
+            Payload::Batch(batch, slot) => self.deduplicate(batch.header, slot.as_ref()),
+            Payload::Values(_) => Ok(None),
+        };
+        let first = match checked {
+            // A successor may have the batches that this leader misses.
+            Err(refusal @ (Error::OutOfSequence(_) | Error::Forgotten))
+                if self.context.leases.needs_all_replicas() && !mistake!(RefusesWithoutRound) =>
+            {
+                return self.hold_answer(append.ticket, Some(refusal));
+            }
+            checked => checked?,
+        };
         // A duplicate gets its first result even if the shard takes no new records.
-        if let Payload::Batch(batch, slot) = &mut append.payload
-            && let Some(first) = self.deduplicate(batch.header, slot.as_ref())?
-        {
+        if let (Some(first), Payload::Batch(batch, slot)) = (first, &mut append.payload) {
             let receipt = Receipt {
                 appended: first,
                 slot: slot.take(),
@@ -232,8 +243,11 @@ impl Leading<'_> {
         if self.machine.lacks_snapshot(self.log.bounds()) {
             return self.check_machine();
         }
-        if self.assignment.is_below_min_isr() {
+        if self.assignment.is_below_min_isr() && !self.counts_all_replicas() {
             return Err(Unavailable::BelowMinIsr.error());
+        }
+        if self.context.leases.needs_all_replicas() {
+            return self.check_candidates_keep_up();
         }
         Ok(())
     }
@@ -258,6 +272,7 @@ impl Leading<'_> {
             }
         };
         self.log.write(&records, self.context)?;
+        self.extend_leased_end();
 
         self.traffic.requests += 1;
         self.traffic.bytes_in += bytes_of(&records);

@@ -21,6 +21,9 @@ impl Leading<'_> {
             return;
         }
         if self.assignment.is_below_min_isr() && !mistake!(CommitsBelowMinIsr) {
+            if self.counts_all_replicas() {
+                self.commit_unless_held(self.end_on_all_candidates());
+            }
             if !mistake!(ForgetsCommit) {
                 self.commit_with_eligible();
             }
@@ -35,7 +38,7 @@ impl Leading<'_> {
         let end = awaited
             .map(|progress| progress.matched)
             .fold(self.log.synced_end(), Ord::min);
-        self.commit_unless_held(end.unwrap_or(0));
+        self.commit_unless_held(end.unwrap_or(0).min(self.commit_limit()));
     }
 
     /// Commits below the min ISR. The center can then elect only the in-sync and the eligible replicas, so what all of
@@ -61,7 +64,7 @@ impl Leading<'_> {
         if shard.isr.len() + shard.elr.len() >= self.assignment.min_isr
             && let Some(end) = end
         {
-            self.commit_unless_held(end);
+            self.commit_unless_held(end.min(self.commit_limit()));
         }
     }
 

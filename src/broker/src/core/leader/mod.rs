@@ -8,6 +8,7 @@
 //! | `positions` | whether a follower's log matches, and how far |
 //! | `commit` | the commit offset |
 //! | `snapshots` | the chunks of a state machine's snapshot |
+//! | `outage` | commits and answers without a lease |
 //! | `isr`, `proposals` | who is in sync, and the reports to the center |
 //! | `reads`, `repair`, `copies`, `seal` | clients' reads, corruption, learners, and the end of an elastic shard |
 
@@ -15,6 +16,7 @@ mod append;
 mod commit;
 mod copies;
 mod isr;
+mod outage;
 mod positions;
 mod progress;
 mod proposals;
@@ -25,6 +27,7 @@ mod seal;
 mod snapshots;
 
 use self::append::LastTimes;
+use self::outage::Outage;
 use self::progress::{Control, Progress};
 use self::proposals::Proposals;
 pub(super) use self::repair::VERIFY_BYTES;
@@ -55,6 +58,7 @@ pub(crate) struct Leader {
     /// Every other broker that has been a replica or a learner of the shard in this epoch.
     followers: Vec<Progress>,
     proposals: Proposals,
+    outage: Outage,
     verification: Verification,
     snapshot: SnapshotProgress,
     /// The bytes appended in this epoch, from which a learner estimates the write rate.
@@ -163,10 +167,10 @@ impl Leading<'_> {
     /// Checks that the leader takes clients' requests. `has_lease` says whether the broker's lease holds.
     pub(crate) fn check_serves(&self, has_lease: bool) -> Result<(), Error> {
         self.check_leads()?;
-        if !has_lease && !mistake!(IgnoresLease) {
-            return Err(Unavailable::LeaseExpired.error());
+        if has_lease || mistake!(IgnoresLease) {
+            return Ok(());
         }
-        Ok(())
+        self.check_serves_on()
     }
 
     /// Checks that the leader is neither deposed nor recovering from an unclean election.
@@ -205,6 +209,7 @@ impl Leading<'_> {
             }
         }
         self.leader.proposals.settle();
+        self.extend_leased_end();
         let shard = &self.assignment.shard;
         for &node in shard.replicas.iter().chain(&shard.learners) {
             if node != self.context.me.node && self.leader.follower(node).is_none() {
@@ -234,6 +239,7 @@ impl Leading<'_> {
                 self.context.events.push(Event::Advanced(self.log.id()));
             }
         }
+        self.tick_outage();
         self.verify_log();
         self.probe_followers();
         self.advance_commit();

@@ -30,6 +30,7 @@ impl Leading<'_> {
         position: Position,
         keeps_batches: bool,
     ) {
+        self.record_epoch(position.leader_epoch, self.context.me.node);
         // Nothing is sent to a registration that the layout does not show yet.
         let is_current = position.leader_epoch == self.assignment.shard.leader_epoch
             && from.epoch == self.context.peer(from.node).epoch;
@@ -60,6 +61,7 @@ impl Leading<'_> {
         };
         self.record_position(from, position, check);
 
+        self.release_answers();
         self.update_charges();
         self.wake_followers();
         self.advance_commit();
@@ -74,6 +76,7 @@ impl Leading<'_> {
         };
         progress.member = from;
         progress.position = position;
+        progress.heard_ms = self.context.now_ms;
         match check {
             LogCheck::Deferred => progress.unmatch(None),
             LogCheck::Diverges(control) => progress.unmatch(Some(control)),

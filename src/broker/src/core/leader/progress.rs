@@ -27,6 +27,11 @@ pub(crate) struct Progress {
     pub(super) member: IsrMember,
     /// The follower's latest position.
     pub(super) position: Position,
+    /// When that position arrived.
+    pub(super) heard_ms: u64,
+    /// The leader has reported this learner as caught up, so the center may have made it a replica. The doubt stays,
+    /// because the removal of a learner begins a new leader epoch.
+    pub(super) is_reported: bool,
     /// The follower's registration cannot keep batches.
     pub(super) lacks_batches: bool,
     /// The follower's synced end, once its log is known to be a prefix of the leader's.
@@ -238,10 +243,27 @@ impl Progress {
         self.matched.is_some() && (self.goal.is_none() || was_quick)
     }
 
+    /// Whether the registration that sent the latest position is the one in the last layout.
+    pub(super) fn is_registered(&self, context: &Context) -> bool {
+        self.member.epoch > 0 && context.peer(self.node()).epoch == self.member.epoch
+    }
+
     /// Whether the registration that sent the latest position is live in the last layout.
     pub(super) fn is_live(&self, context: &Context) -> bool {
         let peer = context.peer(self.node());
         peer.is_live && peer.epoch == self.member.epoch
+    }
+
+    /// Whether the follower has sent a position, and has not owed the next one for `limit_ms`.
+    pub(super) fn is_responsive(&self, limit_ms: u64, context: &Context) -> bool {
+        let owed_since_ms = self.goal.map(|goal| goal.since_ms.max(self.heard_ms));
+        self.is_registered(context)
+            && owed_since_ms.is_none_or(|since_ms| context.now_ms < since_ms + limit_ms)
+    }
+
+    /// Whether the follower's latest message says that it confirms no round.
+    pub(super) fn declines_rounds(&self) -> bool {
+        self.member.epoch > 0 && self.position.confirmed_round.is_none()
     }
 
     /// Whether the follower's broker is fit to join the ISR, however far its log is.

@@ -91,7 +91,12 @@ impl Leading<'_> {
                 self.leader.proposals.proposed = members.iter().map(|member| member.node).collect();
             }
             Subject::Expired(_) => self.leader.next_expiry_ms = now_ms + EXPIRY_INTERVAL_MS,
-            Subject::CaughtUp(_) | Subject::Sealed(_) | Subject::Recovered => {}
+            Subject::CaughtUp(learner) => {
+                if let Some(progress) = self.leader.follower_mut(learner.node) {
+                    progress.is_reported = true;
+                }
+            }
+            Subject::Sealed(_) | Subject::Recovered => {}
         }
         self.context.events.push(Event::Report(Report {
             shard: self.log.id(),

@@ -187,6 +187,7 @@ impl Leading<'_> {
             committed: self.log.committed(),
             start: Some(self.log.start()),
             end: self.log.end(),
+            round: self.leader.outage.round,
             ..Update::default()
         };
         if self.assignment.is_learner(node) {

@@ -6,6 +6,7 @@ pub(super) mod clocks;
 pub(super) mod contacts;
 pub(super) mod copy_rate;
 pub(super) mod known_groups;
+pub(super) mod lease;
 pub(super) mod outbox;
 pub(super) mod reads;
 pub(super) mod settings;

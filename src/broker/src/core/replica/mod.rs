@@ -13,14 +13,15 @@ use super::context::Context;
 use super::event::Event;
 use super::follower::{Follower, Following};
 use super::leader::{Leader, Leading};
-use super::message::{Position, Update};
+use super::message::{Departure, Position, Update};
+use super::node::outbox::{Link, Queue};
 use super::shard::Traffic;
 use super::shard::assignment::Assignment;
 use super::shard::log::ReplicaLog;
 use super::shard::machine::MachineSlot;
 use super::shard::pending::PendingAppends;
-use crate::ShardId;
 use crate::cause::Unknown;
+use crate::{Error, ShardId};
 
 /// This broker's replica of one shard.
 pub(super) struct Replica {
@@ -140,6 +141,9 @@ impl Replica {
     /// Puts a state of the shard into effect.
     fn take_up(&mut self, shard: &Shard, lineage: Option<&Lineage>, context: &mut Context) {
         self.end_handover(context);
+        if let Some(former) = self.followed().filter(|former| *former != shard.leader) {
+            self.queue_departure(former, context);
+        }
         let old = &self.assignment.shard;
         let is_new_epoch = !self.is_assigned() || shard.leader_epoch != old.leader_epoch;
         context.has_lost_peers |= self.is_assigned() && !has_same_peers(old, shard);
@@ -158,6 +162,7 @@ impl Replica {
 
     /// Takes the role that the assignment's leader epoch gives this replica.
     fn begin_leader_epoch(&mut self, context: &mut Context) {
+        self.end_rounds(context);
         self.log.cancel_staging(context);
         // The new leader must check the whole log, and not only its synced part.
         if !self.log.is_synced() {
@@ -205,6 +210,10 @@ impl Replica {
         if !self.is_assigned() {
             return;
         }
+        if let Some(former) = self.followed() {
+            self.queue_departure(former, context);
+        }
+        self.end_rounds(context);
         self.role = Role::Unassigned;
         context.has_lost_peers = true;
         self.log.cancel_staging(context);
@@ -216,6 +225,32 @@ impl Replica {
             .events
             .push(Event::Notice(id, Unknown::Unassigned.to_string()));
         context.events.push(Event::Advanced(id));
+    }
+
+    /// Fails the answers that wait for a round, because the leadership ends.
+    fn end_rounds(&mut self, context: &mut Context) {
+        if let Role::Leader(leader) = &mut self.role {
+            leader.abandon_rounds(&Error::NotLeader(None), context);
+        }
+    }
+
+    /// Queues a [`Departure`] for broker `former`, if that may go on leading without the center.
+    fn queue_departure(&self, former: u32, context: &mut Context) {
+        if context.peer(former).serves_without_center {
+            let link = Link::ToLeader(former);
+            context.outboxes.queue(link, self.log.id(), Queue::Main);
+        }
+    }
+
+    /// What to tell broker `former`, which this replica does not follow, if that may go on leading without the center.
+    pub(super) fn departure(&self, former: u32, context: &mut Context) -> Option<Departure> {
+        let serves_on = context.peer(former).serves_without_center;
+        serves_on.then(|| Departure {
+            shard: self.log.id(),
+            leader_epoch: self.assignment.shard.leader_epoch,
+            leader: self.assignment.shard.leader,
+            sequence: context.next_sequence(),
+        })
     }
 
     /// Discards the log of an unassigned replica. Returns whether it did.
@@ -253,6 +288,9 @@ impl Replica {
         context: &mut Context,
     ) {
         let shard = &self.assignment.shard;
+        if self.followed() != Some(from.node) && update.leader_epoch <= shard.leader_epoch {
+            self.queue_departure(from.node, context);
+        }
         if (from.node, from.epoch) != (shard.leader, shard.leader_node_epoch) {
             return;
         }

@@ -90,24 +90,31 @@ impl Center {
         reply
     }
 
-    pub(super) fn pass(&mut self) {
-        for command in self
+    /// Runs a pass of the controller, and returns the brokers that it would probe.
+    pub(super) fn pass(&mut self) -> Vec<Session> {
+        let pass = self
             .0
             .term()
             .and_then(|term| self.0.pass(term))
-            .expect("it leads")
-            .commands
-        {
+            .expect("it leads");
+        for command in pass.commands {
             self.apply(command);
         }
+        pass.probes.into_iter().map(|(broker, _)| broker).collect()
     }
 
-    pub(super) fn register(&mut self, node: u32, is_intact: bool) -> Option<IsrMember> {
+    pub(super) fn register(
+        &mut self,
+        node: u32,
+        is_intact: bool,
+        labels: Labels,
+    ) -> Option<IsrMember> {
         let last = self.state().node(node_key(node));
         let registration = Registration {
             node: node_key(node),
             incarnation: last.map_or(1, |last| last.incarnation + 1),
             weight: 100,
+            labels,
             compares_logs: true,
             seals_shards: true,
             clean_shutdown_of: last.filter(|_| is_intact).map(|last| last.epoch),
@@ -267,6 +274,10 @@ impl Center {
                     epoch: node.epoch,
                     state: shown.into(),
                     stopping: node.stopping,
+                    labels: Some(view::Labels {
+                        others: node.labels.others.clone().into_iter().collect(),
+                        ..Default::default()
+                    }),
                     ..Default::default()
                 },
             );

@@ -3,9 +3,9 @@
 use scheduler::entity::{Kind, NodeId, Policy, Step};
 use scheduler::{Command, GroupChange, IsrReport, LeaderChoice, MoveRequest};
 
-use super::center::{GROUP, session, shard_id};
+use super::center::{CLUSTER, GROUP, session, shard_id};
 use super::pressure::ensure;
-use super::world::{BROKERS, CENTER, LOAD, Machine, World, WrongClock};
+use super::world::{BROKERS, CENTER, LOAD, Machine, SHARDS, World, WrongClock};
 use super::{Checked, MISTAKE, Mistake};
 
 const DEADLINE_SECONDS: usize = 30;
@@ -303,4 +303,30 @@ fn replica_count_falls_although_the_brokers_report_no_shards() -> Checked {
         let shard = world.center.state().shard(shard_id(number));
         shard.is_some_and(|shard| shard.slots().len() == 2)
     })
+}
+
+#[test]
+fn leader_that_gets_no_layouts_does_not_count_as_ready() -> Checked {
+    let stale_leaders = |world: &World| {
+        let readiness = world.center.0.readiness(CLUSTER).expect("it leads");
+        let unready = readiness.unready.iter();
+        unready
+            .filter(|report| report.leads && report.detail.contains("its layout is"))
+            .count()
+    };
+    let mut world = World::new(0);
+    world.begin(2, None)?;
+    world.run(15_000)?;
+    world.pressure.late_layouts = 1_000;
+    world.run(15_000)?;
+    ensure(stale_leaders(&world) == 0, "nothing has changed yet")?;
+    world.configure(None, "any", Some("change"));
+    world.run(12_000)?;
+    ensure(
+        stale_leaders(&world) == SHARDS as usize,
+        "a stale leader is ready",
+    )?;
+    world.pressure.late_layouts = 0;
+    world.run(1_000)?;
+    ensure(stale_leaders(&world) == 0, "a current leader is not ready")
 }

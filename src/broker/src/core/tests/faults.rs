@@ -84,7 +84,7 @@ impl World {
         machine.disk.0.lock().crash(draw);
     }
 
-    fn cause_fault(&mut self, min_isr: u8, may_destroy: &mut bool) {
+    pub(super) fn cause_fault(&mut self, min_isr: u8, may_destroy: &mut bool) {
         let id = shard_id(self.pick_shard());
         let shard = self.center.state().shard(id).expect("a shard").clone();
         let node = self.random.pick(shard.slots()).node.0;
@@ -291,7 +291,7 @@ impl World {
         }
     }
 
-    fn recover(&mut self) -> Checked {
+    pub(super) fn recover(&mut self) -> Checked {
         self.noise = 0;
         self.load = LOAD;
         self.cuts.clear();

@@ -12,6 +12,8 @@ mod elastic;
 mod episodes;
 mod faults;
 mod layouts;
+mod outages;
+mod partitions;
 mod pressure;
 mod producers;
 mod restores;
@@ -70,6 +72,13 @@ pub(crate) enum Mistake {
     ForgetsStalls,
     TrustsSharedClock,
     ForgetsCopiedProducers,
+    ReadsEndWithoutRound,
+    ConfirmsAfterLaterEpoch,
+    CommitsWithIsrAlone,
+    ConfirmsWithIsrAlone,
+    ReusesEarlierRound,
+    ForgetsReportedLearner,
+    RefusesWithoutRound,
 }
 
 thread_local! {
@@ -86,6 +95,8 @@ enum Group {
     Elastic,
     /// A fixed group that always has state machines.
     States,
+    /// A group of any kind, whose brokers serve without the center.
+    Outages,
 }
 
 /// Simulates one seed, and returns the hash of the run, or the violation.
@@ -93,7 +104,11 @@ fn play(seed: u64, group: Group) -> Result<u64, String> {
     let mut world = World::new(seed);
     world.is_elastic = group == Group::Elastic;
     world.states.is_active = group == Group::States;
-    world.play().map_err(|violation| {
+    let played = match group {
+        Group::Outages => world.play_partitions(),
+        _ => world.play(),
+    };
+    played.map_err(|violation| {
         format!(
             "seed {seed}, at {} ms: {violation}\n{}",
             world.now(),
@@ -162,7 +177,18 @@ fn states_survive_in_a_sample_of_seeds() {
 #[test]
 #[ignore = "takes minutes: make test-long"]
 fn states_survive_in_thousands_of_seeds() {
-    check_seeds(2_000, Group::States);
+    check_seeds(5_000, Group::States);
+}
+
+#[test]
+fn answers_stay_linearizable_without_the_center_in_a_sample_of_seeds() {
+    check_seeds(50, Group::Outages);
+}
+
+#[test]
+#[ignore = "takes minutes: make test-long"]
+fn answers_stay_linearizable_without_the_center_in_thousands_of_seeds() {
+    check_seeds(5_000, Group::Outages);
 }
 
 #[test]
@@ -213,6 +239,13 @@ fn every_mistake_is_found() {
         ForgetsStalls,
         TrustsSharedClock,
         ForgetsCopiedProducers,
+        ReadsEndWithoutRound,
+        ConfirmsAfterLaterEpoch,
+        CommitsWithIsrAlone,
+        ConfirmsWithIsrAlone,
+        ReusesEarlierRound,
+        ForgetsReportedLearner,
+        RefusesWithoutRound,
     ] {
         if std::env::var("SIM_MISTAKES").is_ok_and(|names| !names.contains(&format!("{mistake:?}")))
         {
@@ -231,6 +264,13 @@ fn every_mistake_is_found() {
             | HidesRebuilding
             | DiscardsStateFirst
             | ForgetsCopiedProducers => Group::States,
+            ReadsEndWithoutRound
+            | ConfirmsAfterLaterEpoch
+            | CommitsWithIsrAlone
+            | ConfirmsWithIsrAlone
+            | ReusesEarlierRound
+            | ForgetsReportedLearner
+            | RefusesWithoutRound => Group::Outages,
             _ => Group::Fixed,
         };
         let simulate = |seed| play(seed, group);

@@ -174,15 +174,13 @@ impl World {
 
     fn post(&mut self, request: Request) {
         let shard = self.center.state().shard(shard_id(request.shard));
-        let error = match shard.map(|shard| shard.leader) {
+        let leader = shard.map(|shard| shard.leader.map(|leader| leader.node.0));
+        let error = match self.stale_leader(request.shard).map(Some).or(leader) {
             Some(Some(leader)) => {
                 let delay_ms =
                     u64::from(self.random.chance(10 + self.noise)) * self.random.exponential(1_000);
                 let arrival_ms = self.now() + delay_ms;
-                return self
-                    .producers
-                    .requests
-                    .push((leader.node.0, arrival_ms, request));
+                return self.producers.requests.push((leader, arrival_ms, request));
             }
             Some(None) => Error::NotLeader(None),
             None => Error::NotFound(String::new()),

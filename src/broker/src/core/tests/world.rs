@@ -55,6 +55,9 @@ pub(super) struct Process {
     started_ms: u64,
     reference: Reference,
     pub(super) lease_end_ms: u64,
+    /// Whether the center has ended the lease, or has granted none yet.
+    pub(super) is_lease_withdrawn: bool,
+    pub(super) answers: super::outages::HeldAnswers,
     sent_revision: u64,
     layout: Box<Layout>,
     sync: Option<(u64, SyncJob)>,
@@ -106,6 +109,7 @@ pub(super) struct World {
     pub(super) states: super::states::States,
     pub(super) has_large_records: bool,
     pub(super) elastic: super::elastic::Elastic,
+    pub(super) outages: super::outages::Outages,
     /// Reports whose caller has given up, each with the time at which it reaches the center.
     pub(super) late_reports: Vec<(u64, IsrMember, Report)>,
     pub(super) serial: u64,
@@ -135,6 +139,7 @@ impl World {
             states: Default::default(),
             has_large_records: false,
             elastic: Default::default(),
+            outages: Default::default(),
             late_reports: Vec::new(),
             serial: 0,
         }
@@ -193,9 +198,10 @@ impl World {
         for _ in 0..time_ms / STEP_MS {
             self.center.0.host.now_ms += STEP_MS;
             let now = self.now();
+            let is_center_up = self.step_center();
             for (_, member, report) in self
                 .late_reports
-                .extract_if(.., |(due_ms, ..)| *due_ms <= now)
+                .extract_if(.., |(due_ms, ..)| *due_ms <= now && is_center_up)
             {
                 self.center.report(member, &report);
             }
@@ -209,13 +215,15 @@ impl World {
                 {
                     self.step(&mut process)?;
                     let may_stop = process.stopping_ms.is_some_and(|since| {
-                        let left = self
-                            .center
-                            .apply(Command::RequestShutdown(session(process.member)));
-                        left == Reply::Shutdown {
+                        let left =
+                            (!self.outages.is_active || self.reaches_center(node)).then(|| {
+                                self.center
+                                    .apply(Command::RequestShutdown(session(process.member)))
+                            });
+                        left == Some(Reply::Shutdown {
                             leaders: 0,
                             in_sync: 0,
-                        } && !process.core.is_awaited()
+                        }) && !process.core.is_awaited()
                             || u128::from(now - since)
                                 >= crate::runtime::options::SHUTDOWN_TIMEOUT.as_millis()
                     });
@@ -225,8 +233,9 @@ impl World {
                     self.machine(node).process = (!may_stop).then_some(process);
                 }
             }
-            if now.is_multiple_of(PASS_MS) {
-                self.center.pass();
+            if now.is_multiple_of(PASS_MS) && is_center_up {
+                let probed = self.center.pass();
+                self.answer_probes(probed);
             }
             self.step_producers()?;
             self.check_electable()?;
@@ -238,12 +247,23 @@ impl World {
         Ok(())
     }
 
-    fn is_cut(&self, from: u32, to: u32) -> bool {
+    pub(super) fn is_cut(&self, from: u32, to: u32) -> bool {
         self.cuts.get(&(from, to)) > Some(&self.now())
+            || self.outages.center_returns_ms.is_some() && [from, to].contains(&CENTER)
+    }
+
+    /// Whether a broker's request to the center would get a response.
+    fn reaches_center(&self, node: u32) -> bool {
+        !self.is_cut(node, CENTER) && !self.is_cut(CENTER, node)
     }
 
     fn start(&mut self, node: u32) -> Option<Process> {
-        let member = self.center.register(node, !self.machines[&node].is_wiped)?;
+        if self.outages.is_active && !self.reaches_center(node) {
+            return None;
+        }
+        let member =
+            self.center
+                .register(node, !self.machines[&node].is_wiped, self.outages.labels())?;
         self.machine(node).is_wiped = false;
         let disk = self.machine(node).disk.clone();
         // A basic log stands for a builder's own driver too.
@@ -254,6 +274,9 @@ impl World {
         }
         if has_runtime {
             core.adapt_lag();
+        }
+        if self.outages.is_active {
+            core.serve_without_center();
         }
         for follower in 1..=BROKERS {
             core.set_bulk_lane(
@@ -269,6 +292,8 @@ impl World {
             started_ms: self.now(),
             reference: Reference::default(),
             lease_end_ms: 0,
+            is_lease_withdrawn: true,
+            answers: Default::default(),
             sent_revision: 0,
             layout: Box::default(),
             sync: None,
@@ -293,6 +318,7 @@ impl World {
         let now = self.now();
         let node = process.member.node;
         // Clients come first, so that a process that resumes serves one before it learns what it has missed.
+        self.check_lease(process);
         self.serve_clients(process)?;
         self.serve_batches(process)?;
         process.core.context.lag_ms = self.pressure.lag_ms.unwrap_or(LAG_MS);
@@ -304,16 +330,20 @@ impl World {
                 .core
                 .set_clocks(self.wall_ms(node), process.reference.times());
         }
-        if !self.is_cut(node, CENTER) {
-            self.talk_to_center(process);
-        }
+        self.talk_to_center(process);
+        self.check_lease(process);
         while let Some(arrived) = process
             .inbox
             .first_entry()
             .filter(|first| first.key().0 <= now)
         {
             match arrived.remove() {
-                Input::Message(from, message) => process.core.receive(from, message),
+                Input::Message(from, mut message) => {
+                    if let Some(reply) = super::outages::confirm_late(process, from, &mut message) {
+                        self.send(process.member, Link::ToLeader(from.node), reply, 0);
+                    }
+                    process.core.receive(from, message)
+                }
                 Input::Verdict(report, verdict) => process.core.resolve(&report, verdict),
                 Input::Layout(layout) if layout.revision > process.layout.revision => {
                     super::layouts::apply_difference(&mut process.core, &process.layout, &layout);
@@ -351,6 +381,7 @@ impl World {
             self.digest.add(now, node, &event);
             match event {
                 Event::Report(report) => self.send_report(process, report),
+                Event::Confirmed(ticket, result) => self.release_answer(process, ticket, result)?,
                 Event::BatchAppended(ticket, appended) => {
                     self.end_batch(process, ticket, Ok(appended))?
                 }
@@ -369,6 +400,7 @@ impl World {
                     match result {
                         Ok(offset) => {
                             self.history.note(shard, offset, values)?;
+                            self.outages.acknowledged += 1;
                             let slowest_ms = self.history.slowest_ms.entry(shard).or_default();
                             *slowest_ms = (now - began_ms).max(*slowest_ms);
                         }
@@ -376,7 +408,10 @@ impl World {
                             let text = format!("{began_ms}..{now}: {node} shard {shard}: {cause}");
                             self.history.unknown.push(text);
                         }
-                        Err(_) => self.history.refuse(shard, &values)?,
+                        Err(_) => {
+                            self.outages.refused += 1;
+                            self.history.refuse(shard, &values)?
+                        }
                     }
                 }
                 Event::Notice(id, text) | Event::Warning(id, text)
@@ -441,7 +476,7 @@ impl World {
     }
 
     fn send_report(&mut self, process: &mut Process, report: Report) {
-        let is_cut = self.is_cut(process.member.node, CENTER);
+        let is_cut = !self.reaches_center(process.member.node);
         let (wait_ms, verdict) = if is_cut || self.random.chance(3 * self.noise) {
             let due_ms = self.now() + self.random.exponential(3_000);
             self.late_reports.extend(
@@ -462,7 +497,11 @@ impl World {
         let now = self.now();
         let node = process.member.node;
         let own_ms = self.wall_ms(node);
-        if process.sent_revision < self.center.state().revision()
+        // Only runs with outages tell the two directions apart.
+        let is_heard = !self.is_cut(node, CENTER);
+        let hears = !self.is_cut(CENTER, node) && (is_heard || self.outages.is_active);
+        if hears
+            && process.sent_revision < self.center.state().revision()
             && !self.random.chance(self.pressure.late_layouts)
         {
             process.sent_revision = self.center.state().revision();
@@ -471,16 +510,20 @@ impl World {
                 Input::Layout(self.center.layout(node).into()),
             );
         }
-        if now.is_multiple_of(PASS_MS) {
-            process.lease_end_ms = now
-                + self
-                    .center
-                    .heartbeat(process.member, process.core.applied_revision());
-            process
-                .reference
-                .compare(own_ms..=own_ms, Some(self.wall_ms(CENTER)));
+        // Like the real client, a broker that gets no response stops sending heartbeats when its lease has expired.
+        if now.is_multiple_of(PASS_MS) && is_heard && (hears || now < process.lease_end_ms) {
+            let lease_ms = self
+                .center
+                .heartbeat(process.member, process.core.applied_revision());
+            if hears {
+                process.lease_end_ms = now + lease_ms;
+                process.is_lease_withdrawn = lease_ms == 0;
+                process
+                    .reference
+                    .compare(own_ms..=own_ms, Some(self.wall_ms(CENTER)));
+            }
         }
-        if !now.is_multiple_of(STATUS_MS) {
+        if !now.is_multiple_of(STATUS_MS) || !self.reaches_center(node) {
             return;
         }
         process.core.expire(if mistake!(TrustsOwnClock) {
@@ -523,7 +566,10 @@ impl World {
                     began_ms,
                 },
             )),
-            Err(_) => self.history.refuse(shard, &values)?,
+            Err(error) => {
+                self.outages.refused += u64::from(!matches!(error, Error::NotLeader(_)));
+                self.history.refuse(shard, &values)?
+            }
         }
         Ok(())
     }
@@ -544,6 +590,9 @@ impl World {
                 .collect();
             self.give_keys(number, &values);
             self.append(process, number, values)?;
+        }
+        if self.outages.is_active && !has_lease {
+            return self.read_without_lease(process, id);
         }
         let committed = process.core.committed(id, has_lease);
         self.digest.add(self.now(), process.member.node, &committed);

@@ -90,6 +90,8 @@ pub enum NodeCommand {
     )]
     Config(settings::Config),
     /// Remove a broker permanently
+    ///
+    /// Brokers that serve without the center go on until a replica hears of the removal, or until their time limit.
     #[command(
         after_help = "Example:\n  placement-ctl broker drain 3; placement-ctl broker remove 3"
     )]

@@ -2,11 +2,12 @@
 
 use super::Outages;
 use crate::service::names::shard_name;
+use input::labels::SERVES_WITHOUT_CENTER;
 use rest::health::{Problem, Severity};
 use scheduler::controller::FAILSAFE_LABEL;
 use scheduler::controller::health::{Readiness, ShardState, Unready};
 use scheduler::counted;
-use scheduler::entity::{ClusterId, GroupId, Node, NodeId, NodeKey, ShardId};
+use scheduler::entity::{ClusterId, GroupId, Liveness, Node, NodeId, NodeKey, ShardId};
 use scheduler::{Intent, IntentKind, IntentState, ShardCounts, State};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +18,9 @@ const FINDINGS_MAX: usize = 3;
 const MORE_SLOTS: &str =
     "start more workers, or raise a cap (--max-replicas, `placement-ctl broker caps`)";
 const REPAIR_FOLLOWERS: &str = "repair the followers that are failing: `placement-ctl shard list --only failing` shows the cause";
+
+const CHECK_NETWORK: &str = "check the network between the center and the brokers, which may be serving without it; \
+                             then start those that are down";
 
 pub(super) fn find(
     counts: &ShardCounts,
@@ -42,10 +46,16 @@ pub(super) fn find(
     let may_lead_unseen = state.nodes(cluster).any(|broker| {
         broker.labels.others.contains_key(FAILSAFE_LABEL) && outages.failed.contains(&broker.id)
     });
+    let may_serve_on = state.nodes(cluster).any(|broker| {
+        broker.has_label(SERVES_WITHOUT_CENTER)
+            && broker.liveness == Liveness::Serving
+            && outages.failed.contains(&broker.id)
+    });
     let has_failing_follower = outages.not_serving.is_empty()
         && (readiness.unready.iter())
             .any(|report| !report.leads && report.state == ShardState::Failing);
     let start_failed = match outages.failed[..] {
+        _ if may_serve_on => CHECK_NETWORK.to_owned(),
         [only] => format!("start broker {only}; if it will not return, drain and remove it"),
         _ => "start these brokers; drain and remove those that will not return".to_owned(),
     };
@@ -54,7 +64,7 @@ pub(super) fn find(
             (Critical, "unavailable"),
             shards(
                 counts.unavailable.saturating_sub(unready + waiting),
-                if may_lead_unseen {
+                if may_lead_unseen || may_serve_on {
                     "have no live leader that the center hears from"
                 } else {
                     "have no live leader"
@@ -66,6 +76,8 @@ pub(super) fn find(
                 "check the network to the brokers, since a leader in failsafe mode may still serve without the \
                  center; then start those that are down. Its successor waits for all replicas but one: give up those \
                  that will not return with `placement-ctl broker remove ID --force`"
+            } else if may_serve_on {
+                CHECK_NETWORK
             } else {
                 scheduler::entity::LEADERLESS_REMEDY
             },

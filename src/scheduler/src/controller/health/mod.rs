@@ -131,6 +131,12 @@ impl Health {
         };
         reported.received = now;
         reported.revision = reported.revision.max(report.revision);
+        let newest = reports::Unseen {
+            revision: state.revision(),
+            since: now,
+        };
+        let mut unseen = reported.unseen.into_iter().chain([newest]);
+        reported.unseen = unseen.find(|unseen| reported.revision < unseen.revision);
         if reported
             .shards
             .values()

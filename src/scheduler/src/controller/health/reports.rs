@@ -75,9 +75,24 @@ pub struct Reported {
     pub rebuilding: Vec<ShardId>,
     /// The shards whose detail is [`Detail::Lost`].
     pub lost: Vec<ShardId>,
+    /// A revision of the center that the broker has yet to see, if there is one.
+    pub(super) unseen: Option<Unseen>,
+}
+
+/// A revision that a broker did not have when it reported at `since`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Unseen {
+    pub(super) revision: u64,
+    pub(super) since: Millis,
 }
 
 impl Reported {
+    /// For how long the broker's reports have shown that it lacks one and the same revision.
+    pub(super) fn behind_ms(&self) -> Millis {
+        self.unseen
+            .map_or(0, |unseen| self.received.saturating_sub(unseen.since))
+    }
+
     /// Whether the broker had a layout when it reported. Before that, it has nothing to say about any shard.
     pub fn is_informed(&self) -> bool {
         self.revision >= self.epoch
@@ -114,6 +129,11 @@ impl Reports {
             lost: select(&|status| matches!(Detail::parse(&status.detail), Detail::Lost(_))),
             failing: failing.map(|(id, _)| *id).collect(),
             shards,
+            unseen: self
+                .brokers
+                .get(&node)
+                .filter(|known| known.epoch == epoch)
+                .and_then(|known| known.unseen),
             ..Reported::default()
         };
         let previous = self.brokers.insert(node, reported);

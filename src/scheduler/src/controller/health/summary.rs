@@ -89,6 +89,8 @@ pub(super) enum UnreadyCause<'a> {
     Reported(&'a str),
     /// The shard's leader has stopped reporting, so its last status no longer counts.
     NoReport { age_ms: Millis },
+    /// The shard's leader gets no layouts, so it may wait for a follower that has left the ISR.
+    StaleLayout { age_ms: Millis },
     /// The shard's new leader may not start before this deposed leader has stepped down.
     AwaitsHandover(NodeId),
     /// The shard is starting, and has not worked since it failed on a broker.
@@ -104,6 +106,9 @@ impl fmt::Display for UnreadyCause<'_> {
             UnreadyCause::Reported(detail) => formatter.write_str(detail),
             UnreadyCause::NoReport { age_ms } => {
                 write!(formatter, "no report for {} s", age_ms / 1_000)
+            }
+            UnreadyCause::StaleLayout { age_ms } => {
+                write!(formatter, "its layout is {} s behind", age_ms / 1_000)
             }
             UnreadyCause::AwaitsHandover(deposed) => {
                 write!(formatter, "waits for broker {deposed} to stop")
@@ -137,8 +142,8 @@ impl Unready {
 
     /// Describes the replica on `node`; `None` if the replica is not reported, or works without a warning.
     fn of(evidence: Evidence<'_>, id: ShardId, shard: &Shard, node: NodeId) -> Option<Unready> {
-        let received = evidence.reports.brokers.get(&evidence.key(node))?.received;
-        let age_ms = evidence.now.saturating_sub(received);
+        let report = evidence.reports.brokers.get(&evidence.key(node))?;
+        let age_ms = evidence.now.saturating_sub(report.received);
         let reported = evidence.reported(id, node)?;
         let is_leader = shard.is_led_by(node);
         let (state, cause) = match &shard.handover {
@@ -147,6 +152,19 @@ impl Unready {
             }
             Some(handover) if is_leader => {
                 (reported, UnreadyCause::AwaitsHandover(handover.from.node))
+            }
+            // Only the library is known to report each revision that it sees.
+            _ if is_leader
+                && reported == ShardState::Ready
+                && report.behind_ms() > EVIDENCE_VALID_MS
+                && evidence.broker(node).is_some_and(Node::uses_library) =>
+            {
+                (
+                    ShardState::Starting,
+                    UnreadyCause::StaleLayout {
+                        age_ms: report.behind_ms(),
+                    },
+                )
             }
             _ => (reported, UnreadyCause::Reported(evidence.detail(id, node))),
         };

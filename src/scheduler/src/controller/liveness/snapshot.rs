@@ -2,6 +2,7 @@
 
 use crate::entity::{ConfigScope, Liveness, Millis, Node, NodeEpoch, NodeKey, NodeState};
 use crate::{Session, State};
+use input::labels::SERVES_WITHOUT_CENTER;
 
 /// The replicated data about one broker that heartbeat handling needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,6 +14,9 @@ pub(super) struct BrokerInfo {
     pub(super) leaders: u32,
     pub(super) config_version: u64,
     pub(super) is_evicted: bool,
+    pub(super) is_hidden: bool,
+    /// Whether the broker may be serving although its lease has expired.
+    pub(super) serves_without_center: bool,
 }
 
 /// The [`BrokerInfo`] of every broker at one revision. A snapshot is taken before the sessions are locked, so that
@@ -57,6 +61,10 @@ impl BrokerInfo {
             leaders: state.node_load(key).leaders,
             config_version: config_version(state, key),
             is_evicted: node.is_evicted(),
+            is_hidden: node.run.hidden,
+            serves_without_center: node.liveness == Liveness::Serving
+                && !node.stopping
+                && node.has_label(SERVES_WITHOUT_CENTER),
         }
     }
 

@@ -134,7 +134,7 @@ fn broker_is_fenced_after_lease_plus_drift() {
     rig.record_heartbeat(3, 9, 3_000);
     assert_eq!(rig.check(3_100).probes, [rig.session(1)]);
     let unresponsive = rig.session(1);
-    rig.sessions.probed(unresponsive, false);
+    rig.sessions.probed(unresponsive, ProbeOutcome::Refused);
     assert_eq!(rig.expired(4_199), [0; 0]);
     assert_eq!(rig.expired(4_200), [1]);
     assert_eq!(rig.expired(4_201), [1], "reported until it is fenced");
@@ -147,7 +147,7 @@ fn expired_broker_gets_no_lease_until_fenced_and_serving_again() {
     rig.record_heartbeat(3, 9, 3_000);
     let unresponsive = rig.session(1);
     rig.check(2_000);
-    rig.sessions.probed(unresponsive, false);
+    rig.sessions.probed(unresponsive, ProbeOutcome::Refused);
     assert_eq!(rig.expired(3_200), [1]);
     let late = rig.record_heartbeat(1, 9, 3_201).expect("known");
     assert_eq!((late.lease_ms, late.state), (0, NodeState::Fenced));
@@ -177,7 +177,7 @@ fn reachable_broker_gets_one_grace_period() {
     rig.record_heartbeat(2, 9, 3_000);
     let probes = rig.check(1_500).probes;
     assert_eq!(probes, [rig.session(1)]);
-    rig.sessions.probed(probes[0], true);
+    rig.sessions.probed(probes[0], ProbeOutcome::Accepted);
     assert_eq!(rig.expired(4_199), [0; 0]);
     assert_eq!(rig.expired(4_200), [1]);
 }
@@ -468,4 +468,63 @@ fn tracking_a_known_broker_does_not_renew_its_lease() {
     // The controller updates a known broker when a heartbeat has a stale epoch.
     rig.sessions.update_broker(&rig.state, key(1), 4_000);
     assert_eq!(rig.expired(4_200), [1]);
+}
+
+/// Three brokers that serve without the center, of which none is heard from the time 0 on. Their probes end with
+/// `outcome`. Returns the rig at the time 20,000.
+fn unheard_brokers(outcome: impl Fn(u32, u64) -> ProbeOutcome) -> Rig {
+    let mut rig = Rig::new(3);
+    for node in 1..=3 {
+        let label = (
+            input::labels::SERVES_WITHOUT_CENTER.to_owned(),
+            "true".to_owned(),
+        );
+        let labels = Labels {
+            others: [label].into(),
+            ..Labels::default()
+        };
+        let edit = crate::BrokerEdit {
+            labels: Some(labels),
+            ..Default::default()
+        };
+        let command = crate::PartialUpdate::Broker(key(node), edit).command(&rig.state);
+        rig.update(command.expect("a broker"), 0);
+    }
+    for now in (0..=20_000).step_by(100) {
+        for probed in rig.check(now).probes {
+            rig.sessions
+                .probed(probed, outcome(probed.node.node.0, now));
+        }
+    }
+    rig
+}
+
+#[test]
+fn center_that_hears_no_broker_fences_only_those_that_stay_away() {
+    let mut rig = unheard_brokers(|_, _| ProbeOutcome::Unanswered);
+    assert_eq!(rig.expired(20_000), [0; 0]);
+    assert_eq!(rig.sessions.expired_leases(ClusterId(1), 20_000).len(), 3);
+    for now in (20_000..26_000).step_by(1_000) {
+        assert_eq!(
+            rig.record_heartbeat(1, 9, now).expect("known").lease_ms,
+            3_000
+        );
+        assert_eq!(rig.expired(now), [0; 0]);
+    }
+    assert_eq!(
+        rig.record_heartbeat(2, 9, 25_900).expect("known").lease_ms,
+        3_000
+    );
+    assert_eq!(rig.expired(26_000), [3]);
+}
+
+#[test]
+fn unheard_broker_is_fenced_once_its_process_has_ended() {
+    let mut rig = unheard_brokers(|node, now| match (node, now) {
+        (2, 10_000..) => ProbeOutcome::Refused,
+        _ => ProbeOutcome::Accepted,
+    });
+    assert_eq!(rig.expired(20_000), [2]);
+    rig.sessions.restarted(key(3));
+    assert_eq!(rig.expired(20_000), [2, 3]);
 }

@@ -4,6 +4,7 @@ use super::Checked;
 use super::checks::Observer;
 use super::events::Event;
 use super::logs::Replication;
+use crate::controller::liveness::ProbeOutcome;
 use crate::controller::liveness::{Heartbeat, Load};
 use crate::controller::{Core, Settings};
 use crate::entity::*;
@@ -335,8 +336,14 @@ impl World {
             for (session, _) in pass.probes {
                 let host = &self.hosts[&session.node.node];
                 let listens = host.runs() || host.process == Process::Paused;
-                self.core
-                    .probed(session, listens && host.fault != Some(Fault::Firewalled));
+                self.core.probed(
+                    session,
+                    match host.fault {
+                        Some(Fault::Firewalled) => ProbeOutcome::Unanswered,
+                        _ if listens => ProbeOutcome::Accepted,
+                        _ => ProbeOutcome::Refused,
+                    },
+                );
             }
             if self.is_lossy && !pass.commands.is_empty() && self.random.below(4) == 0 {
                 let rest = pass

@@ -3,7 +3,7 @@
 
 use super::Entry;
 use scheduler::entity::*;
-use scheduler::{COPY_RATE, MOVES_PAUSED, UNLIMITED};
+use scheduler::{COPY_RATE, LAST_OUTAGE, MOVES_PAUSED, UNLIMITED};
 use scheduler::{Command, GroupChange, NewPlan, NodeLoad, Origin, Outcome, Reply, State, counted};
 
 /// Most settings that one entry names.
@@ -113,6 +113,18 @@ impl Draft {
             SetLimits { cluster, .. } => {
                 let text = "the move limits were changed".to_owned();
                 Some(draft(*cluster, "limits", text))
+            }
+            SetConfig(change)
+                if let (Some(node), [(name, Some(value))]) =
+                    (change.scope.node, &change.values[..])
+                    && name == LAST_OUTAGE
+                    && let Ok(time_ms) = value.parse::<u64>() =>
+            {
+                let text = format!(
+                    "broker {node} has served without the center for {} s",
+                    time_ms.div_ceil(1_000)
+                );
+                Some(draft(change.scope.cluster, "served_without_center", text))
             }
             SetConfig(change) => {
                 let scope = change.scope.node.map(|node| format!("broker {node}"));

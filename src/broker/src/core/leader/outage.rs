@@ -1,0 +1,291 @@
+//! A leader without a lease, on a broker that [serves without the center](crate::Options::serve_without_center).
+//!
+//! The first successor to act is one of the shard's *candidates*: a replica, or a learner that this leader has reported
+//! as caught up. Only a leader adds candidates, and each stops following before it leads. The ISR is not enough, since
+//! an unclean election may choose any replica. Two rules then need no clock:
+//!
+//! * A record that was written without a lease is committed only once all candidates have synced it.
+//! * An answer about the end of the log is held back until all candidates have confirmed a *round* that began after the
+//!   answer was taken. No successor had started then.
+//!
+//! A candidate stores no promise, because a new process has a new broker epoch, and starts from the center's state.
+
+use std::collections::VecDeque;
+
+use placement_client::cluster::IsrMember;
+
+use super::progress::{Control, Progress};
+use super::{Leader, Leading};
+use crate::Error;
+use crate::cause::Unavailable;
+use crate::core::context::Context;
+use crate::core::event::Event;
+use crate::core::message::{Departure, Kind};
+use crate::core::mistake::mistake;
+use crate::core::node::lease::Lease;
+use crate::core::node::outbox::Queue;
+
+/// A round fails after this time, and a candidate that owes a response for as long counts as down.
+const ROUND_MS: u64 = 2_000;
+
+/// What a leader keeps for the time without a lease.
+#[derive(Default)]
+pub(super) struct Outage {
+    /// The records below this offset were written under a lease, or the lease has held since.
+    leased_end: u64,
+    /// The number of the latest round, which every update carries.
+    pub(super) round: u64,
+    /// The answers that wait for their round, oldest first.
+    answers: VecDeque<HeldAnswer>,
+    /// The newest leader epoch that a peer has named, if that is later than this leader's.
+    successor: Option<Successor>,
+    /// Whether the last scan has found that no round could succeed.
+    is_stalled: bool,
+}
+
+struct HeldAnswer {
+    ticket: u64,
+    round: u64,
+    began_ms: u64,
+    /// The answer to an append. Any other answer stays with the driver.
+    refusal: Option<Error>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Successor {
+    leader_epoch: u64,
+    /// The leader of that epoch; 0 if it has none.
+    node: u32,
+}
+
+impl HeldAnswer {
+    fn release(self, result: Result<(), Error>) -> Event {
+        match self.refusal {
+            Some(refusal) => Event::Appended(self.ticket, result.and(Err(refusal))),
+            None => Event::Confirmed(self.ticket, result),
+        }
+    }
+}
+
+impl Leader {
+    /// The broker that leads in this leader's place, as far as a peer has said so.
+    pub(crate) fn successor(&self) -> Option<u32> {
+        Some(self.outage.successor?.node)
+    }
+
+    /// Fails all held answers.
+    pub(crate) fn abandon_rounds(&mut self, error: &Error, context: &mut Context) {
+        let answers = self.outage.answers.drain(..);
+        context
+            .events
+            .extend(answers.map(|answer| answer.release(Err(error.clone()))));
+    }
+}
+
+impl Leading<'_> {
+    /// The followers that the center may elect.
+    fn candidates(&self) -> impl Iterator<Item = &Progress> {
+        self.leader.followers.iter().filter(|progress| {
+            self.assignment.shard.replicas.contains(&progress.node())
+                || progress.is_reported && !mistake!(ForgetsReportedLearner)
+        })
+    }
+
+    /// The candidates whose confirmation a round needs.
+    fn witnesses(&self) -> impl Iterator<Item = &Progress> {
+        self.candidates().filter(|progress| {
+            !mistake!(ConfirmsWithIsrAlone) || self.assignment.is_in_isr(progress.node())
+        })
+    }
+
+    /// Checks that a leader without a lease takes requests. It then returns committed records at any time.
+    pub(super) fn check_serves_on(&self) -> Result<(), Error> {
+        if self.context.leases.own != Lease::Outage {
+            return Err(Unavailable::LeaseExpired.error());
+        }
+        if self.leader.outage.successor.is_some() {
+            return Err(Error::NotLeader(None));
+        }
+        let mut candidates = self.candidates();
+        match candidates.find(|progress| progress.declines_rounds()) {
+            Some(declining) => Err(Unavailable::Declined {
+                node: declining.node(),
+            }
+            .error()),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that a round could succeed now.
+    pub(crate) fn check_confirmable(&self) -> Result<(), Error> {
+        self.check_serves_on()?;
+        let mut witnesses = self.witnesses();
+        match witnesses.find(|progress| !progress.is_responsive(ROUND_MS, self.context)) {
+            Some(down) => Err(Unavailable::Unconfirmed { node: down.node() }.error()),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that all candidates would store a new record. This only spares clients unknown outcomes: no commit
+    /// depends on it.
+    pub(super) fn check_candidates_keep_up(&self) -> Result<(), Error> {
+        self.check_confirmable()?;
+        let behind = self.candidates().find(|progress| {
+            self.stored_end(progress) < Some(self.log.committed())
+                || progress.is_lagging(self.context)
+        });
+        match behind {
+            Some(behind) => Err(Unavailable::ReplicaBehind {
+                node: behind.node(),
+            }
+            .error()),
+            None => Ok(()),
+        }
+    }
+
+    /// How far the log with which a candidate would lead is known to match. A failing one may be exchanging its log.
+    fn stored_end(&self, progress: &Progress) -> Option<u64> {
+        let is_current = progress.is_registered(self.context) && !progress.is_failing();
+        progress.matched.filter(|_| is_current)
+    }
+
+    /// The end of the records that the leader and all candidates have synced.
+    pub(super) fn end_on_all_candidates(&self) -> u64 {
+        let ends = self.candidates().map(|progress| self.stored_end(progress));
+        ends.fold(self.log.synced_end(), Ord::min).unwrap_or(0)
+    }
+
+    /// Whether the replicas stand in for an ISR that is too small, and that cannot grow without the center.
+    pub(super) fn counts_all_replicas(&self) -> bool {
+        self.context.leases.own == Lease::Outage
+            && self.assignment.shard.replicas.len() >= self.assignment.min_isr
+    }
+
+    /// The highest offset up to which the ISR may commit.
+    pub(super) fn commit_limit(&self) -> u64 {
+        if !self.context.leases.needs_all_replicas() || mistake!(CommitsWithIsrAlone) {
+            return u64::MAX;
+        }
+        self.end_on_all_candidates()
+            .max(self.leader.outage.leased_end)
+    }
+
+    /// Lets the ISR commit all records so far, if the lease holds.
+    pub(super) fn extend_leased_end(&mut self) {
+        if !self.context.leases.needs_all_replicas() {
+            self.leader.outage.leased_end = self.log.end();
+        }
+    }
+
+    /// Holds back the answer with this ticket, which was just taken, until a new round has succeeded. Answers share a
+    /// round until its updates are built. `refusal` is the answer itself, if it is that to an append.
+    pub(crate) fn hold_answer(&mut self, ticket: u64, refusal: Option<Error>) -> Result<(), Error> {
+        self.check_confirmable()?;
+        self.leader.outage.round += 1;
+        self.leader.outage.answers.push_back(HeldAnswer {
+            ticket,
+            round: self.leader.outage.round,
+            began_ms: self.context.now_ms,
+            refusal,
+        });
+        self.request_confirmations();
+        self.release_answers();
+        Ok(())
+    }
+
+    /// Queues an update for each candidate that has yet to confirm the latest round.
+    fn request_confirmations(&mut self) {
+        let round = self.leader.outage.round;
+        for progress in &mut self.leader.followers {
+            let is_candidate =
+                self.assignment.shard.replicas.contains(&progress.node()) || progress.is_reported;
+            if !is_candidate || progress.position.confirmed_round >= Some(round) {
+                continue;
+            }
+            let kind = match progress.matched {
+                Some(_) => Kind::Records,
+                None => Kind::RequestPosition,
+            };
+            progress.control.get_or_insert(Control::of(kind));
+            progress.set_goal(self.log.end(), self.context);
+            self.context
+                .outboxes
+                .queue(progress.link(), self.log.id(), Queue::Main);
+        }
+    }
+
+    /// The candidate with the oldest confirmation, and the round that it has confirmed.
+    fn slowest_witness(&self) -> Option<(u64, u32)> {
+        let rounds = self.witnesses().map(|progress| {
+            let round = progress.position.confirmed_round;
+            let round = round.filter(|_| progress.is_registered(self.context));
+            (round.unwrap_or(0), progress.node())
+        });
+        rounds.min()
+    }
+
+    /// Releases the answers whose round all candidates have confirmed.
+    pub(super) fn release_answers(&mut self) {
+        if self.leader.outage.answers.is_empty() {
+            return;
+        }
+        let confirmed = match self.slowest_witness() {
+            Some((round, _)) if round == 0 || !mistake!(ReusesEarlierRound) => round,
+            _ => u64::MAX,
+        };
+        let answers = &mut self.leader.outage.answers;
+        while let Some(answer) = answers.pop_front_if(|answer| answer.round <= confirmed) {
+            self.context.events.push(answer.release(Ok(())));
+        }
+    }
+
+    /// Takes the news that the registration `from` no longer follows this leader.
+    pub(crate) fn receive_departure(&mut self, from: IsrMember, departure: &Departure) {
+        self.record_epoch(departure.leader_epoch, departure.leader);
+        if departure.leader_epoch >= self.assignment.shard.leader_epoch
+            && let Some(progress) = self.leader.follower_mut(from.node)
+            && progress.member == from
+            && progress.position.sequence < departure.sequence
+        {
+            progress.position.sequence = departure.sequence;
+            progress.position.confirmed_round = None;
+        }
+    }
+
+    /// Records that a peer is in `leader_epoch`, which broker `node` leads. A later epoch ends all service without a
+    /// lease.
+    pub(super) fn record_epoch(&mut self, leader_epoch: u64, node: u32) {
+        if leader_epoch <= self.assignment.shard.leader_epoch {
+            return;
+        }
+        let known = &mut self.leader.outage.successor;
+        *known = Some(Successor { leader_epoch, node }).max(*known);
+        self.leader
+            .abandon_rounds(&Error::NotLeader(None), self.context);
+    }
+
+    /// Repeats the requests of the open rounds, fails those that are overdue, and wakes the readers of a shard that
+    /// can no longer confirm its end.
+    pub(super) fn tick_outage(&mut self) {
+        self.extend_leased_end();
+        let is_stalled =
+            self.context.leases.own == Lease::Outage && self.check_confirmable().is_err();
+        if !std::mem::replace(&mut self.leader.outage.is_stalled, is_stalled) && is_stalled {
+            self.context.events.push(Event::Advanced(self.log.id()));
+        }
+        self.release_answers();
+        if self.leader.outage.answers.is_empty() {
+            return;
+        }
+        let (now_ms, node) = (
+            self.context.now_ms,
+            self.slowest_witness().map_or(0, |(_, node)| node),
+        );
+        let answers = &mut self.leader.outage.answers;
+        while let Some(late) = answers.pop_front_if(|answer| now_ms >= answer.began_ms + ROUND_MS) {
+            let error = Unavailable::Unconfirmed { node }.error();
+            self.context.events.push(late.release(Err(error)));
+        }
+        self.request_confirmations();
+    }
+}

@@ -1,0 +1,109 @@
+//! The driver's calls for a broker that [serves without the center](super::leader): the state of its lease, and the
+//! answers that its replicas have to confirm.
+
+use std::ops::Range;
+
+use super::Core;
+use super::event::Batch;
+use super::key::key;
+use super::mistake::mistake;
+use super::node::lease::Lease;
+use super::requests::leading;
+use crate::{Error, ShardId};
+
+/// The result of a request that reads.
+pub(crate) struct Answer<T> {
+    pub(crate) result: Result<T, Error>,
+    /// If set, the result counts only after the [event](super::Event::Confirmed) with this ticket.
+    pub(crate) ticket: Option<u64>,
+}
+
+/// What a request has read.
+pub(crate) trait Observation {
+    /// Whether it says where the log ends, which a successor could have changed.
+    fn shows_end(&self) -> bool {
+        true
+    }
+}
+
+impl Observation for u64 {}
+
+impl Observation for Range<u64> {}
+
+impl Observation for Batch {
+    fn shows_end(&self) -> bool {
+        self.records.is_empty() && !self.is_last && !mistake!(ReadsEndWithoutRound)
+    }
+}
+
+impl Core {
+    /// Lets leaders serve during a [`Lease::Outage`].
+    pub(crate) fn serve_without_center(&mut self) {
+        self.context.leases.serves_without_center = true;
+    }
+
+    /// Sets the state of the lease. Call it at each tick, and right before each request.
+    pub(crate) fn set_lease(&mut self, lease: Lease) {
+        let context = &mut self.context;
+        let confirmed = context.leases.confirms();
+        context.leases.own = lease;
+        if context.leases.confirms() == confirmed {
+            return;
+        }
+        // The leader of an idle shard would otherwise go by an old position.
+        for replica in self.replicas.values_mut() {
+            if let Some(mut following) = replica.following(context) {
+                following.send_position();
+            }
+        }
+    }
+
+    /// Runs a `request` that reads the shard `id`, and passes it whether the lease holds. Without a lease, a result
+    /// that depends on the end of the log begins a round.
+    pub(crate) fn answer<T: Observation>(
+        &mut self,
+        id: ShardId,
+        request: impl FnOnce(&mut Core, bool) -> Result<T, Error>,
+    ) -> Answer<T> {
+        let lease = self.context.leases.own;
+        let result = request(self, lease == Lease::Held);
+        let shows_end = match &result {
+            Ok(observation) => observation.shows_end(),
+            Err(error) => matches!(error, Error::OutOfRange(_)),
+        };
+        let leading = leading(&mut self.replicas, &mut self.context, id);
+        let Some(mut leading) = leading.filter(|_| lease == Lease::Outage && shows_end) else {
+            return Answer {
+                result,
+                ticket: None,
+            };
+        };
+        let ticket = leading.context.next_sequence();
+        let held = leading.hold_answer(ticket, None);
+        Answer {
+            ticket: held.is_ok().then_some(ticket),
+            result: held.and(result),
+        }
+    }
+
+    /// Whether a read at `offset` would return neither records nor an error, and more records may follow.
+    pub(crate) fn is_at_end(&mut self, id: ShardId, offset: u64) -> bool {
+        let has_lease = self.context.leases.own == Lease::Held;
+        self.committed(id, has_lease)
+            .is_ok_and(|committed| committed.end == offset)
+            && !self.is_sealed(id)
+            && (has_lease
+                || leading(&mut self.replicas, &mut self.context, id)
+                    .is_some_and(|leading| leading.check_confirmable().is_ok()))
+    }
+
+    /// The broker that has replaced this one as the leader of a shard, if only a peer has said so.
+    pub(crate) fn successor(&self, id: ShardId) -> Option<u32> {
+        self.replicas.get(&key(id))?.leader()?.successor()
+    }
+
+    /// Whether this broker alone has lost the center: its peers have their leases, or it has lost its followers too.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.context.leases.is_cut_off(self.context.now_ms) || self.context.contacts.is_isolated()
+    }
+}
