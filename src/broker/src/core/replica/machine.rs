@@ -5,6 +5,7 @@ use crate::Record;
 use crate::cause::MachineFault;
 use crate::core::context::Context;
 use crate::core::event::Event;
+use crate::core::mistake::mistake;
 use crate::core::node::reads::{Fetched, Read, Reader};
 use crate::core::shard::machine::Standing;
 use crate::state_machine::Cursor;
@@ -37,6 +38,17 @@ impl Replica {
 
     pub(crate) fn has_machine(&self) -> bool {
         self.machine.is_attached()
+    }
+
+    /// Compares the state machine with the records that have arrived outside the ISR, before the replica joins it. An
+    /// applier that waits for a thread has not done so, and may have last seen a much shorter log.
+    pub(super) fn track_machine_out_of_sync(&mut self, context: &Context) {
+        if let Some(machine) = self.machine.get_mut()
+            && !self.assignment.is_in_isr(context.me.node)
+            && !mistake!(TrustsWaitingApplier)
+        {
+            machine.track(self.log.committed(), Standing::OutOfSync, context.now_ms);
+        }
     }
 
     /// Marks the state machine as failing. Only the first of a series of failures causes a warning.

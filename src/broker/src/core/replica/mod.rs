@@ -144,6 +144,7 @@ impl Replica {
         if let Some(former) = self.followed().filter(|former| *former != shard.leader) {
             self.queue_departure(former, context);
         }
+        self.track_machine_out_of_sync(context);
         let old = &self.assignment.shard;
         let is_new_epoch = !self.is_assigned() || shard.leader_epoch != old.leader_epoch;
         context.has_lost_peers |= self.is_assigned() && !has_same_peers(old, shard);

@@ -68,6 +68,7 @@ pub(crate) enum Mistake {
     NeverHealsBySnapshot,
     EmptyLeaderErases,
     HidesRebuilding,
+    TrustsWaitingApplier,
     DiscardsStateFirst,
     ForgetsStalls,
     TrustsSharedClock,

@@ -1,14 +1,14 @@
 //! Episodes in which a state machine's snapshots meet other operations, and the checks of its disks.
 
-use super::Checked;
-use super::center::{GROUP, shard_id};
+use super::center::{CLUSTER, GROUP, shard_id};
 use super::disk::Stored;
 use super::pressure::ensure;
 use super::states::RESIZE;
-use super::world::{LOAD, STEP_MS, World};
+use super::world::{BROKERS, CENTER, LOAD, SHARDS, STEP_MS, World};
+use super::{Checked, MISTAKE, Mistake};
 use crate::batch::Content;
 use crate::core::shard::log::staged_for;
-use crate::state_machine::Assembly;
+use crate::state_machine::{Assembly, Phase};
 use crate::{Log, Record, ShardId};
 
 /// The shard on which the episodes work.
@@ -185,6 +185,8 @@ impl World {
 
     /// Stops a leader in order while one of its followers is in sync, but has yet to rebuild its state.
     pub(super) fn stop_leader_beside_rebuilding_follower(&mut self) -> Checked {
+        /// Somewhat more than an applier takes in one step.
+        const TURN_RECORDS: u64 = 50;
         self.await_calm()?;
         let leader = self.leader_of(0).expect("a calm shard");
         let followers = Vec::from_iter(self.isr(0).into_iter().filter(|node| *node != leader));
@@ -195,11 +197,17 @@ impl World {
         self.await_shards("take the follower back", |world, _| {
             world.isr(0).contains(&slow)
         })?;
+        // A slow applier takes its steps at random, and now and then enough of them.
+        let process = self.machines[&slow].process.as_ref();
+        let cursor = process.and_then(|process| Some(process.appliers.get(&0)?.applier.cursor));
+        let has_caught_up = cursor.is_some_and(|cursor| {
+            cursor.phase == Phase::Applying && cursor.next + TURN_RECORDS > self.history.end(0)
+        });
         self.stop(leader);
         self.run(2_000)?;
         let successor = self.leader_of(0);
         ensure(
-            successor.is_some_and(|node| node != slow),
+            successor.is_some_and(|node| node != slow || has_caught_up),
             format!("the shard is led by {successor:?}, and {slow} is rebuilding"),
         )?;
         self.states.slow = None;
@@ -312,4 +320,46 @@ impl World {
                     <= 5 * state + SLACK_BYTES
             })
     }
+}
+
+#[test]
+fn follower_whose_applier_waits_joins_the_isr_as_rebuilding() -> Checked {
+    let is_reported = |mistake| -> Result<bool, String> {
+        MISTAKE.set(mistake);
+        let mut world = World::new(0);
+        world.states.is_active = true;
+        world.history.expires = true;
+        world.begin(2, Some("7d"))?;
+        world.start_producers()?;
+        world.await_calm()?;
+        // No snapshot is due before the commands are as large as this state.
+        world.grow(20_000)?;
+        world.run(3_000)?;
+        let leader = world.leader_of(0);
+        let mut followers = world.isr(0).into_iter();
+        let slow = followers
+            .find(|node| Some(*node) != leader)
+            .expect("a follower");
+        let links = (CENTER..=BROKERS).flat_map(|other| [(slow, other), (other, slow)]);
+        world.cuts.extend(links.map(|link| (link, u64::MAX)));
+        world.await_shards("drop the follower", |world, number| {
+            !world.isr(number).contains(&slow)
+        })?;
+        world.run(1_000)?;
+        world.states.slow = Some(slow);
+        world.cuts.clear();
+        world.await_shards("take the follower back", |world, number| {
+            world.isr(number).contains(&slow)
+        })?;
+        world.run(200)?;
+        let readiness = world.center.0.readiness(CLUSTER).expect("it leads");
+        let unready = readiness.unready.iter();
+        let rebuilding = unready.filter(|report| report.detail.contains("rebuilding"));
+        Ok(rebuilding.count() == SHARDS as usize)
+    };
+    ensure(
+        !is_reported(Some(Mistake::TrustsWaitingApplier))?,
+        "the mistake has no effect",
+    )?;
+    ensure(is_reported(None)?, "a replica without its state is ready")
 }
