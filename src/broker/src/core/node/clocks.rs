@@ -8,7 +8,8 @@
 //! those instead.
 //!
 //! The leader and the center may share a machine, and so a wrong clock. A majority of the brokers' clocks therefore
-//! overrules any time that lies ahead of it, unless that majority contradicts the shard's own last time.
+//! overrules any time that lies ahead of it, unless that majority contradicts the shard's own last time. For retention,
+//! it can only undo a recent jump of the center's clock.
 
 use std::ops::RangeInclusive;
 
@@ -88,9 +89,13 @@ impl Clocks {
             let is_outvoted = !agree(time_ms, voted_ms) && (time_ms > voted_ms || may_advance);
             if is_outvoted { voted_ms } else { time_ms }
         };
+        // Two clocks that lag would have the records expire early, so retention never falls behind the center's clock.
+        let cautious_ms = stamp
+            .retention_ms
+            .min(center.start().saturating_sub(ESTIMATE_MS));
         Stamp {
             batch_ms: overrule(stamp.batch_ms),
-            retention_ms: overrule(stamp.retention_ms),
+            retention_ms: overrule(stamp.retention_ms).max(cautious_ms),
         }
     }
 }

@@ -330,3 +330,23 @@ fn leader_that_gets_no_layouts_does_not_count_as_ready() -> Checked {
     world.run(1_000)?;
     ensure(stale_leaders(&world) == 0, "a current leader is not ready")
 }
+
+#[test]
+fn two_clocks_that_lag_alike_delete_nothing_from_a_new_shard() -> Checked {
+    const WEEK_MS: i64 = 7 * 86_400_000;
+    let mut world = World::new(0);
+    let lagging = || WrongClock {
+        offset_ms: -2 * WEEK_MS,
+        until_ms: u64::MAX,
+    };
+    world.wrong_clocks.extend([(1, lagging()), (2, lagging())]);
+    world.load = 0;
+    world.begin(2, Some("7d"))?;
+    world.run(5_000)?;
+    world.load = LOAD;
+    world.run(5_000)?;
+    world.wrong_clocks.clear();
+    world.run(10_000)?;
+    ensure(world.history.end(0) > 0, "nothing was written")?;
+    world.check_last(usize::MAX)
+}
