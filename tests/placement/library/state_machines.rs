@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
@@ -320,17 +321,28 @@ fn corrupt_snapshot_of_the_only_replica_is_replaced() -> Result<()> {
         store.fleet.spawn(node)?;
         store.expect("GET", "table/0", &"7".repeat(MIB))
     };
-    restart(&mut store)?;
-    for path in store.fleet.segments(node, SEGMENTS)? {
-        let mut bytes = fs::read(&path)?;
-        bytes
-            .iter_mut()
-            .skip(MIB / 2)
-            .step_by(MIB)
-            .for_each(|byte| *byte ^= 1);
-        fs::write(path, bytes)?;
-    }
-    store.fleet.has_printed(node, "the replica is corrupt")?;
+    let finds_corruption = |store: &mut Store| {
+        restart(store)?;
+        for path in store.fleet.segments(node, SEGMENTS)? {
+            // A snapshot may have just replaced the segment.
+            let Ok(file) = fs::OpenOptions::new().write(true).open(path) else {
+                continue;
+            };
+            for position in (MIB as u64 / 2..file.metadata()?.len()).step_by(MIB) {
+                file.write_all_at(b"!!", position)?;
+            }
+        }
+        let found = wait::until("the scrubber", DEADLINE / 3, || {
+            let printed = store.fleet.processes[&node].printed();
+            printed.contains("the replica is corrupt").then_some(())
+        });
+        anyhow::Ok(found.is_ok())
+    };
+    // If the first stop interrupts a snapshot, the next one replaces the records before the scrubber reads them.
+    ensure!(
+        finds_corruption(&mut store)? || finds_corruption(&mut store)?,
+        "the scrubber finds no corruption"
+    );
     store
         .fleet
         .has_printed(node, "are repaired or have expired")?;
