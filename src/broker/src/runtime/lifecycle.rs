@@ -17,7 +17,6 @@ use super::calls::Calls;
 use super::connections::{PEEKS_MAX, accept_peers, raise_descriptor_limit};
 use super::driver::{Driver, Inputs};
 use super::options::{LAG, OnBroadcast};
-
 use super::requests::Requests;
 use super::tls::Identity;
 use super::{Broker, Handle, Options, REPLICATION_LISTENER, Running, reports, settings};

@@ -94,7 +94,7 @@ impl Options {
     /// Goes on appending, reading, proposing and querying for up to 12 hours while the center is away. A shard does so
     /// as long as all its replicas confirm its leader, and its answers stay linearizable.
     ///
-    /// An `Ok` then no longer implies a lease, so use [`Broker::is_serving`](crate::Broker::is_serving) where you
+    /// An `Ok` then does not imply a lease, so use [`Broker::is_serving`](crate::Broker::is_serving) where you
     /// would check [`Broker::has_lease`](crate::Broker::has_lease). The broker also follows the
     /// [whole cluster](crate::Broker::cluster_view) from its start, so that it can redirect without the center.
     pub fn serve_without_center(self) -> Options {
@@ -103,7 +103,7 @@ impl Options {
 
     /// Like [`Options::serve_without_center`], with a time limit that counts from the end of the lease. If no replica
     /// of a shard hears of its deletion, of a forced removal or of a restore of the center, its old leader goes on
-    /// until this limit.
+    /// until this limit. A limit of zero turns the option off.
     pub fn serve_without_center_for(mut self, limit: Duration) -> Options {
         self.outage_limit = Some(limit).filter(|limit| !limit.is_zero());
         self

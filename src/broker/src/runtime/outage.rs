@@ -31,7 +31,7 @@ pub(super) struct Outages {
     began: Option<Instant>,
     /// The length of all outages that have ended.
     ended: Duration,
-    /// The length of those among them that the center has not been told of.
+    /// The length of the ended outages that have yet to be reported to the center.
     pub(super) unreported: Duration,
     /// See [`Core::is_cut_off`].
     is_cut_off: bool,
