@@ -201,6 +201,8 @@ pub struct LimitsConfig {
     pub concurrent_streams_max: u32,
     /// Client connections of each listener.
     pub connections_max: usize,
+    /// Further gRPC connections, which only brokers can keep. Not a setting: it follows the limit on open files.
+    pub connections_reserved: usize,
     /// Client connections from one address.
     pub connections_per_address_max: usize,
     /// Idle time after which a gRPC client is pinged, and the timeout of that ping.
@@ -369,6 +371,7 @@ impl Default for LimitsConfig {
             proposals_bytes_max: 64 * MIB,
             concurrent_streams_max: 1024,
             connections_max: 4096,
+            connections_reserved: 1024,
             connections_per_address_max: 2048,
             keepalive: Duration::from_secs(10),
             idle_timeout: Duration::from_secs(3600),

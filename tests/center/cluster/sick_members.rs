@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::FutureExt;
 use harness::cluster::Plan;
@@ -113,6 +113,35 @@ async fn large_values_on_slow_links_cost_no_lease_and_hide_no_failover() -> Resu
     drop(doomed);
     keeps_lease(&broker, Duration::from_secs(10)).await?;
     sees_fence(&mut view, 2, Duration::from_secs(20)).await
+}
+
+/// Fills a member's connections up to `limit` with clients of the key-value store, and adds two that get no service.
+async fn broker_gets_past(limit: &str) -> Result<()> {
+    const CONNECTIONS: usize = 8;
+    let center = Cluster::start(Plan {
+        size: 1,
+        config: format!("[limits]\n{limit} = {CONNECTIONS}"),
+        ..Plan::default()
+    })?;
+    let (mut clients, mut served) = (Vec::new(), 0);
+    for _ in 0..CONNECTIONS + 2 {
+        let mut kv = client::kv(&center.url(1)?).await?;
+        let put = timeout(Duration::from_secs(3), kv.put(client::put("key", "value"))).await;
+        served += usize::from(matches!(put, Ok(Ok(_))));
+        clients.push(kv);
+    }
+    ensure!(served == CONNECTIONS, "{served} clients are served");
+    let joined = timeout(Duration::from_secs(20), serving_broker(&center, &[1], 1)).await;
+    let (broker, _view) = joined.context("the broker does not get a connection")??;
+    keeps_lease(&broker, Duration::from_secs(5)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connections_of_other_clients_keep_no_broker_out() -> Result<()> {
+    let limits = ["connections_max", "connections_per_address_max"];
+    futures::future::try_join_all(limits.map(broker_gets_past))
+        .await
+        .map(drop)
 }
 
 mod disks {

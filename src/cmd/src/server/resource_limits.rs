@@ -13,6 +13,9 @@ const FILE_BYTES_MIN: u64 = 1 << 20;
 /// Number of listeners that each allow `limits.connections_max`.
 const CLIENT_PORTS: u64 = 2;
 
+/// The connections that are reserved for brokers get at most one in this many of the files that storage could have.
+const SPARE_FILES_PER_BROKER: u64 = 8;
+
 /// Raises the soft limit on open files (often 1024) to the hard limit, and returns the limit in effect.
 pub fn raise_open_files() -> u64 {
     let maximum = getrlimit(Resource::Nofile).maximum;
@@ -41,6 +44,9 @@ pub fn lower(config: &mut Config, open_files: u64) -> Vec<String> {
     }
     let promised = CLIENT_PORTS * config.limits.connections_max as u64 + reserved / 2;
     let spare = open_files.saturating_sub(promised);
+    let for_brokers = usize::try_from(spare / SPARE_FILES_PER_BROKER).unwrap_or(usize::MAX);
+    config.limits.connections_reserved = for_brokers.min(config.limits.connections_reserved);
+    let spare = spare - config.limits.connections_reserved as u64;
     let stored_bytes_max = config.storage.quota_bytes + config.raft.log_retention_bytes;
     // Without a limit, reads are a little faster, and a start checks every table file.
     if spare < FILES_RESERVED + stored_bytes_max / FILE_BYTES_MIN {
@@ -85,10 +91,10 @@ mod tests {
     #[test]
     fn storage_gets_the_files_that_connections_leave() {
         for (open_files, quota_gib, expected) in [
-            (1024, 8, Some(256)),
-            (10_000, 8, Some(1296)),
+            (1024, 8, Some(224)),
+            (10_000, 8, Some(1134)),
             (65_536, 8, None),
-            (65_536, 500, Some(56_832)),
+            (65_536, 500, Some(55_808)),
         ] {
             let mut config = Config::default();
             config.storage.quota_bytes = quota_gib << 30;

@@ -75,6 +75,16 @@ pub(super) fn no_memory() -> ErrorInfo {
     )
 }
 
+pub(super) fn too_many_connections() -> ErrorInfo {
+    row(
+        Code::Unavailable,
+        "too many connections: limits.connections_max is used up",
+        StatusCode::SERVICE_UNAVAILABLE,
+        "overloaded",
+        "use another member, close idle connections, or raise limits.connections_max",
+    )
+}
+
 /// The request may have been a write whose response was not read.
 pub(super) fn slow_client() -> ErrorInfo {
     row(

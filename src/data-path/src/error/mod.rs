@@ -104,6 +104,8 @@ pub enum ServiceError {
     LeaseFull,
     /// The memory for clients stayed used up until the deadline.
     NoMemory,
+    /// The connection is beyond the limit, and only brokers are served on it.
+    TooManyConnections,
     /// The memory for clients is used up, and this client was too slow to read its response.
     SlowClient,
     /// The client requires a leader, and this member has none.
@@ -216,6 +218,7 @@ impl ServiceError {
             ServiceError::RevisionTooLarge => limits::revision_too_large(),
             ServiceError::LeaseFull => limits::lease_full(),
             ServiceError::NoMemory => limits::no_memory(),
+            ServiceError::TooManyConnections => limits::too_many_connections(),
             ServiceError::SlowClient => limits::slow_client(),
             ServiceError::NoLeader => {
                 unavailable("no leader", "no_leader", NotApplied).with_hint(HINT_RETRY)

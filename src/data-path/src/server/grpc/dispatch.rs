@@ -8,6 +8,7 @@ pub mod panics;
 mod reflection;
 mod status_text;
 
+use super::admission::Standby;
 use super::connection::{Slot, Slots, Streams, own_task};
 use super::health::HealthService;
 use super::metrics::Metrics;
@@ -97,6 +98,8 @@ pub struct Dispatch {
     client: Arc<Client>,
     /// That connection's activity.
     streams: Arc<Streams>,
+    /// Set if that connection is beyond the limits.
+    standby: Option<Arc<Standby>>,
 }
 
 type BoxedResponse = Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
@@ -118,11 +121,18 @@ impl Dispatch {
             services: Arc::new(services),
             gateway,
             client: Arc::default(),
+            standby: None,
         }
     }
 
     /// Specializes the services for one client connection.
-    pub(super) fn for_client(mut self, client: Client, streams: Arc<Streams>) -> Dispatch {
+    pub(super) fn for_client(
+        mut self,
+        client: Client,
+        streams: Arc<Streams>,
+        standby: Option<Arc<Standby>>,
+    ) -> Dispatch {
+        self.standby = standby;
         self.client = Arc::new(client);
         self.streams = streams;
         self
@@ -183,6 +193,27 @@ impl Dispatch {
         self.grpc(request).await
     }
 
+    /// Handles a request once its connection is within the limits, or refuses it.
+    async fn held(self, standby: Arc<Standby>, request: Request<Body>) -> Response<Body> {
+        let is_admitted = standby.is_soon_admitted().await;
+        if !is_grpc(&request) && is_admitted {
+            self.plain(request).await
+        } else if is_admitted {
+            self.grpc(request).await
+        } else if is_grpc(&request) {
+            reject(
+                &self.frontend,
+                request.uri().path(),
+                Instant::now(),
+                ServiceError::TooManyConnections,
+            )
+        } else {
+            let mut refusal = Response::new(Body::empty());
+            *refusal.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+            refusal
+        }
+    }
+
     /// Handles a non-gRPC request. The services catch their own panics; this catches those of the gateway.
     fn plain(&self, request: Request<Body>) -> BoxedResponse {
         let (frontend, gateway) = (Arc::clone(&self.frontend), self.gateway.clone());
@@ -219,7 +250,16 @@ impl hyper::service::Service<Request<Incoming>> for Dispatch {
             Some(Kind::BidiStream) => Body::new(body),
             _ => Body::new(RequestBody::new(body, &account)),
         });
-        let (handler, slot) = if kind.is_none() {
+        let standby = self
+            .standby
+            .as_ref()
+            .filter(|standby| !standby.serves(request.uri().path()));
+        let (handler, slot) = if let Some(standby) = standby {
+            (
+                in_own_task(Box::pin(self.clone().held(Arc::clone(standby), request))),
+                None,
+            )
+        } else if kind.is_none() {
             (in_own_task(self.plain(request)), None)
         } else if !kind.is_some_and(Slots::are_needed_by) {
             (self.grpc(request), None)

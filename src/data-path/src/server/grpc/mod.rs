@@ -1,5 +1,6 @@
 //! The gRPC listener: limits connections, owns their tasks, and drains them on shutdown.
 
+mod admission;
 pub mod call;
 mod connection;
 pub mod dispatch;
@@ -15,12 +16,12 @@ use super::Frontend;
 use crate::raft::Client;
 use crate::raft::Deadline;
 use crate::tls::{AcceptedClient, ClientAcceptor, Refused};
+use admission::{Admission, Permits};
 use axum::Router;
 use connection::{Ended, RequestExecutor, Streams, WRITE_TIME};
 use dispatch::Dispatch;
 use dispatch::GrpcServices;
 use futures::future::BoxFuture;
-use replica::guests::ConnectionLimiter;
 use replica::{accept_failed, prepare};
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -28,7 +29,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -55,11 +56,7 @@ pub fn serve(
         dispatch: Dispatch::new(Arc::clone(&frontend), services, pages),
         requests: TaskTracker::new(),
         running: JoinSet::new(),
-        permits: Arc::new(Semaphore::new(frontend.raft.limits.connections_max)),
-        limiter: ConnectionLimiter::new(
-            frontend.raft.limits.connections_max,
-            frontend.raft.limits.connections_per_address_max,
-        ),
+        admission: Admission::new(&frontend.raft.limits),
         frontend,
     };
     Box::pin(run(listener, connections, stop))
@@ -73,7 +70,7 @@ async fn run(
     loop {
         tokio::select! {
             () = stop.cancelled() => break,
-            ((stream, address), permit) = accept(&listener, Arc::clone(&connections.permits)) => {
+            ((stream, address), permit) = accept(&listener, connections.admission.permits()) => {
                 connections.serve(stream, address, permit);
             }
             Some(ended) = connections.running.join_next() => connections.ended(ended),
@@ -120,10 +117,9 @@ async fn run(
 /// backlog. Cancel-safe.
 async fn accept(
     listener: &TcpListener,
-    permits: Arc<Semaphore>,
-) -> ((TcpStream, SocketAddr), Option<OwnedSemaphorePermit>) {
-    // The semaphore is never closed, so this always yields a permit.
-    let permit = permits.acquire_owned().await.ok();
+    permits: Permits,
+) -> ((TcpStream, SocketAddr), OwnedSemaphorePermit) {
+    let permit = permits.acquire().await;
     loop {
         match listener.accept().await {
             Ok((stream, address)) => match prepare(&stream, WRITE_TIME) {
@@ -143,27 +139,17 @@ struct Connections {
     dispatch: Dispatch,
     requests: TaskTracker,
     running: JoinSet<Ended>,
-    permits: Arc<Semaphore>,
-    limiter: Arc<ConnectionLimiter>,
+    admission: Admission,
 }
 
 impl Connections {
-    fn serve(
-        &mut self,
-        stream: TcpStream,
-        address: SocketAddr,
-        permit: Option<OwnedSemaphorePermit>,
-    ) {
+    fn serve(&mut self, stream: TcpStream, address: SocketAddr, permit: OwnedSemaphorePermit) {
         let frontend = Arc::clone(&self.frontend);
         // Close silently: no response is possible before the client has sent a request, and it will retry.
-        let slot = match self.limiter.enter(address.ip()) {
-            Ok(slot) => slot,
-            Err(full) => {
-                frontend.metrics.connections_refused.fetch_add(1, Relaxed);
-                log::debug!(target: LOG_TARGET, "rejected a connection from {address}: {full}");
-                return;
-            }
+        let Some(mut seat) = self.admission.admit(address.ip(), permit) else {
+            return refuse(&frontend, address);
         };
+        let standby = seat.standby.clone();
         frontend.metrics.connections_accepted.fetch_add(1, Relaxed);
         frontend.metrics.connections.fetch_add(1, Relaxed);
         frontend.raft.memory.limit_send_buffer(&stream);
@@ -171,8 +157,7 @@ impl Connections {
         let (executor, inline) = RequestExecutor::new(self.requests.clone(), streams);
         let builder = connection::builder(&frontend, &executor);
         let (acceptor, dispatch) = (self.acceptor.clone(), self.dispatch.clone());
-        self.running.spawn(async move {
-            let _permits = (permit, slot);
+        let serving = async move {
             let _open = OpenConnectionGuard(Arc::clone(&frontend));
             let entered = tokio::select! {
                 entered = acceptor.enter(stream) => entered,
@@ -188,7 +173,7 @@ impl Connections {
                         address: Some(address),
                         certificate_name: name,
                     };
-                    let dispatch = dispatch.for_client(client, executor.streams());
+                    let dispatch = dispatch.for_client(client, executor.streams(), standby);
                     let streams = executor.streams();
                     let evicted = streams.memory.evicted.clone();
                     tokio::select! {
@@ -208,6 +193,17 @@ impl Connections {
                 Err(Refused::TimedOut) => Ended::HandshakeTimedOut,
                 Err(refused) => {
                     log::debug!(target: LOG_TARGET, "rejected a client: {refused}");
+                    Ended::Closed
+                }
+            }
+        };
+        let frontend = Arc::clone(&self.frontend);
+        self.running.spawn(async move {
+            tokio::select! {
+                biased;
+                ended = Box::pin(serving) => ended,
+                () = seat.evicted() => {
+                    refuse(&frontend, address);
                     Ended::Closed
                 }
             }
@@ -238,6 +234,12 @@ impl Connections {
     }
 }
 
+/// Counts a connection that is closed for being beyond the limits.
+fn refuse(frontend: &Frontend, address: SocketAddr) {
+    frontend.metrics.connections_refused.fetch_add(1, Relaxed);
+    log::debug!(target: LOG_TARGET, "rejected a connection from {address}: too many connections");
+}
+
 /// Decrements the connection gauge on drop.
 struct OpenConnectionGuard(Arc<Frontend>);
 
@@ -256,7 +258,11 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
         let address = listener.local_addr().expect("an address");
         let _client = TcpStream::connect(address).await.expect("connect");
-        let ((accepted, _), _) = accept(&listener, Arc::new(Semaphore::new(1))).await;
+        let ((accepted, _), _) = accept(
+            &listener,
+            Admission::new(&config::LimitsConfig::default()).permits(),
+        )
+        .await;
         let socket = socket2::SockRef::from(&accepted);
         assert!(socket.keepalive().expect("an option"));
         let timeout = socket.tcp_user_timeout().expect("an option");

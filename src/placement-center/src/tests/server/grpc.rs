@@ -159,17 +159,21 @@ async fn connections_beyond_the_limit_wait() {
     let mut first = node.kv().await;
     first.range(range("a", "")).await.unwrap();
     let mut second = node.kv().await;
-    let waiting = second.range(range("a", ""));
-    let mut waiting = std::pin::pin!(waiting);
+    let mut waiting = Box::pin(second.range(range("a", "")));
     assert!(
         tokio::time::timeout(Duration::from_millis(300), waiting.as_mut())
             .await
             .is_err(),
         "the limit is reached"
     );
-    assert_eq!(node.services.frontend.metrics.connections.load(Relaxed), 1);
+    let refusal = bounded(waiting).await.unwrap_err();
+    assert_eq!(refusal.code(), Code::Unavailable);
+    assert!(
+        refusal.message().contains("limits.connections_max"),
+        "{refusal}"
+    );
     drop(first);
-    bounded(waiting).await.unwrap();
+    bounded(async { while second.range(range("a", "")).await.is_err() {} }).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
