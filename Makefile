@@ -201,7 +201,7 @@ test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARG
 	@$(CARGO) test --release --locked -p scheduler --lib -- --ignored --nocapture \
 	    $(or $(ARGS),closed_loop:: jobs:: outages::)
 	@$(CARGO_TEST) --lib -- --ignored --nocapture $(or $(ARGS),no_record_is_lost keys_keep_their_order states_survive \
-	    answers_stay_linearizable)
+	    answers_stay_linearizable false_signs)
 	@$(if $(ARGS),,SIM_SEEDS=5000 $(CARGO_TEST) --tests -- core::tests::one_leader partitions::failsafe_mode_adds \
 	    slow_consumers::every_shard)
 	@$(if $(ARGS),,$(MAKE) test ARGS="--ignore-default-filter no_offset_goes_back")

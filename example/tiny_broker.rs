@@ -78,7 +78,8 @@ async fn main() -> anyhow::Result<()> {
     let options = Options::new(registration, flags.data)
         .replication(&flags.replication)
         .bind(flags.bind_replication.unwrap_or(flags.replication))
-        .serve_without_center();
+        .serve_without_center()
+        .always_confirm();
     let (broker, running) = Broker::start(center, options, FileLog::open).await?;
     let listener = TcpListener::bind(&flags.listen).await?;
 

@@ -125,6 +125,7 @@ async fn main() -> anyhow::Result<()> {
         .replication(&flags.replication)
         .bind(flags.bind_replication.unwrap_or(flags.replication))
         .serve_without_center()
+        .always_confirm()
         .state_machine(|_group| true, Store::default);
     let (broker, running) = Broker::start(center, options, FileLog::open).await?;
     let clients = Clients(broker.clone(), TcpListener::bind(&flags.listen).await?);

@@ -1,7 +1,8 @@
 //! The broker library, as the example broker: its speed beside an earlier build and beside NATS, the cost of idle
-//! replicas, and drains with a copy rate. Prints Markdown tables.
+//! replicas, drains with a copy rate, and failovers. Prints Markdown tables.
 
 mod batches;
+mod failover;
 mod nats;
 mod outage;
 
@@ -35,11 +36,14 @@ struct Flags {
     /// An earlier example broker to compare with
     #[arg(long)]
     baseline: Option<PathBuf>,
+    /// An earlier `tiny_broker` to compare failovers with
+    #[arg(long)]
+    tiny_baseline: Option<PathBuf>,
     /// Of version 2.10 or later; its part is skipped without one
     #[arg(long, default_value = "nats-server")]
     nats: PathBuf,
     /// The parts to run
-    #[arg(long, value_delimiter = ',', default_value = "speed,idle,drain,nats,batches,producers,state,outage", value_parser = ["speed", "idle", "drain", "nats", "batches", "producers", "state", "outage"])]
+    #[arg(long, value_delimiter = ',', default_value = "speed,idle,drain,nats,batches,producers,state,outage,failover,large-failover", value_parser = ["speed", "idle", "drain", "nats", "batches", "producers", "state", "outage", "failover", "large-failover"])]
     only: Vec<String>,
     /// Measurements of each speed; the median is printed
     #[arg(long, default_value_t = 3)]
@@ -47,6 +51,9 @@ struct Flags {
     /// Seconds of each
     #[arg(long, default_value_t = 5)]
     seconds: u64,
+    /// Faults of each kind in the parts on failovers
+    #[arg(long, default_value_t = 20)]
+    faults: usize,
     /// Passed by cargo; ignored
     #[arg(long, hide = true)]
     bench: bool,
@@ -276,6 +283,8 @@ fn main() -> Result<()> {
         "nats" => nats::compare(&flags),
         "drain" => drains(),
         "outage" => outage::compare(&flags),
+        "failover" => failover::with_few_shards(&flags),
+        "large-failover" => failover::with_many_shards(&flags),
         part => batches::run(part, &flags),
     })
 }

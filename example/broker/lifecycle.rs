@@ -64,6 +64,9 @@ pub struct Serve {
     /// Go on serving while the center is away, for as long as all replicas confirm their leader. No read is stale.
     #[arg(long)]
     serve_without_center: bool,
+    /// Have the in-sync replicas confirm each answer about the end of a log, so that a crash need not wait for the lease.
+    #[arg(long)]
+    always_confirm: bool,
     /// Join the cluster with this UUID although the data belongs to another cluster or broker.
     #[arg(long, value_name = "UUID")]
     adopt: Option<String>,
@@ -112,6 +115,9 @@ impl Serve {
         }
         if self.serve_without_center {
             options = options.serve_without_center();
+        }
+        if self.always_confirm {
+            options = options.always_confirm();
         }
         if self.not_durable {
             options = options.not_durable();

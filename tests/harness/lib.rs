@@ -12,6 +12,7 @@ pub mod control;
 mod ctl;
 pub mod disk;
 pub mod etcdctl;
+pub mod examples;
 pub mod fleet;
 pub mod history;
 pub mod launch;

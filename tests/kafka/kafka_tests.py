@@ -72,6 +72,14 @@ def client_fails_over(client: str, directory: Path) -> None:
     until("the commits", lambda: sum(max(0, found.offset) for found in observer.committed(partitions)) == total)
 
 
+def stopped_broker_leaves_the_metadata_before_its_fence(directory: Path) -> None:
+    fleet = Fleet(directory)
+    fleet.brokers[3].terminate()
+    assert fleet.brokers[3].wait(DEADLINE_S) == 0
+    listed = run("kcat", "-L", "-b", BROKERS.split(",")[0])
+    assert "broker 2 at" in listed and "broker 3 at" not in listed, listed
+
+
 def refusal(call: Callable[[], Any]) -> str:
     try:
         call()
@@ -243,6 +251,7 @@ TESTS: dict[str, Callable[[Path], None]] = {
             compressed_batches_are_kept_and_found_by_time,
             topics_are_created_grown_expired_and_deleted,
             members_share_the_partitions,
+            stopped_broker_leaves_the_metadata_before_its_fence,
             old_versions_of_the_protocol_work,
             bad_requests_close_only_their_connections,
             full_disk_and_lost_replicas_fail_writes_early,

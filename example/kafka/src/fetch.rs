@@ -1,5 +1,7 @@
 //! Fetch with its long poll, and ListOffsets.
 
+use std::collections::HashMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -15,13 +17,15 @@ use kafka_protocol::messages::{
 };
 use placement_broker::{Broker, Error, ShardId};
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::api::check_items;
 use crate::records::{self, Found};
 use crate::server::{Server, code, partition_error};
 
 const RESPONSE_BYTES_MAX: i32 = 8 << 20;
+/// How long a fetch waits for the ends of its partitions. One that has records can be read without.
+const ENDS_TIME: Duration = Duration::from_millis(100);
 /// The special timestamps of ListOffsets.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -37,6 +41,8 @@ struct Pass {
     is_urgent: bool,
     /// Where new records will appear.
     ends: Vec<(ShardId, u64)>,
+    /// The committed offsets of the partitions when the pass began, as far as they are known.
+    committed: HashMap<ShardId, Range<u64>>,
 }
 
 pub async fn fetch(server: &Server, request: FetchRequest) -> anyhow::Result<FetchResponse> {
@@ -45,6 +51,7 @@ pub async fn fetch(server: &Server, request: FetchRequest) -> anyhow::Result<Fet
     loop {
         let mut pass = Pass {
             bytes_max: request.max_bytes.clamp(0, RESPONSE_BYTES_MAX) as usize,
+            committed: committed_offsets(server, &request).await,
             ..Pass::default()
         };
         let response = pass.read_all(server, &request).await;
@@ -63,6 +70,30 @@ pub async fn fetch(server: &Server, request: FetchRequest) -> anyhow::Result<Fet
             Some(()) = polls.next() => {}
         }
     }
+}
+
+/// The replicas confirm each empty read. Asked for all partitions at once, they do so in one round trip.
+async fn committed_offsets(
+    server: &Server,
+    request: &FetchRequest,
+) -> HashMap<ShardId, Range<u64>> {
+    let mut lookups = FuturesUnordered::new();
+    for topic in &request.topics {
+        let shards = topic
+            .partitions
+            .iter()
+            .filter_map(|partition| server.partition(&topic.topic, partition.partition).ok());
+        lookups.extend(
+            shards.map(
+                |shard| async move { Some((shard, server.broker.committed(shard).await.ok()?)) },
+            ),
+        );
+    }
+    if lookups.len() < 2 {
+        return HashMap::new();
+    }
+    let found: Vec<_> = lookups.take_until(sleep(ENDS_TIME)).collect().await;
+    found.into_iter().flatten().collect()
 }
 
 impl Pass {
@@ -99,13 +130,19 @@ impl Pass {
             .saturating_sub(self.bytes)
             .min(partition.partition_max_bytes.max(0) as usize);
         let mut offset = partition.fetch_offset as u64;
-        let read = server
-            .broker
-            .read_batches(shard, offset, room)
-            .await
-            .map_err(partition_error)?;
+        let (batches, committed) = match self.committed.remove(&shard) {
+            Some(committed) if committed.end == offset => (Vec::new(), committed),
+            _ => {
+                let read = server
+                    .broker
+                    .read_batches(shard, offset, room)
+                    .await
+                    .map_err(partition_error)?;
+                (read.records, read.committed)
+            }
+        };
         let mut output = Vec::new();
-        for batch in &read.records {
+        for batch in &batches {
             let bytes = batch.values[0].len();
             // The first batch of a response may exceed the limits, or its consumer would be stuck.
             if self.bytes > 0 && output.len() + bytes > room {
@@ -115,12 +152,12 @@ impl Pass {
             self.bytes += bytes;
             offset = batch.offsets.end;
         }
-        self.is_urgent |= offset < read.committed.end;
+        self.is_urgent |= offset < committed.end;
         self.ends.push((shard, offset));
         Ok(PartitionData::default()
-            .with_log_start_offset(read.committed.start as i64)
-            .with_high_watermark(read.committed.end as i64)
-            .with_last_stable_offset(read.committed.end as i64)
+            .with_log_start_offset(committed.start as i64)
+            .with_high_watermark(committed.end as i64)
+            .with_last_stable_offset(committed.end as i64)
             .with_records(Some(output.into())))
     }
 }

@@ -68,6 +68,7 @@ async fn main() -> anyhow::Result<()> {
     let options = Options::new(registration, &flags.data)
         .replication(&flags.replication)
         .serve_without_center()
+        .always_confirm()
         .state_machine(|group| group == OFFSETS_TOPIC, Offsets::default);
     let (broker, running) = Broker::start(center.clone(), options, FileLog::open).await?;
     let listener = TcpListener::bind(&flags.listen).await?;

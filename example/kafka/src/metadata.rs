@@ -19,7 +19,7 @@ use placement_broker::client::cluster::{
     ClusterView, Group, Layout, NodeState, is_assignment_group,
 };
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::api::check_items;
 use crate::groups::{self, OFFSETS_TOPIC};
@@ -34,7 +34,7 @@ const CREATIONS_MAX: usize = 100;
 /// The newest version of Metadata that kafkajs speaks.
 const KAFKAJS_VERSION: i16 = 6;
 const PROBE_TIME: Duration = Duration::from_millis(50);
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+const FAILOVER_TIME: Duration = Duration::from_secs(1);
 
 /// A broker that is cut off would go on naming itself as a leader. Its client asks another if the connection closes.
 async fn current_view(server: &Server) -> anyhow::Result<ClusterView> {
@@ -65,28 +65,36 @@ fn live_broker(layout: &Layout, id: u32) -> Option<MetadataResponseBroker> {
     Some(broker)
 }
 
+fn leads(layout: &Layout, id: u32) -> bool {
+    layout.shards.values().any(|shard| shard.leader == id)
+}
+
+/// A broker that is stopping stays live for a lease after its end, so it is left out once it leads nothing.
 pub fn live_brokers(layout: &Layout) -> Vec<MetadataResponseBroker> {
-    let mut brokers = Vec::from_iter(
-        layout
-            .nodes
-            .keys()
-            .filter_map(|id| live_broker(layout, *id)),
-    );
+    let staying = layout
+        .nodes
+        .values()
+        .filter(|node| !node.stopping || leads(layout, node.id));
+    let mut brokers = Vec::from_iter(staying.filter_map(|node| live_broker(layout, node.id)));
     brokers.sort_by_key(|broker| broker.node_id);
     brokers
 }
 
-/// kafkajs uses up its five retries before a dead broker's lease has expired. A late response makes them last.
-async fn delay_during_failover(view: &ClusterView) {
+/// kafkajs uses up its five retries on a dead broker. So this waits briefly for the shards of the brokers that refuse
+/// connections to fail over, and returns those brokers.
+async fn await_failovers(view: &ClusterView) -> Vec<BrokerId> {
     let brokers = live_brokers(&view.layout());
     let probes = brokers.iter().map(async |broker| {
         let connecting = TcpStream::connect((broker.host.as_str(), broker.port as u16));
         let result = timeout(PROBE_TIME, connecting).await;
         matches!(result, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
+            .then_some(broker.node_id)
     });
-    if join_all(probes).await.contains(&true) {
-        sleep(RETRY_DELAY).await;
-    }
+    let dead = Vec::from_iter(join_all(probes).await.into_iter().flatten());
+    let mut view = view.clone();
+    let failover = view.wait_for(|layout| dead.iter().all(|id| !leads(layout, id.0 as u32)));
+    drop(timeout(FAILOVER_TIME, failover).await);
+    dead
 }
 
 pub async fn describe(
@@ -95,9 +103,10 @@ pub async fn describe(
     version: i16,
 ) -> anyhow::Result<MetadataResponse> {
     let view = current_view(server).await?;
-    if version <= KAFKAJS_VERSION {
-        delay_during_failover(&view).await;
-    }
+    let dead = match version {
+        ..=KAFKAJS_VERSION => await_failovers(&view).await,
+        _ => Vec::new(),
+    };
     // Each with its error in case it does not exist.
     let mut wanted = BTreeMap::new();
     if let Some(named) = request
@@ -141,7 +150,10 @@ pub async fn describe(
         };
         topic.with_name(Some(name))
     });
-    let brokers = live_brokers(&layout);
+    let mut brokers = live_brokers(&layout);
+    brokers.retain(|broker| {
+        !dead.contains(&broker.node_id) || leads(&layout, broker.node_id.0 as u32)
+    });
     // Any broker serves the requests that clients send to the controller.
     let controller = brokers.first().map_or(BrokerId(-1), |first| first.node_id);
     Ok(MetadataResponse::default()

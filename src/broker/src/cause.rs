@@ -30,6 +30,8 @@ pub(crate) enum Unavailable {
     Declined { node: u32 },
     #[error("the center is away, and broker {node} does not confirm this leader")]
     Unconfirmed { node: u32 },
+    #[error("broker {node} is in sync, but does not confirm this leader")]
+    UnconfirmedByIsr { node: u32 },
     #[error("the center is away, and broker {node} does not keep up with this leader")]
     ReplicaBehind { node: u32 },
     #[error("the leader is recovering")]

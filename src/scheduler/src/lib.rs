@@ -48,7 +48,8 @@ pub use intents::{CopyStatus, Intent, IntentKind, IntentState};
 #[cfg(test)]
 pub use mutation::{Mutation, plant};
 pub use own_settings::{
-    COPY_RATE, LAST_OUTAGE, MOVES_PAUSED, RESTART_SOAK, UNLIMITED, check_setting,
+    COPY_RATE, CrashEvidence, LAST_CRASH, LAST_OUTAGE, MOVES_PAUSED, RESTART_SOAK, UNLIMITED,
+    check_setting,
 };
 pub use planner::{self, counted, counted_as};
 pub use proposal::{PlannerInput, omitted_moves};

@@ -2,7 +2,7 @@
 //! other. `apply` never reads them.
 
 use crate::entity::{ClusterId, ConfigScope, Millis, NodeId, NodeKey};
-use crate::{Rejection, State};
+use crate::{Command, ConfigChange, Rejection, Session, State};
 
 /// The setting with the bytes per second that a broker copies in, and out.
 pub const COPY_RATE: &str = "placement.copy_rate";
@@ -15,7 +15,81 @@ pub const RESTART_SOAK: &str = "placement.restart_soak_ms";
 /// The setting of a broker in which the center records for how many milliseconds it has last served without the center.
 /// Each change leaves an event, for which data format 5 has no command of its own.
 pub const LAST_OUTAGE: &str = "placement.served_without_center_ms";
+/// The setting of a broker in which the center records its last crash: the epoch of that run, and the evidence. Each
+/// change leaves an event, like that of [`LAST_OUTAGE`].
+pub const LAST_CRASH: &str = "placement.last_crash";
 const DEFAULT_SOAK_MS: u32 = 30_000;
+
+/// Why the center takes a broker for crashed before its lease has expired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CrashEvidence {
+    /// The broker's port refuses the center and another broker.
+    Refused,
+    /// A new process has the broker's directory.
+    Restarted,
+}
+
+impl CrashEvidence {
+    fn name(self) -> &'static str {
+        match self {
+            CrashEvidence::Refused => "refused",
+            CrashEvidence::Restarted => "restarted",
+        }
+    }
+
+    /// The evidence in words.
+    pub fn describe(self) -> &'static str {
+        match self {
+            CrashEvidence::Refused => {
+                "its heartbeat stream has closed, and its port refuses the center and another broker"
+            }
+            CrashEvidence::Restarted => {
+                "its heartbeat stream has closed, and a new process on its machine has its directory"
+            }
+        }
+    }
+
+    /// Reads a value of [`LAST_CRASH`].
+    fn parse(value: &str) -> Option<(u64, CrashEvidence)> {
+        let (epoch, name) = value.split_once(' ')?;
+        let mut all = [CrashEvidence::Refused, CrashEvidence::Restarted].into_iter();
+        Some((
+            epoch.parse().ok()?,
+            all.find(|evidence| evidence.name() == name)?,
+        ))
+    }
+
+    /// The command that records the crash of a run.
+    pub(crate) fn record(self, Session { node: key, epoch }: Session) -> Command {
+        Command::SetConfig(ConfigChange {
+            scope: ConfigScope {
+                cluster: key.cluster,
+                node: Some(key.node),
+            },
+            expected: None,
+            values: vec![(
+                LAST_CRASH.to_owned(),
+                Some(format!("{epoch} {}", self.name())),
+            )],
+        })
+    }
+
+    /// The broker and the evidence, if a change records a crash.
+    pub fn recorded_by(change: &ConfigChange) -> Option<(NodeKey, CrashEvidence)> {
+        let [(name, Some(value))] = &change.values[..] else {
+            return None;
+        };
+        let (_, evidence) = CrashEvidence::parse(value).filter(|_| name == LAST_CRASH)?;
+        let ConfigScope { cluster, node } = change.scope;
+        Some((
+            NodeKey {
+                cluster,
+                node: node?,
+            },
+            evidence,
+        ))
+    }
+}
 
 /// Returns whether a setting limits copies.
 ///
@@ -52,6 +126,19 @@ impl State {
             .or(self.setting(cluster, None, COPY_RATE))?
             .parse()
             .ok()
+    }
+
+    /// The evidence with which the center has recorded a crash of a broker's current registration, if it has.
+    pub fn crash_evidence(&self, key: NodeKey) -> Option<CrashEvidence> {
+        let (epoch, evidence) =
+            CrashEvidence::parse(self.setting(key.cluster, Some(key.node), LAST_CRASH)?)?;
+        (self.node(key)?.epoch == epoch).then_some(evidence)
+    }
+
+    /// Whether a broker is marked as stopping only so that a new process can replace its crashed one.
+    pub fn is_being_replaced(&self, key: NodeKey) -> bool {
+        self.node(key).is_some_and(|broker| broker.stopping)
+            && self.crash_evidence(key) == Some(CrashEvidence::Restarted)
     }
 
     /// See [`RESTART_SOAK`].

@@ -4,6 +4,7 @@ mod batches;
 mod clocks;
 mod consumers;
 mod corruption;
+mod crashes;
 mod disks;
 mod exactly_once;
 mod faults;

@@ -12,6 +12,7 @@ use super::node::admission::Admission;
 use super::node::clocks::Clocks;
 use super::node::contacts::Contacts;
 use super::node::copy_rate::CopyRate;
+use super::node::crashes::Crashes;
 use super::node::lease::Leases;
 use super::node::outbox::Outboxes;
 use super::node::reads::BackgroundReads;
@@ -50,6 +51,7 @@ pub(crate) struct Context {
     pub(crate) clocks: Clocks,
     pub(crate) contacts: Contacts,
     pub(crate) copy_rate: CopyRate,
+    pub(crate) crashes: Crashes,
     pub(crate) leases: Leases,
     pub(crate) outboxes: Outboxes,
     pub(crate) reads: BackgroundReads,
@@ -62,7 +64,8 @@ pub(crate) struct Context {
 pub(crate) enum LagPolicy {
     /// The builder has chosen the limit, so it holds for every follower and any amount of data.
     Fixed,
-    /// The limit is the default. A large amount of data gets more time, and an outlier leaves the ISR sooner.
+    /// The limit is the default. A large amount of data gets more time, and an outlier or a crashed follower
+    /// leaves the ISR sooner.
     Adaptive,
 }
 
@@ -85,6 +88,11 @@ pub(crate) fn serves_without_center(node: &Node) -> bool {
 }
 
 impl Peer {
+    /// Whether this is the live registration with `epoch`.
+    pub(crate) fn is_live_in(self, epoch: u64) -> bool {
+        self.is_live && self.epoch == epoch
+    }
+
     pub(crate) fn of(node: &Node) -> Peer {
         Peer {
             epoch: node.epoch,
@@ -116,6 +124,7 @@ impl Context {
             clocks: Clocks::default(),
             contacts: Contacts::default(),
             copy_rate: CopyRate::default(),
+            crashes: Crashes::default(),
             leases: Leases::default(),
             outboxes: Outboxes::default(),
             reads: BackgroundReads::default(),
@@ -147,6 +156,11 @@ impl Context {
         self.lag_policy == LagPolicy::Adaptive
             && self.contacts.is_slow(node, self.now_ms)
             && !mistake!(KeepsOutliers)
+    }
+
+    /// Whether a follower is to leave the ISRs because it seems to have crashed, although it is within the lag limit.
+    pub(crate) fn drops_crashed(&self, node: u32) -> bool {
+        self.lag_policy == LagPolicy::Adaptive && self.crashes.has_crashed(node)
     }
 
     pub(crate) fn peer(&self, node: u32) -> Peer {

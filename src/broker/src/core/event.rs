@@ -23,7 +23,7 @@ pub enum Event {
     /// The batch with this ticket is committed. The failure of a batch is an [`Event::Appended`].
     BatchAppended(u64, Appended),
     /// The replicas have confirmed the answer with this ticket, or the error takes its place. Only a
-    /// [`Broker`](crate::Broker) that serves without the center has such answers.
+    /// [`Broker`](crate::Broker) that serves without the center, or always confirms, has such answers.
     Confirmed(u64, Result<(), Error>),
 }
 

@@ -32,6 +32,10 @@ impl Core {
         let context = &mut self.context;
         let peers = layout.nodes.values().map(|node| (node.id, Peer::of(node)));
         context.peers = peers.collect();
+        context.crashes.retain(|member| {
+            let peer = context.peers.get(&member.node);
+            peer.is_some_and(|peer| peer.is_live_in(member.epoch))
+        });
         for &id in layout.shards.keys() {
             if policy(layout, id).is_some() {
                 self.replicas

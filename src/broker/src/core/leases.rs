@@ -1,5 +1,4 @@
-//! The driver's calls for a broker that [serves without the center](super::leader): the state of its lease, and the
-//! answers that its replicas have to confirm.
+//! The driver's calls about the broker's lease, and about the answers that its replicas [have to confirm](super::leader).
 
 use std::ops::Range;
 
@@ -42,6 +41,11 @@ impl Core {
         self.context.leases.serves_without_center = true;
     }
 
+    /// Has leaders confirm their answers under the lease too.
+    pub(crate) fn always_confirm(&mut self) {
+        self.context.leases.always_confirms = true;
+    }
+
     /// Sets the state of the lease. Call it at each tick, and right before each request.
     pub(crate) fn set_lease(&mut self, lease: Lease) {
         let context = &mut self.context;
@@ -58,8 +62,8 @@ impl Core {
         }
     }
 
-    /// Runs a `request` that reads the shard `id`, and passes it whether the lease holds. Without a lease, a result
-    /// that depends on the end of the log begins a round.
+    /// Runs a `request` that reads the shard `id`, and passes it whether the lease holds. A result that depends on
+    /// the end of the log begins a round, unless the lease suffices.
     pub(crate) fn answer<T: Observation>(
         &mut self,
         id: ShardId,
@@ -71,8 +75,9 @@ impl Core {
             Ok(observation) => observation.shows_end(),
             Err(error) => matches!(error, Error::OutOfRange(_)),
         };
+        let needs_round = shows_end && self.context.leases.needs_rounds();
         let leading = leading(&mut self.replicas, &mut self.context, id);
-        let Some(mut leading) = leading.filter(|_| lease == Lease::Outage && shows_end) else {
+        let Some(mut leading) = leading.filter(|_| needs_round) else {
             return Answer {
                 result,
                 ticket: None,

@@ -5,7 +5,9 @@ use placement_client::cluster::IsrMember;
 
 use super::Core;
 use super::key::key;
-use super::message::{Envelope, LEVEL, MESSAGE_BYTES, Message, PATCH_BYTES, Update, entry_bytes};
+use super::message::{
+    Envelope, LEVEL, MESSAGE_BYTES, Message, PATCH_BYTES, Sender, Update, entry_bytes,
+};
 use super::node::lease::Lease;
 use super::node::outbox::{Lane, Link};
 use super::requests::leading;
@@ -42,6 +44,7 @@ impl Core {
             level: LEVEL,
             keeps_batches: context.storage.keeps_batches(),
             has_lease: context.leases.own == Lease::Held,
+            always_confirms: context.leases.always_confirms,
             ..Envelope::default()
         };
         let mut bytes = 0;
@@ -105,11 +108,13 @@ impl Core {
             keeps_batches,
             departures,
             has_lease,
+            always_confirms,
         } = message.0;
         if to != self.context.me {
             return;
         }
         self.settings.keeps_batches.insert(from.node, keeps_batches);
+        self.context.crashes.record_message(from, always_confirms);
         if !positions.is_empty() {
             self.context
                 .contacts
@@ -130,9 +135,14 @@ impl Core {
                 replica.receive_patch(from.node, patch, &mut self.context);
             }
         }
+        let sender = Sender {
+            member: from,
+            level,
+            keeps_batches,
+        };
         for position in positions {
             if let Some(replica) = self.replicas.get_mut(&key(position.shard)) {
-                replica.receive_position(from, position, keeps_batches, &mut self.context);
+                replica.receive_position(sender, position, &mut self.context);
             }
         }
         for mut update in updates {

@@ -9,9 +9,11 @@ use crate::{Error, Record, ShardId};
 
 /// The version of this protocol. Release 0.5.0 has level 0. From level 1 on, a follower stays with its leader during a
 /// handover.
-pub(super) const LEVEL: u32 = HELD_CHUNKS_LEVEL;
+pub(super) const LEVEL: u32 = ROUNDS_LEVEL;
 /// From this level on, a leader commits no held chunk of a snapshot alone, and removes those at the end of its log.
 pub(super) const HELD_CHUNKS_LEVEL: u32 = 2;
+/// From this level on, a follower confirms its leader's rounds.
+pub(super) const ROUNDS_LEVEL: u32 = 3;
 /// A message is full at this size, so that a copy delays the records behind it only briefly.
 pub(super) const MESSAGE_BYTES: u64 = 512 << 10;
 /// The part of a message that patches may take.
@@ -63,6 +65,17 @@ pub(crate) struct Envelope {
     /// Whether the sender is known to hold its lease.
     #[prost(bool, tag = "9")]
     pub(super) has_lease: bool,
+    /// Whether the sender has its ISR confirm each answer about the end of a log, even under its lease.
+    #[prost(bool, tag = "10")]
+    pub(super) always_confirms: bool,
+}
+
+/// What the header of a message says about its sender.
+#[derive(Clone, Copy)]
+pub(crate) struct Sender {
+    pub(crate) member: IsrMember,
+    pub(crate) level: u32,
+    pub(crate) keeps_batches: bool,
 }
 
 /// A request for the records `begin..end`, which the sender cannot read, or a response with the first of them.
@@ -110,6 +123,9 @@ pub(crate) struct Position {
     /// not confirm the leader: it is of version 0.6.0, has heard of a later epoch, or was refused by the center.
     #[prost(uint64, optional, tag = "10")]
     pub(super) confirmed_round: Option<u64>,
+    /// The follower has records of which it has not heard for a while whether they are committed.
+    #[prost(bool, tag = "11")]
+    pub(super) awaits_commit: bool,
 }
 
 /// Tells a leader that serves without the center that a replica no longer follows it.

@@ -41,6 +41,7 @@ mod replica;
 
 // The calls of `Core`, which find a replica and its role.
 mod copies;
+mod crashes;
 mod layouts;
 mod leases;
 mod links;
@@ -175,6 +176,7 @@ impl Core {
         self.tick_syncs(elapsed_ms);
         let context = &mut self.context;
         context.contacts.tick(elapsed_ms);
+        context.crashes.begin_scan();
         context
             .admission
             .tick(elapsed_ms, now_ms, &mut context.events);

@@ -21,6 +21,8 @@ const BACKOFF_MAX: Duration = Duration::from_millis(250);
 /// How long an attempt still waits after the leader has changed. A deposed leader still acknowledges the records that
 /// its successor commits.
 const DEPOSED_GRACE: Duration = Duration::from_secs(1);
+/// The same for an attempt with a sequence, which is safe to repeat.
+const IDEMPOTENT_GRACE: Duration = Duration::from_millis(100);
 /// An idempotent producer times its attempts out so that this many fit into a record's time.
 const ATTEMPTS_MIN: u32 = 3;
 /// A producer id has the Unix time in milliseconds above this many random bits.
@@ -288,7 +290,7 @@ impl Sender {
             while [node, Some(0)].contains(&leaders.shard(shard).map(|now| now.node))
                 && leaders.changed().await.is_ok()
             {}
-            sleep(DEPOSED_GRACE).await;
+            sleep(sequence.map_or(DEPOSED_GRACE, |_| IDEMPOTENT_GRACE)).await;
         };
         async move {
             let address = address

@@ -1,13 +1,12 @@
-//! What a broker needs beyond its own shards: all topics, new ones, and other leaders.
+//! What a broker needs beyond its own shards: all topics, and new ones.
 
 use std::time::Duration;
 
 use placement_client::cluster::{ClusterView, NewGroup};
-use tokio::time::Instant;
 
 use super::Broker;
 use crate::Error;
-use crate::cause::{Unavailable, Unknown};
+use crate::cause::Unavailable;
 
 /// How long a view may take to show what the center has.
 const VIEW_TIME: Duration = Duration::from_secs(5);
@@ -28,6 +27,8 @@ impl Broker {
 
     /// Whether the center has renewed this broker's lease lately. Without a lease, the broker's views may be stale, and
     /// it serves no shard unless it [serves without the center](crate::Options::serve_without_center).
+    ///
+    /// With [`Options::always_confirm`](crate::Options::always_confirm), a lease does not exclude a successor.
     pub fn has_lease(&self) -> bool {
         self.0
             .session
@@ -123,40 +124,5 @@ impl Broker {
             self.pause(RETRY_BACKOFF).await;
         }
         Ok(())
-    }
-
-    /// Forwards a request for a client that follows no redirects. `attempt` gets `None` to serve it here, or the
-    /// address of the leader to send it to, which must not forward it again.
-    ///
-    /// The call retries [what was not applied](Error::may_retry) for `time`, except in a sealed shard. An attempt that
-    /// takes as long has an unknown outcome, and so has a cancelled call.
-    ///
-    /// The attempts of one call run one after another, and concurrent calls have no order.
-    ///
-    /// # Errors
-    /// The error of the last attempt. [`Error::NotFound`] from this broker is returned at once.
-    pub async fn at_leader<T, F>(
-        &self,
-        time: Duration,
-        mut attempt: impl FnMut(Option<String>) -> F,
-    ) -> Result<T, Error>
-    where
-        F: Future<Output = Result<T, Error>>,
-    {
-        let began = Instant::now();
-        let mut leader = None;
-        loop {
-            let is_local = leader.is_none();
-            let result = self.0.requests.within(time, attempt(leader.take())).await;
-            match result.ok_or_else(|| Unknown::NoResponse.error())? {
-                Err(Error::NotLeader(Some(address))) if is_local => leader = Some(address),
-                Err(error @ Error::NotFound(_)) if is_local => return Err(error),
-                Err(Error::Sealed) => return Err(Error::Sealed),
-                Err(error) if error.may_retry() && began.elapsed() < time => {
-                    self.pause(RETRY_BACKOFF).await
-                }
-                result => return result,
-            }
-        }
     }
 }

@@ -10,12 +10,11 @@ use std::time::Duration;
 use log::Level;
 use parking_lot::Mutex;
 use placement_client::broker::Broker as Session;
-use placement_client::cluster::ClusterView;
+use placement_client::cluster::{ClusterView, IsrMember};
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep};
 
-use super::Options;
 use super::appends::Reply;
 use super::calls::{Call, Calls};
 use super::disk_reads::{DiskReads, Pace};
@@ -26,6 +25,7 @@ use super::metrics::Meters;
 use super::outage::Tenure;
 use super::peers::{self, Outlet, Upstreams};
 use super::tls::Identity;
+use super::{Options, crashes};
 use crate::core::{Core, Event, Lane, Lease, Link, Read, Reader, Report};
 use crate::pool::Unfinished;
 use crate::state_machine::Waiter;
@@ -89,6 +89,12 @@ pub(super) struct Driver {
     pub(super) lost_groups: Arc<LostGroups>,
     /// Wakes the task that stores the names of the groups.
     pub(super) has_new_groups: Arc<Notify>,
+    /// Wakes the task that reports the crashed peers.
+    pub(super) has_crash_news: Arc<Notify>,
+    /// Takes the peers whose streams have closed.
+    pub(super) closed_streams: mpsc::Sender<IsrMember>,
+    /// The other end of `closed_streams`, until the driver runs.
+    unprobed: Option<mpsc::Receiver<IsrMember>>,
     pub(super) unfinished: Unfinished,
     /// Limits the jobs for copies and repairs.
     copy_permits: Arc<Semaphore>,
@@ -135,7 +141,11 @@ impl Driver {
             journal: Journal::start(unfinished.clone())?,
             is_poisoned: false,
         };
+        let (closed_streams, unprobed) = mpsc::channel(crashes::PROBES_MAX);
         Ok(Driver {
+            has_crash_news: Arc::default(),
+            closed_streams,
+            unprobed: Some(unprobed),
             state: Mutex::new(state),
             disk_reads: Arc::default(),
             lost_groups: Arc::new(LostGroups::new(options.machines.clone())),
@@ -165,7 +175,8 @@ impl Driver {
     }
 
     /// Runs the driver on the current thread until it is stopped, and then closes the log.
-    pub(super) fn run(self, inputs: Inputs) -> Result<(), Error> {
+    pub(super) fn run(mut self, inputs: Inputs) -> Result<(), Error> {
+        let unprobed = self.unprobed.take();
         let driver = Arc::new(self);
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -182,6 +193,7 @@ impl Driver {
             tasks.spawn(Arc::clone(&driver).apply_layouts(inputs.machines));
             tasks.spawn(Arc::clone(&driver).sync());
             tasks.spawn(Arc::clone(&driver).tick());
+            tasks.extend(unprobed.map(|unprobed| crashes::probe(Arc::clone(&driver), unprobed)));
             tasks.spawn(peers::serve(Arc::clone(&driver), inputs.connections));
             tokio::select! {
                 biased;
@@ -359,6 +371,9 @@ impl Driver {
                 state.core.apply_excerpt(layout, excerpt.changed.as_deref());
                 state.revision = layout.revision;
                 state.config_version = layout.config_version();
+                if !state.core.crashed_peers().is_empty() {
+                    self.has_crash_news.notify_one();
+                }
                 state.core.followed.clone()
             });
             machines.update(&self, layout);

@@ -5,10 +5,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use input::labels::SERVES_WITHOUT_CENTER;
+use input::labels::{REPLICATION_LISTENER, SERVES_WITHOUT_CENTER};
 use placement_client::Client;
 use placement_client::broker::{Broker as Session, FleetCommand};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket, lookup_host};
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -19,18 +19,20 @@ use super::driver::{Driver, Inputs};
 use super::options::{LAG, OnBroadcast};
 use super::requests::Requests;
 use super::tls::Identity;
-use super::{Broker, Handle, Options, REPLICATION_LISTENER, Running, reports, settings};
+use super::{Broker, Handle, Options, Running, crashes, reports, settings};
 use crate::core::Core;
 use crate::producer_table::UnknownProducers;
 use crate::{Directory, Error, Log, pool};
 
 const ACCEPT_BACKLOG: usize = 256;
+const LISTEN_BACKLOG: u32 = 1_024;
 /// The backoff after the center has rejected the watch for fleet commands.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 impl Broker {
     /// Starts a broker: locks the data directory, opens the log with `open`, and registers. The call waits while the
-    /// center is unreachable or the broker's last run still has its lease, and says so through the crate `log`.
+    /// center is unreachable or the broker's last run still has its lease, and says so through the crate `log`. A run
+    /// that has crashed on this machine is replaced at once.
     ///
     /// If `center` uses TLS, so does the replication, and only the brokers of this cluster can connect.
     ///
@@ -46,7 +48,7 @@ impl Broker {
         open: impl FnOnce(&Directory) -> io::Result<L> + Send + 'static,
     ) -> Result<(Broker, Running), Error> {
         raise_descriptor_limit();
-        let listener = listen(&options).await?;
+        let socket = bind(&options).await?;
         let path = options.directory.clone();
         log::info!("opening {}", path.display());
         let (directory, log) = blocking(format!("open {}", path.display()), move || {
@@ -71,6 +73,11 @@ impl Broker {
             ))
             .await?,
         );
+        // Until now the port has refused connections, by which the other brokers tell that the last run has ended.
+        let listener = socket
+            .map(|socket| socket.listen(LISTEN_BACKLOG))
+            .transpose()
+            .map_err(Error::cannot("listen for other brokers"))?;
         let me = session.member();
         let opened = directory.clone();
         let core = blocking("remove the mark of the last shutdown", move || {
@@ -85,6 +92,9 @@ impl Broker {
             }
             if options.outage_limit.is_some() {
                 core.serve_without_center();
+            }
+            if options.always_confirms {
+                core.always_confirm();
             }
             if options.lag.is_none() {
                 core.adapt_lag();
@@ -131,6 +141,7 @@ impl Broker {
         let requests = Requests::new(&mut calls_rx, Arc::clone(&driver.disk_reads));
         let (reference, lost_groups) = (driver.reference(), Arc::clone(&driver.lost_groups));
         let has_new_groups = Arc::clone(&driver.has_new_groups);
+        let has_crash_news = Arc::clone(&driver.has_crash_news);
         let (meters, tenure) = (Arc::clone(&driver.meters), driver.tenure());
         let inputs = Inputs {
             calls: calls_rx,
@@ -173,6 +184,11 @@ impl Broker {
             calls.clone(),
             reference,
             tenure.outages,
+        ));
+        tasks.spawn(crashes::report(
+            Arc::clone(&session),
+            calls.clone(),
+            has_crash_news,
         ));
         tasks.spawn(reports::offsets(Arc::clone(&session), broker.clone()));
         tasks.spawn(reports::logs(
@@ -236,8 +252,8 @@ pub(super) async fn blocking<T: Send + 'static>(
         .map_err(Error::cannot(action))
 }
 
-/// Binds the port for replication. `None` for a shared port.
-async fn listen(options: &Options) -> Result<Option<TcpListener>, Error> {
+/// Binds the port for replication, without listening yet. `None` for a shared port.
+async fn bind(options: &Options) -> Result<Option<TcpSocket>, Error> {
     if options.replication.is_some() == options.shares_port {
         return Err(Error::Fatal(
             "the options need either `replication` or `shared_port`".to_owned(),
@@ -246,10 +262,27 @@ async fn listen(options: &Options) -> Result<Option<TcpListener>, Error> {
     let Some(address) = options.bind.as_ref().or(options.replication.as_ref()) else {
         return Ok(None);
     };
-    TcpListener::bind(address)
+    bind_first(address)
         .await
         .map(Some)
         .map_err(Error::cannot(format!("listen on {address}")))
+}
+
+/// Binds the first address of a name that can be bound.
+async fn bind_first(name: &str) -> io::Result<TcpSocket> {
+    let mut result = Err(io::Error::other("the name has no address"));
+    for address in lookup_host(name).await? {
+        result = result.or_else(|_| {
+            let socket = if address.is_ipv4() {
+                TcpSocket::new_v4()?
+            } else {
+                TcpSocket::new_v6()?
+            };
+            socket.set_reuseaddr(true)?;
+            socket.bind(address).map(|()| socket)
+        });
+    }
+    result
 }
 
 async fn register(
@@ -263,6 +296,7 @@ async fn register(
         .registration
         .clone()
         .directory(&directory.identity, replicas > 0)
+        .replace_crashed_run()
         .compare_logs()
         .seal_shards()
         .clean_shutdown_of(directory.clean_shutdown());

@@ -5,8 +5,10 @@ mod appends;
 mod calls;
 mod cluster;
 mod connections;
+mod crashes;
 mod disk_reads;
 mod driver;
+mod forwarding;
 mod journal;
 mod lifecycle;
 mod lost_groups;
@@ -44,8 +46,6 @@ use self::lost_groups::LostGroups;
 use crate::core::Lease;
 use crate::{Error, ShardId};
 
-/// The name of the listener at which other brokers replicate. Without that listener, they use the default address.
-const REPLICATION_LISTENER: &str = "replication";
 /// The timeout of a lookup of the leader for [`Error::NotLeader`], if the shard has no replica on this broker.
 const LOOKUP_TIME: Duration = Duration::from_millis(500);
 /// The most groups whose tables of leaders are cached for redirects. A full cache is cleared.
@@ -128,7 +128,8 @@ impl Broker {
     /// [`Error::NotLeader`] on any broker but the shard's leader, or [`Error::NotFound`] if the center says that the
     /// shard is gone. [`Error::Unavailable`] without a lease, after the broker has stopped, and until a new leader
     /// knows what is committed. A broker that [serves without the center](Options::serve_without_center) needs the
-    /// confirmation of all replicas in place of the lease.
+    /// confirmation of all replicas in place of the lease, and one that [always confirms](Options::always_confirm) that
+    /// of the ISR beside it.
     pub async fn committed(&self, shard: ShardId) -> Result<Range<u64>, Error> {
         let offsets = self.0.requests.reads.request(move |state| {
             state.answer(shard, |core, has_lease| core.committed(shard, has_lease))
@@ -223,9 +224,11 @@ impl Broker {
     /// Adds the leader's address to an [`Error::NotLeader`], or makes it [`Error::NotFound`] if the shard is gone.
     async fn with_leader<T>(&self, shard: ShardId, result: Result<T, Error>) -> Result<T, Error> {
         match result {
-            Err(Error::NotLeader(_)) => Err(Box::pin(self.redirection(shard))
-                .await
-                .unwrap_or(Error::NotLeader(None))),
+            Err(Error::NotLeader(_)) => {
+                forwarding::record_redirect(shard);
+                let redirection = Box::pin(self.redirection(shard)).await;
+                Err(redirection.unwrap_or(Error::NotLeader(None)))
+            }
             result => result,
         }
     }

@@ -33,6 +33,7 @@ pub struct Options {
     pub(super) lag: Option<Duration>,
     /// For how long the broker serves without the center, if at all.
     pub(super) outage_limit: Option<Duration>,
+    pub(super) always_confirms: bool,
     pub(super) unknown_producers: UnknownProducers,
     pub(super) shutdown_timeout: Duration,
     pub(super) capacity: Resources,
@@ -54,6 +55,7 @@ impl Options {
             is_durable: true,
             lag: None,
             outage_limit: None,
+            always_confirms: false,
             unknown_producers: UnknownProducers::default(),
             shutdown_timeout: SHUTDOWN_TIMEOUT,
             capacity: Resources::default(),
@@ -84,8 +86,8 @@ impl Options {
         self
     }
 
-    /// How far a follower may be behind before it leaves the ISR. By default that is 10 seconds, and a follower that is
-    /// much slower than the other replicas leaves it too, if min ISR allows.
+    /// How far a follower may be behind before it leaves the ISR. By default that is 10 seconds, and a follower that has
+    /// crashed, or is much slower than the other replicas, leaves it sooner if min ISR allows.
     pub fn lag(mut self, lag: Duration) -> Options {
         self.lag = Some(lag);
         self
@@ -106,6 +108,18 @@ impl Options {
     /// until this limit. A limit of zero turns the option off.
     pub fn serve_without_center_for(mut self, limit: Duration) -> Options {
         self.outage_limit = Some(limit).filter(|limit| !limit.is_zero());
+        self
+    }
+
+    /// Lets the center move this broker's leaderships as soon as its process has crashed, and not when its lease has
+    /// expired. In exchange, an answer about the end of a log, such as an empty read or a query, takes one round trip to
+    /// the in-sync replicas, and waits for a hung one as an append does.
+    ///
+    /// A firewall can look like a crash, so **[`Broker::has_lease`](crate::Broker::has_lease) then no longer excludes a
+    /// successor**. The library's calls stay linearizable. Call [`Broker::committed`](crate::Broker::committed) before
+    /// you answer from a state of your own.
+    pub fn always_confirm(mut self) -> Options {
+        self.always_confirms = true;
         self
     }
 

@@ -12,6 +12,7 @@ use futures::{Stream, StreamExt, future, stream};
 use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use input::labels::REPLICATION_LISTENER;
 use network::Connector;
 use placement_client::cluster::{IsrMember, Layout, NodeState};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -23,7 +24,7 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Response, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-use super::REPLICATION_LISTENER;
+use super::crashes::StreamGuard;
 use super::driver::Driver;
 use crate::APPEND_BYTES_MAX;
 use crate::core::{Envelope, Lane, Link, Message, serves_without_center};
@@ -187,6 +188,10 @@ fn lead(
     let mut updates = outgoing(Arc::clone(&driver), Link::ToFollower(follower.node), lane);
     // The positions are received in a task of their own, because the response is not polled while the link is full.
     let mut receiving = JoinSet::from_iter([async move {
+        let _guard = (lane == Lane::Main).then(|| StreamGuard {
+            peer: follower,
+            closed: driver.closed_streams.clone(),
+        });
         while let Some(envelope) = positions.message().await? {
             driver.with(|state| state.core.receive(follower, Message(envelope)));
         }
@@ -219,6 +224,15 @@ fn member(layout: &Layout, incarnation: Option<&Bytes>, key: Option<&String>) ->
     )
 }
 
+/// Where the other brokers reach broker `node`.
+pub(super) fn replication_address(layout: &Layout, node: u32) -> Option<String> {
+    let listeners = layout.listeners.get(&node);
+    let listener = listeners.and_then(|listeners| listeners.get(REPLICATION_LISTENER));
+    listener
+        .or(layout.nodes.get(&node)?.addresses.first())
+        .cloned()
+}
+
 /// A leader of this broker, with all that a connection to it depends on. Any change makes the follower reconnect.
 #[derive(Clone, PartialEq)]
 struct Upstream {
@@ -231,19 +245,12 @@ struct Upstream {
 impl Upstream {
     fn of(layout: &Layout, leader: u32, me: u32) -> Option<Upstream> {
         let node = layout.nodes.get(&leader).filter(|_| leader != me)?;
-        let listener = layout
-            .listeners
-            .get(&leader)
-            .and_then(|listeners| listeners.get(REPLICATION_LISTENER));
         Some(Upstream {
             member: IsrMember {
                 node: leader,
                 epoch: node.epoch,
             },
-            address: listener
-                .or(node.addresses.first())
-                .cloned()
-                .unwrap_or_default(),
+            address: replication_address(layout, leader).unwrap_or_default(),
             key: layout.peer_keys.get(&leader).cloned(),
             own_incarnation: layout.nodes.get(&me)?.incarnation.clone(),
         })
@@ -312,6 +319,7 @@ async fn follow(driver: Arc<Driver>, leader: Upstream) -> Infallible {
                     error = follow_bulk(&driver, &leader, &mut bulk_due) => error,
                 };
                 connected = Instant::now();
+                let _ = driver.closed_streams.try_send(leader.member);
                 if connected > began + RECONNECT_BACKOFF_MAX {
                     backoff = RECONNECT_BACKOFF_MIN;
                 }

@@ -4,10 +4,12 @@ use crate::{Error, random};
 use protocol::placement::v1 as wire;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 const FILE: &str = "placement-identity";
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// A broker's data directory. Pass it to [`Registration::directory`](super::Registration::directory): the center then
 /// refuses the broker, instead of showing it an empty cluster, when the data belongs elsewhere.
@@ -30,6 +32,8 @@ struct Stored {
     id: String,
     cluster_uuid: String,
     last_epoch: u64,
+    /// The [place](DataDirectory::place) at which the run with `last_epoch` held the lock; empty if it is unknown.
+    place: String,
 }
 
 impl DataDirectory {
@@ -101,11 +105,44 @@ impl DataDirectory {
         }
     }
 
+    /// What identifies the lock of this directory: the machine's boot, the device and the inode. Two processes cannot
+    /// hold it at once, unless the machine was cloned with its memory.
+    pub(super) fn place(&self) -> Option<String> {
+        let (boot, metadata) = (
+            fs::read_to_string(BOOT_ID).ok()?,
+            self.0.handle.metadata().ok()?,
+        );
+        Some(format!(
+            "{}:{}:{}",
+            boot.trim(),
+            metadata.dev(),
+            metadata.ino()
+        ))
+    }
+
+    /// The epoch of the last run if that held the lock at `place` too, and so has ended; otherwise 0.
+    pub(super) fn ended_epoch(&self, place: &str) -> u64 {
+        let stored = self.stored();
+        if stored.place == place {
+            stored.last_epoch
+        } else {
+            0
+        }
+    }
+
     /// Stores the result of a registration.
-    pub(super) async fn registered(&self, cluster_uuid: String, epoch: u64) -> Result<(), Error> {
+    pub(super) async fn registered(
+        &self,
+        cluster_uuid: String,
+        epoch: u64,
+        place: String,
+    ) -> Result<(), Error> {
         let directory = self.clone();
         let writing = tokio::task::spawn_blocking(move || {
-            directory.update(|it| (it.cluster_uuid, it.last_epoch) = (cluster_uuid, epoch))
+            directory.update(|stored| {
+                (stored.cluster_uuid, stored.last_epoch, stored.place) =
+                    (cluster_uuid, epoch, place)
+            })
         });
         writing
             .await
@@ -130,8 +167,12 @@ impl DataDirectory {
             id,
             cluster_uuid,
             last_epoch,
+            place,
         } = stored;
-        let text = format!("directory={id}\ncluster={cluster_uuid}\nepoch={last_epoch}\n");
+        let mut text = format!("directory={id}\ncluster={cluster_uuid}\nepoch={last_epoch}\n");
+        if !place.is_empty() {
+            text += &format!("place={place}\n");
+        }
         match self.replace(&text) {
             Err(error)
                 if matches!(
@@ -178,6 +219,7 @@ fn parse(text: &str) -> Option<Stored> {
         id: value("directory").filter(|id| !id.is_empty())?.to_owned(),
         cluster_uuid: value("cluster")?.to_owned(),
         last_epoch: value("epoch")?.parse().ok()?,
+        place: value("place").unwrap_or_default().to_owned(),
     })
 }
 

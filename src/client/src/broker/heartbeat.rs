@@ -123,7 +123,7 @@ impl Heartbeater {
                         if stream.member != first {
                             rotation.select(stream.member);
                         }
-                        if warn_after > WARNING_INTERVAL {
+                        if warn_after > self.lease_length / 2 {
                             log::info!("heartbeats are acknowledged again");
                         }
                         return Ok((stream, response));

@@ -29,6 +29,7 @@
 
 mod assignments;
 mod commands;
+mod crashes;
 mod directory;
 pub(crate) mod fence;
 mod heartbeat;
@@ -42,6 +43,7 @@ mod shutdown;
 
 pub use assignments::{Assignment, Assignments, OwnedShard, Stopping};
 pub use commands::{BroadcastRequest, FleetCommand, FleetCommands};
+pub use crashes::CrashedPeer;
 pub use directory::DataDirectory;
 pub use fence::ShardWriter;
 pub use lease::LeadershipLease;
@@ -169,7 +171,9 @@ impl Client {
         }
         if let Some(directory) = &run.directory {
             let uuid = response.cluster_uuid.clone();
-            directory.registered(uuid, response.epoch).await?;
+            directory
+                .registered(uuid, response.epoch, run.place.clone().unwrap_or_default())
+                .await?;
         }
         Ok(response)
     }

@@ -13,6 +13,8 @@ pub struct Registration {
     request: RegisterNodeRequest,
     pub(super) directory: Option<DataDirectory>,
     pub(super) keeps_roles: bool,
+    /// See [`Registration::replace_crashed_run`].
+    pub(super) place: Option<String>,
 }
 
 impl Registration {
@@ -54,6 +56,7 @@ impl Registration {
             request,
             directory: None,
             keeps_roles: false,
+            place: None,
         })
     }
 
@@ -79,6 +82,14 @@ impl Registration {
     /// group can have two owners, told apart by epoch.
     pub fn keep_roles(mut self) -> Registration {
         self.keeps_roles = true;
+        self
+    }
+
+    /// Lets a broker of the library register at once if its last run has crashed on this machine, where it would wait for
+    /// that run's lease. Call it after [`directory`](Registration::directory). Needs Linux, and version 0.7.0 of the
+    /// center.
+    pub fn replace_crashed_run(mut self) -> Registration {
+        self.place = self.directory.as_ref().and_then(DataDirectory::place);
         self
     }
 
@@ -178,6 +189,8 @@ impl Registration {
         let mut request = self.request.clone();
         let flags = request.directory.take().zip(self.directory.as_ref());
         request.directory = flags.map(|(flags, directory)| directory.present(flags));
+        let held = self.directory.as_ref().zip(self.place.as_ref());
+        request.replaces_epoch = held.map_or(0, |(directory, place)| directory.ended_epoch(place));
         request
     }
 

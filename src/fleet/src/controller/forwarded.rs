@@ -47,7 +47,7 @@ impl Controller {
                 Request::Contacts(cluster) => Response::Contacts(core.contacts(*cluster)?),
                 Request::ReportLogEnds(session, logs) => {
                     core.record_log_ends(*session, logs)?;
-                    self.stepped_down.notify_one();
+                    self.has_news.notify_one();
                     Response::Reported
                 }
                 Request::LogEnds(shard) => Response::LogEnds(core.log_ends(*shard)?),
@@ -92,6 +92,11 @@ impl Controller {
                     core.term().ok_or(NotLeader)?;
                     sleep(Duration::from_millis(core.reports_due_in())).await;
                     Response::Readiness(core.lost_shards(cluster)?)
+                }
+                Request::Crash(sign) => {
+                    core.record_crash_sign(sign)?;
+                    self.has_news.notify_one();
+                    Response::Reported
                 }
                 Request::TakesUpdates => Response::TakesUpdates,
                 Request::Update(update, signature) => {

@@ -9,10 +9,13 @@
 //!    expired, proposes to fence it.
 //! 4. The controller then proposes new leaders for the fenced broker's shards, at a limited rate ([`throttle`]).
 //!
+//! A broker of the library whose process has ended is noticed sooner, beginning with its [closed stream](closed_streams).
+//!
 //! A known broker's heartbeat needs no log entry, no lock on the placement state and normally no other member, so load
 //! on the center does not delay it.
 
 mod balancing;
+mod closed_streams;
 mod forwarded;
 mod freshness;
 mod probe;
@@ -135,8 +138,10 @@ pub struct Controller {
     update_in_flight: tokio::sync::Mutex<Option<PendingReply<Reply>>>,
     proof: Mutex<Option<Proof>>,
     lease: Duration,
-    /// Wakes the controller when a deposed shard leader reports that it has stepped down, or log ends arrive.
-    stepped_down: Notify,
+    /// Wakes the controller when a deposed shard leader reports that it has stepped down, or when log ends or signs of a
+    /// crash arrive.
+    has_news: Arc<Notify>,
+    pub(crate) closed_streams: closed_streams::ClosedStreams,
     /// The registrations that have reported to this member that they obey the limits on copies.
     pub(crate) copy_limiters: watch::Sender<BTreeMap<NodeKey, NodeEpoch>>,
     /// Whether this member keeps up with the leader. Receivers are notified each time that it is found not to.
@@ -181,7 +186,8 @@ impl Controller {
             lease: config.lease,
             copy_limiters: watch::Sender::default(),
             freshness: watch::Sender::default(),
-            stepped_down: Notify::new(),
+            has_news: Arc::default(),
+            closed_streams: closed_streams::ClosedStreams::default(),
             counters: Counters::default(),
         }
     }
@@ -197,7 +203,7 @@ impl Controller {
     ) -> Result<Vec<Option<HeartbeatAck>>, NotLeader> {
         let mut renewal = self.core.record_heartbeats(heartbeats)?;
         if renewal.completes_handover {
-            self.stepped_down.notify_one();
+            self.has_news.notify_one();
         }
         let proof_age_ms = self.proof_age(renewal.term).await.map_err(|error| {
             log::debug!("cannot renew broker leases: {error}");

@@ -2,7 +2,7 @@
 //! and operator steps.
 
 use super::throttle::ElectionThrottle;
-use super::{Controller, probe};
+use super::{Controller, closed_streams, probe};
 use crate::service::Placement;
 use consensus::Role;
 use data_path::members::features::Gate;
@@ -11,7 +11,7 @@ use scheduler::controller::Host;
 use scheduler::controller::liveness::ProbeOutcome;
 use scheduler::entity::ClusterId;
 use scheduler::entity::{Millis, NodeKey, Symptom};
-use scheduler::{Command, Recovery, Session, State};
+use scheduler::{Command, CrashEvidence, Recovery, Session, State};
 use state::machine::{self, Reply};
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -46,32 +46,35 @@ pub fn run_controller(
     stop: CancellationToken,
 ) -> BoxFuture<'static, Result<(), Infallible>> {
     Box::pin(async move {
-        let controller = Arc::clone(&placement.controller);
-        let mut enabling = JoinSet::new();
-        let mut changes = controller.core.host.placement.subscribe();
-        let mut probes = JoinSet::new();
-        let mut pause = Duration::ZERO;
-        loop {
-            let woken = async {
-                tokio::time::sleep(pause.max(PAUSE_MIN)).await;
-                tokio::select! {
-                    () = tokio::time::sleep(RECONCILE_INTERVAL) => {}
-                    () = controller.handle.leader_changed() => {}
-                    () = controller.stepped_down.notified() => {}
-                    Ok(()) = changes.changed() => {}
-                }
-            };
-            tokio::select! {
-                () = stop.cancelled() => return Ok(()),
-                () = woken => {}
-            }
-            changes.mark_unchanged();
-            tokio::select! {
-                () = stop.cancelled() => return Ok(()),
-                took = controller.reconcile(&mut probes, &placement.gate, &mut enabling) => pause = took * PAUSE_FACTOR,
-            }
+        tokio::select! {
+            () = stop.cancelled() => Ok(()),
+            never = run_passes(&placement) => Err(never),
+            never = closed_streams::report(&placement) => Err(never),
         }
     })
+}
+
+/// Reconciles after every change, and at least once in each [`RECONCILE_INTERVAL`].
+async fn run_passes(placement: &Placement) -> Infallible {
+    let controller = &placement.controller;
+    let mut enabling = JoinSet::new();
+    let mut changes = controller.core.host.placement.subscribe();
+    let mut probes = JoinSet::new();
+    let mut pause = Duration::ZERO;
+    loop {
+        tokio::time::sleep(pause.max(PAUSE_MIN)).await;
+        tokio::select! {
+            () = tokio::time::sleep(RECONCILE_INTERVAL) => {}
+            () = controller.handle.leader_changed() => {}
+            () = controller.has_news.notified() => {}
+            Ok(()) = changes.changed() => {}
+        }
+        changes.mark_unchanged();
+        pause = PAUSE_FACTOR
+            * controller
+                .reconcile(&mut probes, &placement.gate, &mut enabling)
+                .await;
+    }
 }
 
 impl Controller {
@@ -104,6 +107,7 @@ impl Controller {
             lock_time = lock_time.max(took);
             super::suspicions::admit(&mut result, gate, enabling);
             self.probe(result.probes, probes);
+            self.probe_crashes(result.crash_probes, probes);
             let mut commands = result.commands;
             let has_more = commands.len() > COMMANDS_PER_PASS_MAX;
             commands.truncate(COMMANDS_PER_PASS_MAX);
@@ -227,6 +231,7 @@ impl Controller {
                 self.counters.fenced.fetch_add(1, Relaxed);
                 let is_stopping = |state: &State| {
                     (state.node(session.node)).is_some_and(|broker| broker.stopping)
+                        && !state.is_being_replaced(session.node)
                 };
                 let broker = broker_label(session.node);
                 if self.core.host.read(is_stopping) {
@@ -240,6 +245,15 @@ impl Controller {
                 shard.group.0,
                 shard.number
             ),
+            (Command::SetConfig(change), _)
+                if let Some((key, evidence)) = CrashEvidence::recorded_by(change) =>
+            {
+                log::warn!(
+                    "broker {} has crashed: {}",
+                    broker_label(key),
+                    evidence.describe()
+                )
+            }
             (Command::SetSuspicion(key, verdict), _) => log_verdict(*key, *verdict),
             (Command::ServeNode(session), _) => {
                 log::info!("broker {} is serving", broker_label(session.node))
@@ -298,6 +312,26 @@ impl Controller {
             let (core, time) = (Arc::clone(&self.core), self.lease / 3);
             probes.spawn(async move {
                 core.probed(broker, probe::connect(addresses, time).await);
+            });
+        }
+    }
+
+    /// Starts a TCP probe of each broker that may have crashed. Only a refusal counts, and has the next pass run at once.
+    fn probe_crashes(&self, brokers: Vec<(Session, Vec<String>)>, probes: &mut JoinSet<()>) {
+        for (broker, addresses) in brokers
+            .into_iter()
+            .take(PROBES_MAX.saturating_sub(probes.len()))
+        {
+            let (core, has_news, time) = (
+                Arc::clone(&self.core),
+                Arc::clone(&self.has_news),
+                self.lease / 3,
+            );
+            probes.spawn(async move {
+                if probe::connect(addresses, time).await == ProbeOutcome::Refused {
+                    core.record_refusal(broker);
+                    has_news.notify_one();
+                }
             });
         }
     }

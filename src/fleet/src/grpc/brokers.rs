@@ -52,7 +52,13 @@ pub(super) async fn register_node(
         is_ephemeral: request.ephemeral,
     };
     let claim = claim(request.directory, user);
-    let registering = (services.registration()).register(cluster, broker, claim, describe);
+    let registering = (services.registration()).register(
+        cluster,
+        broker,
+        claim,
+        request.replaces_epoch,
+        describe,
+    );
     let (registered, times) = (registering.await?, services.leader().lease_times());
     Ok(RegisterNodeResponse {
         node: registered.node.0,

@@ -62,6 +62,17 @@ async fn next(
     }
 }
 
+impl Drop for HeartbeatStream {
+    fn drop(&mut self) {
+        if let Some(session) = self
+            .session
+            .filter(|_| !self.placement.raft.draining.is_cancelled())
+        {
+            self.placement.controller.closed_streams.add(session);
+        }
+    }
+}
+
 impl HeartbeatStream {
     /// Waits for the next heartbeat and handles it; `None` once the broker has closed the stream.
     async fn next_response(&mut self) -> Result<Option<HeartbeatResponse>, Status> {
@@ -75,6 +86,8 @@ impl HeartbeatStream {
             return Ok(None);
         };
         let response = self.handle_heartbeat(request).await;
+        // A stream that this member ends is no sign of a crash.
+        self.session.take_if(|_| response.is_err());
         response.map(Some).map_err(ServiceError::into_native_status)
     }
 

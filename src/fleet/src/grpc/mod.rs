@@ -181,6 +181,7 @@ native_service! {
 
     unary {
         ReportShards: readiness::report_shards(ReportShardsRequest) -> ReportShardsResponse;
+        ReportCrashes: readiness::report_crashes(ReportCrashesRequest) -> ReportCrashesResponse;
         Locate: lookup::locate(LocateKeyRequest) -> Location;
         Reshard: elastic::reshard(ReshardRequest) -> ReshardResponse;
         DeleteShard: elastic::delete_shard(GetShardRequest) -> DeleteShardResponse;

@@ -1,16 +1,18 @@
-//! The `ReportShards` RPC.
+//! The RPCs `ReportShards` and `ReportCrashes`.
 
 use super::translate;
 use crate::service::{Result, Services};
 use config::check_reachable;
 use data_path::error::ServiceError;
 use scheduler::NewAddress;
+use scheduler::controller::CrashedPeer;
 use scheduler::controller::health::CopyProgress;
 use scheduler::controller::health::{ShardReport, ShardState, ShardStatus};
-use scheduler::entity::ShardId;
+use scheduler::entity::{NodeId, ShardId};
 
 const DETAIL_BYTES_MAX: usize = 1_024;
 const ADDRESS_BYTES_MAX: usize = 256;
+const CRASHED_MAX: usize = 1_024;
 
 pub(super) async fn report_shards(
     services: Services<'_>,
@@ -67,6 +69,28 @@ pub(super) async fn report_shards(
         needs_full,
         time_ms: services.store().raft.handle.wall_ms(),
     })
+}
+
+pub(super) async fn report_crashes(
+    services: Services<'_>,
+    request: wire::ReportCrashesRequest,
+) -> Result<wire::ReportCrashesResponse> {
+    if request.crashed.len() > CRASHED_MAX {
+        return Err(ServiceError::Invalid(
+            "a report has at most 1024 crashed brokers",
+        ));
+    }
+    let crashed = request.crashed.iter().map(|broker| CrashedPeer {
+        node: NodeId(broker.node),
+        epoch: broker.epoch,
+        always_confirms: broker.always_confirms,
+    });
+    let session = translate::session_from(request.session)?;
+    services
+        .readiness()
+        .report_crashes(&session, request.revision, crashed.collect())
+        .await?;
+    Ok(wire::ReportCrashesResponse {})
 }
 
 /// Takes the address out of a status. A bad one fails only its shard: the others depend on the same report.

@@ -17,7 +17,7 @@ use data_path::server::grpc::streaming::Streamed;
 use protocol::Encoded;
 use response::ResponseBuilder;
 use scheduler::entity::{ClusterId, ConfigScope, GroupId, NodeEpoch, NodeId, NodeKey, Shard};
-use scheduler::{COPY_RATE, LAST_OUTAGE, MOVES_PAUSED, RESTART_SOAK, State};
+use scheduler::{COPY_RATE, LAST_CRASH, LAST_OUTAGE, MOVES_PAUSED, RESTART_SOAK, State};
 use state::auth::ClusterAccess;
 use state::placement::{Delta, Interest, PlacementReader, Scan, Subject};
 use std::collections::{BTreeMap, VecDeque};
@@ -43,7 +43,13 @@ const CHANGE_PAUSE_STEPS: u32 = 50;
 const CHANGE_PAUSE_GROWTH: u32 = 16;
 
 /// The broker settings that the center itself reads or writes.
-const OWN_SETTINGS: [&str; 4] = [COPY_RATE, LAST_OUTAGE, MOVES_PAUSED, RESTART_SOAK];
+const OWN_SETTINGS: [&str; 5] = [
+    COPY_RATE,
+    LAST_CRASH,
+    LAST_OUTAGE,
+    MOVES_PAUSED,
+    RESTART_SOAK,
+];
 
 /// What to watch.
 #[derive(Clone, Copy, Debug)]

@@ -17,6 +17,8 @@ pub(super) fn broker_status(broker: &Node, expired: &ExpiredLeases) -> BrokerSta
     match broker.liveness {
         Liveness::Removed => BrokerStatus::Removed,
         Liveness::Registered => BrokerStatus::Registered,
+        Liveness::Fenced if expired.is_replaced(broker) => BrokerStatus::Fenced,
+        Liveness::Serving if expired.is_replaced(broker) => BrokerStatus::Unresponsive,
         Liveness::Fenced if broker.stopping => BrokerStatus::Stopped,
         Liveness::Fenced => BrokerStatus::Fenced,
         Liveness::Serving if broker.stopping && is_expired => BrokerStatus::Stopped,

@@ -13,7 +13,7 @@ use scheduler::controller::Host;
 use scheduler::controller::health::Readiness;
 use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
 use scheduler::controller::{Extents, Offsets};
-use scheduler::entity::{ClusterId, Liveness, Node, NodeEpoch, NodeId, ShardId};
+use scheduler::entity::{ClusterId, Liveness, Node, NodeEpoch, NodeId, NodeKey, ShardId};
 use scheduler::{DownNodes, Freeze, LogReport, PartialUpdate, Rejection, State};
 use state::machine::decode_reply;
 use state::placement::{PlacementReply, decode_peer_message, encode_peer_message};
@@ -192,7 +192,7 @@ impl Leader<'_> {
     }
 
     /// `None` if there is no leader or it fails.
-    pub(super) async fn ask_once(self, request: &BrokerRequest) -> Result<Option<BrokerResponse>> {
+    pub(crate) async fn ask_once(self, request: &BrokerRequest) -> Result<Option<BrokerResponse>> {
         if last_known::is_accepted() {
             return Ok(Some(match request {
                 BrokerRequest::Extents(_) => BrokerResponse::Extents(Extents::new()),
@@ -247,6 +247,8 @@ pub struct ExpiredLeases {
     freeze: Freeze,
     /// See [`Freeze::frozen`].
     frozen: Vec<NodeId>,
+    /// The brokers that are stopping only because a new process is to replace their crashed one.
+    replaced: Vec<NodeId>,
 }
 
 impl ExpiredLeases {
@@ -261,11 +263,21 @@ impl ExpiredLeases {
         let host = &controller.core.host;
         let freeze = controller.core.settings.freeze;
         let frozen = host.read(|state| freeze.frozen(state, cluster, host.log_time_ms()));
+        let replaced = host.read(|state| {
+            let stopping = state
+                .nodes(cluster)
+                .filter(|broker| broker.stopping)
+                .map(|broker| broker.id);
+            stopping
+                .filter(|&node| state.is_being_replaced(NodeKey { cluster, node }))
+                .collect()
+        });
         ExpiredLeases {
             cluster,
             expired,
             freeze,
             frozen,
+            replaced,
         }
     }
 
@@ -273,6 +285,11 @@ impl ExpiredLeases {
     pub fn is_expired(&self, broker: &Node) -> bool {
         broker.liveness == Liveness::Serving
             && self.expired.contains_key(&(broker.id, broker.epoch))
+    }
+
+    /// Whether a broker that is marked as stopping has crashed, and so has not stopped in order.
+    pub fn is_replaced(&self, broker: &Node) -> bool {
+        self.replaced.contains(&broker.id)
     }
 
     /// Whether the broker is down, and `fence_percent` delays the replacement of its replicas.

@@ -6,8 +6,8 @@ use super::names::{ClusterName, SessionName};
 use super::store::Store;
 use crate::controller::BrokerRequest;
 use data_path::members::features::Feature;
-use scheduler::controller::Offsets;
 use scheduler::controller::health::{Readiness, ShardReport};
+use scheduler::controller::{CrashReport, CrashSign, CrashedPeer, Offsets};
 use scheduler::entity::{ConfigScope, ShardId};
 use scheduler::{
     BATCH_MAX, Command, ConfigChange, LAST_OUTAGE, NewAddress, Rejection, Session, State,
@@ -58,6 +58,24 @@ impl ShardReports<'_> {
         }
         self.publish(session, &report, addresses).await?;
         Ok(!is_recorded)
+    }
+
+    /// Passes a broker's report on its crashed peers to the Raft leader. If that fails, the broker's next one follows.
+    pub async fn report_crashes(
+        self,
+        session: &SessionName,
+        revision: u64,
+        crashed: Vec<CrashedPeer>,
+    ) -> Result<()> {
+        let sign = CrashSign::Reported(CrashReport {
+            reporter: self.store.session(session).await?,
+            revision,
+            crashed,
+        });
+        self.leader
+            .ask_once(&BrokerRequest::Crash(sign))
+            .await
+            .map(drop)
     }
 
     fn note_copy_limiter(self, Session { node, epoch }: Session) {

@@ -5,11 +5,16 @@ use super::clusters::Clusters;
 use super::leader::Leader;
 use super::names::{ClusterName, SessionName, is_in_cluster};
 use super::store::{Dependents, Store};
+use crate::controller::BrokerRequest;
 use data_path::audit::Line;
 use data_path::error::ServiceError;
 use data_path::members::features::Feature;
 use data_path::raft::Caller;
-use scheduler::entity::{Caps, ClusterId, IdentityClaim, Liveness, NodeEpoch, NodeId, NodeKey};
+use registry::entity::Owner;
+use scheduler::controller::CrashSign;
+use scheduler::entity::{
+    Caps, ClusterId, IdentityClaim, Liveness, Node, NodeEpoch, NodeId, NodeKey,
+};
 use scheduler::{Command, Rejection, Session, State};
 use std::time::Duration;
 
@@ -17,6 +22,8 @@ use std::time::Duration;
 const PROPAGATION_WAIT: Duration = Duration::from_secs(2);
 /// How often their progress is polled.
 const PROPAGATION_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a registration waits for a crashed run to give up its shards. The broker retries after that.
+const REPLACEMENT_WAIT: Duration = Duration::from_millis(500);
 
 pub struct Registered {
     pub node: NodeId,
@@ -42,12 +49,13 @@ pub struct Registration<'a> {
 
 impl Registration<'_> {
     /// Registers the broker that `describe` describes, and creates its cluster if necessary. `claim` is what it knows
-    /// of its data directory and login.
+    /// of its data directory and login, and `replaces_epoch` the run that it knows to have ended, or 0.
     pub async fn register(
         self,
         (kind, name): (String, String),
         node: NodeId,
         claim: Option<IdentityClaim>,
+        replaces_epoch: NodeEpoch,
         describe: impl FnOnce(NodeKey) -> scheduler::Registration,
     ) -> Result<Registered> {
         let full_name = ClusterName::full(kind.clone(), name.clone())?;
@@ -86,6 +94,10 @@ impl Registration<'_> {
             (self.store.local()).read(|state| state.cluster_uuid(cluster).to_owned())
         };
         let described = describe(NodeKey { cluster, node });
+        if let Some(claim) = &claim {
+            self.end_crashed_run(&described, claim, replaces_epoch)
+                .await;
+        }
         let command = Command::RegisterNode(scheduler::Registration {
             identity: claim.filter(|_| !cluster_uuid.is_empty()).map(Box::new),
             // Listeners raise the data format anyway.
@@ -124,6 +136,38 @@ impl Registration<'_> {
             liveness,
             cluster_uuid,
         })
+    }
+
+    /// Tells the Raft leader that the run with `epoch` has crashed if that is still registered with the same directory,
+    /// and waits briefly until the new run can take its place. Otherwise the new run waits for the lease.
+    async fn end_crashed_run(
+        self,
+        new: &scheduler::Registration,
+        claim: &IdentityClaim,
+        epoch: NodeEpoch,
+    ) {
+        let (key, placement) = (new.node, self.store.local());
+        let is_in_the_way = |state: &State| {
+            let is_old_run = |old: &Node| old.epoch == epoch && old.incarnation != new.incarnation;
+            state.node(key).is_some_and(is_old_run)
+                && state
+                    .node_identity(key)
+                    .is_some_and(|known| known.directory == claim.directory)
+                && !state.may_be_replaced(key)
+        };
+        // A lock or a name in the registry lasts as long as its owner's lease.
+        let owns_entries = |registry: &registry::State| registry.owns(Owner::Node(key.node, epoch));
+        if !placement.read(is_in_the_way) || self.store.raft.published.registry.read(owns_entries) {
+            return;
+        }
+        let mut changes = placement.subscribe();
+        let request = BrokerRequest::Crash(CrashSign::Restarted(Session { node: key, epoch }));
+        let replaced = async {
+            if let Ok(Some(_)) = self.leader.ask_once(&request).await {
+                while placement.read(is_in_the_way) && changes.changed().await.is_ok() {}
+            }
+        };
+        let _ = tokio::time::timeout(REPLACEMENT_WAIT, replaced).await;
     }
 
     pub async fn request_shutdown(self, name: &SessionName) -> Result<Shutdown> {

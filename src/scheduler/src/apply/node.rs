@@ -7,7 +7,7 @@ use crate::entity::*;
 use crate::mutation::mutant;
 use crate::record::Key;
 use crate::reply::{Rejection, Reply};
-use crate::state::{NodeEntry, NodeLoad, split_port};
+use crate::state::{NodeEntry, NodeLoad, State, split_port};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum weight, chosen so that products of weights and loads cannot overflow.
@@ -55,9 +55,7 @@ impl Edit<'_> {
                 }
             }
             Some(node) => {
-                let gone = matches!(node.liveness, Liveness::Fenced | Liveness::Removed);
-                let stopped = node.stopping && node_load.leaders == 0 && node_load.in_sync == 0;
-                if !gone && !stopped && !mutant!(SecondProcessAccepted) {
+                if !self.state.may_be_replaced(key) && !mutant!(SecondProcessAccepted) {
                     return Err(Rejection::AlreadyAlive(node.id));
                 }
                 let intact = self.is_intact(&node, &registration, claim.as_ref());
@@ -318,6 +316,20 @@ impl Edit<'_> {
         {
             self.edit_node(key, |node| (node.liveness, node.since) = (liveness, now));
         }
+    }
+}
+
+impl State {
+    /// Whether a new process may register as a broker: its last run is fenced or removed, or is stopping and has given
+    /// up its shards.
+    pub fn may_be_replaced(&self, key: NodeKey) -> bool {
+        let NodeLoad {
+            leaders, in_sync, ..
+        } = self.node_load(key);
+        self.node(key).is_none_or(|node| {
+            matches!(node.liveness, Liveness::Fenced | Liveness::Removed)
+                || node.stopping && leaders == 0 && in_sync == 0
+        })
     }
 }
 

@@ -24,6 +24,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Observations {
     /// Brokers whose lease has expired.
     pub expired: Vec<Session>,
+    /// Brokers that have crashed by all signs, although their lease has yet to expire. They also count as silent.
+    pub crashed: Vec<Session>,
     /// Serving brokers that have sent no heartbeat for half a lease. They are given nothing.
     pub silent: BTreeSet<NodeKey>,
     /// Leaderless shards whose election waits for the log ends of their replicas.

@@ -12,6 +12,7 @@
 //! A broker counts its lease from the moment it sent a heartbeat. The center counts from the moment the heartbeat
 //! arrived and adds the clock drift allowance, so the old leader has stopped before a new one starts.
 
+mod disconnections;
 mod expiry;
 mod handovers;
 mod isolation;
@@ -21,6 +22,8 @@ mod snapshot;
 use crate::entity::{ClusterId, Liveness, Millis, NodeKey, NodeState};
 use crate::mutation::mutant;
 use crate::{Session, State};
+pub use disconnections::Disconnection;
+use disconnections::Stream;
 pub use expiry::ExpiredLease;
 use handovers::PendingHandovers;
 use probes::Probe;
@@ -110,6 +113,8 @@ pub struct LivenessReport {
     pub stepped_down: Vec<(Session, u64)>,
     /// How long each registered or fenced broker has been out of service, in milliseconds.
     pub away: BTreeMap<NodeKey, u64>,
+    /// Brokers that are not fenced, and have sent no heartbeat since their stream has closed.
+    pub disconnected: Vec<Disconnection>,
 }
 
 /// Heartbeat sessions of all brokers.
@@ -155,6 +160,7 @@ struct BrokerSession {
     pending_fence: bool,
     /// Whether a new process of the broker has tried to register since the last heartbeat.
     restarted: bool,
+    stream: Stream,
 }
 
 impl Sessions {
@@ -265,6 +271,7 @@ impl Sessions {
             return None;
         }
         broker.heartbeat = Some(heartbeat);
+        broker.stream = Stream::default();
         if renews {
             broker.renewed_at = now;
             broker.probe = Probe::NotStarted;
@@ -323,6 +330,9 @@ impl Sessions {
                 }
                 continue;
             }
+            report
+                .disconnected
+                .extend(broker.stream.disconnection(session).filter(|_| !is_stalled));
             let is_unresponsive = broker.pending_fence || elapsed > self.config.lease_ms / 2;
             if is_unresponsive && liveness == Liveness::Serving && !mutant!(ElectsSilent) {
                 report.silent.insert(*key);
@@ -434,6 +444,7 @@ impl BrokerSession {
             spared_until: 0,
             pending_fence: false,
             restarted: false,
+            stream: Stream::default(),
         }
     }
 

@@ -8,6 +8,7 @@
 mod churn;
 mod consumers;
 mod copies;
+mod crashes;
 mod elastic;
 mod elections;
 mod extents;
@@ -23,6 +24,7 @@ mod restart;
 mod surplus;
 
 pub use consumers::ConsumerActivity;
+pub use crashes::{CrashReport, CrashSign, CrashedPeer};
 pub use extents::{
     Extent, Extents, FollowerLags, LAG_INTERVAL_MS, LATEST, Lookups, Offsets, TimeQuery, is_growing,
 };
@@ -123,6 +125,8 @@ pub struct Core<H> {
     extents: Mutex<extents::ExtentReports>,
     consumers: Mutex<consumers::Consumers>,
     copies: Mutex<copies::Copies>,
+    /// Lock it after the state, and before `sessions`.
+    crashes: Mutex<crashes::Crashes>,
     scalers: Mutex<BTreeMap<GroupId, crate::scaling::Scaler>>,
     loads: Mutex<BTreeMap<ClusterId, load::ClusterReports>>,
     /// Each cluster's fingerprint when its counts were last planned. The cluster is planned again only when that
@@ -148,6 +152,7 @@ impl<H: Host> Core<H> {
             health: Mutex::default(),
             consumers: Mutex::default(),
             copies: Mutex::default(),
+            crashes: Mutex::default(),
             scalers: Mutex::default(),
             extents: Mutex::default(),
             restarts: Mutex::default(),
@@ -195,6 +200,7 @@ impl<H: Host> Core<H> {
         *self.elections.lock() = elections::Elections::default();
         *self.failsafe.lock() = failsafe::Failsafe::default();
         *self.copies.lock() = copies::Copies::default();
+        *self.crashes.lock() = crashes::Crashes::default();
         self.restarts.lock().clear();
         self.loads.lock().clear();
         self.scalers.lock().clear();

@@ -20,6 +20,8 @@ pub struct Pass {
     pub fault_age_ms: Option<Millis>,
     /// Brokers to probe, each with its addresses. [`Core::probed`] takes the results.
     pub probes: Vec<(Session, Vec<String>)>,
+    /// Brokers that may have crashed, each with addresses to probe. [`Core::record_refusal`] takes it if all refuse.
+    pub crash_probes: Vec<(Session, Vec<String>)>,
 }
 
 /// The commands and probes that follow from the health of all clusters.
@@ -75,7 +77,15 @@ impl<H: Host> Core<H> {
                     .expired
                     .truncate(fences_max.saturating_sub(recent.count()));
             }
+            let crash_probes = self.crashes.lock().evaluate(
+                state,
+                report.disconnected,
+                |session| self.sessions.lock().is_connected(session),
+                &mut observed,
+                self.host.now_ms(),
+            );
             let mut pass = self.decide(state, observed, &turns);
+            pass.crash_probes = crash_probes;
             pass.probes.extend(report.probes.into_iter().map(|session| {
                 let serving = state
                     .node(session.node)
@@ -124,6 +134,7 @@ impl<H: Host> Core<H> {
             self.evaluate_clusters(state, &mut health, &mut observed, &elections.slow, turns);
         // The suspicions come first, so that no election repeats a choice that has just failed.
         let mut commands = findings.suspicions;
+        commands.extend(self.crashes.lock().decide(state, &observed, now));
         let choices = [elections.choices, findings.stuck_elections].concat();
         commands.extend(
             choices
@@ -173,6 +184,7 @@ impl<H: Host> Core<H> {
         });
         Pass {
             commands,
+            crash_probes: Vec::new(),
             fault_age_ms: findings
                 .fault_since
                 .map(|fault_since| now.saturating_sub(fault_since)),

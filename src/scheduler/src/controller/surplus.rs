@@ -74,6 +74,7 @@ fn disturbs_handover(state: &State, command: &Command, deposed: &[NodeKey]) -> O
     Some(
         broker.uses_library()
             && broker.liveness == Liveness::Serving
+            && !state.is_being_replaced(node)
             && (deposed.contains(&node) || state.has_pending_handover(Session { node, epoch })),
     )
 }

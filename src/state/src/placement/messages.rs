@@ -6,7 +6,7 @@ use scheduler::controller::Core;
 use scheduler::controller::LogEnd;
 use scheduler::controller::health::{Readiness, ShardReport};
 use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
-use scheduler::controller::{ConsumerActivity, Extents, Lookups, Offsets, TimeQuery};
+use scheduler::controller::{ConsumerActivity, CrashSign, Extents, Lookups, Offsets, TimeQuery};
 use scheduler::entity::{ClusterId, Domain, LoadEffect, ShardId};
 use scheduler::entity::{GroupId, Millis, NodeId};
 use scheduler::load::{LoadExplanation, Report, Summary};
@@ -58,6 +58,8 @@ pub enum BrokerRequest {
     Awaited(Session),
     /// See [`Core::lost_shards`]. Version 0.6.0 sends an empty response.
     LostShards(ClusterId),
+    /// See [`Core::record_crash_sign`]. Version 0.6.0 sends an empty response.
+    Crash(CrashSign),
     /// Asks whether the leader takes the next request. Version 0.3.0 sends an empty response.
     TakesUpdates,
     /// Proposes a partial update, with the bytes that sign its command.

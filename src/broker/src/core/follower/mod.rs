@@ -21,6 +21,10 @@ use super::shard::pending::PendingAppends;
 use super::timing::RETRY_MS;
 use crate::cause::{LogFault, SyncFault};
 
+/// A follower with uncommitted records asks for the commit offset after this time without an update. The leader sends each
+/// commit offset once, and the last one may have been lost.
+const COMMIT_WAIT_MS: u64 = 2_000;
+
 /// The state of a replica that follows. It begins anew with each leader epoch.
 #[derive(Default)]
 pub(crate) struct Follower {
@@ -37,6 +41,10 @@ pub(crate) struct Follower {
     leader_end: u64,
     /// The latest round that the leader has sent.
     round: u64,
+    /// When the leader last sent an update, or was asked for its commit offset.
+    updated_ms: u64,
+    /// The next position asks for the commit offset.
+    awaits_commit: bool,
     /// The end to claim in the next position. A leader of version 0.5.0 knows no patches, but then sends the corrupt
     /// records from there on again.
     refetch_from: Option<u64>,
@@ -166,10 +174,11 @@ impl Following<'_> {
             is_corrupt: self.log.needs_copy() && !is_replaced,
             credit: is_throttled.then_some(self.follower.copy.credit),
             confirmed_round: confirms.then_some(self.follower.round),
+            awaits_commit: std::mem::take(&mut self.follower.awaits_commit),
         })
     }
 
-    /// Does the follower's periodic work: its repair, and a handshake that has had no response.
+    /// Does the follower's periodic work: its repair, and the requests for what the leader has not sent.
     pub(crate) fn tick(&mut self) {
         if self.log.is_repair_due(self.context.now_ms) {
             self.request_patches();
@@ -188,6 +197,14 @@ impl Following<'_> {
             !self.follower.is_matched || self.log.needs_copy() && !self.log.is_staging();
         if needs_response && self.context.now_ms >= self.follower.handshake_ms + RETRY_MS {
             self.begin_handshake();
+        }
+        if self.follower.is_matched
+            && self.log.committed() < self.log.end()
+            && self.context.now_ms >= self.follower.updated_ms + COMMIT_WAIT_MS
+        {
+            self.follower.updated_ms = self.context.now_ms;
+            self.follower.awaits_commit = true;
+            self.send_position();
         }
     }
 

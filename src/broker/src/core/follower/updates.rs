@@ -13,6 +13,7 @@ impl Following<'_> {
         if update.leader_epoch != self.assignment.shard.leader_epoch {
             return;
         }
+        self.follower.updated_ms = self.context.now_ms;
         if update.round > self.follower.round {
             self.follower.round = update.round;
             self.send_position();

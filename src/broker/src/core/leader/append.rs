@@ -148,7 +148,9 @@ impl Leading<'_> {
         // A follower that never learns of this epoch could not take its records in a handover.
         let mut in_sync = self.leader.in_sync_followers(self.assignment);
         let awaits_follower = self.context.now_ms < self.leader.since_ms + RETRY_MS
-            && in_sync.any(|progress| progress.matched.is_none());
+            && in_sync.any(|progress| {
+                progress.matched.is_none() && !self.context.drops_crashed(progress.node())
+            });
         let fits = self.assignment.shard.isr.iter().all(|&node| {
             let in_flight = self.pending.charged_bytes(node);
             self.context.admission.has_room(node, in_flight, bytes)
@@ -167,7 +169,7 @@ impl Leading<'_> {
         let first = match checked {
             // A successor may have the batches that this leader misses.
             Err(refusal @ (Error::OutOfSequence(_) | Error::Forgotten))
-                if self.context.leases.needs_all_replicas() && !mistake!(RefusesWithoutRound) =>
+                if self.context.leases.needs_rounds() && !mistake!(RefusesWithoutRound) =>
             {
                 return self.hold_answer(append.ticket, Some(refusal));
             }
@@ -284,6 +286,7 @@ impl Leading<'_> {
             .push(append.ticket, receipt, offsets, append.bytes, now_ms);
         self.update_charges();
         self.wake_followers();
+        self.report_if_blocked();
         Ok(())
     }
 

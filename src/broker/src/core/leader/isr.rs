@@ -2,6 +2,12 @@
 //!
 //! A follower that does not keep up always leaves, because commits would wait for it. A corrupt or slow follower still
 //! stores new records, so it leaves only if the shard stays writable without it.
+//! So does one that seems to have crashed, since a firewall in front of the leader gives the same signs.
+
+use crate::core::mistake::mistake;
+
+/// Crashed followers leave only if the ISR keeps this many members, so that the leader still has a successor.
+const MEMBERS_WITH_SUCCESSOR: usize = 2;
 
 /// What the decision needs to know of the leader and its shard.
 #[derive(Clone, Copy, Debug)]
@@ -13,6 +19,8 @@ pub(crate) struct LeaderStatus {
     pub(crate) is_stopping: bool,
     /// No commit waits for the followers, and without them the center could elect no other leader.
     pub(crate) keeps_unresponsive_followers: bool,
+    /// Nothing waits for the followers, and other shards have more urgent proposals.
+    pub(crate) keeps_crashed_followers: bool,
 }
 
 /// Where the center's last state of the shard lists a follower.
@@ -40,6 +48,8 @@ pub(crate) struct FollowerStatus {
     pub(crate) is_corrupt: bool,
     /// The follower keeps taking much longer than the other replicas.
     pub(crate) is_slow: bool,
+    /// The follower's stream has closed, and its port refuses connections.
+    pub(crate) is_crashed: bool,
     /// The center lists the registration that the leader has heard from as live.
     pub(crate) is_live: bool,
     /// The follower's broker is shutting down.
@@ -57,6 +67,10 @@ pub(crate) enum Membership {
     KeptCorrupt,
     /// A slow member that commits need, or that may have to replace a broker that is shutting down.
     KeptSlow,
+    /// A member that seems to have crashed, and without which too few would remain, or whose turn has not come.
+    KeptCrashed,
+    /// Excluded because the follower seems to have crashed.
+    Crashed,
     /// Excluded for exceeding the lag limit.
     Lagging,
     /// Excluded because the follower cannot write.
@@ -79,10 +93,9 @@ impl Membership {
     pub(crate) fn is_member(self) -> bool {
         use Membership::*;
         match self {
-            InSync | KeptUnresponsive | KeptCorrupt | KeptSlow => true,
-            Lagging | Failing | Corrupt | Slow | Incomplete | Fenced | Stopping | NotReplica => {
-                false
-            }
+            InSync | KeptUnresponsive | KeptCorrupt | KeptSlow | KeptCrashed => true,
+            Crashed | Lagging | Failing | Corrupt | Slow | Incomplete | Fenced | Stopping
+            | NotReplica => false,
         }
     }
 }
@@ -94,8 +107,12 @@ pub(crate) fn decide(
 ) -> impl Iterator<Item = (u32, Membership)> + Clone {
     let candidates = followers
         .iter()
-        .filter(move |follower| by_progress(leader, follower).is_member());
+        .filter(move |follower| by_progress(leader, follower).is_member() && !follower.is_crashed);
     let suffices_with_leader = |follower_count: usize| 1 + follower_count >= leader.min_isr;
+
+    let has_enough = 1 + candidates.clone().count() >= leader.min_isr.max(MEMBERS_WITH_SUCCESSOR);
+    let drops_crashed =
+        (has_enough || mistake!(DropsEveryCrashed)) && !leader.keeps_crashed_followers;
 
     let intact = candidates.clone().filter(|follower| !follower.is_corrupt);
     let drops_corrupt = suffices_with_leader(intact.count()) && !leader.is_corrupt;
@@ -107,6 +124,10 @@ pub(crate) fn decide(
     followers.iter().map(move |follower| {
         let membership = match by_progress(leader, follower) {
             excluded if !excluded.is_member() => excluded,
+            _ if follower.is_crashed && (drops_crashed || follower.listing != Listing::InIsr) => {
+                Membership::Crashed
+            }
+            _ if follower.is_crashed => Membership::KeptCrashed,
             _ if follower.is_corrupt && drops_corrupt => Membership::Corrupt,
             _ if follower.is_slow && drops_slow => Membership::Slow,
             _ if follower.is_corrupt => Membership::KeptCorrupt,
@@ -148,6 +169,7 @@ mod tests {
             is_corrupt: false,
             is_stopping: false,
             keeps_unresponsive_followers: false,
+            keeps_crashed_followers: false,
         };
         for word in words.split_whitespace() {
             match word {
@@ -170,6 +192,7 @@ mod tests {
             is_failing: false,
             is_corrupt: false,
             is_slow: false,
+            is_crashed: false,
             is_live: true,
             is_stopping: false,
         };
@@ -182,6 +205,7 @@ mod tests {
                 "failing" => status.is_failing = true,
                 "corrupt" => status.is_corrupt = true,
                 "slow" => status.is_slow = true,
+                "crashed" => status.is_crashed = true,
                 "fenced" => status.is_live = false,
                 "stopping" => status.is_stopping = true,
                 _ => panic!("unknown word {word}"),
@@ -222,6 +246,13 @@ mod tests {
             (2, "", ["slow", "stopping"], [KeptSlow, InSync]),
             (2, "stopping", ["slow", ""], [KeptSlow, InSync]),
             (2, "", ["outside slow", "failing"], [KeptSlow, Failing]),
+            // A crashed follower leaves only if the shard stays writable, and its leader keeps a successor.
+            (2, "", ["crashed", ""], [Crashed, InSync]),
+            (3, "", ["crashed", ""], [KeptCrashed, InSync]),
+            (1, "", ["crashed", "crashed"], [KeptCrashed, KeptCrashed]),
+            (1, "", ["crashed", "lagging"], [KeptCrashed, Lagging]),
+            (2, "", ["crashed", "slow"], [Crashed, KeptSlow]),
+            (3, "", ["outside crashed", ""], [Crashed, InSync]),
             // Of a corrupt and a slow follower, only one can leave.
             (2, "", ["corrupt", "slow"], [Corrupt, KeptSlow]),
             (2, "corrupt", ["corrupt", "slow"], [KeptCorrupt, Slow]),

@@ -8,7 +8,7 @@
 //! | `positions` | whether a follower's log matches, and how far |
 //! | `commit` | the commit offset |
 //! | `snapshots` | the chunks of a state machine's snapshot |
-//! | `outage` | commits and answers without a lease |
+//! | `rounds` | commits and answers that a lease does not cover |
 //! | `isr`, `proposals` | who is in sync, and the reports to the center |
 //! | `reads`, `repair`, `copies`, `seal` | clients' reads, corruption, learners, and the end of an elastic shard |
 
@@ -16,22 +16,22 @@ mod append;
 mod commit;
 mod copies;
 mod isr;
-mod outage;
 mod positions;
 mod progress;
 mod proposals;
 mod reads;
 mod repair;
 mod replicate;
+mod rounds;
 mod seal;
 mod snapshots;
 
 use self::append::LastTimes;
-use self::outage::Outage;
 use self::progress::{Control, Progress};
 use self::proposals::Proposals;
 pub(super) use self::repair::VERIFY_BYTES;
 use self::repair::Verification;
+pub(super) use self::rounds::Rounds;
 use self::snapshots::SnapshotProgress;
 pub(crate) use self::snapshots::{Chance, ChunkOutcome};
 use super::context::Context;
@@ -49,6 +49,8 @@ use crate::cause::Unavailable;
 /// The state of a replica that leads. It begins anew with each leader epoch.
 #[derive(Default)]
 pub(crate) struct Leader {
+    /// The leader epoch.
+    epoch: u64,
     /// The end of the log when the epoch began. An earlier leader may have committed all records below it.
     inherited: u64,
     /// No earlier leader has committed more than this. It is below `inherited` if an eligible replica has less.
@@ -58,7 +60,7 @@ pub(crate) struct Leader {
     /// Every other broker that has been a replica or a learner of the shard in this epoch.
     followers: Vec<Progress>,
     proposals: Proposals,
-    outage: Outage,
+    rounds: Rounds,
     verification: Verification,
     snapshot: SnapshotProgress,
     /// The bytes appended in this epoch, from which a learner estimates the write rate.
@@ -81,14 +83,20 @@ pub(crate) struct Leading<'a> {
 }
 
 impl Leader {
-    /// The leader of an epoch that begins at `since_ms`, with a log that ends at `inherited`.
-    pub(crate) fn new(inherited: u64, since_ms: u64) -> Leader {
+    /// The leader of an `epoch` that begins at `since_ms`, with a log that ends at `inherited`.
+    pub(crate) fn new(inherited: u64, epoch: u64, since_ms: u64, rounds: Rounds) -> Leader {
         Leader {
+            epoch,
+            rounds,
             since_ms,
             inherited,
             earlier_commit_max: inherited,
             ..Leader::default()
         }
+    }
+
+    pub(crate) fn epoch(&self) -> u64 {
+        self.epoch
     }
 
     pub(crate) fn followers(&self) -> &[Progress] {
@@ -216,6 +224,7 @@ impl Leading<'_> {
                 self.leader.followers.push(Progress::new(node));
             }
         }
+        self.release_answers();
         self.wake_followers();
         self.advance_commit();
         self.report();
@@ -239,7 +248,7 @@ impl Leading<'_> {
                 self.context.events.push(Event::Advanced(self.log.id()));
             }
         }
-        self.tick_outage();
+        self.tick_rounds();
         self.verify_log();
         self.probe_followers();
         self.advance_commit();

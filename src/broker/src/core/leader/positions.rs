@@ -5,7 +5,7 @@ use placement_client::cluster::IsrMember;
 use super::Leading;
 use super::progress::Control;
 use crate::Error;
-use crate::core::message::{Kind, Position};
+use crate::core::message::{Kind, Position, ROUNDS_LEVEL, Sender};
 use crate::core::mistake::mistake;
 use crate::core::shard::log::UNREADABLE_EPOCH;
 
@@ -23,13 +23,9 @@ enum LogCheck {
 }
 
 impl Leading<'_> {
-    /// Handles a position from the registration `from`, whose log keeps batches or not.
-    pub(crate) fn receive_position(
-        &mut self,
-        from: IsrMember,
-        position: Position,
-        keeps_batches: bool,
-    ) {
+    /// Handles a follower's position.
+    pub(crate) fn receive_position(&mut self, sender: Sender, position: Position) {
+        let from = sender.member;
         self.record_epoch(position.leader_epoch, self.context.me.node);
         // Nothing is sent to a registration that the layout does not show yet.
         let is_current = position.leader_epoch == self.assignment.shard.leader_epoch
@@ -44,7 +40,11 @@ impl Leading<'_> {
         // A restart that was ordered stays pending, because the follower may carry it out at any moment.
         progress.is_restart_pending =
             may_restart || progress.is_restart_pending && position.is_corrupt;
-        progress.lacks_batches = !keeps_batches;
+        progress.lacks_batches = !sender.keeps_batches;
+        progress.lacks_rounds = sender.level < ROUNDS_LEVEL;
+        if position.awaits_commit {
+            progress.sent.committed = 0;
+        }
         let has_only_grown = progress.member == from
             && progress
                 .matched

@@ -34,6 +34,8 @@ pub(crate) struct Progress {
     pub(super) is_reported: bool,
     /// The follower's registration cannot keep batches.
     pub(super) lacks_batches: bool,
+    /// The follower's registration is of a version that confirms no rounds.
+    pub(super) lacks_rounds: bool,
     /// The follower's synced end, once its log is known to be a prefix of the leader's.
     pub(super) matched: Option<u64>,
     /// Set while the follower is behind, or is probed.
@@ -268,7 +270,10 @@ impl Progress {
 
     /// Whether the follower's broker is fit to join the ISR, however far its log is.
     pub(super) fn may_join(&self, context: &Context) -> bool {
-        self.is_live(context) && !context.peer(self.node()).is_stopping && !self.is_failing()
+        self.is_live(context)
+            && !context.peer(self.node()).is_stopping
+            && !self.is_failing()
+            && !context.drops_crashed(self.node())
     }
 
     /// Whether the shard has had batches, which the follower cannot keep. Such a follower is sent nothing, so it

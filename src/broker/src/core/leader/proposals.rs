@@ -73,7 +73,7 @@ impl Leader {
 
 impl Leading<'_> {
     /// Makes the report that is due, if any.
-    pub(super) fn report(&mut self) {
+    pub(crate) fn report(&mut self) {
         let proposals = &self.leader.proposals;
         let now_ms = self.context.now_ms;
         if self.assignment.handover.is_some()
@@ -88,6 +88,9 @@ impl Leading<'_> {
         self.leader.proposals.is_in_flight = true;
         match &subject {
             Subject::Isr(members) => {
+                if self.is_idle() && self.awaits_crashed_follower() {
+                    self.context.crashes.record_idle_drop();
+                }
                 self.leader.proposals.proposed = members.iter().map(|member| member.node).collect();
             }
             Subject::Expired(_) => self.leader.next_expiry_ms = now_ms + EXPIRY_INTERVAL_MS,
@@ -106,6 +109,23 @@ impl Leading<'_> {
         }));
     }
 
+    /// Whether neither a commit nor an answer waits for the followers.
+    fn is_idle(&self) -> bool {
+        self.log.committed() == self.log.end() && !self.leader.holds_answers()
+    }
+
+    fn awaits_crashed_follower(&self) -> bool {
+        let mut isr = self.assignment.shard.isr.iter();
+        isr.any(|node| self.context.drops_crashed(*node))
+    }
+
+    /// Drops a crashed follower without waiting for the next scan, because a request has begun to wait for it.
+    pub(super) fn report_if_blocked(&mut self) {
+        if self.awaits_crashed_follower() {
+            self.report();
+        }
+    }
+
     /// The most urgent thing that the center does not know yet.
     fn due_subject(&self) -> Option<Subject> {
         if self.assignment.shard.recovering {
@@ -122,13 +142,17 @@ impl Leading<'_> {
     /// A proposal if the ISR should change. After a proposal with an unknown outcome, even the same ISR is proposed,
     /// because a new shard epoch voids the earlier proposal.
     fn due_isr(&self) -> Option<Subject> {
+        // A round waits for a follower like a commit. An isolated leader is replaced instead.
+        let awaits_round = self.leader.holds_answers() && !self.context.contacts.is_isolated();
         let leader = LeaderStatus {
             min_isr: self.assignment.min_isr,
             is_corrupt: self.log.is_corrupt(),
             is_stopping: self.context.is_stopping(),
-            keeps_unresponsive_followers: self
-                .leader
-                .keeps_unresponsive_followers(self.assignment, self.log),
+            keeps_crashed_followers: self.is_idle() && !self.context.crashes.allows_idle_drop(),
+            keeps_unresponsive_followers: !awaits_round
+                && self
+                    .leader
+                    .keeps_unresponsive_followers(self.assignment, self.log),
         };
         let followers = self.leader.followers.iter();
         let followers = Vec::from_iter(followers.map(|progress| self.follower_status(progress)));
@@ -168,6 +192,7 @@ impl Leading<'_> {
             is_failing: progress.position.is_failing,
             is_corrupt: progress.position.is_corrupt,
             is_slow: self.context.is_outlier(node),
+            is_crashed: self.context.drops_crashed(node),
             is_live: progress.is_live(self.context),
             is_stopping: self.context.peer(node).is_stopping,
         }
@@ -212,6 +237,7 @@ impl Leading<'_> {
             }
             _ => proposals.next_ms = self.context.now_ms + RETRY_MS,
         }
+        self.release_answers();
         self.advance_commit();
     }
 }

@@ -187,7 +187,7 @@ impl Leading<'_> {
             committed: self.log.committed(),
             start: Some(self.log.start()),
             end: self.log.end(),
-            round: self.leader.outage.round,
+            round: self.leader.rounds.round,
             ..Update::default()
         };
         if self.assignment.is_learner(node) {

@@ -1,5 +1,7 @@
 //! The broker's lease as its driver has last seen it, and what the other brokers' leases say about the center.
 
+use crate::core::mistake::mistake;
+
 /// A broker without a lease is cut off from the center once its peers have had leases for this long. When the center
 /// stops or returns, the leases of all brokers end or begin within a shorter time.
 const CUT_OFF_MS: u64 = 3_000;
@@ -32,6 +34,8 @@ pub(crate) struct Leases {
     pub(crate) own: Lease,
     /// Whether the builder has chosen to serve without the center.
     pub(crate) serves_without_center: bool,
+    /// Whether the builder has chosen to have answers confirmed under the lease too.
+    pub(crate) always_confirms: bool,
     peers: Option<PeerLeases>,
 }
 
@@ -46,6 +50,16 @@ impl Leases {
     /// Whether leaders depend on all their replicas, and not only on the ISR.
     pub(crate) fn needs_all_replicas(&self) -> bool {
         self.serves_without_center && self.own != Lease::Held
+    }
+
+    /// Whether the ISR has to confirm answers about the end of a log, although the lease holds.
+    pub(crate) fn confirms_with_isr(&self) -> bool {
+        self.always_confirms && self.own == Lease::Held
+    }
+
+    /// Whether answers about the end of a log need a round of either kind.
+    pub(crate) fn needs_rounds(&self) -> bool {
+        self.needs_all_replicas() || self.always_confirms && !mistake!(AnswersByLease)
     }
 
     /// Whether followers confirm their leaders. A refusal by the center may stand for a restore or a forced removal.

@@ -6,6 +6,7 @@
 use placement_client::cluster::{Lineage, Shard};
 
 use super::{Replica, Role};
+use crate::Error;
 use crate::cause::Unknown;
 use crate::core::context::Context;
 use crate::core::event::Event;
@@ -43,7 +44,8 @@ impl Replica {
             lineage: lineage.cloned(),
             since_ms: running.map_or(context.now_ms, |running| running.since_ms),
         }));
-        if let Role::Leader(_) = self.role {
+        if let Role::Leader(leader) = &mut self.role {
+            leader.abandon_rounds(&Error::NotLeader(None), context);
             // The last commits use the new ISR, because a replica that was removed or fenced would never respond.
             if epochs <= EPOCHS_MAX && next.isr.contains(&context.me.node) {
                 assignment.shard.isr.clone_from(&next.isr);
@@ -81,14 +83,18 @@ impl Replica {
                 // Without an ISR, the center needs the final end of this log to elect a leader.
                 let may_wait = !handover.next.isr.is_empty()
                     || deposed.is_stopping && context.now_ms < handover.since_ms + HANDOVER_MS;
-                deposed.is_live && deposed.epoch == shard.leader_node_epoch && may_wait
+                // The center may start a successor on the word that this broker has left a crashed leader.
+                deposed.is_live
+                    && deposed.epoch == shard.leader_node_epoch
+                    && may_wait
+                    && !context.crashes.has_crashed(shard.leader)
             }
             Role::Unassigned | Role::Idle => false,
         }
     }
 
     /// Takes up the deferred state once the handover is over.
-    pub(super) fn tick_handover(&mut self, context: &mut Context) {
+    pub(crate) fn tick_handover(&mut self, context: &mut Context) {
         if !self.is_handing_over(context)
             && let Some(handover) = self.assignment.handover.take()
         {

@@ -12,8 +12,8 @@ pub(crate) use self::machine::Feed;
 use super::context::Context;
 use super::event::Event;
 use super::follower::{Follower, Following};
-use super::leader::{Leader, Leading};
-use super::message::{Departure, Position, Update};
+use super::leader::{Leader, Leading, Rounds};
+use super::message::{Departure, Position, Sender, Update};
 use super::node::outbox::{Link, Queue};
 use super::shard::Traffic;
 use super::shard::assignment::Assignment;
@@ -163,7 +163,7 @@ impl Replica {
 
     /// Takes the role that the assignment's leader epoch gives this replica.
     fn begin_leader_epoch(&mut self, context: &mut Context) {
-        self.end_rounds(context);
+        let carried = self.end_rounds_or_carry(context);
         self.log.cancel_staging(context);
         // The new leader must check the whole log, and not only its synced part.
         if !self.log.is_synced() {
@@ -189,7 +189,12 @@ impl Replica {
                     .log
                     .truncate(end, &mut self.pending, &mut self.machine, context);
             }
-            self.role = Role::Leader(Box::new(Leader::new(self.log.end(), context.now_ms)));
+            self.role = Role::Leader(Box::new(Leader::new(
+                self.log.end(),
+                leader_epoch,
+                context.now_ms,
+                carried,
+            )));
             activity = format!("leads from offset {}", self.log.end());
         } else if leader == 0 || leader == context.me.node {
             self.role = Role::Idle;
@@ -226,6 +231,23 @@ impl Replica {
             .events
             .push(Event::Notice(id, Unknown::Unassigned.to_string()));
         context.events.push(Event::Advanced(id));
+    }
+
+    /// Takes the answers that wait for a round if this replica also leads the very next epoch, so that no other broker
+    /// can have led in between. Otherwise fails them.
+    fn end_rounds_or_carry(&mut self, context: &mut Context) -> Rounds {
+        let next = &self.assignment.shard;
+        let leads_next =
+            (next.leader, next.leader_node_epoch) == (context.me.node, context.me.epoch);
+        match &mut self.role {
+            Role::Leader(leader) if leads_next && leader.epoch() + 1 == next.leader_epoch => {
+                leader.carry_answers()
+            }
+            _ => {
+                self.end_rounds(context);
+                Rounds::default()
+            }
+        }
     }
 
     /// Fails the answers that wait for a round, because the leadership ends.
@@ -268,16 +290,15 @@ impl Replica {
     /// Passes a follower's position to the leader.
     pub(super) fn receive_position(
         &mut self,
-        from: IsrMember,
+        sender: Sender,
         position: Position,
-        keeps_batches: bool,
         context: &mut Context,
     ) {
         if self.leader().is_some() {
             self.learn_epoch(position.leader_epoch, context);
         }
         if let Some(mut leading) = self.leading(context) {
-            leading.receive_position(from, position, keeps_batches);
+            leading.receive_position(sender, position);
         }
     }
 

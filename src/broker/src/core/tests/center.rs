@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use placement_client::cluster::{self as view, IsrMember, Layout};
 use scheduler::controller::health::{ShardReport, ShardState, ShardStatus};
 use scheduler::controller::liveness::Heartbeat;
-use scheduler::controller::{Core as Controller, Host, LogEnd, Settings};
+use scheduler::controller::{Core as Controller, Host, LogEnd, Pass, Settings};
 use scheduler::entity::*;
 use scheduler::{
     Command, IsrReport, Registration, ReplicaReport, Reply, Session, State, StrayAction,
 };
 
 use crate::core::report::Subject;
-use crate::core::{Report, Status, Verdict};
+use crate::core::{Report, Status, Verdict, mistake};
 
 pub(super) const CLUSTER: ClusterId = ClusterId(1);
 pub(super) const GROUP: GroupId = GroupId(1);
@@ -90,17 +90,22 @@ impl Center {
         reply
     }
 
-    /// Runs a pass of the controller, and returns the brokers that it would probe.
-    pub(super) fn pass(&mut self) -> Vec<Session> {
-        let pass = self
+    /// Runs a pass of the controller, and returns it without its commands.
+    pub(super) fn pass(&mut self) -> Pass {
+        let mut pass = self
             .0
             .term()
             .and_then(|term| self.0.pass(term))
             .expect("it leads");
-        for command in pass.commands {
-            self.apply(command);
+        for command in pass.commands.drain(..) {
+            self.apply(match command {
+                Command::RequestShutdown(old) if mistake!(FencesRestarted) => {
+                    Command::FenceNode(old)
+                }
+                command => command,
+            });
         }
-        pass.probes.into_iter().map(|(broker, _)| broker).collect()
+        pass
     }
 
     pub(super) fn register(
@@ -126,8 +131,8 @@ impl Center {
         }
     }
 
-    /// Handles a broker's heartbeat, and returns the length of its lease.
-    pub(super) fn heartbeat(&self, member: IsrMember, applied_revision: u64) -> u64 {
+    /// Handles a broker's heartbeat, and returns the length of its lease; `None` if the registration has ended.
+    pub(super) fn heartbeat(&self, member: IsrMember, applied_revision: u64) -> Option<u64> {
         let heartbeat = Heartbeat {
             session: session(member),
             applied_revision,
@@ -138,7 +143,7 @@ impl Center {
             .record_heartbeats(&[heartbeat])
             .expect("it leads")
             .acks[0]
-            .map_or(0, |ack| ack.lease_ms)
+            .map(|ack| ack.lease_ms)
     }
 
     pub(super) fn report_status(&self, member: IsrMember, revision: u64, status: Status) {

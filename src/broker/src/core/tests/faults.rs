@@ -79,9 +79,12 @@ impl World {
     pub(super) fn crash(&mut self, node: u32, until_ms: u64) {
         let draw = self.random.bits();
         let machine = self.machine(node);
-        machine.process = None;
+        let process = machine.process.take();
         machine.resumes_ms = until_ms;
         machine.disk.0.lock().crash(draw);
+        self.crashes
+            .ended
+            .extend(process.map(|process| process.member));
     }
 
     pub(super) fn cause_fault(&mut self, min_isr: u8, may_destroy: &mut bool) {

@@ -6,6 +6,7 @@ mod center;
 mod checks;
 mod consumers;
 mod copies;
+mod crashes;
 mod digest;
 mod disk;
 mod elastic;
@@ -80,6 +81,10 @@ pub(crate) enum Mistake {
     ReusesEarlierRound,
     ForgetsReportedLearner,
     RefusesWithoutRound,
+    DropsEveryCrashed,
+    FencesRestarted,
+    AnswersByLease,
+    ConfirmsWithOneFollower,
 }
 
 thread_local! {
@@ -98,6 +103,8 @@ enum Group {
     States,
     /// A group of any kind, whose brokers serve without the center.
     Outages,
+    /// A group of any kind, with true and false signs of crashes.
+    Crashes,
 }
 
 /// Simulates one seed, and returns the hash of the run, or the violation.
@@ -107,6 +114,7 @@ fn play(seed: u64, group: Group) -> Result<u64, String> {
     world.states.is_active = group == Group::States;
     let played = match group {
         Group::Outages => world.play_partitions(),
+        Group::Crashes => world.play_crashes(),
         _ => world.play(),
     };
     played.map_err(|violation| {
@@ -193,6 +201,17 @@ fn answers_stay_linearizable_without_the_center_in_thousands_of_seeds() {
 }
 
 #[test]
+fn false_signs_of_a_crash_do_no_harm_in_a_sample_of_seeds() {
+    check_seeds(50, Group::Crashes);
+}
+
+#[test]
+#[ignore = "takes minutes: make test-long"]
+fn false_signs_of_a_crash_do_no_harm_in_thousands_of_seeds() {
+    check_seeds(5_000, Group::Crashes);
+}
+
+#[test]
 fn every_mistake_is_found() {
     let mut survivors = Vec::new();
     use Mistake::*;
@@ -247,6 +266,10 @@ fn every_mistake_is_found() {
         ReusesEarlierRound,
         ForgetsReportedLearner,
         RefusesWithoutRound,
+        DropsEveryCrashed,
+        FencesRestarted,
+        AnswersByLease,
+        ConfirmsWithOneFollower,
     ] {
         if std::env::var("SIM_MISTAKES").is_ok_and(|names| !names.contains(&format!("{mistake:?}")))
         {
@@ -272,6 +295,9 @@ fn every_mistake_is_found() {
             | ReusesEarlierRound
             | ForgetsReportedLearner
             | RefusesWithoutRound => Group::Outages,
+            DropsEveryCrashed | FencesRestarted | AnswersByLease | ConfirmsWithOneFollower => {
+                Group::Crashes
+            }
             _ => Group::Fixed,
         };
         let simulate = |seed| play(seed, group);

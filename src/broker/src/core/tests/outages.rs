@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 
 use input::labels::SERVES_WITHOUT_CENTER;
 use placement_client::cluster::IsrMember;
+use scheduler::controller::Pass;
 use scheduler::controller::liveness::ProbeOutcome;
 use scheduler::entity::{Labels, NodeId};
-use scheduler::{Command, Recovery, Session};
+use scheduler::{Command, Recovery};
 
 use super::Checked;
 use super::center::{CLUSTER, GROUP, shard_id};
 use super::pressure::ensure;
 use super::world::{CENTER, Process, World};
-use crate::core::message::{Envelope, Position};
+use crate::core::message::{Envelope, LEVEL, Position};
 use crate::core::{Lease, Message, mistake};
 use crate::{Error, ShardId};
 
@@ -21,15 +22,17 @@ pub(super) const LIMIT_MS: u64 = 30_000;
 
 #[derive(Default)]
 pub(super) struct Outages {
-    /// Whether the brokers of this run serve without the center.
+    /// Whether the brokers of this run know the state of their leases, and need the center to start.
     pub(super) is_active: bool,
+    /// Whether they serve without the center.
+    pub(super) serves_on: bool,
     /// When the center starts again, while it is down.
     pub(super) center_returns_ms: Option<u64>,
     /// The last epoch and the end of each shard's log, when its leader last had a lease.
     leased_tips: BTreeMap<u32, (u64, u64)>,
     /// The plain appends that were acknowledged.
     pub(super) acknowledged: u64,
-    /// The answers about the end of a log that were given without a lease.
+    /// The answers about the end of a log that were given without a lease, or after a round.
     pub(super) confirmed: u64,
     /// The requests that a leader has refused.
     pub(super) refused: u64,
@@ -51,7 +54,7 @@ impl Outages {
     pub(super) fn labels(&self) -> Labels {
         let label = (SERVES_WITHOUT_CENTER.to_owned(), true.to_string());
         Labels {
-            others: self.is_active.then_some(label).into_iter().collect(),
+            others: self.serves_on.then_some(label).into_iter().collect(),
             ..Labels::default()
         }
     }
@@ -86,6 +89,7 @@ pub(super) fn confirm_late(
             to: from,
             positions,
             keeps_batches: true,
+            level: LEVEL,
             ..Envelope::default()
         })
     })
@@ -102,9 +106,12 @@ impl World {
         self.outages.center_returns_ms.is_none()
     }
 
-    pub(super) fn answer_probes(&mut self, brokers: Vec<Session>) {
-        for broker in brokers
+    pub(super) fn answer_probes(&mut self, pass: Pass) {
+        self.answer_crash_probes(&pass.crash_probes);
+        for broker in pass
+            .probes
             .into_iter()
+            .map(|(broker, _)| broker)
             .filter(|broker| self.outages.is_active && broker.node.cluster == CLUSTER)
         {
             let node = broker.node.node.0;
@@ -127,7 +134,7 @@ impl World {
         let lease = match self.now().checked_sub(process.lease_end_ms) {
             None => Lease::Held,
             _ if process.is_lease_withdrawn => Lease::Withdrawn,
-            Some(..LIMIT_MS) => Lease::Outage,
+            Some(..LIMIT_MS) if self.outages.serves_on => Lease::Outage,
             Some(_) => Lease::Expired,
         };
         // The records of the last step under the lease count too.
@@ -158,8 +165,8 @@ impl World {
         Some(stale?.member.node)
     }
 
-    /// Asks a broker without a lease for the end of a log, or reads near that end.
-    pub(super) fn read_without_lease(&mut self, process: &mut Process, id: ShardId) -> Checked {
+    /// Asks a broker that needs rounds for the end of a log, or reads near that end.
+    pub(super) fn read_with_rounds(&mut self, process: &mut Process, id: ShardId) -> Checked {
         let shard = id.number;
         let committed = self.history.committed.get(&shard).copied();
         let seen_end = self.history.end(shard).max(committed.unwrap_or(0));
@@ -231,9 +238,7 @@ impl World {
         let node = process.member.node;
         ensure(
             end >= seen_end,
-            format!(
-                "without a lease, broker {node} ends shard {shard} at {end} in place of {seen_end}"
-            ),
+            format!("broker {node} ends shard {shard} at {end} in place of {seen_end}"),
         )
     }
 

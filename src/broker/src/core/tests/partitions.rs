@@ -18,7 +18,7 @@ const RECOVERY_INTERVAL_MS: u64 = 500;
 
 impl World {
     pub(super) fn play_partitions(&mut self) -> Checked {
-        self.outages.is_active = true;
+        (self.outages.is_active, self.outages.serves_on) = (true, true);
         self.is_elastic = self.random.one_in(5);
         self.states.is_active = !self.is_elastic && self.random.one_in(4);
         self.history.expires = self.states.is_active;
@@ -52,7 +52,7 @@ impl World {
         Ok(())
     }
 
-    fn run_and_recover(&mut self, time_ms: u64) -> Checked {
+    pub(super) fn run_and_recover(&mut self, time_ms: u64) -> Checked {
         for _ in 0..time_ms / RECOVERY_INTERVAL_MS {
             self.run(RECOVERY_INTERVAL_MS)?;
             self.recover_harmlessly();
@@ -74,7 +74,7 @@ impl World {
         }
     }
 
-    fn cut_links(&mut self) {
+    pub(super) fn cut_links(&mut self) {
         let id = shard_id(self.pick_shard());
         let shard = self.center.state().shard(id).expect("a shard").clone();
         let nodes = Vec::from_iter(shard.slots().iter().map(|slot| slot.node.0));
@@ -105,7 +105,7 @@ impl World {
     }
 
     /// Cuts both directions between `one` and each of `others`, until the cuts are cleared.
-    fn separate(&mut self, one: u32, others: impl IntoIterator<Item = u32>) {
+    pub(super) fn separate(&mut self, one: u32, others: impl IntoIterator<Item = u32>) {
         for other in others {
             self.cuts
                 .extend([((one, other), u64::MAX), ((other, one), u64::MAX)]);
@@ -113,20 +113,20 @@ impl World {
     }
 
     /// The ISR of shard 0, with its leader first.
-    fn leader_and_followers(&self) -> Vec<u32> {
+    pub(super) fn leader_and_followers(&self) -> Vec<u32> {
         let shard = self.center.state().shard(shard_id(0)).expect("a shard");
         let mut isr = self.isr(0);
         isr.sort_by_key(|node| !shard.is_led_by(NodeId(*node)));
         isr
     }
 
-    fn leader_epochs(&self) -> Vec<u64> {
+    pub(super) fn leader_epochs(&self) -> Vec<u64> {
         let shards = self.center.state().numbered(GROUP);
         shards.map(|(_, shard)| shard.leader_epoch).collect()
     }
 
     /// Waits until no move or transfer is under way.
-    fn settle(&mut self) -> Checked {
+    pub(super) fn settle(&mut self) -> Checked {
         self.await_calm()?;
         self.run(3_000)?;
         self.await_calm()

@@ -57,6 +57,8 @@ pub(super) struct Process {
     pub(super) lease_end_ms: u64,
     /// Whether the center has ended the lease, or has granted none yet.
     pub(super) is_lease_withdrawn: bool,
+    /// Whether the center has said that the registration has ended.
+    pub(super) has_ended: bool,
     pub(super) answers: super::outages::HeldAnswers,
     sent_revision: u64,
     layout: Box<Layout>,
@@ -110,6 +112,7 @@ pub(super) struct World {
     pub(super) has_large_records: bool,
     pub(super) elastic: super::elastic::Elastic,
     pub(super) outages: super::outages::Outages,
+    pub(super) crashes: super::crashes::Crashes,
     /// Reports whose caller has given up, each with the time at which it reaches the center.
     pub(super) late_reports: Vec<(u64, IsrMember, Report)>,
     pub(super) serial: u64,
@@ -140,6 +143,7 @@ impl World {
             has_large_records: false,
             elastic: Default::default(),
             outages: Default::default(),
+            crashes: Default::default(),
             late_reports: Vec::new(),
             serial: 0,
         }
@@ -238,6 +242,7 @@ impl World {
                 self.answer_probes(probed);
             }
             self.step_producers()?;
+            self.step_crashes();
             self.check_electable()?;
             self.check_last_copies()?;
             if self.is_elastic && self.center.state().group(GROUP).is_some() {
@@ -253,7 +258,7 @@ impl World {
     }
 
     /// Whether a broker's request to the center would get a response.
-    fn reaches_center(&self, node: u32) -> bool {
+    pub(super) fn reaches_center(&self, node: u32) -> bool {
         !self.is_cut(node, CENTER) && !self.is_cut(CENTER, node)
     }
 
@@ -261,6 +266,7 @@ impl World {
         if self.outages.is_active && !self.reaches_center(node) {
             return None;
         }
+        self.announce_restart(node);
         let member =
             self.center
                 .register(node, !self.machines[&node].is_wiped, self.outages.labels())?;
@@ -275,8 +281,11 @@ impl World {
         if has_runtime {
             core.adapt_lag();
         }
-        if self.outages.is_active {
+        if self.outages.serves_on {
             core.serve_without_center();
+        }
+        if self.crashes.always_confirms {
+            core.always_confirm();
         }
         for follower in 1..=BROKERS {
             core.set_bulk_lane(
@@ -293,6 +302,7 @@ impl World {
             reference: Reference::default(),
             lease_end_ms: 0,
             is_lease_withdrawn: true,
+            has_ended: false,
             answers: Default::default(),
             sent_revision: 0,
             layout: Box::default(),
@@ -512,10 +522,12 @@ impl World {
         }
         // Like the real client, a broker that gets no response stops sending heartbeats when its lease has expired.
         if now.is_multiple_of(PASS_MS) && is_heard && (hears || now < process.lease_end_ms) {
-            let lease_ms = self
+            let granted_ms = self
                 .center
                 .heartbeat(process.member, process.core.applied_revision());
             if hears {
+                let lease_ms = granted_ms.unwrap_or(0);
+                process.has_ended = granted_ms.is_none();
                 process.lease_end_ms = now + lease_ms;
                 process.is_lease_withdrawn = lease_ms == 0;
                 process
@@ -591,8 +603,8 @@ impl World {
             self.give_keys(number, &values);
             self.append(process, number, values)?;
         }
-        if self.outages.is_active && !has_lease {
-            return self.read_without_lease(process, id);
+        if self.outages.is_active && !has_lease || self.crashes.always_confirms {
+            return self.read_with_rounds(process, id);
         }
         let committed = process.core.committed(id, has_lease);
         self.digest.add(self.now(), process.member.node, &committed);

@@ -159,6 +159,7 @@ rpcs! {
     }
     "placement.v1.ShardService" {
         ReportShards: BROKER, Unary;
+        ReportCrashes: BROKER, Unary;
         Locate: READ, Unary;
         WatchLeaders: READ, ServerStream, list_leaders watch_leaders;
         FollowLeaders: READ, BidiStream, follow_leaders;

@@ -64,7 +64,7 @@ impl Brokers {
         }
     }
 
-    /// Records expired leases in every pass, and scans for the other symptoms once per [`REPORT_INTERVAL_MS`].
+    /// Records expired leases and crashes in every pass, and scans for the other symptoms once per [`REPORT_INTERVAL_MS`].
     pub(super) fn update<'a>(
         &mut self,
         evidence: Evidence<'a>,
@@ -76,6 +76,7 @@ impl Brokers {
         let expired: Vec<&Node> = observed
             .expired
             .iter()
+            .chain(&observed.crashed)
             .map(|session| session.node)
             .filter(is_own)
             .filter_map(|key| state.node(key))

@@ -13,6 +13,7 @@ pub(super) struct BrokerInfo {
     pub(super) since: Millis,
     pub(super) leaders: u32,
     pub(super) config_version: u64,
+    /// Heartbeats are refused, so that the process ends. A run that is being replaced could never serve again.
     pub(super) is_evicted: bool,
     pub(super) is_hidden: bool,
     /// Whether the broker may be serving although its lease has expired.
@@ -60,7 +61,7 @@ impl BrokerInfo {
             since: node.since,
             leaders: state.node_load(key).leaders,
             config_version: config_version(state, key),
-            is_evicted: node.is_evicted(),
+            is_evicted: node.is_evicted() || node.stopping && state.is_being_replaced(key),
             is_hidden: node.run.hidden,
             serves_without_center: node.liveness == Liveness::Serving
                 && !node.stopping

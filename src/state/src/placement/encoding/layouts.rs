@@ -9,7 +9,9 @@ use scheduler::CopyStatus;
 use scheduler::controller::health::{CopyProgress, Runs};
 use scheduler::controller::health::{Readiness, ShardReport, ShardState, ShardStatus, Unready};
 use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, Load};
-use scheduler::controller::{ConsumerActivity, Extent, LogEnd, Offsets, TimeQuery};
+use scheduler::controller::{
+    ConsumerActivity, CrashReport, CrashSign, CrashedPeer, Extent, LogEnd, Offsets, TimeQuery,
+};
 use scheduler::entity::*;
 use scheduler::load::{Freshness, HotShard, LoadExplanation, NodeUsage, Summary};
 use scheduler::*;
@@ -234,6 +236,8 @@ structs! {
     HeartbeatAck { lease_ms, state, leaders, config_version };
     LastHeartbeat { silent_ms, heartbeat };
     ExpiredLease { session, frozen };
+    CrashReport { reporter, revision, crashed };
+    CrashedPeer { node, epoch, always_confirms };
     Extent { start, end, overrun };
     Offsets { extents, lags, found };
     ConsumerActivity { polls, lags };
@@ -265,6 +269,7 @@ enums! {
     IntentState { 0 Progressing, 1 Blocked, 2 Done, 3 Cancelled }
     WhatIf { 0 LoseNode(broker), 1 LoseDomain(text), 2 AddNode { label, weight } }
     PartialUpdate { 0 Broker(broker, edit), 1 Limits(cluster, change) }
+    CrashSign { 0 Disconnected(sessions), 1 Restarted(session), 2 Reported(report) }
     BrokerRequest {
         0 Heartbeats(heartbeats), 1 Contacts(cluster), 2 ReportLogEnds(session, logs), 3 LogEnds(id),
         4 ExpiredLeases(cluster), 5 Load(request), 6 ReportShards(session, report), 7 Readiness { cluster, complete },
@@ -273,7 +278,7 @@ enums! {
         13 @ 4 ScalingVerdict(id), 14 @ 4 NewerBytes(cluster, id),
         15 @ 5 ReportOffsets(session, offsets), 16 @ 5 Offsets(id), 17 @ 5 Polls(heartbeats, polls),
         18 @ 5 ExtentsOf(shards), 19 @ 5 OffsetsAt(query, waited), 20 @ 5 ConsumerActivity(groups),
-        21 @ 5 Awaited(session), 22 @ 5 LostShards(cluster),
+        21 @ 5 Awaited(session), 22 @ 5 LostShards(cluster), 23 @ 5 Crash(sign),
     }
     BrokerResponse {
         0 Heartbeats(acks), 1 Contacts(heartbeats), 2 Reported, 3 LogEnds(reports), 4 ExpiredLeases(leases),

@@ -1,25 +1,12 @@
 //! Journal entry texts. An entry is drafted before its command is applied (a deleted group's name is gone afterwards)
 //! and completed from the outcome.
 
+mod settings;
+
 use super::Entry;
+use scheduler::CrashEvidence;
 use scheduler::entity::*;
-use scheduler::{COPY_RATE, LAST_OUTAGE, MOVES_PAUSED, UNLIMITED};
 use scheduler::{Command, GroupChange, NewPlan, NodeLoad, Origin, Outcome, Reply, State, counted};
-
-/// Most settings that one entry names.
-const SETTINGS_NAMED_MAX: usize = 5;
-
-/// The values of the brokers' own settings are left out, because they can be long or secret.
-fn setting_change(name: &str, value: Option<&str>) -> String {
-    match (name, value) {
-        (MOVES_PAUSED, Some("true")) => "moves were paused".to_owned(),
-        (MOVES_PAUSED, _) => "moves were resumed".to_owned(),
-        (COPY_RATE, Some(UNLIMITED) | None) => "the copy rate was lifted".to_owned(),
-        (COPY_RATE, Some(rate)) => format!("the copy rate was set to {rate} bytes per second"),
-        (_, Some(_)) => format!("the setting {name} was changed"),
-        (_, None) => format!("the setting {name} was removed"),
-    }
-}
 
 /// An entry whose command has not been applied yet.
 #[derive(Debug)]
@@ -56,6 +43,7 @@ impl Draft {
             let text = format!("broker {} {text}", node.node);
             Some(draft(node.cluster, kind, text))
         };
+        let is_replaced = |key| state.crash_evidence(key) == Some(CrashEvidence::Restarted);
         if let Some(draft) = Draft::of_consumers(state, command) {
             return Some(draft);
         }
@@ -67,7 +55,8 @@ impl Draft {
             ServeNode(session) => broker(&session.node, "serving", "is serving"),
             FenceNode(session) => {
                 let NodeLoad { leaders, .. } = state.node_load(session.node);
-                let is_stopping = state.node(session.node).is_some_and(|node| node.stopping);
+                let is_stopping = state.node(session.node).is_some_and(|node| node.stopping)
+                    && !is_replaced(session.node);
                 let text = match leaders {
                     0 if is_stopping => return broker(&session.node, "stopped", "has shut down"),
                     0 => "is fenced".to_owned(),
@@ -75,6 +64,7 @@ impl Draft {
                 };
                 broker(&session.node, "fenced", &text)
             }
+            RequestShutdown(session) if is_replaced(session.node) => None,
             RequestShutdown(session) => broker(&session.node, "stopping", "is shutting down"),
             Unregister { node, force } => {
                 let how = if *force {
@@ -114,30 +104,7 @@ impl Draft {
                 let text = "the move limits were changed".to_owned();
                 Some(draft(*cluster, "limits", text))
             }
-            SetConfig(change)
-                if let (Some(node), [(name, Some(value))]) =
-                    (change.scope.node, &change.values[..])
-                    && name == LAST_OUTAGE
-                    && let Ok(time_ms) = value.parse::<u64>() =>
-            {
-                let text = format!(
-                    "broker {node} has served without the center for {} s",
-                    time_ms.div_ceil(1_000)
-                );
-                Some(draft(change.scope.cluster, "served_without_center", text))
-            }
-            SetConfig(change) => {
-                let scope = change.scope.node.map(|node| format!("broker {node}"));
-                let scope = scope.unwrap_or_else(|| "all brokers".to_owned());
-                let changes = change.values.iter().take(SETTINGS_NAMED_MAX);
-                let changes = changes.map(|(name, value)| setting_change(name, value.as_deref()));
-                let mut text = format!("{scope}: {}", Vec::from_iter(changes).join(", "));
-                if change.values.len() > SETTINGS_NAMED_MAX {
-                    let more = change.values.len() - SETTINGS_NAMED_MAX;
-                    text += &format!(", and {}", counted(more, "more change"));
-                }
-                Some(draft(change.scope.cluster, "settings", text))
-            }
+            SetConfig(change) => Some(settings::draft_of(change)),
             SetWatermark(node, Watermark::None) => {
                 broker(node, "watermark", "is below the disk watermarks")
             }
@@ -474,29 +441,4 @@ fn shard_names(state: &State, sibling: ShardId, numbers: impl Iterator<Item = u3
     let names =
         numbers.filter_map(|number| Some(shard_name(state, ShardId { number, ..sibling })?.1));
     Vec::from_iter(names).join(", ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_change_names_its_setting_and_hides_the_values_of_brokers() {
-        for (name, value, expected) in [
-            (MOVES_PAUSED, Some("true"), "moves were paused"),
-            (MOVES_PAUSED, None, "moves were resumed"),
-            (
-                COPY_RATE,
-                Some("9"),
-                "the copy rate was set to 9 bytes per second",
-            ),
-            (
-                "password",
-                Some("secret"),
-                "the setting password was changed",
-            ),
-        ] {
-            assert_eq!(setting_change(name, value), expected);
-        }
-    }
 }

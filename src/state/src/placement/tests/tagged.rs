@@ -139,9 +139,9 @@ fn format_2_gets_no_further_variants() {
 
 #[test]
 fn formats_3_to_5_get_no_further_variants_or_fields() {
-    /// A request to the leader that is never stored. Its sender takes the empty response of version 0.6.0 as "unknown".
-    const OPTIONAL_REQUEST: &str = "22 @ 5 LostShards(cluster)";
-    let layouts = include_str!("../encoding/layouts.rs").replace(OPTIONAL_REQUEST, "");
+    /// Requests to the leader that are never stored. Their senders do without a response from version 0.6.0.
+    const OPTIONAL_REQUESTS: &str = "22 @ 5 LostShards(cluster), 23 @ 5 Crash(sign)";
+    let layouts = include_str!("../encoding/layouts.rs").replace(OPTIONAL_REQUESTS, "");
     for (format, field_count, variant_count) in [(3, 19, 16), (4, 23, 20), (5, 2, 14)] {
         let opening = format!("since {format} {{");
         let lists = layouts.split(&opening).skip(1);

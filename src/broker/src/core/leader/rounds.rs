@@ -1,5 +1,6 @@
-//! A leader without a lease, on a broker that [serves without the center](crate::Options::serve_without_center).
+//! A leader that has its followers confirm it, where another would rely on its lease.
 //!
+//! A broker that [serves without the center](crate::Options::serve_without_center) does so while it has no lease.
 //! The first successor to act is one of the shard's *candidates*: a replica, or a learner that this leader has reported
 //! as caught up. Only a leader adds candidates, and each stops following before it leads. The ISR is not enough, since
 //! an unclean election may choose any replica. Two rules then need no clock:
@@ -9,6 +10,9 @@
 //!   answer was taken. No successor had started then.
 //!
 //! A candidate stores no promise, because a new process has a new broker epoch, and starts from the center's state.
+//!
+//! A broker that [always confirms](crate::Options::always_confirm) also holds those answers back under its lease, but only
+//! for its ISR. The center starts a successor within that lease only once a member of the ISR has stopped following.
 
 use std::collections::VecDeque;
 
@@ -25,12 +29,13 @@ use crate::core::mistake::mistake;
 use crate::core::node::lease::Lease;
 use crate::core::node::outbox::Queue;
 
-/// A round fails after this time, and a candidate that owes a response for as long counts as down.
+/// Without a lease, a round fails after this time, and a candidate that owes a response for as long counts as down. Under
+/// a lease, a round gets this time beyond the lag limit, within which such a follower leaves the ISR.
 const ROUND_MS: u64 = 2_000;
 
-/// What a leader keeps for the time without a lease.
+/// A leader's rounds, and what else it keeps for the time without a lease.
 #[derive(Default)]
-pub(super) struct Outage {
+pub(crate) struct Rounds {
     /// The records below this offset were written under a lease, or the lease has held since.
     leased_end: u64,
     /// The number of the latest round, which every update carries.
@@ -70,12 +75,28 @@ impl HeldAnswer {
 impl Leader {
     /// The broker that leads in this leader's place, as far as a peer has said so.
     pub(crate) fn successor(&self) -> Option<u32> {
-        Some(self.outage.successor?.node)
+        Some(self.rounds.successor?.node)
+    }
+
+    /// Whether an answer waits for a round.
+    pub(super) fn holds_answers(&self) -> bool {
+        !self.rounds.answers.is_empty()
+    }
+
+    /// Takes the held answers, for the first round of this broker's next leader epoch.
+    pub(crate) fn carry_answers(&mut self) -> Rounds {
+        let answers = self.rounds.answers.drain(..);
+        let answers = VecDeque::from_iter(answers.map(|answer| HeldAnswer { round: 1, ..answer }));
+        Rounds {
+            round: u64::from(!answers.is_empty()),
+            answers,
+            ..Rounds::default()
+        }
     }
 
     /// Fails all held answers.
     pub(crate) fn abandon_rounds(&mut self, error: &Error, context: &mut Context) {
-        let answers = self.outage.answers.drain(..);
+        let answers = self.rounds.answers.drain(..);
         context
             .events
             .extend(answers.map(|answer| answer.release(Err(error.clone()))));
@@ -83,19 +104,35 @@ impl Leader {
 }
 
 impl Leading<'_> {
-    /// The followers that the center may elect.
-    fn candidates(&self) -> impl Iterator<Item = &Progress> {
-        self.leader.followers.iter().filter(|progress| {
-            self.assignment.shard.replicas.contains(&progress.node())
-                || progress.is_reported && !mistake!(ForgetsReportedLearner)
-        })
+    /// Whether the center may elect a follower.
+    fn is_candidate(&self, progress: &Progress) -> bool {
+        self.assignment.shard.replicas.contains(&progress.node())
+            || progress.is_reported && !mistake!(ForgetsReportedLearner)
     }
 
-    /// The candidates whose confirmation a round needs.
+    fn candidates(&self) -> impl Iterator<Item = &Progress> {
+        self.leader
+            .followers
+            .iter()
+            .filter(|progress| self.is_candidate(progress))
+    }
+
+    /// Whether a round needs the confirmation of a follower.
+    fn is_witness(&self, progress: &Progress) -> bool {
+        let node = progress.node();
+        if self.context.leases.confirms_with_isr() {
+            // A follower of version 0.6.0 confirms nothing, but neither does it report a crash.
+            return self.leader.is_in_maximal_isr(node, self.assignment) && !progress.lacks_rounds;
+        }
+        self.is_candidate(progress)
+            && (!mistake!(ConfirmsWithIsrAlone) || self.assignment.is_in_isr(node))
+    }
+
     fn witnesses(&self) -> impl Iterator<Item = &Progress> {
-        self.candidates().filter(|progress| {
-            !mistake!(ConfirmsWithIsrAlone) || self.assignment.is_in_isr(progress.node())
-        })
+        self.leader
+            .followers
+            .iter()
+            .filter(|progress| self.is_witness(progress))
     }
 
     /// Checks that a leader without a lease takes requests. It then returns committed records at any time.
@@ -103,7 +140,7 @@ impl Leading<'_> {
         if self.context.leases.own != Lease::Outage {
             return Err(Unavailable::LeaseExpired.error());
         }
-        if self.leader.outage.successor.is_some() {
+        if self.leader.rounds.successor.is_some() {
             return Err(Error::NotLeader(None));
         }
         let mut candidates = self.candidates();
@@ -118,6 +155,17 @@ impl Leading<'_> {
 
     /// Checks that a round could succeed now.
     pub(crate) fn check_confirmable(&self) -> Result<(), Error> {
+        if self.context.leases.confirms_with_isr() {
+            let is_deposed = self
+                .leader
+                .successor()
+                .is_some_and(|node| node != self.context.me.node);
+            return if is_deposed {
+                Err(Error::NotLeader(None))
+            } else {
+                Ok(())
+            };
+        }
         self.check_serves_on()?;
         let mut witnesses = self.witnesses();
         match witnesses.find(|progress| !progress.is_responsive(ROUND_MS, self.context)) {
@@ -167,13 +215,13 @@ impl Leading<'_> {
             return u64::MAX;
         }
         self.end_on_all_candidates()
-            .max(self.leader.outage.leased_end)
+            .max(self.leader.rounds.leased_end)
     }
 
     /// Lets the ISR commit all records so far, if the lease holds.
     pub(super) fn extend_leased_end(&mut self) {
         if !self.context.leases.needs_all_replicas() {
-            self.leader.outage.leased_end = self.log.end();
+            self.leader.rounds.leased_end = self.log.end();
         }
     }
 
@@ -181,27 +229,28 @@ impl Leading<'_> {
     /// round until its updates are built. `refusal` is the answer itself, if it is that to an append.
     pub(crate) fn hold_answer(&mut self, ticket: u64, refusal: Option<Error>) -> Result<(), Error> {
         self.check_confirmable()?;
-        self.leader.outage.round += 1;
-        self.leader.outage.answers.push_back(HeldAnswer {
+        self.leader.rounds.round += 1;
+        self.leader.rounds.answers.push_back(HeldAnswer {
             ticket,
-            round: self.leader.outage.round,
+            round: self.leader.rounds.round,
             began_ms: self.context.now_ms,
             refusal,
         });
         self.request_confirmations();
         self.release_answers();
+        self.report_if_blocked();
         Ok(())
     }
 
-    /// Queues an update for each candidate that has yet to confirm the latest round.
+    /// Queues an update for each witness that has yet to confirm the latest round.
     fn request_confirmations(&mut self) {
-        let round = self.leader.outage.round;
-        for progress in &mut self.leader.followers {
-            let is_candidate =
-                self.assignment.shard.replicas.contains(&progress.node()) || progress.is_reported;
-            if !is_candidate || progress.position.confirmed_round >= Some(round) {
+        let round = self.leader.rounds.round;
+        for index in 0..self.leader.followers.len() {
+            let progress = &self.leader.followers[index];
+            if !self.is_witness(progress) || progress.position.confirmed_round >= Some(round) {
                 continue;
             }
+            let progress = &mut self.leader.followers[index];
             let kind = match progress.matched {
                 Some(_) => Kind::Records,
                 None => Kind::RequestPosition,
@@ -214,26 +263,29 @@ impl Leading<'_> {
         }
     }
 
-    /// The candidate with the oldest confirmation, and the round that it has confirmed.
+    /// The witness with the oldest confirmation, and the round that it has confirmed.
     fn slowest_witness(&self) -> Option<(u64, u32)> {
         let rounds = self.witnesses().map(|progress| {
             let round = progress.position.confirmed_round;
             let round = round.filter(|_| progress.is_registered(self.context));
             (round.unwrap_or(0), progress.node())
         });
+        if mistake!(ConfirmsWithOneFollower) {
+            return rounds.max();
+        }
         rounds.min()
     }
 
-    /// Releases the answers whose round all candidates have confirmed.
+    /// Releases the answers whose round all witnesses have confirmed.
     pub(super) fn release_answers(&mut self) {
-        if self.leader.outage.answers.is_empty() {
+        if self.leader.rounds.answers.is_empty() {
             return;
         }
         let confirmed = match self.slowest_witness() {
             Some((round, _)) if round == 0 || !mistake!(ReusesEarlierRound) => round,
             _ => u64::MAX,
         };
-        let answers = &mut self.leader.outage.answers;
+        let answers = &mut self.leader.rounds.answers;
         while let Some(answer) = answers.pop_front_if(|answer| answer.round <= confirmed) {
             self.context.events.push(answer.release(Ok(())));
         }
@@ -258,33 +310,45 @@ impl Leading<'_> {
         if leader_epoch <= self.assignment.shard.leader_epoch {
             return;
         }
-        let known = &mut self.leader.outage.successor;
+        let known = &mut self.leader.rounds.successor;
         *known = Some(Successor { leader_epoch, node }).max(*known);
-        self.leader
-            .abandon_rounds(&Error::NotLeader(None), self.context);
+        // Under a lease, the layout with this broker's next epoch is about to arrive.
+        if node != self.context.me.node || !self.context.leases.confirms_with_isr() {
+            self.leader
+                .abandon_rounds(&Error::NotLeader(None), self.context);
+        }
     }
 
     /// Repeats the requests of the open rounds, fails those that are overdue, and wakes the readers of a shard that
     /// can no longer confirm its end.
-    pub(super) fn tick_outage(&mut self) {
+    pub(super) fn tick_rounds(&mut self) {
         self.extend_leased_end();
         let is_stalled =
             self.context.leases.own == Lease::Outage && self.check_confirmable().is_err();
-        if !std::mem::replace(&mut self.leader.outage.is_stalled, is_stalled) && is_stalled {
+        if !std::mem::replace(&mut self.leader.rounds.is_stalled, is_stalled) && is_stalled {
             self.context.events.push(Event::Advanced(self.log.id()));
         }
         self.release_answers();
-        if self.leader.outage.answers.is_empty() {
+        if self.leader.rounds.answers.is_empty() {
             return;
         }
         let (now_ms, node) = (
             self.context.now_ms,
             self.slowest_witness().map_or(0, |(_, node)| node),
         );
-        let answers = &mut self.leader.outage.answers;
-        while let Some(late) = answers.pop_front_if(|answer| now_ms >= answer.began_ms + ROUND_MS) {
-            let error = Unavailable::Unconfirmed { node }.error();
-            self.context.events.push(late.release(Err(error)));
+        let (limit_ms, cause) = if self.context.leases.confirms_with_isr() {
+            (
+                self.context.lag_ms + ROUND_MS,
+                Unavailable::UnconfirmedByIsr { node },
+            )
+        } else {
+            (ROUND_MS, Unavailable::Unconfirmed { node })
+        };
+        let answers = &mut self.leader.rounds.answers;
+        while let Some(late) = answers.pop_front_if(|answer| now_ms >= answer.began_ms + limit_ms) {
+            self.context
+                .events
+                .push(late.release(Err(cause.clone().error())));
         }
         self.request_confirmations();
     }

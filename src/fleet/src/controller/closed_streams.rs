@@ -1,0 +1,45 @@
+//! Tells the Raft leader of the heartbeat streams that brokers have closed on this member, which is a sign of a crash.
+
+use super::BrokerRequest;
+use crate::service::Placement;
+use data_path::raft::Deadline;
+use parking_lot::Mutex;
+use scheduler::Session;
+use scheduler::controller::CrashSign;
+use std::convert::Infallible;
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// The most streams that wait to be reported. The brokers of further ones are fenced when their leases expire.
+const PENDING_MAX: usize = 1_024;
+/// A sign that takes longer is given up, and not repeated: its broker may have opened another stream by then.
+const SEND_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The closed streams that have yet to be reported.
+#[derive(Default)]
+pub(crate) struct ClosedStreams {
+    pending: Mutex<Vec<Session>>,
+    added: Notify,
+}
+
+impl ClosedStreams {
+    pub(crate) fn add(&self, session: Session) {
+        let mut pending = self.pending.lock();
+        if pending.len() < PENDING_MAX {
+            pending.push(session);
+        }
+        self.added.notify_one();
+    }
+}
+
+/// Reports the closed streams as they are added.
+pub(super) async fn report(placement: &Placement) -> Infallible {
+    let closed = &placement.controller.closed_streams;
+    loop {
+        closed.added.notified().await;
+        let sessions = std::mem::take(&mut *closed.pending.lock());
+        let request = BrokerRequest::Crash(CrashSign::Disconnected(sessions));
+        let leader = placement.services(Deadline::after(SEND_TIMEOUT)).leader();
+        let _ = leader.ask_once(&request).await;
+    }
+}
