@@ -127,9 +127,15 @@ async fn api_reports_why_member_is_unreachable() -> Result<()> {
         let lines = count_log_lines(&mut cluster, id, "cluster token mismatch")?;
         ensure!(lines <= LINES_MAX, "member {id} logged it {lines} times");
     }
-    let logged = cluster.member(leader)?.everything_logged();
-    ensure!(logged.contains("was accepted after"), "{logged}");
-    Ok(())
+    // The member's own connection to the leader may still be in its backoff.
+    let leader = cluster.member(leader)?;
+    let is_logged = || {
+        leader
+            .everything_logged()
+            .contains("was accepted after")
+            .then_some(())
+    };
+    wait::until("the end of the refusals in the log", DEADLINE, is_logged)
 }
 
 /// Number of lines containing `what` on a member's standard error, where all warnings go.

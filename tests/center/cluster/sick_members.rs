@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use super::helpers::DEADLINE;
 
-/// A broker that only holds a lease, and its view. It tries the members in the order of `ids`.
+/// A broker that only holds a lease, and its view. Its client begins with a random member of `ids`.
 async fn serving_broker(center: &Cluster, ids: &[u64], node: u32) -> Result<(Broker, ClusterView)> {
     let urls: Result<Vec<_>> = ids.iter().map(|id| center.url(*id)).collect();
     let registration = Registration::new(cluster("log", "main"), node)?;
@@ -162,12 +162,16 @@ mod disks {
         let mut center = on_disks()?;
         let leader = center.leader(DEADLINE)?;
         let ids = [center.others(leader), vec![leader]].concat();
-        let (broker, mut view) = serving_broker(&center, &ids, 1).await?;
-        let (doomed, _) = serving_broker(&center, &[leader], 2).await?;
+        // With this many brokers, one almost certainly watches the member that hangs.
+        let starts = (2..=17).map(|node| serving_broker(&center, &ids, node));
+        let brokers = futures::future::try_join_all(starts).await?;
+        let (doomed, _) = serving_broker(&center, &[leader], 1).await?;
         let _frozen = center.disk(ids[0])?.freeze()?;
         drop(doomed);
-        sees_fence(&mut view, 2, Duration::from_secs(20)).await?;
-        ensure!(broker.lease().holds());
+        for (broker, mut view) in brokers {
+            sees_fence(&mut view, 1, Duration::from_secs(20)).await?;
+            ensure!(broker.lease().holds());
+        }
         Ok(())
     }
 
