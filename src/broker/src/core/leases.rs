@@ -1,4 +1,5 @@
-//! The driver's calls about the broker's lease, and about the answers that its replicas [have to confirm](super::leader).
+//! The driver's calls about the broker's lease, and about the answers that its replicas [have to
+//! confirm](super::leader).
 
 use std::ops::Range;
 

@@ -74,7 +74,7 @@ impl Core {
                 continue;
             };
             if link == Link::ToLeader(node) && replica.followed() != Some(node) {
-                envelope.departures.extend(replica.departure(node, context));
+                envelope.departures.push(replica.departure(context));
             } else if let Link::ToLeader(_) = link {
                 let following = replica.following(context);
                 envelope

@@ -128,7 +128,7 @@ pub(crate) struct Position {
     pub(super) awaits_commit: bool,
 }
 
-/// Tells a leader that serves without the center that a replica no longer follows it.
+/// Tells a leader that a replica no longer follows it.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Departure {
     #[prost(message, required, tag = "1")]

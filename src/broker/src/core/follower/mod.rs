@@ -21,8 +21,8 @@ use super::shard::pending::PendingAppends;
 use super::timing::RETRY_MS;
 use crate::cause::{LogFault, SyncFault};
 
-/// A follower with uncommitted records asks for the commit offset after this time without an update. The leader sends each
-/// commit offset once, and the last one may have been lost.
+/// A follower with uncommitted records asks for the commit offset after this time without an update. The leader sends
+/// each commit offset once, and the last one may have been lost.
 const COMMIT_WAIT_MS: u64 = 2_000;
 
 /// The state of a replica that follows. It begins anew with each leader epoch.

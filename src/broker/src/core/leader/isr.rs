@@ -19,7 +19,7 @@ pub(crate) struct LeaderStatus {
     pub(crate) is_stopping: bool,
     /// No commit waits for the followers, and without them the center could elect no other leader.
     pub(crate) keeps_unresponsive_followers: bool,
-    /// Nothing waits for the followers, and other shards have more urgent proposals.
+    /// Nothing waits for the followers, so the shard waits for its turn to drop a crashed one.
     pub(crate) keeps_crashed_followers: bool,
 }
 

@@ -36,6 +36,8 @@ pub(crate) struct Progress {
     pub(super) lacks_batches: bool,
     /// The follower's registration is of a version that confirms no rounds.
     pub(super) lacks_rounds: bool,
+    /// The follower has said that it is in a later leader epoch, under another leader or none.
+    pub(crate) has_departed: bool,
     /// The follower's synced end, once its log is known to be a prefix of the leader's.
     pub(super) matched: Option<u64>,
     /// Set while the follower is behind, or is probed.

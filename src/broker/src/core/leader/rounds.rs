@@ -11,8 +11,9 @@
 //!
 //! A candidate stores no promise, because a new process has a new broker epoch, and starts from the center's state.
 //!
-//! A broker that [always confirms](crate::Options::always_confirm) also holds those answers back under its lease, but only
-//! for its ISR. The center starts a successor within that lease only once a member of the ISR has stopped following.
+//! A broker that [always confirms](crate::Options::always_confirm) also holds those answers back under its lease, but
+//! only for its ISR. The center starts a successor within that lease only once a member of the ISR has stopped
+//! following.
 
 use std::collections::VecDeque;
 
@@ -29,8 +30,8 @@ use crate::core::mistake::mistake;
 use crate::core::node::lease::Lease;
 use crate::core::node::outbox::Queue;
 
-/// Without a lease, a round fails after this time, and a candidate that owes a response for as long counts as down. Under
-/// a lease, a round gets this time beyond the lag limit, within which such a follower leaves the ISR.
+/// Without a lease, a round fails after this time, and a candidate that owes a response for as long counts as down.
+/// Under a lease, a round gets this time beyond the lag limit, within which such a follower leaves the ISR.
 const ROUND_MS: u64 = 2_000;
 
 /// A leader's rounds, and what else it keeps for the time without a lease.
@@ -294,13 +295,15 @@ impl Leading<'_> {
     /// Takes the news that the registration `from` no longer follows this leader.
     pub(crate) fn receive_departure(&mut self, from: IsrMember, departure: &Departure) {
         self.record_epoch(departure.leader_epoch, departure.leader);
-        if departure.leader_epoch >= self.assignment.shard.leader_epoch
+        let own_epoch = self.assignment.shard.leader_epoch;
+        if departure.leader_epoch >= own_epoch
             && let Some(progress) = self.leader.follower_mut(from.node)
             && progress.member == from
             && progress.position.sequence < departure.sequence
         {
             progress.position.sequence = departure.sequence;
             progress.position.confirmed_round = None;
+            progress.has_departed = departure.leader_epoch > own_epoch;
         }
     }
 

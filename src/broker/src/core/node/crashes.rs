@@ -8,6 +8,9 @@ use placement_client::cluster::IsrMember;
 /// The idle shards that may drop a crashed follower in one scan. Each takes a request to the center, which would delay
 /// those of the busy shards. The follower's fence takes it out of the remaining ISRs in batches.
 const IDLE_DROPS_PER_SCAN: usize = 32;
+/// Idle shards wait this many scans after a crash. If the other brokers are about to be killed too, the ISRs stay
+/// whole, and any broker that returns can lead.
+const IDLE_WAIT_SCANS: usize = 3;
 
 #[derive(Default)]
 pub(crate) struct Crashes {
@@ -15,6 +18,8 @@ pub(crate) struct Crashes {
     runs: BTreeMap<u32, Run>,
     /// The idle shards that have dropped a crashed follower since the last scan.
     idle_drops: usize,
+    /// The scans for which idle shards still wait.
+    wait_scans: usize,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -47,8 +52,13 @@ impl Crashes {
 
     /// Records the crash of a peer, and returns whether that is news.
     pub(crate) fn record_crash(&mut self, peer: IsrMember) -> bool {
-        self.run(peer)
-            .is_some_and(|run| !std::mem::replace(&mut run.has_crashed, true))
+        let is_news = self
+            .run(peer)
+            .is_some_and(|run| !std::mem::replace(&mut run.has_crashed, true));
+        if is_news {
+            self.wait_scans = IDLE_WAIT_SCANS;
+        }
+        is_news
     }
 
     /// Forgets the registrations that are no longer `live`, since the center has dealt with them.
@@ -64,11 +74,12 @@ impl Crashes {
 
     pub(crate) fn begin_scan(&mut self) {
         self.idle_drops = 0;
+        self.wait_scans = self.wait_scans.saturating_sub(1);
     }
 
     /// Whether another idle shard may drop a crashed follower before the next scan.
     pub(crate) fn allows_idle_drop(&self) -> bool {
-        self.idle_drops < IDLE_DROPS_PER_SCAN
+        self.wait_scans == 0 && self.idle_drops < IDLE_DROPS_PER_SCAN
     }
 
     pub(crate) fn record_idle_drop(&mut self) {

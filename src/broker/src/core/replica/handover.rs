@@ -75,6 +75,7 @@ impl Replica {
                         !context.contacts.is_outdated(progress.node())
                             && context.contacts.unresponsive_ms(progress.node()) < UNRESPONSIVE_MS
                             && !progress.is_failing()
+                            && !progress.has_departed
                     })
             }
             Role::Follower(_) => {

@@ -265,15 +265,14 @@ impl Replica {
         }
     }
 
-    /// What to tell broker `former`, which this replica does not follow, if that may go on leading without the center.
-    pub(super) fn departure(&self, former: u32, context: &mut Context) -> Option<Departure> {
-        let serves_on = context.peer(former).serves_without_center;
-        serves_on.then(|| Departure {
+    /// What to tell a former leader, which this replica does not follow.
+    pub(super) fn departure(&self, context: &mut Context) -> Departure {
+        Departure {
             shard: self.log.id(),
             leader_epoch: self.assignment.shard.leader_epoch,
             leader: self.assignment.shard.leader,
             sequence: context.next_sequence(),
-        })
+        }
     }
 
     /// Discards the log of an unassigned replica. Returns whether it did.
@@ -311,7 +310,10 @@ impl Replica {
     ) {
         let shard = &self.assignment.shard;
         if self.followed() != Some(from.node) && update.leader_epoch <= shard.leader_epoch {
-            self.queue_departure(from.node, context);
+            // Any former leader may be waiting for this replica, in a handover or in a round.
+            context
+                .outboxes
+                .queue(Link::ToLeader(from.node), self.log.id(), Queue::Main);
         }
         if (from.node, from.epoch) != (shard.leader, shard.leader_node_epoch) {
             return;

@@ -359,3 +359,35 @@ impl World {
         )
     }
 }
+
+#[test]
+fn handover_does_not_wait_for_a_follower_that_has_left_on_a_false_sign() {
+    let transfer = |world: &mut World, number, to| {
+        let (shard, to) = (shard_id(number), Some(NodeId(to)));
+        world.center.apply(scheduler::Command::TransferLeader {
+            shard,
+            to,
+            expected: None,
+        });
+    };
+    let mut world = World::new(0);
+    world.begin(2, None).unwrap();
+    world.run(FAILOVER_MS).unwrap();
+    // Broker 2 thus goes on sending positions to broker 1.
+    transfer(&mut world, 1, 1);
+    world.run(FAILOVER_MS).unwrap();
+    world.load = 5 * LOAD;
+    world.separate(1, [2]);
+    world.run(FAILOVER_MS / 2).unwrap();
+    let leader = world.member(1).unwrap();
+    world.reject(2, leader, 0);
+    transfer(&mut world, 0, 3);
+    world.run(FAILOVER_MS / 5).unwrap();
+    world.cuts.clear();
+    world.run(2 * FAILOVER_MS).unwrap();
+    let shard = world.center.state().shard(shard_id(0)).unwrap();
+    assert_eq!(
+        shard.acting_leader().map(|leader| leader.node),
+        Some(NodeId(3))
+    );
+}
