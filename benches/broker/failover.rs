@@ -1,7 +1,7 @@
 //! The longest pause in writes on any shard when a `tiny_broker` fails, with three members and the default timeouts.
 //!
-//! Writes go to all shards in turn at a fixed rate, and each is repeated until it succeeds. The pause is the longest time
-//! that one of them takes. Each fault hits the broker that leads the most shards.
+//! Writes go to all shards in turn at a fixed rate, and each is repeated until it succeeds. The pause is the longest
+//! time that one of them takes. Each fault hits the broker that leads the most shards.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

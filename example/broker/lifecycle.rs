@@ -64,7 +64,8 @@ pub struct Serve {
     /// Go on serving while the center is away, for as long as all replicas confirm their leader. No read is stale.
     #[arg(long)]
     serve_without_center: bool,
-    /// Have the in-sync replicas confirm each answer about the end of a log, so that a crash need not wait for the lease.
+    /// Have the in-sync replicas confirm each answer about the end of a log, so that a crash need not wait for the
+    /// lease.
     #[arg(long)]
     always_confirm: bool,
     /// Join the cluster with this UUID although the data belongs to another cluster or broker.

@@ -20,13 +20,15 @@ pub const LAST_OUTAGE: &str = "placement.served_without_center_ms";
 pub const LAST_CRASH: &str = "placement.last_crash";
 const DEFAULT_SOAK_MS: u32 = 30_000;
 
-/// Why the center takes a broker for crashed before its lease has expired.
+/// Why the center takes a broker for crashed before its lease has expired, or no longer does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CrashEvidence {
     /// The broker's port refuses the center and another broker.
     Refused,
     /// A new process has the broker's directory.
     Restarted,
+    /// The broker has sent a heartbeat after it was taken for crashed.
+    Refuted,
 }
 
 impl CrashEvidence {
@@ -34,17 +36,21 @@ impl CrashEvidence {
         match self {
             CrashEvidence::Refused => "refused",
             CrashEvidence::Restarted => "restarted",
+            CrashEvidence::Refuted => "refuted",
         }
     }
 
-    /// The evidence in words.
+    /// What the evidence says about a broker, as the rest of a sentence that begins with the broker.
     pub fn describe(self) -> &'static str {
         match self {
             CrashEvidence::Refused => {
-                "its heartbeat stream has closed, and its port refuses the center and another broker"
+                "has crashed: its heartbeat stream has closed, and its port refuses the center and another broker"
             }
             CrashEvidence::Restarted => {
-                "its heartbeat stream has closed, and a new process on its machine has its directory"
+                "was restarted after a crash: a new process on its machine has its directory"
+            }
+            CrashEvidence::Refuted => {
+                "has not crashed, since it sends heartbeats again: check its firewall and its proxies"
             }
         }
     }
@@ -52,7 +58,12 @@ impl CrashEvidence {
     /// Reads a value of [`LAST_CRASH`].
     fn parse(value: &str) -> Option<(u64, CrashEvidence)> {
         let (epoch, name) = value.split_once(' ')?;
-        let mut all = [CrashEvidence::Refused, CrashEvidence::Restarted].into_iter();
+        let mut all = [
+            CrashEvidence::Refused,
+            CrashEvidence::Restarted,
+            CrashEvidence::Refuted,
+        ]
+        .into_iter();
         Some((
             epoch.parse().ok()?,
             all.find(|evidence| evidence.name() == name)?,

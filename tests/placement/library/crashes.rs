@@ -98,6 +98,10 @@ fn killed_broker_loses_its_shards_but_not_its_lease() -> Result<()> {
         events
     );
     ensure!(!events.contains("fenced"), events);
+    let health = examples.show("cluster health")?;
+    ensure!(health["healthy"] == false, health);
+    let broker = examples.ctl()?.run("broker show 1")?;
+    ensure!(broker.contains("unresponsive"), broker);
     Ok(())
 }
 

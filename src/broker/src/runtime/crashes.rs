@@ -17,7 +17,8 @@ use super::driver::Driver;
 use super::peers::replication_address;
 use crate::Error;
 
-/// The most closed streams that wait for their probe, and the most probes at a time. Further peers wait for their lease.
+/// The most closed streams that wait for their probe, and the most probes at a time. Further peers wait for their
+/// lease.
 pub(super) const PROBES_MAX: usize = 32;
 const CONNECT_TIME: Duration = Duration::from_secs(1);
 /// A process that is ending may still accept a connection, but resets it within this time.

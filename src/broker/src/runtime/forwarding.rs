@@ -13,7 +13,8 @@ use crate::{Error, ShardId};
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// How often a running attempt checks whether its leader has been replaced.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// How long a replaced leader that is still live gets to respond. It commits the appends in flight before it hands over.
+/// How long a replaced leader that is still live gets to respond. It commits the appends in flight before it hands
+/// over.
 const DEPOSED_GRACE: Duration = Duration::from_secs(1);
 
 tokio::task_local! {
@@ -91,8 +92,8 @@ impl Broker {
         }
     }
 
-    /// Returns once the broker at `address` is no longer expected to respond: its registration has ended, or `shard` has
-    /// had another leader for a while. Never returns without an address.
+    /// Returns once the broker at `address` is no longer expected to respond: its registration has ended, or `shard`
+    /// has had another leader for a while. Never returns without an address.
     async fn await_replacement(&self, address: Option<String>, shard: Option<ShardId>) {
         let Some(address) = address.as_deref() else {
             return std::future::pending().await;

@@ -86,8 +86,8 @@ impl Options {
         self
     }
 
-    /// How far a follower may be behind before it leaves the ISR. By default that is 10 seconds, and a follower that has
-    /// crashed, or is much slower than the other replicas, leaves it sooner if min ISR allows.
+    /// How far a follower may be behind before it leaves the ISR. By default that is 10 seconds, and a follower that
+    /// has crashed, or is much slower than the other replicas, leaves it sooner if min ISR allows.
     pub fn lag(mut self, lag: Duration) -> Options {
         self.lag = Some(lag);
         self
@@ -112,8 +112,8 @@ impl Options {
     }
 
     /// Lets the center move this broker's leaderships as soon as its process has crashed, and not when its lease has
-    /// expired. In exchange, an answer about the end of a log, such as an empty read or a query, takes one round trip to
-    /// the in-sync replicas, and waits for a hung one as an append does.
+    /// expired. In exchange, an answer about the end of a log, such as an empty read or a query, takes one round trip
+    /// to the in-sync replicas, and waits for a hung one as an append does.
     ///
     /// A firewall can look like a crash, so **[`Broker::has_lease`](crate::Broker::has_lease) then no longer excludes a
     /// successor**. The library's calls stay linearizable. Call [`Broker::committed`](crate::Broker::committed) before

@@ -85,9 +85,9 @@ impl Registration {
         self
     }
 
-    /// Lets a broker of the library register at once if its last run has crashed on this machine, where it would wait for
-    /// that run's lease. Call it after [`directory`](Registration::directory). Needs Linux, and version 0.7.0 of the
-    /// center.
+    /// Lets a broker of the library register at once if its last run has crashed on this machine, where it would wait
+    /// for that run's lease. Call it after [`directory`](Registration::directory). Needs Linux, and version 0.7.0 of
+    /// the center.
     pub fn replace_crashed_run(mut self) -> Registration {
         self.place = self.directory.as_ref().and_then(DataDirectory::place);
         self

@@ -206,7 +206,7 @@ fn kind(failure: &ServiceError) -> &'static str {
 }
 
 /// Number of cases in [`kind`]. A new one also needs a row in the table above.
-const KINDS: usize = 83;
+const KINDS: usize = 84;
 
 #[test]
 fn every_error_matches_the_table() {

@@ -9,7 +9,8 @@
 //!    expired, proposes to fence it.
 //! 4. The controller then proposes new leaders for the fenced broker's shards, at a limited rate ([`throttle`]).
 //!
-//! A broker of the library whose process has ended is noticed sooner, beginning with its [closed stream](closed_streams).
+//! A broker of the library whose process has ended is noticed sooner, beginning with its [closed
+//! stream](closed_streams).
 //!
 //! A known broker's heartbeat needs no log entry, no lock on the placement state and normally no other member, so load
 //! on the center does not delay it.
@@ -138,8 +139,8 @@ pub struct Controller {
     update_in_flight: tokio::sync::Mutex<Option<PendingReply<Reply>>>,
     proof: Mutex<Option<Proof>>,
     lease: Duration,
-    /// Wakes the controller when a deposed shard leader reports that it has stepped down, or when log ends or signs of a
-    /// crash arrive.
+    /// Wakes the controller when a deposed shard leader reports that it has stepped down, or when log ends or signs of
+    /// a crash arrive.
     has_news: Arc<Notify>,
     pub(crate) closed_streams: closed_streams::ClosedStreams,
     /// The registrations that have reported to this member that they obey the limits on copies.

@@ -248,11 +248,7 @@ impl Controller {
             (Command::SetConfig(change), _)
                 if let Some((key, evidence)) = CrashEvidence::recorded_by(change) =>
             {
-                log::warn!(
-                    "broker {} has crashed: {}",
-                    broker_label(key),
-                    evidence.describe()
-                )
+                log::warn!("broker {} {}", broker_label(key), evidence.describe())
             }
             (Command::SetSuspicion(key, verdict), _) => log_verdict(*key, *verdict),
             (Command::ServeNode(session), _) => {
@@ -316,7 +312,8 @@ impl Controller {
         }
     }
 
-    /// Starts a TCP probe of each broker that may have crashed. Only a refusal counts, and has the next pass run at once.
+    /// Starts a TCP probe of each broker that may have crashed. Only a refusal counts, and has the next pass run at
+    /// once.
     fn probe_crashes(&self, brokers: Vec<(Session, Vec<String>)>, probes: &mut JoinSet<()>) {
         for (broker, addresses) in brokers
             .into_iter()

@@ -60,7 +60,8 @@ pub(super) struct WatchOptions {
     /// Only shards with a replica on this broker.
     pub(super) only: Option<NodeId>,
     pub(super) includes_elastic: bool,
-    /// Whether it gets [`OWN_SETTINGS`]. A broker that does not know them may pass them on to a program that refuses them.
+    /// Whether it gets [`OWN_SETTINGS`]. A broker that does not know them may pass them on to a program that refuses
+    /// them.
     pub(super) includes_own_settings: bool,
 }
 

@@ -1,7 +1,7 @@
 //! Acts on the crash of a broker of the library before its lease has expired.
 //!
-//! The signs of a crash decide only when to act, because a firewall or a proxy gives the same ones. The broker keeps its
-//! lease, and each step is safe if it is in fact running:
+//! The signs of a crash decide only when to act, because a firewall or a proxy gives the same ones. The broker keeps
+//! its lease, and each step is safe if it is in fact running:
 //!
 //! * Its leaderships are taken with an ordinary handover. That handover ends early only for a broker that commits and
 //!   answers nothing without its ISR, once a member of that ISR reports that it has left the old leader epoch.
@@ -70,6 +70,8 @@ pub(super) struct Crashes {
     reports: BTreeMap<NodeKey, (CrashReport, Millis)>,
     /// Until when refusals are ignored for each broker that was taken for crashed, and has then sent a heartbeat.
     ignored_until: BTreeMap<NodeKey, Millis>,
+    /// The brokers of which that has yet to be recorded.
+    refuted: Vec<Session>,
 }
 
 /// One registration that may have crashed.
@@ -188,9 +190,25 @@ impl Crashes {
                 })
             {
                 self.ignored_until.insert(node, now + RECENT_MS);
+                self.refuted.push(Session {
+                    node,
+                    epoch: case.epoch,
+                });
             }
         }
         probes
+    }
+
+    /// The brokers of a cluster that were taken for crashed, and had sent no heartbeat by the last pass.
+    pub(super) fn crashed(&self, cluster: ClusterId) -> impl Iterator<Item = Session> {
+        let cases = self
+            .cases
+            .iter()
+            .filter(move |(key, case)| key.cluster == cluster && case.decided_at.is_some());
+        cases.map(|(&node, case)| Session {
+            node,
+            epoch: case.epoch,
+        })
     }
 
     /// The commands for the brokers that [`Crashes::evaluate`] has found to have crashed.
@@ -200,7 +218,12 @@ impl Crashes {
         observed: &Observations,
         now: Millis,
     ) -> Vec<Command> {
-        let mut commands = Vec::new();
+        let refuted = self
+            .refuted
+            .drain(..)
+            .filter(|broker| !state.is_being_replaced(broker.node));
+        let mut commands =
+            Vec::from_iter(refuted.map(|broker| CrashEvidence::Refuted.record(broker)));
         for (&node, case) in &mut self.cases {
             let (Some(evidence), Some(decided_at)) = (case.evidence, case.decided_at) else {
                 continue;

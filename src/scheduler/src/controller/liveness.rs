@@ -332,7 +332,7 @@ impl Sessions {
             }
             report
                 .disconnected
-                .extend(broker.stream.disconnection(session).filter(|_| !is_stalled));
+                .extend(broker.disconnection(session).filter(|_| !is_stalled));
             let is_unresponsive = broker.pending_fence || elapsed > self.config.lease_ms / 2;
             if is_unresponsive && liveness == Liveness::Serving && !mutant!(ElectsSilent) {
                 report.silent.insert(*key);

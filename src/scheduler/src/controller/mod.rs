@@ -281,9 +281,19 @@ impl<H: Host> Core<H> {
         Ok(self.leading()?.contacts(cluster, self.host.now_ms()))
     }
 
-    /// The brokers of a cluster whose lease has expired, and that are not fenced yet.
+    /// The brokers of a cluster that are not fenced yet, although their lease has expired or they have crashed.
+    /// Statuses count them as down.
     pub fn expired_leases(&self, cluster: ClusterId) -> Result<Vec<ExpiredLease>, NotLeader> {
-        Ok(self.leading()?.expired_leases(cluster, self.host.now_ms()))
+        let mut down = self.leading()?.expired_leases(cluster, self.host.now_ms());
+        for session in self.crashes.lock().crashed(cluster) {
+            if down.iter().all(|lease| lease.session != session) {
+                down.push(ExpiredLease {
+                    session,
+                    frozen: false,
+                });
+            }
+        }
+        Ok(down)
     }
 
     /// Records the log ends that a broker reports for its replicas of leaderless shards.

@@ -51,7 +51,7 @@ impl Symptom {
         match self {
             Symptom::Slow => "it did not catch up in time for a leadership transfer or a move",
             Symptom::Failing => "shards have failed on it that work on other brokers",
-            Symptom::Flapping => "it has repeatedly lost its lease or dropped out of sync",
+            Symptom::Flapping => "it has repeatedly crashed, lost its lease or dropped out of sync",
             Symptom::Isolated => "live followers have not stayed in sync with it",
             Symptom::Lagging => "it has fallen behind on most of the shards that it follows",
             Symptom::Unreachable => {

@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 /// The evidence against a broker.
 #[derive(Clone, Copy, Debug)]
 pub enum Event {
-    /// The broker's lease has expired, or it has crashed. The time is when the broker began to serve, and tells one loss
-    /// from the next.
+    /// The broker's lease has expired, or it has crashed. The time is when the broker began to serve, and tells one
+    /// loss from the next.
     LeaseLost(Millis),
     /// A scan has found a symptom. The symptom is confirmed once every scan has found it for [`confirm_ms`].
     Shows(Symptom),

@@ -64,7 +64,8 @@ impl Brokers {
         }
     }
 
-    /// Records expired leases and crashes in every pass, and scans for the other symptoms once per [`REPORT_INTERVAL_MS`].
+    /// Records expired leases and crashes in every pass, and scans for the other symptoms once per
+    /// [`REPORT_INTERVAL_MS`].
     pub(super) fn update<'a>(
         &mut self,
         evidence: Evidence<'a>,

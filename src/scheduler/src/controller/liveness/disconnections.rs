@@ -2,6 +2,7 @@
 
 use super::{BrokerSession, Sessions};
 use crate::Session;
+use crate::entity::Liveness;
 
 /// The state of a broker's heartbeat stream. The next heartbeat resets it.
 #[derive(Clone, Copy, Debug, Default)]
@@ -19,11 +20,17 @@ pub struct Disconnection {
     pub is_restarted: bool,
 }
 
-impl Stream {
-    pub(super) fn disconnection(self, session: Session) -> Option<Disconnection> {
-        self.is_closed.then_some(Disconnection {
+impl BrokerSession {
+    /// A process that has ended between its registration and its first heartbeat had no stream to close.
+    pub(super) fn disconnection(&self, session: Session) -> Option<Disconnection> {
+        let Stream {
+            is_closed,
+            is_restarted,
+        } = self.stream;
+        let is_unheard = self.info.liveness == Liveness::Registered && self.heartbeat.is_none();
+        (is_closed || is_restarted && is_unheard).then_some(Disconnection {
             session,
-            is_restarted: self.is_restarted,
+            is_restarted,
         })
     }
 }
@@ -51,6 +58,6 @@ impl Sessions {
     /// Whether a broker has sent a heartbeat since its stream last closed.
     pub(in crate::controller) fn is_connected(&mut self, session: Session) -> bool {
         self.current(session)
-            .is_some_and(|broker| !broker.stream.is_closed)
+            .is_some_and(|broker| !broker.stream.is_closed && broker.heartbeat.is_some())
     }
 }

@@ -528,3 +528,20 @@ fn unheard_broker_is_fenced_once_its_process_has_ended() {
     rig.sessions.restarted(key(3));
     assert_eq!(rig.expired(20_000), [2, 3]);
 }
+
+#[test]
+fn restart_counts_without_a_closed_stream_only_before_the_first_heartbeat() {
+    let mut rig = Rig::new(1);
+    rig.register(2);
+    rig.sessions.update(BrokerSnapshot::take(&rig.state), 0);
+    for node in [1, 2] {
+        rig.sessions.record_restart(rig.session(node));
+    }
+    let restarted = Disconnection {
+        session: rig.session(2),
+        is_restarted: true,
+    };
+    assert_eq!(rig.sessions.check(0).disconnected, [restarted]);
+    rig.record_heartbeat(2, 0, 0);
+    assert_eq!(rig.sessions.check(0).disconnected, []);
+}

@@ -6,7 +6,9 @@ mod settings;
 use super::Entry;
 use scheduler::CrashEvidence;
 use scheduler::entity::*;
-use scheduler::{Command, GroupChange, NewPlan, NodeLoad, Origin, Outcome, Reply, State, counted};
+use scheduler::{
+    Command, GroupChange, LeaderChoice, NewPlan, NodeLoad, Origin, Outcome, Reply, State, counted,
+};
 
 /// An entry whose command has not been applied yet.
 #[derive(Debug)]
@@ -193,6 +195,15 @@ impl Draft {
             }
             ChooseLeaders(choices) => {
                 let (first, rest) = choices.split_first()?;
+                // The choice of a crashed leader's successor has an entry, so the end of its handover needs none.
+                let is_repeat = |choice: &LeaderChoice| {
+                    state
+                        .shard(choice.shard)
+                        .is_some_and(|shard| shard.is_led_by(choice.to) && !shard.compares_logs())
+                };
+                if choices.iter().all(is_repeat) {
+                    return None;
+                }
                 let (cluster, name) = shard_name(state, first.shard)?;
                 Some(match rest.len() {
                     0 => draft(cluster, "led", name).with_suffix(Suffix::Leader(first.shard)),

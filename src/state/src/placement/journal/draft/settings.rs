@@ -23,8 +23,13 @@ fn setting_change(name: &str, value: Option<&str>) -> String {
 pub(super) fn draft_of(change: &ConfigChange) -> Draft {
     let cluster = change.scope.cluster;
     if let Some((key, evidence)) = CrashEvidence::recorded_by(change) {
-        let text = format!("broker {} has crashed: {}", key.node, evidence.describe());
-        return draft(cluster, "crashed", text);
+        let text = format!("broker {} {}", key.node, evidence.describe());
+        let kind = match evidence {
+            CrashEvidence::Refused => "crashed",
+            CrashEvidence::Restarted => "restarted",
+            CrashEvidence::Refuted => "not_crashed",
+        };
+        return draft(cluster, kind, text);
     }
     if let (Some(node), [(name, Some(value))]) = (change.scope.node, &change.values[..])
         && name == LAST_OUTAGE
