@@ -149,7 +149,10 @@ fn leaderships_of_a_broker_without_the_option_wait_for_its_lease() -> Result<()>
     let health = || serde_json::from_str::<Value>(&ctl.run("cluster health -o json").ok()?).ok();
     brokers.kill(1)?;
     wait::until("two smaller ISRs", DEADLINE, || {
-        health().filter(|health| health["under_replicated"] == 2)
+        let list: Value = serde_json::from_str(&ctl.run("shard list -o json").ok()?).ok()?;
+        let shards = list["shards"].as_array()?.iter();
+        let smaller = shards.filter(|shard| shard["isr"].as_array().map(Vec::len) == Some(2));
+        (smaller.count() == 2).then_some(())
     })?;
     brokers.start(1)?;
     wait::until("the registration", DEADLINE, || {
