@@ -323,12 +323,18 @@ impl World {
         if self.crashes.always_confirms {
             self.separate(CENTER, [isr[2]]);
         } else {
-            self.crashes
-                .cloned_until
-                .insert(isr[0], self.now() + FAILOVER_MS);
+            // A follower that it reaches would tell it of its successor.
+            self.separate(isr[0], isr[2..].iter().copied());
         }
         for observer in [CENTER, isr[1]] {
             self.reject(observer, subject, self.now() + FAILOVER_MS);
+        }
+        if !self.crashes.always_confirms {
+            // A clone that registers at once stays in the ISRs, where it stalls the commits of any successor.
+            self.announce_restart(isr[0]);
+            self.run(FAILOVER_MS)?;
+            let until_ms = self.now() + FAILOVER_MS;
+            self.crashes.cloned_until.insert(isr[0], until_ms);
         }
         self.run(4 * FAILOVER_MS)?;
         self.cuts.clear();
