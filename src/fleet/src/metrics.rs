@@ -111,8 +111,7 @@ fn availability(
     clusters: &[Cluster],
 ) {
     let name = "placement_brokers_unresponsive";
-    let help =
-        "Brokers whose lease has expired and that are not fenced yet; reported by the leader.";
+    let help = "Brokers that have crashed or lost their lease, and are not fenced yet; reported by the leader.";
     page.family(Kind::Gauge, name, help);
     let (mut unavailable, mut under_min_isr, mut stalled, mut under_replicated) = (0, 0, 0, 0);
     for cluster in clusters {
