@@ -12,7 +12,7 @@
 //! use placement_broker::client::Client;
 //! use placement_broker::client::broker::Registration;
 //! use placement_broker::client::cluster::{NewGroup, Policy, cluster};
-//! use placement_broker::{Broker, Bytes, Error, FileLog, Options};
+//! use placement_broker::{Broker, Bytes, Error, FileLog, Options, WriteOnce};
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -20,7 +20,7 @@
 //!     // Broker 1 of the cluster `log:main`, with the address for its clients.
 //!     let registration = Registration::new(cluster("log", "main"), 1)?.address("127.0.0.1:9301");
 //!     let options = Options::new(registration, "data1").replication("127.0.0.1:9311");
-//!     let (broker, running) = Broker::start(center, options, FileLog::open).await?;
+//!     let (broker, running) = Broker::start(center, options, FileLog::opener(WriteOnce::IfNew)).await?;
 //!
 //!     // The default policy has three replicas, and so needs three brokers.
 //!     let policy = || Policy { replicas: 1, ..Policy::default() };
@@ -89,7 +89,7 @@ mod storage;
 pub use batch::{Appended, NewBatch, Sequence, StoredBatch};
 pub use bytes::Bytes;
 pub use error::Error;
-pub use file_log::FileLog;
+pub use file_log::{FileLog, WriteOnce};
 pub use input::retention::Limit as RetentionLimit;
 pub use placement_client as client;
 pub use placement_client::cluster::ShardId;

@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::mpsc::Receiver;
 use std::thread::{Builder, JoinHandle};
 
 use crc32c::crc32c;
@@ -12,11 +13,12 @@ use parking_lot::{Condvar, Mutex};
 use prost::Message;
 
 use super::Shards;
+use super::disk::{sync_data, sync_path};
 use super::sectors::salvage;
 use super::segment::{self, Chunk};
 use super::shard::{ShardLog, StoredShard};
 use crate::ProducerTable;
-use crate::storage::{corrupt, sync_path};
+use crate::storage::corrupt;
 
 pub(super) const FILE: &str = "manifest";
 /// The manifest's format for a log without batches.
@@ -24,6 +26,8 @@ const FORMAT: u32 = 1;
 /// The manifest's format for a log with batches. Version 0.5.0 rejects this format, and would otherwise take the
 /// batches for corrupt.
 const BATCHES_FORMAT: u32 = 2;
+/// The manifest's format for a log that has written a batch once. Version 0.6.0 rejects this format.
+pub(super) const WRITTEN_ONCE_FORMAT: u32 = 3;
 /// How many copies of the manifest its file has, each followed by a checksum. Every shard depends on the manifest.
 pub(super) const COPIES: usize = 2;
 /// Each copy of the manifest is padded to a multiple of this size. A disk loses whole blocks, so the copies share none.
@@ -51,7 +55,19 @@ pub(crate) struct Manifest {
     #[prost(message, repeated, tag = "5")]
     pub(super) shards: Vec<StoredShard>,
     #[prost(bytes = "vec", tag = "6")]
-    padding: Vec<u8>,
+    pub(super) padding: Vec<u8>,
+    /// Whether the log writes large batches once. Version 0.6.0 ignores and drops this field.
+    #[prost(bool, tag = "7")]
+    pub(super) writes_once: bool,
+}
+
+/// The format of a manifest without tables of producers.
+pub(super) fn lowest_format(has_written_once: bool) -> u32 {
+    if has_written_once {
+        WRITTEN_ONCE_FORMAT
+    } else {
+        FORMAT
+    }
 }
 
 impl Manifest {
@@ -78,11 +94,11 @@ impl Manifest {
                     .filter(|_| crc32c(body).to_be_bytes() == *checksum)
             });
         match intact {
-            Some(manifest) if (FORMAT..=BATCHES_FORMAT).contains(&manifest.format) => {
+            Some(manifest) if (FORMAT..=WRITTEN_ONCE_FORMAT).contains(&manifest.format) => {
                 Ok(Some(manifest))
             }
             Some(Manifest { format, .. }) => Err(io::Error::other(format!(
-                "{} has format {format}, but this version reads only up to {BATCHES_FORMAT}",
+                "{} has format {format}, but this version reads only up to {WRITTEN_ONCE_FORMAT}",
                 path.display()
             ))),
             None => Err(corrupt(format!(
@@ -96,8 +112,8 @@ impl Manifest {
 /// The planned writes of one checkpoint, and the progress of the thread that performs them.
 pub(super) struct Checkpoint {
     pub(super) path: PathBuf,
-    pub(super) chunks: Vec<Chunk>,
-    manifest: Manifest,
+    pub(super) chunks: Vec<Arc<Chunk>>,
+    pub(super) manifest: Manifest,
     /// The table of producers of each shard, in the order of the manifest's shards.
     producers: Vec<Option<Arc<ProducerTable>>>,
     /// The size of the tables of producers, once they are encoded.
@@ -111,27 +127,16 @@ pub(super) struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// Plans a checkpoint, which assigns the records in memory to segments. Later changes belong to the given
-    /// `generation` of the write-ahead log.
-    pub(super) fn plan(
-        path: &Path,
-        shards: &mut Shards,
-        last_segment: &mut u64,
-        salt: u64,
-        generation: u64,
-    ) -> Checkpoint {
-        let chunks = shards
-            .values_mut()
-            .flat_map(|shard| shard.plan(last_segment))
-            .collect();
-        let manifest = Manifest {
-            format: FORMAT,
-            salt,
-            generation,
-            last_segment: *last_segment,
-            shards: shards.values().map(ShardLog::stored).collect(),
-            padding: vec![0; PADDING_BYTES_MIN],
-        };
+    /// Plans a checkpoint, which assigns the records in memory to segments. `manifest` has no shards yet, and names its
+    /// lowest format, and the generation of the write-ahead log to which later changes belong.
+    pub(super) fn plan(path: &Path, shards: &mut Shards, mut manifest: Manifest) -> Checkpoint {
+        let mut chunks = Vec::new();
+        for shard in shards.values_mut() {
+            shard.plan(&mut manifest.last_segment);
+            chunks.extend(shard.unwritten().map(|(chunk, _)| Arc::clone(chunk)));
+        }
+        manifest.shards = shards.values().map(ShardLog::stored).collect();
+        manifest.padding = vec![0; PADDING_BYTES_MIN];
         Checkpoint {
             path: path.to_owned(),
             chunks,
@@ -156,7 +161,7 @@ impl Checkpoint {
         let bytes = tables.map(|table| table.len() as u64).sum();
         self.producers_bytes.store(bytes, Relaxed);
         if bytes > 0 {
-            manifest.format = BATCHES_FORMAT;
+            manifest.format = manifest.format.max(BATCHES_FORMAT);
         }
         let copy_bytes = manifest.encoded_len() + size_of::<u32>();
         let missing_bytes = copy_bytes.next_multiple_of(BLOCK_BYTES) - copy_bytes;
@@ -167,7 +172,7 @@ impl Checkpoint {
     }
 
     /// Writes and syncs the segments, and then replaces the manifest. The call can be repeated after a failure, because
-    /// it writes everything again.
+    /// it writes everything again that no sync has made durable.
     pub(super) fn write(&self) -> io::Result<()> {
         self.chunks
             .chunks(OPEN_FILES_MAX)
@@ -179,16 +184,19 @@ impl Checkpoint {
         sync_path(&temporary)?;
         sync_path(&self.path)?;
         fs::rename(temporary, self.path.join(FILE))?;
-        sync_path(&self.path)
+        sync_path(&self.path)?;
+        self.chunks.iter().for_each(|chunk| chunk.set_durable());
+        Ok(())
     }
 
-    fn write_chunks(&self, chunks: &[Chunk]) -> io::Result<()> {
+    fn write_chunks(&self, chunks: &[Arc<Chunk>]) -> io::Result<()> {
         let files: Vec<_> = chunks
             .iter()
-            .map(|chunk| chunk.write(&self.path))
+            .filter(|chunk| !chunk.is_durable())
+            .map(|chunk| Ok((chunk.write(&self.path)?, chunk.path(&self.path))))
             .collect::<io::Result<_>>()?;
-        let sync = |file: &fs::File| {
-            file.sync_data()?;
+        let sync = |(file, path): &(fs::File, PathBuf)| {
+            sync_data(file, path)?;
             *self.progress.lock() += 1;
             self.advanced.notify_all();
             Ok(())
@@ -239,14 +247,20 @@ pub(super) struct Running {
 
 impl Running {
     pub(super) fn start(checkpoint: Arc<Checkpoint>) -> Running {
+        Running::start_after(checkpoint, None)
+    }
+
+    /// Starts an attempt that first waits until the sender of `gate` is dropped.
+    pub(super) fn start_after(checkpoint: Arc<Checkpoint>, gate: Option<Receiver<()>>) -> Running {
         *checkpoint.progress.lock() = 0;
         checkpoint.is_late.store(false, Relaxed);
         let attempt = Attempt(Arc::clone(&checkpoint));
         Running {
             checkpoint,
-            thread: Builder::new()
-                .name("checkpoint".to_owned())
-                .spawn(move || attempt.0.write()),
+            thread: Builder::new().name("checkpoint".to_owned()).spawn(move || {
+                gate.into_iter().flatten().for_each(drop);
+                attempt.0.write()
+            }),
         }
     }
 

@@ -12,11 +12,12 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::disk::{sync_data, sync_path};
 use super::recovery::CORRUPT_EXTENSION;
 use super::segment::{Cache, Chunk, CorruptRange, Reader, Segment, find_corrupt_ranges};
 use super::wal::Change;
 use super::{FileLog, holding};
-use crate::storage::{corrupt, sync_path};
+use crate::storage::corrupt;
 use crate::{Log, ReadJob, Record, ShardId, SyncJob};
 
 /// The most failed reads that are remembered. Beyond that, all are dropped.
@@ -158,13 +159,9 @@ impl Place {
             bytes: position,
             ..self.segment.clone()
         };
-        let chunk = Chunk {
-            shard: self.shard,
-            segment,
-            records,
-        };
+        let chunk = Chunk::new(self.shard, segment, records);
         let written = chunk.write(&self.directory).and_then(|file| {
-            file.sync_data()?;
+            sync_data(&file, &self.path())?;
             sync_path(&self.directory)?;
             examine(&self.path(), &self.segment, self.offset, position)
         });

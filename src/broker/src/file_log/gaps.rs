@@ -2,12 +2,15 @@
 //! repaired like any other.
 
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::segment::Segment;
+use super::disk::sync_data;
+use super::segment::{Cache, Reader, Segment};
 use super::shard::{EpochStart, ShardLog};
 use crate::clock;
+use crate::storage::end_of;
 
 /// The state of a shard's log just before a batch of the write-ahead log. Recovery continues from it if earlier batches
 /// are lost.
@@ -58,7 +61,8 @@ impl ShardLog {
     ) -> io::Result<()> {
         if self.end < anchor.end {
             if let Some(chunk) = self.plan(last_number) {
-                chunk.write(directory)?.sync_data()?;
+                sync_data(&chunk.write(directory)?, &chunk.path(directory))?;
+                chunk.set_durable();
             }
             self.release_memory();
             let earlier_ms = self.segments.last().map_or(0, |last| last.last_ms);
@@ -84,5 +88,27 @@ impl ShardLog {
         }
         self.trim(anchor.start);
         Ok(())
+    }
+
+    /// The offsets of lost batches that `segment` has, which a pointer is about to list.
+    pub(super) fn gaps_within(&self, segment: &Segment) -> Vec<Range<u64>> {
+        let later = self.segments.iter().rev();
+        later
+            .take_while(|listed| listed.end > segment.start)
+            .filter(|listed| listed.number != segment.number && listed.first_checksum.is_none())
+            .map(|gap| gap.start.max(segment.start)..gap.end.min(segment.end))
+            .collect()
+    }
+
+    /// Adds the records of a gap to the table of producers, as far as `segment` has them intact.
+    pub(super) fn fill_gap(&mut self, mut gap: Range<u64>, segment: &Segment, directory: &Path) {
+        let (reader, path) = (Reader::default(), segment.path(directory, self.id));
+        while !gap.is_empty()
+            && let Ok(records) = reader.read(&path, segment, gap.start, 0, Cache::Use)
+            && let Some(record) = records.first()
+        {
+            self.note_found(record);
+            gap.start = end_of(gap.start, &records[..1]);
+        }
     }
 }

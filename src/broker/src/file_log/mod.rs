@@ -9,14 +9,16 @@
 //!   GROUP-SHARD-N.log    a segment
 //! ```
 //!
-//! New records stay in memory until a checkpoint has appended them to their segments, in the background. Only a repair
-//! writes bytes that the manifest covers, so recovery needs only the manifest and the write-ahead log. No segment stays
-//! open.
+//! New records stay in memory until a checkpoint has appended them to their segments, in the background. Large batches
+//! can be [written once](write_once) instead. Only a repair changes bytes that the manifest covers, so recovery needs
+//! only the manifest and the write-ahead log. No segment stays open.
 
 mod checkpoint;
 mod damage;
+mod disk;
 mod gaps;
 mod recovery;
+mod schedule;
 mod sectors;
 mod segment;
 mod shard;
@@ -24,35 +26,35 @@ mod space;
 #[cfg(test)]
 mod tests;
 mod wal;
+mod window;
+mod write_once;
 
 use std::collections::{HashMap, HashSet};
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::sync::mpsc::sync_channel;
 
 use tokio::time::Instant;
 
 use crate::storage::bytes_of;
 use crate::{Directory, Extent, Log, ProducerTable, ReadJob, Record, Retention, ShardId, SyncJob};
-use checkpoint::{Checkpoint, Running};
+use checkpoint::{Manifest, Running, WRITTEN_ONCE_FORMAT};
 use damage::Findings;
-use segment::{Cache, Mark, Reader, Segment};
+use segment::{Cache, Reader, Segment};
 use shard::ShardLog;
 use space::{Gauge, Space};
 use wal::{Change, Wal};
+use write_once::LargeBatches;
+pub use write_once::WriteOnce;
 
 const SUBDIRECTORY: &str = "logs";
-/// A checkpoint begins when the write-ahead log has this size, plus as much again for every [`CHECKPOINT_SHARDS`]
-/// shards.
+/// A checkpoint begins when the write-ahead log and the batches that it points to have this size, plus as much again
+/// for every thousand shards. That bounds what is lost with the write-ahead log.
 const CHECKPOINT_BYTES: u64 = 8 << 20;
-const CHECKPOINT_SHARDS: u64 = 1_000;
 /// Syncs slow down so that a checkpoint ends before this many further ones are due, which bounds the memory.
 const CHECKPOINTS_BEHIND_MAX: u64 = 3;
-/// Records stay in memory for this long after their checkpoint, for the readers that are just behind.
-const LINGER: Duration = Duration::from_millis(500);
 /// A value up to this size is copied, because it would keep its whole network buffer in memory until the checkpoint.
 const COPIED_BYTES_MAX: usize = 64 << 10;
 /// Appends leave this much of the disk free, besides what the next checkpoint needs.
@@ -68,6 +70,8 @@ pub struct FileLog {
     path: PathBuf,
     shards: Shards,
     wal: Wal,
+    /// `None` unless the log writes large batches once.
+    large: Option<LargeBatches>,
     /// The shards whose commit offset has changed since the last sync began.
     unstored_commits: HashSet<ShardId>,
     reader: Reader,
@@ -92,23 +96,32 @@ pub struct FileLog {
 }
 
 impl FileLog {
-    /// Opens or creates the log in the subdirectory `logs`.
+    /// Opens or creates the log in the subdirectory `logs`, with [`WriteOnce::Never`].
     ///
     /// The call blocks while it replays the write-ahead log, and [reports](Directory::report_loss) a loss itself.
     ///
     /// # Errors
     /// If the log's files cannot be read or written, or if an existing log has no intact manifest.
     pub fn open(directory: &Directory) -> io::Result<FileLog> {
-        recovery::open(directory)
+        recovery::open(directory, WriteOnce::Never)
     }
 
-    fn new(path: PathBuf, shards: Shards, wal: Wal, last_segment: u64) -> FileLog {
+    /// A function like [`FileLog::open`], with a choice of whether large batches are written once. That halves the
+    /// bytes which they write to the disk.
+    pub fn opener(mode: WriteOnce) -> impl Fn(&Directory) -> io::Result<FileLog> + Copy {
+        move |directory| recovery::open(directory, mode)
+    }
+
+    fn new(path: PathBuf, shards: Shards, wal: Wal, manifest: &Manifest) -> FileLog {
         FileLog {
             space: Gauge::new(&path),
             findings: Findings::default(),
             path,
             shards,
             wal,
+            large: manifest
+                .writes_once
+                .then(|| LargeBatches::new(manifest.format == WRITTEN_ONCE_FORMAT)),
             unstored_commits: HashSet::new(),
             reader: Reader::default(),
             checkpoint: None,
@@ -116,7 +129,7 @@ impl FileLog {
             checkpoint_failure: None,
             checkpoint_bytes: CHECKPOINT_BYTES,
             producers_bytes: 0,
-            last_segment,
+            last_segment: manifest.last_segment,
             unchecked_bytes: 0,
             refused_bytes: 0,
         }
@@ -132,21 +145,13 @@ impl FileLog {
                 .unwrap_or_default()
         };
         self.wal.anchors.entry(id).or_insert_with(anchor);
-        self.wal.push(id, &change);
+        self.wal.push(id, change.clone());
         let garbage = match change {
-            Change::Append(_) | Change::Truncate(_) | Change::Producers(_) => {
-                &mut self.wal.garbage.truncated
-            }
             Change::Trim(_) | Change::Reset(_) => &mut self.wal.garbage.obsolete,
+            _ => &mut self.wal.garbage.truncated,
         };
         let dropped = apply(&mut self.shards, id, change);
         garbage.extend(dropped.iter().map(|segment| segment.path(&self.path, id)));
-    }
-
-    fn release_memory(&mut self) {
-        if self.release.take().is_some() {
-            self.shards.values_mut().for_each(ShardLog::release_memory);
-        }
     }
 
     /// The job for a read at `offset`, unless that record is in memory.
@@ -162,68 +167,6 @@ impl FileLog {
             .filter(|log| offset < log.memory_start())?;
         self.take_findings();
         self.read_job(shard, offset, bytes, cache).ok()
-    }
-
-    fn plan_checkpoint(&mut self) -> Checkpoint {
-        self.release_memory();
-        let checkpoint = Checkpoint::plan(
-            &self.path,
-            &mut self.shards,
-            &mut self.last_segment,
-            self.wal.salt,
-            self.wal.generation,
-        );
-        for segment in checkpoint.chunks.iter().map(|chunk| &chunk.segment) {
-            let mark = Mark {
-                position: segment.bytes,
-                highest_ms: segment.highest_ms(),
-            };
-            self.reader.remember(segment.number, segment.end, mark);
-        }
-        checkpoint
-    }
-
-    /// Takes the result of a checkpoint that has ended, and restarts the checkpoint if it has failed.
-    fn poll_checkpoint(&mut self) {
-        if self.release.is_some_and(|due| due <= Instant::now()) {
-            self.release_memory();
-        }
-        let Some(running) = self.checkpoint.take_if(|running| running.has_ended()) else {
-            return;
-        };
-        let (checkpoint, result) = running.join();
-        self.checkpoint_failure = result
-            .err()
-            .map(|error| format!("cannot write the segments: {error}"));
-        if self.checkpoint_failure.is_some() {
-            self.checkpoint = Some(Running::start(checkpoint));
-            return;
-        }
-        self.release = Some(Instant::now() + LINGER);
-        self.producers_bytes = checkpoint::COPIES as u64 * checkpoint.producers_bytes.load(Relaxed);
-        // The checkpoint may have recreated the file of a segment that was deleted meanwhile.
-        for chunk in &checkpoint.chunks {
-            let is_listed = |shard: &ShardLog| {
-                shard
-                    .segments
-                    .iter()
-                    .rev()
-                    .any(|segment| segment.number == chunk.segment.number)
-            };
-            if !self.shards.get(&chunk.shard).is_some_and(is_listed) {
-                self.wal
-                    .garbage
-                    .truncated
-                    .push(chunk.segment.path(&self.path, chunk.shard));
-            }
-        }
-    }
-
-    /// The size of the write-ahead log at which a checkpoint is due.
-    fn checkpoint_size(&self) -> u64 {
-        self.checkpoint_bytes
-            + self.checkpoint_bytes * self.shards.len() as u64 / CHECKPOINT_SHARDS
-            + self.producers_bytes
     }
 
     /// Checks that an append of `bytes` may proceed. A full disk must not stop checkpoints and deletions, so appends
@@ -244,12 +187,13 @@ impl FileLog {
                 bytes
             };
             let unwritten = self.wal.bytes()
+                + self.large.as_ref().map_or(0, LargeBatches::unwritten_bytes)
                 + self.producers_bytes
                 + self
                     .checkpoint
                     .as_ref()
                     .map_or(0, |_| self.checkpoint_size());
-            // Each record is written twice, and each shard may need another block.
+            // Each record may be written twice, and each shard may need another block.
             let needed =
                 RESERVED_BYTES + unwritten + 2 * wanted + self.shards.len() as u64 * block_bytes;
             if free_bytes < needed {
@@ -278,6 +222,10 @@ fn apply(shards: &mut Shards, id: ShardId, change: Change) -> Vec<Segment> {
         }
         Change::Producers(producers) => {
             shard.producers = Some(producers);
+            Vec::new()
+        }
+        Change::Pointer(pointer) => {
+            shard.adopt(pointer.segment);
             Vec::new()
         }
         Change::Truncate(end) => shard.truncate(end),
@@ -414,23 +362,34 @@ impl Log for FileLog {
 
     fn start_sync(&mut self) -> SyncJob {
         self.poll_checkpoint();
+        self.wal.measure();
+        self.plan_large_writes();
         let excess = self.wal.bytes().saturating_sub(self.checkpoint_size());
         let part = excess as f64 / (CHECKPOINTS_BEHIND_MAX * self.checkpoint_size()) as f64;
         let awaited = self
             .checkpoint
             .as_ref()
             .map(|running| Arc::clone(&running.checkpoint));
+        let written_once = self
+            .large
+            .as_ref()
+            .map_or(0, |large| large.since_checkpoint);
         let begins_checkpoint = self.checkpoint.is_none()
-            && self.wal.bytes() >= self.checkpoint_size()
+            && self.wal.bytes() + written_once >= self.checkpoint_size()
             && self.wal.is_written();
         let changed = self.unstored_commits.drain();
         self.wal
             .push_notes(changed.filter_map(|id| Some((id, self.shards.get(&id)?.committed))));
+        // The checkpoint waits for the large batches of this sync, which it would otherwise write again.
+        let (opener, gate) = (begins_checkpoint && self.wal.has_large_writes())
+            .then(|| sync_channel(0))
+            .unzip();
         let job = self.wal.seal_batch(begins_checkpoint);
         if begins_checkpoint {
-            self.checkpoint = Some(Running::start(self.plan_checkpoint().into()));
+            self.checkpoint = Some(Running::start_after(self.plan_checkpoint().into(), gate));
         }
         Box::new(move || {
+            let _opener = opener;
             awaited.inspect(|checkpoint| checkpoint.wait_for(part));
             job()
         })

@@ -3,35 +3,34 @@
 use std::collections::HashSet;
 use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use super::checkpoint::{self, Checkpoint, Manifest, Running};
+use super::checkpoint::{self, Checkpoint, Manifest, Running, WRITTEN_ONCE_FORMAT};
+use super::disk::sync_path;
 use super::sectors::is_corruption;
 use super::segment;
 use super::shard::ShardLog;
-use super::wal::{self, Replay, Replayed, Wal};
+use super::wal::{self, Change, Replay, Replayed, Wal};
+use super::write_once::WriteOnce;
 use super::{FileLog, SUBDIRECTORY, Shards, apply};
-use crate::storage::{is_full, sync_path};
+use crate::storage::is_full;
 use crate::{Directory, ShardId};
 
 /// The extension of the corrupt files that are kept after a loss.
 pub(super) const CORRUPT_EXTENSION: &str = "damaged";
 
-pub(super) fn open(directory: &Directory) -> io::Result<FileLog> {
-    let error = match Recovery::read(directory)?.checkpoint() {
+pub(super) fn open(directory: &Directory, mode: WriteOnce) -> io::Result<FileLog> {
+    let error = match Recovery::read(directory, mode)?.checkpoint() {
         Err(error) => error,
         opened => return opened,
     };
-    let mut recovery = Recovery::read(directory)?;
+    let mut recovery = Recovery::read(directory, mode)?;
     if is_full(&error) && recovery.replay.is_complete {
         log::warn!("{}: the disk is full", recovery.path.display());
         recovery.resume()
     } else if is_corruption(&error) {
         // A segment may end in a bad sector, so write the replayed records to new segments.
-        recovery
-            .shards
-            .values_mut()
-            .for_each(ShardLog::close_segment);
+        recovery.closes_segments = true;
         recovery.checkpoint()
     } else {
         Err(error)
@@ -44,10 +43,16 @@ struct Recovery {
     manifest: Manifest,
     shards: Shards,
     replay: Replay,
+    /// Whether nothing is appended to the segments of earlier runs.
+    closes_segments: bool,
+    /// Whether segments may have records that were only in the lost part of the write-ahead log.
+    may_have_orphans: bool,
+    /// Whether the stored log has batches that were written once, so that version 0.6.0 refuses it.
+    has_written_once: bool,
 }
 
 impl Recovery {
-    fn read(directory: &Directory) -> io::Result<Recovery> {
+    fn read(directory: &Directory, mode: WriteOnce) -> io::Result<Recovery> {
         let path = directory.path().join(SUBDIRECTORY);
         let stored = Manifest::read(&path)?;
         let replay = match &stored {
@@ -65,10 +70,24 @@ impl Recovery {
         }
         fs::create_dir_all(&path)?;
         sync_path(directory.path())?;
+        let is_new = stored.is_none();
         let mut manifest = stored.map_or_else(Manifest::create, Ok)?;
         if !replay.is_complete {
-            keep_corrupt_files(&path, manifest.salt ^ manifest.generation);
+            let names = wal::FILES.into_iter().chain([checkpoint::FILE]);
+            keep_corrupt_files(names.map(|name| path.join(name)), &manifest);
         }
+        let pointers = replay.batches.iter().flat_map(Replayed::pointers);
+        let last_pointed = pointers.map(|(_, pointer)| pointer.segment.number).max();
+        manifest.last_segment = manifest.last_segment.max(last_pointed.unwrap_or(0));
+        let may_have_orphans =
+            !replay.is_complete && (manifest.writes_once || last_pointed.is_some());
+        manifest.writes_once = match mode {
+            WriteOnce::Never => false,
+            WriteOnce::IfNew => is_new || manifest.writes_once,
+            WriteOnce::Always => true,
+        };
+        let has_written_once = manifest.format == WRITTEN_ONCE_FORMAT || last_pointed.is_some();
+        manifest.format = checkpoint::lowest_format(has_written_once && manifest.writes_once);
         let mut shards = Shards::new();
         for stored in manifest.shards.drain(..) {
             shards.insert(stored.id, ShardLog::load(stored)?);
@@ -78,11 +97,15 @@ impl Recovery {
             manifest,
             shards,
             replay,
+            closes_segments: may_have_orphans,
+            may_have_orphans,
+            has_written_once,
         })
     }
 
     /// Moves the replayed records to their segments, and begins an empty write-ahead log.
     fn checkpoint(mut self) -> io::Result<FileLog> {
+        self.close_segments();
         let mut bridged = None;
         for mut batch in std::mem::take(&mut self.replay.batches) {
             if batch.follows_gap {
@@ -93,6 +116,7 @@ impl Recovery {
             }
             self.apply(batch);
         }
+        self.close_segments();
         self.check_files()?;
         // Skip to a generation that neither file has seen, so that nothing after a corrupt batch can be replayed later.
         let generation = self.manifest.generation + 2;
@@ -102,16 +126,32 @@ impl Recovery {
             wal::delete(wal::FILES.map(|name| self.path.join(name)));
         }
         let wal = Wal::open(&self.path, self.manifest.salt, generation)?;
-        Ok(FileLog::new(
-            self.path,
-            self.shards,
-            wal,
-            self.manifest.last_segment,
-        ))
+        if self.manifest.writes_once {
+            log::info!("{}: large batches are written once", self.path.display());
+        } else if self.has_written_once {
+            log::info!(
+                "{}: all records are written twice, and version 0.6.0 can open the log again",
+                self.path.display()
+            );
+        }
+        Ok(FileLog::new(self.path, self.shards, wal, &self.manifest))
+    }
+
+    fn close_segments(&mut self) {
+        if self.closes_segments {
+            self.shards.values_mut().for_each(ShardLog::close_segment);
+        }
     }
 
     /// Opens the log without a checkpoint and continues the last run's write-ahead log, which needs no free space.
     fn resume(mut self) -> io::Result<FileLog> {
+        if self.has_written_once && !self.manifest.writes_once {
+            log::warn!(
+                "{}: version 0.6.0 cannot open the log before a start with free space",
+                self.path.display()
+            );
+        }
+        self.replay.erase_torn(&self.path)?;
         let mut wal = Wal::open(&self.path, self.manifest.salt, self.manifest.generation)?;
         if let Some(last) = self.replay.batches.last() {
             wal.resume_after(last);
@@ -119,13 +159,13 @@ impl Recovery {
         self.check_files()?;
         let mut unfinished = None;
         for batch in std::mem::take(&mut self.replay.batches) {
-            let ends_generation = batch.ends_generation;
+            let ends_generation = batch.content.ends_generation;
             self.apply(batch);
             if ends_generation {
                 unfinished = Some(self.plan(self.manifest.generation + 1));
             }
         }
-        let mut log = FileLog::new(self.path, self.shards, wal, self.manifest.last_segment);
+        let mut log = FileLog::new(self.path, self.shards, wal, &self.manifest);
         log.checkpoint = unfinished.map(|checkpoint| Running::start(checkpoint.into()));
         Ok(log)
     }
@@ -133,41 +173,43 @@ impl Recovery {
     /// Prepares for a batch that follows a gap: extends each shard to its anchor, and removes the batch's changes of
     /// the shards that cannot be continued. `bridged` has the shards that were continued since the gap.
     fn bridge(&mut self, batch: &mut Replayed, bridged: &mut HashSet<ShardId>) -> io::Result<()> {
-        for (id, anchor) in batch.anchors.drain(..) {
+        for (id, anchor) in batch.content.anchors.drain(..) {
             let empty = ShardLog::empty(id, 0);
             if self.shards.get(&id).unwrap_or(&empty).leads_to(&anchor) && bridged.insert(id) {
                 let shard = self.shards.entry(id).or_insert(empty);
                 shard.bridge(anchor, &self.path, &mut self.manifest.last_segment)?;
             }
         }
-        batch.changes.retain(|(id, _)| bridged.contains(id));
-        batch.commits.retain(|(id, _)| bridged.contains(id));
+        batch.content.changes.retain(|(id, _)| bridged.contains(id));
+        batch.content.commits.retain(|(id, _)| bridged.contains(id));
         Ok(())
     }
 
     fn apply(&mut self, batch: Replayed) {
-        for (id, change) in batch.changes {
+        for (id, change) in batch.content.changes {
+            if let (Change::Pointer(pointer), Some(shard)) = (&change, self.shards.get_mut(&id)) {
+                for gap in shard.gaps_within(&pointer.segment) {
+                    shard.fill_gap(gap, &pointer.segment, &self.path);
+                }
+            }
             apply(&mut self.shards, id, change);
         }
-        for (id, end) in batch.commits {
+        for (id, end) in batch.content.commits {
             self.shards.entry(id).and_modify(|shard| shard.commit(end));
         }
     }
 
     fn plan(&mut self, generation: u64) -> Checkpoint {
-        let Manifest {
-            last_segment, salt, ..
-        } = &mut self.manifest;
-        Checkpoint::plan(
-            &self.path,
-            &mut self.shards,
-            last_segment,
-            *salt,
+        let manifest = Manifest {
             generation,
-        )
+            ..self.manifest.clone()
+        };
+        let checkpoint = Checkpoint::plan(&self.path, &mut self.shards, manifest);
+        self.manifest.last_segment = checkpoint.manifest.last_segment;
+        checkpoint
     }
 
-    /// Finds the segments that are missing, and deletes those that no shard lists.
+    /// Finds the segments that are missing, and deletes those that no shard lists and no pointer has yet to.
     fn check_files(&mut self) -> io::Result<()> {
         let mut unlisted: HashSet<PathBuf> = segment::list(&self.path)?.into_iter().collect();
         for shard in self.shards.values_mut() {
@@ -176,18 +218,20 @@ impl Recovery {
                 unlisted.remove(&segment.path(&self.path, shard.id));
             }
         }
+        for (id, pointer) in self.replay.batches.iter().flat_map(Replayed::pointers) {
+            unlisted.remove(&pointer.segment.path(&self.path, id));
+        }
+        if self.may_have_orphans {
+            keep_corrupt_files(unlisted.iter().cloned(), &self.manifest);
+        }
         wal::delete(unlisted);
         Ok(())
     }
 }
 
-/// Keeps hard links to the manifest and the write-ahead log after a loss. What cannot be replayed may be the only copy
-/// of its records.
-fn keep_corrupt_files(directory: &Path, incident: u64) {
-    let paths = wal::FILES
-        .into_iter()
-        .chain([checkpoint::FILE])
-        .map(|name| directory.join(name));
+/// Keeps hard links to files after a loss. What cannot be replayed may be the only copy of its records.
+fn keep_corrupt_files(paths: impl Iterator<Item = PathBuf>, manifest: &Manifest) {
+    let incident = manifest.salt ^ manifest.generation;
     for path in paths.filter(|path| path.exists()) {
         let kept = path.with_extension(format!("{incident:x}.{CORRUPT_EXTENSION}"));
         if !kept.exists()

@@ -4,17 +4,19 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, BufReader, ErrorKind, Read, Seek, SeekFrom};
+use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::{Buf, BufMut};
 use crc32c::crc32c_append;
 use parking_lot::Mutex;
 
 use super::sectors::{is_corruption, salvage};
+use super::window::Window;
 use crate::batch::Header;
 use crate::storage::{HEADER_BYTES, corrupt, numbered};
 use crate::{Record, ShardId};
@@ -24,8 +26,10 @@ const CHECKSUM_BYTES: usize = size_of::<u32>();
 const BATCH_BIT: u32 = 1 << 31;
 /// The distance in bytes between two positions that a [`Reader`] remembers.
 const STRIDE_BYTES: usize = 64 << 10;
-/// About this many bytes of a segment are read or written at a time.
-const BUFFER_BYTES_MAX: u64 = 256 << 10;
+/// About this many bytes of small records are read or written at a time.
+const BUFFER_BYTES_MAX: usize = 256 << 10;
+/// A value of this size is written from its own buffer.
+const UNBUFFERED_BYTES_MIN: usize = 32 << 10;
 /// The scrubber leaves a segment that is younger than this in the page cache, for the consumers.
 const HOT_MS: u64 = 3_600_000;
 /// The most positions that a [`Reader`] remembers, which take about 6 MiB. Beyond that, it drops them all.
@@ -90,8 +94,11 @@ impl Segment {
     }
 }
 
-/// The header that precedes the value of the record at `offset` in a segment.
-pub(super) fn header(offset: u64, record: &Record) -> [u8; HEADER_BYTES] {
+/// What precedes the value of a record in a segment.
+pub(super) type RecordHeader = [u8; HEADER_BYTES];
+
+/// The header of the record at `offset`.
+pub(super) fn header(offset: u64, record: &Record) -> RecordHeader {
     let mut header = [0; HEADER_BYTES];
     let mut fields = &mut header[CHECKSUM_BYTES..];
     fields.put_u32(record.value.len() as u32 | (u32::from(record.is_batch) * BATCH_BIT));
@@ -114,36 +121,93 @@ pub(super) fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// Records that a checkpoint appends to a segment, or with which a repair overwrites a part of it.
+/// Records that a checkpoint or a sync appends to a segment, or with which a repair overwrites a part of it.
 pub(super) struct Chunk {
     pub(super) shard: ShardId,
     /// The segment as it is before these records, so that its end is where they are written.
     pub(super) segment: Segment,
     pub(super) records: Vec<Record>,
+    /// Whether the records are synced, and recovery would find them by the manifest or by a pointer.
+    is_durable: AtomicBool,
 }
 
 impl Chunk {
+    pub(super) fn new(shard: ShardId, segment: Segment, records: Vec<Record>) -> Chunk {
+        Chunk {
+            shard,
+            segment,
+            records,
+            is_durable: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn is_durable(&self) -> bool {
+        self.is_durable.load(Ordering::Acquire)
+    }
+
+    pub(super) fn set_durable(&self) {
+        self.is_durable.store(true, Ordering::Release);
+    }
+
+    pub(super) fn path(&self, directory: &Path) -> PathBuf {
+        self.segment.path(directory, self.shard)
+    }
+
+    pub(super) fn headers(&self) -> impl Iterator<Item = RecordHeader> {
+        numbered(self.segment.end, &self.records)
+            .map(|(offsets, record)| header(offsets.start, record))
+    }
+
     /// Writes the records, and returns the segment's file, which is not synced yet.
     pub(super) fn write(&self, directory: &Path) -> io::Result<File> {
+        self.write_with(directory, self.headers())
+    }
+
+    /// Like [`Chunk::write`], with the result of [`Chunk::headers`].
+    pub(super) fn write_with(
+        &self,
+        directory: &Path,
+        headers: impl Iterator<Item = RecordHeader>,
+    ) -> io::Result<File> {
         let file = File::options()
             .write(true)
             .create(true)
             .truncate(false)
-            .open(self.segment.path(directory, self.shard))?;
-        let mut bytes = Vec::new();
+            .open(self.path(directory))?;
         let mut position = self.segment.bytes;
-        for (offsets, record) in numbered(self.segment.end, &self.records) {
-            bytes.put_slice(&header(offsets.start, record));
-            bytes.put_slice(&record.value);
-            if bytes.len() as u64 >= BUFFER_BYTES_MAX {
-                file.write_all_at(&bytes, position)?;
-                position += bytes.len() as u64;
-                bytes.clear();
+        let mut write = |bytes: &[u8]| {
+            file.write_all_at(bytes, position)?;
+            position += bytes.len() as u64;
+            io::Result::Ok(())
+        };
+        let mut buffer = Vec::new();
+        for (header, record) in headers.zip(&self.records) {
+            buffer.put_slice(&header);
+            if record.value.len() < UNBUFFERED_BYTES_MIN {
+                buffer.put_slice(&record.value);
+                if buffer.len() < BUFFER_BYTES_MAX {
+                    continue;
+                }
+                write(&buffer)?;
+            } else {
+                write(&buffer)?;
+                write(&record.value)?;
             }
+            buffer.clear();
         }
-        file.write_all_at(&bytes, position)?;
+        write(&buffer)?;
         Ok(file)
     }
+}
+
+/// The length field of the record with which `bytes` begin, including the bit that marks a batch.
+fn length_field(bytes: &[u8]) -> Option<u32> {
+    bytes.get(CHECKSUM_BYTES..)?.try_get_u32().ok()
+}
+
+/// Splits off the record with which `bytes` begin, unless they end within it.
+pub(super) fn split_record(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    bytes.split_at_checked(HEADER_BYTES + (length_field(bytes)? & !BATCH_BIT) as usize)
 }
 
 /// Consecutive records of one segment that cannot be read.
@@ -167,13 +231,8 @@ pub(super) fn find_corrupt_ranges(
     let mut intact_bytes = 0;
     let mut offset = offsets.start;
     while offset < offsets.end {
-        let length = rest
-            .get(CHECKSUM_BYTES..)
-            .and_then(|mut fields| fields.try_get_u32().ok());
-        let split = length.and_then(|length| {
-            rest.split_at_checked(HEADER_BYTES + (length & !BATCH_BIT) as usize)
-        });
-        let (record, after) = split.unwrap_or_default();
+        let length = length_field(rest);
+        let (record, after) = split_record(rest).unwrap_or_default();
         let is_intact = record
             .split_first_chunk()
             .is_some_and(|(checksum, covered)| {
@@ -207,10 +266,10 @@ pub(super) struct Reader(Arc<Mutex<BTreeMap<(u64, u64), Mark>>>);
 
 /// The position of a record in its segment's file.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Mark {
-    pub(super) position: u64,
+struct Mark {
+    position: u64,
     /// The greatest [`Record::lookup_ms`] among the segment's earlier records.
-    pub(super) highest_ms: u64,
+    highest_ms: u64,
 }
 
 /// Whether a read may come from the page cache.
@@ -221,7 +280,16 @@ pub(super) enum Cache {
 }
 
 impl Reader {
-    pub(super) fn remember(&self, segment: u64, offset: u64, mark: Mark) {
+    /// Remembers where the next record of a segment begins.
+    pub(super) fn remember_end(&self, segment: &Segment) {
+        let mark = Mark {
+            position: segment.bytes,
+            highest_ms: segment.highest_ms(),
+        };
+        self.remember(segment.number, segment.end, mark);
+    }
+
+    fn remember(&self, segment: u64, offset: u64, mark: Mark) {
         let mut positions = self.0.lock();
         if positions.len() >= POSITIONS_MAX {
             positions.clear();
@@ -289,20 +357,23 @@ impl Reader {
                 (*offset, *mark)
             });
         let mut remembered = mark.position;
-        let capacity = STRIDE_BYTES + bytes.min(BUFFER_BYTES_MAX) as usize;
-        let mut file = BufReader::with_capacity(capacity, File::open(path)?);
+        let file = File::open(path)?;
         let is_cold = segment.last_ms.abs_diff(crate::clock::unix_ms()) > HOT_MS;
         if cache == Cache::Bypass && start == segment.start && is_cold {
             #[cfg(target_os = "linux")]
-            let _ = rustix::fs::fadvise(file.get_ref(), 0, None, rustix::fs::Advice::DontNeed);
+            let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
         }
-        if segment.is_foreign(file.get_ref(), path) {
+        if segment.is_foreign(&file, path) {
             return Err(corrupt("it has the records of another segment"));
         }
-        file.seek(SeekFrom::Start(mark.position))?;
+        let ahead_bytes = STRIDE_BYTES + bytes.min(BUFFER_BYTES_MAX as u64) as usize;
+        let mut window = Window::new(&file, ahead_bytes);
         while offset < segment.end {
+            if !records.is_empty() && mark.is_before_excess(&mut window, bytes)? {
+                break;
+            }
             let is_wanted = |span| offset + span > start;
-            let (span, found) = mark.pass(&mut file, segment, offset, is_wanted)?;
+            let (span, found) = mark.pass(&mut window, segment, offset, is_wanted)?;
             offset += span;
             if let Some(record) = found {
                 bytes = bytes.saturating_sub(record.bytes());
@@ -321,39 +392,44 @@ impl Reader {
 }
 
 impl Mark {
-    /// Advances the mark and `file` past the record at `offset`. Returns the record's span, and the record itself if
-    /// that span `is_wanted`.
+    /// Whether the next record is large, and has more than the `bytes` that a read still wants. A caller with a hard
+    /// limit would drop that record, and read and check it again.
+    fn is_before_excess(&self, window: &mut Window<'_>, bytes: u64) -> io::Result<bool> {
+        let length =
+            length_field(window.peek(self.position, HEADER_BYTES)?).unwrap_or(0) & !BATCH_BIT;
+        Ok(u64::from(length) > bytes.max(UNBUFFERED_BYTES_MIN as u64))
+    }
+
+    /// Advances the mark past the record at `offset`. Returns the record's span, and the record itself if that span
+    /// `is_wanted`.
     fn pass(
         &mut self,
-        file: &mut BufReader<File>,
+        window: &mut Window<'_>,
         segment: &Segment,
         offset: u64,
         is_wanted: impl Fn(u64) -> bool,
     ) -> io::Result<(u64, Option<Record>)> {
         let mut stored = [0; HEADER_BYTES];
-        file.read_exact(&mut stored)?;
+        stored.copy_from_slice(window.peek(self.position, HEADER_BYTES)?);
         let mut fields = &stored[CHECKSUM_BYTES..];
         let (length, epoch, time_ms) = (fields.get_u32(), fields.get_u64(), fields.get_u64());
         let is_batch = length >= BATCH_BIT;
         let length = (length & !BATCH_BIT) as usize;
-        self.position += (HEADER_BYTES + length) as u64;
-        let mut value = vec![0; usize::from(is_batch) * Header::BYTES];
-        if self.position > segment.bytes || length < value.len() {
+        let value_position = self.position + HEADER_BYTES as u64;
+        self.position = value_position + length as u64;
+        let known = usize::from(is_batch) * Header::BYTES;
+        if self.position > segment.bytes || length < known {
             return Err(corrupt(format!("record {offset} has a wrong length")));
         }
-        file.read_exact(&mut value)?;
-        let known = value.len();
-        let batch = Header::decode(&value);
+        let batch = Header::decode(window.peek(value_position, known)?);
         let span = batch.map_or(1, |batch| batch.span.into());
         self.highest_ms = self
             .highest_ms
             .max(batch.map_or(time_ms, Header::lookup_ms));
         if !is_wanted(span) {
-            file.seek_relative((length - known) as i64)?;
             return Ok((span, None));
         }
-        value.resize(length, 0);
-        file.read_exact(&mut value[known..])?;
+        let value = window.take(value_position, length)?;
         let record = Record::new(epoch, time_ms, value).batch(is_batch);
         if header(offset, &record) != stored {
             return Err(corrupt(format!("record {offset} has a wrong checksum")));

@@ -1,3 +1,9 @@
+//! The file log on real files, and on a model of a disk.
+
+pub(super) mod disk;
+mod power_loss;
+mod write_once;
+
 use std::fs;
 use std::path::Path;
 

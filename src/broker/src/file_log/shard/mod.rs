@@ -1,19 +1,18 @@
 //! One shard of the file log in memory: its segments, its epochs and its newest records.
 
+mod chunks;
+
 use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use bytes::Buf;
-
 use super::damage::{Examined, examine};
-use super::segment::{Chunk, CorruptRange, Reader, Segment, header};
+use super::segment::{Chunk, CorruptRange, Reader, Segment};
 use crate::storage::{corrupt, numbered};
 use crate::{Extent, ProducerTable, Record, Retention, ShardId};
 
-const SEGMENT_BYTES: u64 = 16 << 20;
 /// A segment is closed once it spans the retention divided by this number, in time or in bytes. That bounds how long
 /// expired records stay.
 const SEGMENTS_PER_RETENTION: u64 = 4;
@@ -53,14 +52,18 @@ pub(super) struct ShardLog {
     pub(super) id: ShardId,
     pub(super) start: u64,
     pub(super) end: u64,
-    /// The segments in the order of their offsets, including the records that the running checkpoint has yet to write.
+    /// The segments in the order of their offsets, including the records that the `unwritten` chunks have.
     pub(super) segments: Vec<Segment>,
     pub(super) epochs: Vec<EpochStart>,
-    /// The records that no finished checkpoint has written, each with its first offset.
+    /// The last chunks of the segments, from the first one that was not durable when last checked.
+    unwritten: VecDeque<Arc<Chunk>>,
+    /// The newest records, each with its first offset. They include all that are not durable in a segment.
     memory: VecDeque<(u64, Record)>,
     /// The table of producers, which is shared with the running checkpoint and copied on the first change.
     pub(super) producers: Option<Arc<ProducerTable>>,
     bytes: u64,
+    /// About how many bytes of the records in no segment have come in large batches.
+    pub(super) large_bytes: u64,
     pub(super) committed: u64,
     /// The ranges that are known to be unreadable, in the order of their offsets.
     corrupt_ranges: Vec<CorruptRange>,
@@ -165,6 +168,14 @@ impl ShardLog {
         }
     }
 
+    /// Takes a record of a lost batch of the write-ahead log.
+    pub(super) fn note_found(&mut self, record: &Record) {
+        self.note_producer(record);
+        if let Some(table) = self.producers.as_mut().map(Arc::make_mut) {
+            table.missing = table.missing.saturating_sub(record.span());
+        }
+    }
+
     pub(super) fn commit(&mut self, end: u64) {
         self.committed = end;
         if let Some(table) = self
@@ -190,7 +201,7 @@ impl ShardLog {
     }
 
     /// The segment that has the record at `offset`, which is not in memory. The returned segment ends before the first
-    /// record in memory, because a checkpoint may not have written the rest.
+    /// record in memory, because the rest may not be written yet.
     pub(super) fn segment_of(&self, offset: u64) -> io::Result<Segment> {
         let index = self
             .segments
@@ -288,10 +299,7 @@ impl ShardLog {
         let (before, end) = (self.producers.clone(), self.segments[index].end);
         for (_, record) in numbered(offset, records).take_while(|(offsets, _)| offsets.end <= end) {
             self.segments[index].note_times(record);
-            self.note_producer(record);
-            if let Some(table) = self.producers.as_mut().map(Arc::make_mut) {
-                table.missing = table.missing.saturating_sub(record.span());
-            }
+            self.note_found(record);
         }
         self.producers
             .clone()
@@ -345,6 +353,13 @@ impl ShardLog {
         self.committed = self.committed.min(end);
         self.clip_corrupt_ranges();
         self.epochs.retain(|start| start.offset < end);
+        let dropped = self.cut_segments(end);
+        self.recount();
+        dropped
+    }
+
+    /// Ends the segments at `end`, and returns those that begin later.
+    fn cut_segments(&mut self, end: u64) -> Vec<Segment> {
         let dropped = self
             .segments
             .split_off(self.segments.partition_point(|segment| segment.start < end));
@@ -352,7 +367,6 @@ impl ShardLog {
             last.end = end;
             last.is_closed = true;
         }
-        self.recount();
         dropped
     }
 
@@ -417,45 +431,5 @@ impl ShardLog {
             }
         }
         start
-    }
-
-    /// Assigns the records that are in no segment to the last segment, or to a new one. Returns the chunk to write.
-    pub(super) fn plan(&mut self, last_number: &mut u64) -> Option<Chunk> {
-        let start = self.segments_end();
-        let records: Vec<Record> = self.memory_from(start).cloned().collect();
-        let first = records.first()?;
-        if self
-            .segments
-            .last()
-            .is_none_or(|last| last.is_closed || last.bytes >= SEGMENT_BYTES)
-        {
-            *last_number += 1;
-            self.segments.push(Segment {
-                number: *last_number,
-                start,
-                end: start,
-                first_ms: first.time_ms,
-                first_checksum: Some((&header(start, first)[..]).get_u32()),
-                ..Segment::default()
-            });
-        }
-        let segment = self.segments.last_mut()?;
-        let before = segment.clone();
-        segment.end = self.end;
-        for record in &records {
-            segment.bytes += record.bytes();
-            segment.note_times(record);
-        }
-        Some(Chunk {
-            shard: self.id,
-            segment: before,
-            records,
-        })
-    }
-
-    /// Drops the records that a finished checkpoint has written from memory.
-    pub(super) fn release_memory(&mut self) {
-        self.memory.drain(..self.memory_before(self.segments_end()));
-        self.memory.shrink_to_fit();
     }
 }

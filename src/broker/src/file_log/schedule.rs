@@ -1,0 +1,99 @@
+//! When the file log begins a checkpoint, and what it does once that has ended.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::FileLog;
+use super::checkpoint::{self, Checkpoint, Manifest, Running};
+use super::shard::ShardLog;
+use super::write_once::LargeBatches;
+
+/// For every this many shards, the write-ahead log may grow by its initial limit again.
+const CHECKPOINT_SHARDS: u64 = 1_000;
+/// Records stay in memory for this long after their checkpoint, for the readers that are just behind.
+const LINGER: Duration = Duration::from_millis(500);
+
+impl FileLog {
+    fn release_memory(&mut self) {
+        if self.release.take().is_some() {
+            let kept = self
+                .large
+                .as_ref()
+                .map(LargeBatches::recent_starts)
+                .unwrap_or_default();
+            for (id, shard) in &mut self.shards {
+                match kept.get(id) {
+                    Some(start) => shard.release_before(*start),
+                    None => shard.release_memory(),
+                }
+            }
+        }
+    }
+
+    pub(super) fn plan_checkpoint(&mut self) -> Checkpoint {
+        self.release_memory();
+        let has_written_once = self.large.as_ref().is_some_and(|large| large.has_written);
+        let manifest = Manifest {
+            format: checkpoint::lowest_format(has_written_once),
+            salt: self.wal.salt,
+            generation: self.wal.generation,
+            last_segment: self.last_segment,
+            writes_once: self.large.is_some(),
+            ..Manifest::default()
+        };
+        let checkpoint = Checkpoint::plan(&self.path, &mut self.shards, manifest);
+        self.last_segment = checkpoint.manifest.last_segment;
+        for chunk in &checkpoint.chunks {
+            self.reader.remember_end(&chunk.segment);
+        }
+        if let Some(large) = &mut self.large {
+            large.since_checkpoint = 0;
+        }
+        checkpoint
+    }
+
+    /// Takes the result of a checkpoint that has ended, and restarts the checkpoint if it has failed.
+    pub(super) fn poll_checkpoint(&mut self) {
+        if self.release.is_some_and(|due| due <= Instant::now()) {
+            self.release_memory();
+        }
+        let Some(running) = self.checkpoint.take_if(|running| running.has_ended()) else {
+            return;
+        };
+        let (checkpoint, result) = running.join();
+        self.checkpoint_failure = result
+            .err()
+            .map(|error| format!("cannot write the segments: {error}"));
+        if self.checkpoint_failure.is_some() {
+            self.checkpoint = Some(Running::start(checkpoint));
+            return;
+        }
+        self.release = Some(Instant::now() + LINGER);
+        self.producers_bytes = checkpoint::COPIES as u64 * checkpoint.producers_bytes.load(Relaxed);
+        // The checkpoint may have recreated the file of a segment that was deleted meanwhile.
+        for chunk in &checkpoint.chunks {
+            let is_listed = |shard: &ShardLog| {
+                shard
+                    .segments
+                    .iter()
+                    .rev()
+                    .any(|segment| segment.number == chunk.segment.number)
+            };
+            if !self.shards.get(&chunk.shard).is_some_and(is_listed) {
+                self.wal
+                    .garbage
+                    .truncated
+                    .push(chunk.segment.path(&self.path, chunk.shard));
+            }
+        }
+    }
+
+    /// The size of the write-ahead log at which a checkpoint is due.
+    pub(super) fn checkpoint_size(&self) -> u64 {
+        self.checkpoint_bytes
+            + self.checkpoint_bytes * self.shards.len() as u64 / CHECKPOINT_SHARDS
+            + self.producers_bytes
+    }
+}

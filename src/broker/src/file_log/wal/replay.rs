@@ -1,0 +1,141 @@
+//! Reads the write-ahead log after a stop, and tells a torn write from corruption.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use bytes::{Buf, Bytes};
+
+use super::format::{Change, Content, HEADER_BYTES, batch_at, decode};
+use super::{SYNCED_FILE, path};
+use crate::ShardId;
+use crate::file_log::disk::{sync_data, sync_path};
+use crate::file_log::sectors::salvage;
+use crate::file_log::write_once::{Found, Pointer};
+use crate::storage::corrupt;
+
+/// What a replay has found in the files of the write-ahead log.
+#[derive(Default)]
+pub(in crate::file_log) struct Replay {
+    pub(in crate::file_log) batches: Vec<Replayed>,
+    /// Whether no synced change is missing.
+    pub(in crate::file_log) is_complete: bool,
+    pub(in crate::file_log) has_bad_sectors: bool,
+    /// The last batch, if it is intact but a segment lacks its records.
+    torn: Option<Replayed>,
+}
+
+impl Replay {
+    /// Erases the header of a torn batch, which would otherwise return if its records were written to the same place
+    /// again. A write-ahead log that is continued needs that.
+    pub(in crate::file_log) fn erase_torn(&self, directory: &Path) -> io::Result<()> {
+        let Some(torn) = &self.torn else {
+            return Ok(());
+        };
+        let path = path(directory, torn.generation);
+        let file = File::options().write(true).open(&path)?;
+        file.write_all_at(&[0; HEADER_BYTES], torn.position)?;
+        sync_data(&file, &path)
+    }
+}
+
+/// An intact batch that a replay has read.
+pub(in crate::file_log) struct Replayed {
+    pub(super) generation: u64,
+    pub(super) position: u64,
+    /// The batch without its header.
+    pub(super) encoded: Bytes,
+    pub(in crate::file_log) content: Content,
+    /// Whether batches directly before this one are lost.
+    pub(in crate::file_log) follows_gap: bool,
+}
+
+impl Replayed {
+    pub(super) fn end(&self) -> u64 {
+        self.position + (HEADER_BYTES + self.encoded.len()) as u64
+    }
+
+    pub(in crate::file_log) fn pointers(&self) -> impl Iterator<Item = (ShardId, &Pointer)> {
+        let changes = self.content.changes.iter();
+        changes.filter_map(|(shard, change)| match change {
+            Change::Pointer(pointer) => Some((*shard, &**pointer)),
+            _ => None,
+        })
+    }
+
+    /// The worst that is found at the batch's pointers.
+    fn recover_pointers(&self, directory: &Path) -> io::Result<Found> {
+        self.pointers()
+            .try_fold(Found::Records, |worst, (shard, pointer)| {
+                Ok(worst.max(pointer.recover(directory, shard)?))
+            })
+    }
+}
+
+/// Reads the generation of the manifest, and the next one if a checkpoint was cut short.
+pub(in crate::file_log) fn replay(directory: &Path, salt: u64, first: u64) -> io::Result<Replay> {
+    let mut replay = Replay::default();
+    let mut has_gap = false;
+    let mut next = (first, 0);
+    for generation in [first, first + 1] {
+        // Sync first, because segments are deleted on the strength of what is read here. A file that cannot be synced
+        // is read all the same.
+        let _ = sync_path(&path(directory, generation));
+        let file = salvage(&path(directory, generation), 0)?;
+        replay.has_bad_sectors |= file.has_bad_sectors;
+        let file = Bytes::from(file.bytes);
+        has_gap |= file.is_empty();
+        let mut position = 0;
+        while let Some((start, encoded)) = next_batch(&file, position, salt ^ generation) {
+            let content = decode(encoded.clone())
+                .ok_or_else(|| corrupt("the write-ahead log has an unknown change"))?;
+            let batch = Replayed {
+                generation,
+                position: start as u64,
+                encoded,
+                content,
+                follows_gap: (generation, start as u64) != next,
+            };
+            position = batch.end() as usize;
+            has_gap |= batch.follows_gap;
+            next = if batch.content.ends_generation {
+                (generation + 1, 0)
+            } else {
+                (generation, batch.end())
+            };
+            replay.batches.push(batch);
+        }
+    }
+    let stamp = salvage(&directory.join(SYNCED_FILE), 0)?;
+    let synced = synced_end(stamp.bytes.into(), salt);
+    let end_of = |batch: &Replayed| (batch.generation, batch.end());
+    let mut has_bad_sectors = replay.has_bad_sectors;
+    if let Some(last) = replay.batches.last()
+        && Some(end_of(last)) > synced
+    {
+        let found = last.recover_pointers(directory)?;
+        has_bad_sectors |= found == Found::BadSectors;
+        if found != Found::Records {
+            replay.torn = replay.batches.pop();
+        }
+    }
+    let end = replay.batches.last().map_or((first, 0), end_of);
+    // Without the file `synced`, nothing shows whether a bad sector has held the last batches.
+    replay.is_complete = !has_gap && synced.map_or(!has_bad_sectors, |synced| end >= synced);
+    replay.has_bad_sectors |= stamp.has_bad_sectors;
+    Ok(replay)
+}
+
+/// Decodes the file `synced`: a generation, and a position up to which that generation was certainly synced.
+fn synced_end(file: Bytes, salt: u64) -> Option<(u64, u64)> {
+    let mut stamp = batch_at(file, salt)?;
+    stamp.try_get_u64().ok().zip(stamp.try_get_u64().ok())
+}
+
+/// The position and the changes of the first intact batch at or after `from`.
+fn next_batch(file: &Bytes, from: usize, mark: u64) -> Option<(usize, Bytes)> {
+    memchr::memmem::find_iter(&file[from..], &mark.to_be_bytes())
+        .map(|distance| from + distance)
+        .find_map(|start| Some((start, batch_at(file.slice(start..), mark)?)))
+}
