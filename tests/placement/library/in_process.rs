@@ -129,6 +129,50 @@ async fn producer_keeps_its_order_through_a_failover() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn long_poll_on_many_shards_names_only_those_to_read() -> Result<()> {
+    const SHARDS: u32 = 30;
+    let server = Server::center()?;
+    let center = Client::new([server.url()])?;
+    let (brokers, running) = start(&center, &server.dir().join("brokers")).await?;
+    server.ctl().run("cluster balance manual")?;
+    center
+        .create(&cluster("log", "main"), NewGroup::new("many", SHARDS))
+        .await?;
+    let broker = brokers.values().next().unwrap();
+    wait::until_async("the group", DEADLINE, || broker.shard("many", 0).is_ok()).await?;
+    let (mut led, mut foreign) = (Vec::new(), Vec::new());
+    for number in 0..SHARDS {
+        let shard = broker.shard("many", number)?;
+        let attempt = async |address: Option<String>| {
+            let leader = address.as_ref().map_or(broker, |address| &brokers[address]);
+            leader.committed(shard).await.map(|_| address.is_none())
+        };
+        let is_led = broker.at_leader(DEADLINE, attempt).await?;
+        if is_led { &mut led } else { &mut foreign }.push((shard, 0));
+    }
+    let with_foreign = led.iter().chain(&foreign[..1]).copied();
+    assert_eq!(broker.wait_for_any(with_foreign).await, [foreign[0].0]);
+
+    let mut poll = std::pin::pin!(broker.wait_for_any(led.clone()));
+    ensure!(
+        timeout(Duration::from_millis(200), &mut poll)
+            .await
+            .is_err()
+    );
+    broker.append(led[2].0, vec!["news".into()]).await?;
+    assert_eq!(timeout(DEADLINE, poll).await?, [led[2].0]);
+
+    led[2].1 = 1;
+    drop(running);
+    ensure!(
+        !timeout(DEADLINE, broker.wait_for_any(led))
+            .await?
+            .is_empty()
+    );
+    Ok(())
+}
+
 #[tokio::test]
 async fn record_that_waits_for_a_full_queue_is_not_overtaken() -> Result<()> {
     const QUEUED: u64 = 1_024;

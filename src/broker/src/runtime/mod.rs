@@ -23,6 +23,7 @@ mod requests;
 mod settings;
 mod shutdown;
 mod tls;
+mod waits;
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -136,24 +137,6 @@ impl Broker {
         });
         let offsets = offsets.await?.confirmed().await;
         self.with_leader(shard, offsets).await
-    }
-
-    /// Waits while a [`read`](Broker::read) at `offset` would return no records and no error, unless the shard is
-    /// sealed. Use a timeout for a long poll.
-    ///
-    /// The call does not fail: if the broker stops or no longer leads the shard, the call returns, and the next read
-    /// has the error. Cancel-safe.
-    pub async fn wait_for(&self, shard: ShardId, offset: u64) {
-        let subscribe = move |state: &mut driver::State| {
-            state.check_lease();
-            state
-                .core
-                .is_at_end(shard, offset)
-                .then(|| state.readers.entry(shard).or_default().subscribe())
-        };
-        while let Ok(Some(mut advanced)) = self.0.requests.reads.request(subscribe).await {
-            let _ = advanced.changed().await;
-        }
     }
 
     /// The brokers, the groups with their settings, and the shards that have a replica here.
