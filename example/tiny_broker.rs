@@ -18,7 +18,7 @@ use clap::Parser;
 use placement_broker::client::broker::Registration;
 use placement_broker::client::cluster::cluster;
 use placement_broker::client::{self, Client, Tls};
-use placement_broker::{Broker, Bytes, Error, FileLog, NewBatch, Options, Sequence};
+use placement_broker::{Broker, Bytes, Error, FileLog, NewBatch, Options, Sequence, WriteOnce};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
@@ -35,6 +35,9 @@ struct Flags {
     /// Data directory.
     #[arg(long)]
     data: PathBuf,
+    /// Write large batches once: never, if-new (in a new directory, or as in its last run) or always.
+    #[arg(long, default_value = "if-new")]
+    write_once: WriteOnce,
     /// HOST:PORT for clients.
     #[arg(long)]
     listen: String,
@@ -80,7 +83,8 @@ async fn main() -> anyhow::Result<()> {
         .bind(flags.bind_replication.unwrap_or(flags.replication))
         .serve_without_center()
         .always_confirm();
-    let (broker, running) = Broker::start(center, options, FileLog::open).await?;
+    let open = FileLog::opener(flags.write_once);
+    let (broker, running) = Broker::start(center, options, open).await?;
     let listener = TcpListener::bind(&flags.listen).await?;
 
     let routes = Router::new()

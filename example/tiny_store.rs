@@ -19,7 +19,7 @@ use clap::Parser;
 use placement_broker::client::cluster::{NewGroup, cluster, key_hash};
 use placement_broker::client::{Client, broker::Registration};
 use placement_broker::{
-    Broker, Bytes, Error, FileLog, Options, Record, Sequence, Snapshot, StateMachine,
+    Broker, Bytes, Error, FileLog, Options, Record, Sequence, Snapshot, StateMachine, WriteOnce,
 };
 use prost::Message;
 use tokio::net::{TcpListener, TcpStream};
@@ -101,6 +101,9 @@ struct Flags {
     /// Data directory.
     #[arg(long)]
     data: std::path::PathBuf,
+    /// Write large batches once: never, if-new (in a new directory, or as in its last run) or always.
+    #[arg(long, default_value = "if-new")]
+    write_once: WriteOnce,
     /// HOST:PORT for clients.
     #[arg(long)]
     listen: String,
@@ -127,7 +130,8 @@ async fn main() -> anyhow::Result<()> {
         .serve_without_center()
         .always_confirm()
         .state_machine(|_group| true, Store::default);
-    let (broker, running) = Broker::start(center, options, FileLog::open).await?;
+    let open = FileLog::opener(flags.write_once);
+    let (broker, running) = Broker::start(center, options, open).await?;
     let clients = Clients(broker.clone(), TcpListener::bind(&flags.listen).await?);
     let routes = Router::new()
         .route("/{table}/{key}", get(read).put(write).post(write))

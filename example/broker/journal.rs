@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Result};
 use std::time::UNIX_EPOCH;
 
 use bytes::Buf;
-use placement_broker::{Directory, FileLog, Log, Record, ShardId};
+use placement_broker::{Directory, FileLog, Log, Record, ShardId, WriteOnce};
 use prost::Message;
 
 use crate::wire;
@@ -24,10 +24,12 @@ struct Entry {
 }
 
 /// Opens the log. The journal counts until it is deleted, so a migration that is cut short begins again.
-pub fn open(directory: &Directory) -> Result<FileLog> {
+pub fn open(directory: &Directory, mode: WriteOnce) -> Result<FileLog> {
     let path = |name| directory.path().join(name);
     let journal = match fs::read(path("journal")) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return FileLog::open(directory),
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            return FileLog::opener(mode)(directory);
+        }
         read => read?,
     };
     for leftover in [path("migration"), path("logs")]
@@ -48,7 +50,7 @@ pub fn open(directory: &Directory) -> Result<FileLog> {
     File::open(directory.path())?.sync_all()?;
     fs::remove_dir_all(path("migration"))?;
     fs::remove_file(path("journal"))?;
-    FileLog::open(directory)
+    FileLog::opener(mode)(directory)
 }
 
 /// Returns what follows the last intact entry.

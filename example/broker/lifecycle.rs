@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::Args;
-use placement_broker::{Broker, Options};
+use placement_broker::{Broker, Directory, Options, WriteOnce};
 use placement_client::Client;
 use placement_client::broker::Registration;
 use placement_client::cluster::{ClusterName, Labels, Resources};
@@ -48,6 +48,9 @@ pub struct Serve {
     /// Data directory.
     #[arg(long)]
     data: PathBuf,
+    /// Write large batches once: never, if-new (in a new directory, or as in its last run) or always.
+    #[arg(long, default_value = "if-new")]
+    write_once: WriteOnce,
     /// Maximum follower lag in milliseconds before it leaves the ISR. By default 10000, and less for an outlier.
     #[arg(long)]
     lag_ms: Option<u64>,
@@ -138,8 +141,10 @@ pub async fn run(center: Client, cluster: ClusterName, flags: Serve) -> Result<(
         .init();
     let listener = TcpListener::bind(flags.listen).await.context("listen")?;
     let mut signals = Signals::listen()?;
+    let mode = flags.write_once;
+    let open = move |directory: &Directory| journal::open(directory, mode);
     let (broker, running) = tokio::select! {
-        started = Broker::start(center, flags.options(cluster)?, journal::open) => started?,
+        started = Broker::start(center, flags.options(cluster)?, open) => started?,
         () = signals.next() => return Ok(()),
     };
     let running = running.with_server(serve::serve(broker, listener));

@@ -4,19 +4,20 @@ use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 
 use anyhow::{Context, Result, bail, ensure};
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{Buf, Bytes};
 use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::{
-    ApiKey, ApiVersionsResponse, ProduceRequest, RequestHeader, ResponseHeader,
+    ApiKey, ApiVersionsResponse, FetchResponse, ProduceRequest, RequestHeader, ResponseHeader,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion};
 
+use crate::frame::Frame;
 use crate::groups::{self, Caller};
 use crate::produce::{self, Appenders};
 use crate::server::Server;
-use crate::{fetch, metadata, topics};
+use crate::{fetch, list_offsets, metadata, topics};
 
 /// These stay below the versions that name topics by UUID.
 const VERSIONS: [(ApiKey, RangeInclusive<i16>); 20] = [
@@ -45,8 +46,8 @@ const VERSIONS: [(ApiKey, RangeInclusive<i16>); 20] = [
 /// The topics and partitions of one request. Each takes far more memory than its bytes on the wire.
 const ITEMS_MAX: usize = 20_000;
 
-/// Yields a frame, which is empty if the client expects none.
-pub type Response<'a> = BoxFuture<'a, Result<Vec<u8>>>;
+/// Yields a frame, unless the client expects none.
+pub type Response<'a> = BoxFuture<'a, Result<Option<Frame>>>;
 
 struct Request {
     header: RequestHeader,
@@ -58,16 +59,21 @@ impl Request {
         T::decode(&mut self.body.clone(), self.header.request_api_version)
     }
 
-    fn reply<T: Encodable + HeaderVersion>(&self, body: T) -> Result<Vec<u8>> {
-        let version = self.header.request_api_version;
+    /// A frame with the header of a response of type `T`.
+    fn begin_reply<T: HeaderVersion>(&self) -> Result<Frame> {
         let header = ResponseHeader::default().with_correlation_id(self.header.correlation_id);
-        let length =
-            header.compute_size(T::header_version(version))? + body.compute_size(version)?;
-        let mut frame = Vec::with_capacity(size_of::<u32>() + length);
-        frame.put_u32(length.try_into()?);
-        header.encode(&mut frame, T::header_version(version))?;
-        body.encode(&mut frame, version)?;
+        let mut frame = Frame::default();
+        header.encode(
+            &mut frame.fields,
+            T::header_version(self.header.request_api_version),
+        )?;
         Ok(frame)
+    }
+
+    fn reply<T: Encodable + HeaderVersion>(&self, body: T) -> Result<Option<Frame>> {
+        let mut frame = self.begin_reply::<T>()?;
+        body.encode(&mut frame.fields, self.header.request_api_version)?;
+        Ok(Some(frame))
     }
 }
 
@@ -139,7 +145,7 @@ pub async fn begin<'a>(
             partitions.all(|partition| partition.error_code == 0),
             "a write with acks=0 has failed"
         );
-        Ok(Vec::new())
+        Ok(None)
     }))
 }
 
@@ -148,7 +154,7 @@ async fn serve(
     key: ApiKey,
     request: Request,
     peer: SocketAddr,
-) -> Result<Vec<u8>> {
+) -> Result<Option<Frame>> {
     let version = request.header.request_api_version;
     match key {
         ApiKey::ApiVersions => request.reply(api_versions()),
@@ -159,8 +165,14 @@ async fn serve(
             request.reply(metadata::find_coordinator(server, request.decode()?).await?)
         }
         ApiKey::InitProducerId => request.reply(produce::init_producer(server, request.decode()?)),
-        ApiKey::Fetch => request.reply(fetch::fetch(server, request.decode()?).await?),
-        ApiKey::ListOffsets => request.reply(fetch::list_offsets(server, request.decode()?).await?),
+        ApiKey::Fetch => {
+            let mut frame = request.begin_reply::<FetchResponse>()?;
+            fetch::fetch(server, request.decode()?, version, &mut frame).await?;
+            Ok(Some(frame))
+        }
+        ApiKey::ListOffsets => {
+            request.reply(list_offsets::list_offsets(server, request.decode()?).await?)
+        }
         ApiKey::JoinGroup => {
             let client_id = request.header.client_id.clone().unwrap_or_default();
             let caller = Caller {

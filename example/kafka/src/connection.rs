@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use bytes::{BufMut, Bytes};
 use kafka_protocol::messages::ApiKey;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
@@ -133,8 +133,10 @@ async fn write_responses(
     mut responses: mpsc::Receiver<(Response<'_>, Room)>,
 ) -> Result<()> {
     while let Some((response, _room)) = responses.recv().await {
-        let frame = response.await?;
-        timeout(TRANSFER_TIME, output.write_all(&frame))
+        let Some(frame) = response.await? else {
+            continue;
+        };
+        timeout(TRANSFER_TIME, frame.write(&mut output))
             .await
             .context("it reads no responses")??;
     }

@@ -1,215 +1,215 @@
-//! Fetch with its long poll, and ListOffsets.
+//! Fetch with its long poll.
 
-use std::collections::HashMap;
+use std::collections::HashSet;
 use std::ops::Range;
 use std::time::Duration;
 
+use bytes::BufMut;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::FetchPartition;
-use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
-use kafka_protocol::messages::list_offsets_response::{
-    ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
-};
-use kafka_protocol::messages::{
-    FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse,
-};
-use placement_broker::{Broker, Error, ShardId};
-use tokio::sync::Semaphore;
+use placement_broker::{Broker, ShardId, StoredBatch};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::api::check_items;
-use crate::records::{self, Found};
+use crate::frame::Frame;
+use crate::records;
 use crate::server::{Server, code, partition_error};
 
 const RESPONSE_BYTES_MAX: i32 = 8 << 20;
 /// How long a fetch waits for the ends of its partitions. One that has records can be read without.
 const ENDS_TIME: Duration = Duration::from_millis(100);
-/// The special timestamps of ListOffsets.
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
-/// Bounds the memory of the lookups that decompress a batch.
-static SEARCHES: Semaphore = Semaphore::const_new(2);
+/// The first versions with a partition's first offset, with sessions, and with a preferred replica.
+const LOG_START_VERSION: i16 = 5;
+const SESSIONS_VERSION: i16 = 7;
+const PREFERRED_REPLICA_VERSION: i16 = 11;
 
-/// One pass over the partitions of a fetch.
-#[derive(Default)]
-struct Pass {
-    bytes: usize,
-    bytes_max: usize,
-    /// A partition has an error, or more records than fit.
-    is_urgent: bool,
-    /// Where new records will appear.
-    ends: Vec<(ShardId, u64)>,
-    /// The committed offsets of the partitions when the pass began, as far as they are known.
-    committed: HashMap<ShardId, Range<u64>>,
+/// One partition of a fetch, and what has been read of it.
+struct Partition {
+    index: i32,
+    shard: Result<ShardId, ResponseError>,
+    /// The offset after `batches`.
+    offset: u64,
+    committed: Option<Range<u64>>,
+    batches: Vec<StoredBatch>,
+    size: Size,
 }
 
-pub async fn fetch(server: &Server, request: FetchRequest) -> anyhow::Result<FetchResponse> {
-    check_items(request.topics.iter().map(|topic| topic.partitions.len()))?;
-    let deadline = Instant::now() + Duration::from_millis(request.max_wait_ms.max(0) as u64);
-    loop {
-        let mut pass = Pass {
-            bytes_max: request.max_bytes.clamp(0, RESPONSE_BYTES_MAX) as usize,
-            committed: committed_offsets(server, &request).await,
-            ..Pass::default()
-        };
-        let response = pass.read_all(server, &request).await;
-        if pass.is_urgent || pass.bytes as i64 >= request.min_bytes.into() {
-            return Ok(response);
+/// The bytes of the batches of a partition or of a response, and their limit.
+struct Size {
+    bytes: usize,
+    bytes_max: usize,
+}
+
+impl Size {
+    fn new(bytes_max: i32) -> Size {
+        Size {
+            bytes: 0,
+            bytes_max: bytes_max.clamp(0, RESPONSE_BYTES_MAX) as usize,
         }
-        let polls = pass
-            .ends
-            .into_iter()
-            .map(|(shard, end)| server.broker.wait_for(shard, end));
-        let mut polls = FuturesUnordered::from_iter(polls);
-        tokio::select! {
+    }
+
+    fn room(&self) -> usize {
+        self.bytes_max.saturating_sub(self.bytes)
+    }
+}
+
+/// Adds the response to `frame`.
+pub async fn fetch(
+    server: &Server,
+    request: FetchRequest,
+    version: i16,
+    frame: &mut Frame,
+) -> anyhow::Result<()> {
+    check_items(request.topics.iter().map(|topic| topic.partitions.len()))?;
+    let mut partitions = Vec::new();
+    for topic in &request.topics {
+        let resolve = |wanted| Partition::new(server, &topic.topic, wanted);
+        partitions.extend(topic.partitions.iter().map(resolve));
+    }
+    poll(&server.broker, &request, &mut partitions).await;
+
+    // This response is encoded by hand, because `kafka-protocol` would copy all batches twice.
+    frame.fields.put_i32(0); // throttle_time_ms
+    if version >= SESSIONS_VERSION {
+        frame.fields.put_i16(0); // error_code
+        frame.fields.put_i32(0); // session_id
+    }
+    frame.fields.put_i32(request.topics.len() as i32);
+    let mut rest = partitions.iter();
+    for topic in &request.topics {
+        frame.fields.put_i16(topic.topic.len() as i16);
+        frame.fields.put_slice(topic.topic.as_bytes());
+        frame.fields.put_i32(topic.partitions.len() as i32);
+        for partition in rest.by_ref().take(topic.partitions.len()) {
+            partition.encode(version, frame);
+        }
+    }
+    Ok(())
+}
+
+/// Reads all partitions once, and then those that get new records, until the response is due.
+async fn poll(broker: &Broker, request: &FetchRequest, partitions: &mut [Partition]) {
+    let deadline = Instant::now() + Duration::from_millis(request.max_wait_ms.max(0) as u64);
+    let mut response = Size::new(request.max_bytes);
+    find_ends(broker, partitions).await;
+    for partition in partitions
+        .iter_mut()
+        .filter(|partition| !partition.is_at_end())
+    {
+        partition.read(broker, &mut response).await;
+    }
+    // A partition that is not at its end has an error, or more records than fit.
+    while partitions.iter().all(Partition::is_at_end)
+        && (response.bytes as i64) < request.min_bytes.into()
+    {
+        let ends: Vec<_> = partitions.iter().filter_map(Partition::position).collect();
+        let ready: HashSet<ShardId> = tokio::select! {
             biased;
-            () = sleep_until(deadline) => return Ok(response),
-            () = server.broker.stopping() => return Ok(response),
-            Some(()) = polls.next() => {}
+            () = sleep_until(deadline) => return,
+            () = broker.stopping() => return,
+            ready = broker.wait_for_any(ends) => ready.into_iter().collect(),
+        };
+        for partition in partitions.iter_mut() {
+            if partition.shard.is_ok_and(|shard| ready.contains(&shard)) {
+                partition.read(broker, &mut response).await;
+            }
         }
     }
 }
 
 /// The replicas confirm each empty read. Asked for all partitions at once, they do so in one round trip.
-async fn committed_offsets(
-    server: &Server,
-    request: &FetchRequest,
-) -> HashMap<ShardId, Range<u64>> {
-    let mut lookups = FuturesUnordered::new();
-    for topic in &request.topics {
-        let shards = topic
-            .partitions
-            .iter()
-            .filter_map(|partition| server.partition(&topic.topic, partition.partition).ok());
-        lookups.extend(
-            shards.map(
-                |shard| async move { Some((shard, server.broker.committed(shard).await.ok()?)) },
-            ),
-        );
+async fn find_ends(broker: &Broker, partitions: &mut [Partition]) {
+    if partitions.len() < 2 {
+        return;
     }
-    if lookups.len() < 2 {
-        return HashMap::new();
-    }
-    let found: Vec<_> = lookups.take_until(sleep(ENDS_TIME)).collect().await;
-    found.into_iter().flatten().collect()
+    let lookups = partitions.iter_mut().map(|partition| async {
+        if let Ok(shard) = partition.shard {
+            partition.committed = broker.committed(shard).await.ok();
+        }
+    });
+    let lookups = FuturesUnordered::from_iter(lookups);
+    lookups.take_until(sleep(ENDS_TIME)).count().await;
 }
 
-impl Pass {
-    async fn read_all(&mut self, server: &Server, request: &FetchRequest) -> FetchResponse {
-        let mut response = FetchResponse::default();
-        for topic in &request.topics {
-            let mut found = FetchableTopicResponse::default().with_topic(topic.topic.clone());
-            for partition in &topic.partitions {
-                let result = self.read(server, &topic.topic, partition).await;
-                self.is_urgent |= result.is_err();
-                let data = result.unwrap_or_else(|error| {
-                    PartitionData::default()
-                        .with_error_code(error.code())
-                        .with_high_watermark(-1)
-                });
-                found
-                    .partitions
-                    .push(data.with_partition_index(partition.partition));
-            }
-            response.responses.push(found);
+impl Partition {
+    fn new(server: &Server, topic: &str, wanted: &FetchPartition) -> Partition {
+        Partition {
+            index: wanted.partition,
+            shard: server.partition(topic, wanted.partition),
+            offset: wanted.fetch_offset as u64,
+            committed: None,
+            batches: Vec::new(),
+            size: Size::new(wanted.partition_max_bytes),
         }
-        response
     }
 
-    async fn read(
-        &mut self,
-        server: &Server,
-        topic: &str,
-        partition: &FetchPartition,
-    ) -> Result<PartitionData, ResponseError> {
-        let shard = server.partition(topic, partition.partition)?;
-        let room = self
-            .bytes_max
-            .saturating_sub(self.bytes)
-            .min(partition.partition_max_bytes.max(0) as usize);
-        let mut offset = partition.fetch_offset as u64;
-        let (batches, committed) = match self.committed.remove(&shard) {
-            Some(committed) if committed.end == offset => (Vec::new(), committed),
-            _ => {
-                let read = server
-                    .broker
-                    .read_batches(shard, offset, room)
-                    .await
-                    .map_err(partition_error)?;
-                (read.records, read.committed)
+    fn is_at_end(&self) -> bool {
+        self.committed
+            .as_ref()
+            .is_some_and(|committed| committed.end == self.offset)
+    }
+
+    fn position(&self) -> Option<(ShardId, u64)> {
+        Some((self.shard.ok()?, self.offset))
+    }
+
+    async fn read(&mut self, broker: &Broker, response: &mut Size) {
+        let Ok(shard) = self.shard else {
+            return;
+        };
+        if response.bytes > 0 && response.room() == 0 && self.committed.is_some() {
+            return;
+        }
+        let room = self.size.room().min(response.room());
+        let read = match broker.read_batches(shard, self.offset, room).await {
+            Ok(read) => read,
+            Err(error) => {
+                self.shard = Err(partition_error(error));
+                (self.committed, self.batches, self.size.bytes) = (None, Vec::new(), 0);
+                return;
             }
         };
-        let mut output = Vec::new();
-        for batch in &batches {
+        self.committed = Some(read.committed);
+        for batch in read.records {
             let bytes = batch.values[0].len();
             // The first batch of a response may exceed the limits, or its consumer would be stuck.
-            if self.bytes > 0 && output.len() + bytes > room {
+            if response.bytes > 0 && bytes > response.room() {
+                // The other partitions need not be read in vain.
+                response.bytes_max = response.bytes;
                 break;
             }
-            records::write(batch, &mut output);
-            self.bytes += bytes;
-            offset = batch.offsets.end;
+            if response.bytes > 0 && bytes > self.size.room() {
+                break;
+            }
+            self.size.bytes += bytes;
+            response.bytes += bytes;
+            self.offset = batch.offsets.end;
+            self.batches.push(batch);
         }
-        self.is_urgent |= offset < committed.end;
-        self.ends.push((shard, offset));
-        Ok(PartitionData::default()
-            .with_log_start_offset(committed.start as i64)
-            .with_high_watermark(committed.end as i64)
-            .with_last_stable_offset(committed.end as i64)
-            .with_records(Some(output.into())))
     }
-}
 
-pub async fn list_offsets(
-    server: &Server,
-    request: ListOffsetsRequest,
-) -> anyhow::Result<ListOffsetsResponse> {
-    check_items(request.topics.iter().map(|topic| topic.partitions.len()))?;
-    let mut response = ListOffsetsResponse::default();
-    for topic in request.topics {
-        let mut listed = ListOffsetsTopicResponse::default();
-        for partition in topic.partitions {
-            let result = match server.partition(&topic.name, partition.partition_index) {
-                Ok(_) if partition.timestamp < EARLIEST => Err(ResponseError::UnsupportedVersion),
-                Ok(shard) => look_up(&server.broker, shard, partition.timestamp)
-                    .await
-                    .map_err(partition_error),
-                Err(error) => Err(error),
-            };
-            let answer = ListOffsetsPartitionResponse::default()
-                .with_partition_index(partition.partition_index)
-                .with_error_code(code(&result));
-            let found = result.unwrap_or(Found::at(-1));
-            listed.partitions.push(
-                answer
-                    .with_offset(found.offset)
-                    .with_timestamp(found.timestamp),
-            );
+    fn encode(&self, version: i16, frame: &mut Frame) {
+        let committed = self.committed.as_ref();
+        let (start, end) = committed.map_or((-1, -1), |offsets| {
+            (offsets.start as i64, offsets.end as i64)
+        });
+        frame.fields.put_i32(self.index);
+        frame.fields.put_i16(code(&self.shard));
+        frame.fields.put_i64(end); // high_watermark
+        frame.fields.put_i64(end); // last_stable_offset
+        if version >= LOG_START_VERSION {
+            frame.fields.put_i64(start);
         }
-        response.topics.push(listed.with_name(topic.name));
+        frame.fields.put_i32(0); // aborted_transactions
+        if version >= PREFERRED_REPLICA_VERSION {
+            frame.fields.put_i32(-1);
+        }
+        frame.fields.put_i32(self.size.bytes as i32);
+        for batch in &self.batches {
+            records::write(batch, frame);
+        }
     }
-    Ok(response)
-}
-
-/// The library finds the batch, and the record is searched within that.
-async fn look_up(broker: &Broker, shard: ShardId, timestamp: i64) -> Result<Found, Error> {
-    let committed = broker.committed(shard).await?;
-    let offset = match timestamp {
-        EARLIEST => return Ok(Found::at(committed.start as i64)),
-        LATEST => return Ok(Found::at(committed.end as i64)),
-        _ => broker.offset_at(shard, timestamp as u64).await?,
-    };
-    if offset >= committed.end {
-        return Ok(Found::at(-1));
-    }
-    let _permit = SEARCHES.acquire().await;
-    let batches = broker.read_batches(shard, offset, 1).await?.records;
-    let search = tokio::task::spawn_blocking(move || records::find(batches.first()?, timestamp));
-    Ok(search
-        .await
-        .ok()
-        .flatten()
-        .unwrap_or(Found::at(offset as i64)))
 }

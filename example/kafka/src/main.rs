@@ -3,7 +3,9 @@
 mod api;
 mod connection;
 mod fetch;
+mod frame;
 mod groups;
+mod list_offsets;
 mod metadata;
 mod produce;
 mod records;
@@ -15,7 +17,7 @@ use std::sync::Arc;
 
 use clap::{Parser, value_parser};
 use placement_broker::client::{Client, broker::Registration, cluster::cluster};
-use placement_broker::{Broker, FileLog, Options};
+use placement_broker::{Broker, FileLog, Options, WriteOnce};
 use tokio::net::TcpListener;
 
 use groups::{OFFSETS_TOPIC, Offsets};
@@ -30,6 +32,9 @@ struct Flags {
     /// Data directory.
     #[arg(long)]
     data: PathBuf,
+    /// Write large batches once: never, if-new (in a new directory, or as in its last run) or always.
+    #[arg(long, default_value = "if-new")]
+    write_once: WriteOnce,
     /// HOST:PORT for clients, which is also advertised to them.
     #[arg(long)]
     listen: String,
@@ -70,7 +75,8 @@ async fn main() -> anyhow::Result<()> {
         .serve_without_center()
         .always_confirm()
         .state_machine(|group| group == OFFSETS_TOPIC, Offsets::default);
-    let (broker, running) = Broker::start(center.clone(), options, FileLog::open).await?;
+    let open = FileLog::opener(flags.write_once);
+    let (broker, running) = Broker::start(center.clone(), options, open).await?;
     let listener = TcpListener::bind(&flags.listen).await?;
     let server = Arc::new(Server::new(flags, center, cluster, broker));
     let running = running

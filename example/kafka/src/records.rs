@@ -8,13 +8,17 @@ use kafka_protocol::records::{Compression, RecordBatchDecoder};
 use placement_broker::{NewBatch, Sequence, StoredBatch};
 use prost::encoding::decode_varint;
 
+use crate::frame::Frame;
+
 /// As Kafka's `message.max.bytes`.
 pub const BATCH_BYTES_MAX: usize = 1_048_588;
 /// A lookup by time decompresses no more than this.
 const PLAIN_BYTES_MAX: usize = 32 << 20;
 
 /// Positions in the header of a batch. The checksum covers nothing before the magic byte.
+const LENGTH_AT: usize = 8;
 const LEADER_EPOCH_AT: usize = 12;
+const MAGIC_AT: usize = 16;
 const LAST_OFFSET_DELTA_AT: usize = 23;
 const MAX_TIMESTAMP_AT: usize = 35;
 const RECORDS_AT: usize = 61;
@@ -58,11 +62,12 @@ pub fn parse(bytes: Bytes) -> Result<NewBatch, ResponseError> {
 
 /// Adds a batch to a fetch. It has no leader epoch, because clients see only committed records, and so need not check
 /// for truncation.
-pub fn write(batch: &StoredBatch, output: &mut Vec<u8>) {
-    let start = output.len();
-    output.put_slice(&batch.values[0]);
-    (&mut output[start..]).put_u64(batch.offsets.start);
-    (&mut output[start + LEADER_EPOCH_AT..]).put_i32(-1);
+pub fn write(batch: &StoredBatch, frame: &mut Frame) {
+    let bytes = &batch.values[0];
+    frame.fields.put_u64(batch.offsets.start);
+    frame.fields.put_slice(&bytes[LENGTH_AT..LEADER_EPOCH_AT]);
+    frame.fields.put_i32(-1);
+    frame.put_shared(bytes.slice(MAGIC_AT..));
 }
 
 pub struct Found {

@@ -28,6 +28,7 @@ const REQUEST_TIME: Duration = Duration::from_secs(3);
 pub struct Launch {
     /// `None` is this build.
     pub program: Option<PathBuf>,
+    pub flags: Vec<String>,
     pub environment: Vec<(String, String)>,
     /// The address for replication, in place of its proxy's.
     pub replication: Option<String>,
@@ -122,6 +123,7 @@ impl Fleet {
         command
             .envs(launch.environment.clone())
             .args(flags.split(' '))
+            .args(&launch.flags)
             .arg("--data")
             .arg(self.data.join(node.to_string()));
         self.runs += 1;
