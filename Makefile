@@ -61,6 +61,7 @@ SCRIPTS += $(wildcard tests/center/*/*.sh tests/etcd/*/*.sh tests/packaging/*/*.
 PYTHON := $(wildcard example/*/*.py tests/*/*.py tests/*/*/*.py src/python/*.py src/python/*/*.py)
 KAFKA_MANIFEST := --manifest-path example/kafka/Cargo.toml
 KAFKA_FLAGS := $(KAFKA_MANIFEST) --release --locked --target-dir "$(TARGET_DIR)/kafka"
+KAFKA_BASELINE := $(TARGET_DIR)/kafka-45a35ea2/kafka-example
 # The tests of the examples run the binaries of PROFILE.
 EXAMPLE_TESTS = BINARIES="$(BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.sh python
 KAFKA_TESTS = KAFKA="$(TARGET_DIR)/kafka/release/kafka-example" KAFKA_CLIENTS="$(TOOLS)/kafka-clients" \
@@ -369,8 +370,16 @@ fix: setup ## format the code and apply automatic lint fixes
 bench: setup ## benchmark against etcd and print the table in docs/reference/benchmarks.md; ARGS="--quick" for a short run
 	@$(CARGO) bench --profile release --locked --workspace --bench compare -- $(ARGS)
 
-bench-kafka: kafka-tools programs ## benchmark the Kafka example with librdkafka, beside the disk's limit
-	@$(KAFKA_TESTS) tests/kafka/kafka_bench.py
+# The Kafka example of a release. It shares the compiled dependencies, so `make kafka` must follow.
+$(TARGET_DIR)/kafka-%/kafka-example:
+	@mkdir -p "$(@D)/sources"
+	@git archive $* | tar --extract --directory "$(@D)/sources"
+	@cd "$(@D)/sources" && $(CARGO) build $(KAFKA_FLAGS)
+	@cp "$(TARGET_DIR)/kafka/release/kafka-example" "$@"
+
+bench-kafka: ## benchmark the Kafka example with librdkafka, beside 0.6.0's and the disk's limit; ARGS selects a part
+bench-kafka: needs-kafka $(KAFKA_BASELINE) kafka-tools programs
+	@KAFKA_BASELINE="$(KAFKA_BASELINE)" $(KAFKA_TESTS) tests/kafka/kafka_bench.py $(ARGS)
 
 bench-broker: setup ## benchmark the broker library beside 0.4.0's example and NATS, idle replicas and copy rates
 	@tests/release/examples.sh 754ee18 $(FLAGS)
