@@ -148,6 +148,20 @@ fn table_that_a_restore_has_lost_is_not_created_anew() -> Result<()> {
             count,
         )?;
     }
+    // Only the broker that has created the table has waited for that.
+    for node in 1..BROKERS {
+        let file = store
+            .data
+            .path()
+            .join(format!("{node}/placement-identity-retention"));
+        wait::until("the stored name", DEADLINE, || {
+            fs::read(&file)
+                .ok()?
+                .windows(3)
+                .any(|name| name == b"new")
+                .then_some(())
+        })?;
+    }
     // Broker 4 stands for one that has never seen the table.
     store.fleet.kill(4)?;
     fs::remove_dir_all(store.data.path().join("4"))?;

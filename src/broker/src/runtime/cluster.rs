@@ -10,6 +10,8 @@ use crate::cause::Unavailable;
 
 /// How long a view may take to show what the center has.
 const VIEW_TIME: Duration = Duration::from_secs(5);
+/// How long a new group waits for its name to be stored.
+const NAME_TIME: Duration = Duration::from_secs(1);
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 fn lagging() -> Error {
@@ -112,17 +114,21 @@ impl Broker {
         }
         // Otherwise the first request could find this broker named as the leader, but not leading yet.
         if !is_known {
-            self.await_driver().await?;
+            let revision = self.await_driver().await?;
+            // Only by its stored name is the group missed after a crash and a restore of the center. A slow disk does
+            // not fail the call.
+            let stored = handle.settings.reach(revision);
+            handle.requests.within(NAME_TIME, stored).await;
         }
         Ok(is_created)
     }
 
-    /// Waits until the driver has applied the layout that the view has now.
-    async fn await_driver(&self) -> Result<(), Error> {
+    /// Waits until the driver has applied the layout that the view has now, and returns its revision.
+    async fn await_driver(&self) -> Result<u64, Error> {
         let revision = self.0.view.layout().revision;
         while self.0.control.request(|state| state.revision).await? < revision {
             self.pause(RETRY_BACKOFF).await;
         }
-        Ok(())
+        Ok(revision)
     }
 }

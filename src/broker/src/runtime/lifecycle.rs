@@ -140,7 +140,7 @@ impl Broker {
         .map_err(Error::cannot("start a thread"))?;
         let requests = Requests::new(&mut calls_rx, Arc::clone(&driver.disk_reads));
         let (reference, lost_groups) = (driver.reference(), Arc::clone(&driver.lost_groups));
-        let has_new_groups = Arc::clone(&driver.has_new_groups);
+        let settings = settings::Progress::new(&driver.has_new_groups);
         let has_crash_news = Arc::clone(&driver.has_crash_news);
         let (meters, tenure) = (Arc::clone(&driver.meters), driver.tenure());
         let inputs = Inputs {
@@ -155,6 +155,7 @@ impl Broker {
             .map_err(Error::cannot("start a thread"))?;
         let broker = Broker(Arc::new(Handle {
             control: calls.clone(),
+            settings: settings.clone(),
             requests,
             meters,
             peek_permits: options
@@ -199,7 +200,7 @@ impl Broker {
         tasks.spawn(settings::store(
             calls.clone(),
             directory.path().to_owned(),
-            has_new_groups,
+            settings,
         ));
         tasks.spawn(reports::load(
             Arc::clone(&session),

@@ -73,6 +73,7 @@ struct Handle {
     center: Client,
     cluster: ClusterName,
     lost_groups: Arc<LostGroups>,
+    settings: settings::Progress,
     cluster_view: OnceLock<ClusterView>,
     tables: OnceLock<LeaderTables>,
     /// The cached tables of leaders for redirects, by group id.

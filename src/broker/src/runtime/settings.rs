@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crc32c::crc32c;
 use prost::Message;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 use super::calls::Calls;
@@ -44,20 +44,44 @@ fn write(directory: &Path, message: &[u8]) -> io::Result<()> {
     sync_path(directory)
 }
 
+/// The progress of [`store`], for a caller that needs the name of a new group on the disk.
+#[derive(Clone)]
+pub(super) struct Progress {
+    has_new_groups: Arc<Notify>,
+    /// The revision of the last layout whose groups were written, or could not be.
+    revision: watch::Sender<u64>,
+}
+
+impl Progress {
+    pub(super) fn new(has_new_groups: &Arc<Notify>) -> Progress {
+        Progress {
+            has_new_groups: Arc::clone(has_new_groups),
+            revision: watch::Sender::new(0),
+        }
+    }
+
+    /// Waits for the groups of a layout that the driver has applied.
+    pub(super) async fn reach(&self, revision: u64) {
+        self.has_new_groups.notify_one();
+        let mut stored = self.revision.subscribe();
+        let _ = stored.wait_for(|stored| *stored >= revision).await;
+    }
+}
+
 /// Writes the settings to the file whenever they have changed. A failed write is retried without a warning, because the
 /// log reports the disk's faults.
 pub(super) async fn store(
     calls: Calls,
     directory: PathBuf,
-    has_new_groups: Arc<Notify>,
+    progress: Progress,
 ) -> Result<Infallible, Error> {
     let mut stored = Vec::new();
     loop {
         // The name of a new group is stored at once, since it may get records at once.
         sleep(PAUSE_MIN).await;
-        let _ = timeout(INTERVAL, has_new_groups.notified()).await;
-        let message = calls
-            .call(|state| state.core.settings.encode_to_vec())
+        let _ = timeout(INTERVAL, progress.has_new_groups.notified()).await;
+        let (revision, message) = calls
+            .call(|state| (state.revision, state.core.settings.encode_to_vec()))
             .await?;
         if message != stored {
             let directory = directory.clone();
@@ -66,5 +90,6 @@ pub(super) async fn store(
                 .await
                 .unwrap_or(stored);
         }
+        progress.revision.send_replace(revision);
     }
 }
