@@ -264,6 +264,15 @@ impl Log for FileLog {
     }
 
     fn start_scrub(&mut self, shard: ShardId, offset: u64, bytes: usize) -> Option<ReadJob> {
+        // The only durable copy of a batch that was written once must be scrubbed, even if no newer one displaces it.
+        if self.large.is_some()
+            && let Some(log) = self
+                .shards
+                .get_mut(&shard)
+                .filter(|log| offset >= log.memory_start())
+        {
+            log.release_memory();
+        }
         self.start_job(shard, offset, bytes, Cache::Bypass)
     }
 

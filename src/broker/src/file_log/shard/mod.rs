@@ -397,7 +397,8 @@ impl ShardLog {
         dropped
     }
 
-    /// The offset of the first record that stays, if any records have expired. The limits apply to whole segments.
+    /// The offset of the first record that stays, if any records have expired. The limits apply to whole segments, as
+    /// far as their records are not in memory.
     pub(super) fn expired_until(&mut self, retention: Retention) -> Option<u64> {
         if retention.oldest_ms == Retention::END_OF_TIME_MS {
             return Some(retention.keep_from.min(self.end)).filter(|start| *start > self.start);
@@ -409,21 +410,38 @@ impl ShardLog {
                 || newest_ms - last.first_ms
                     > newest_ms.saturating_sub(retention.oldest_ms) / SEGMENTS_PER_RETENTION;
         }
-        let segments = self
+        // The records in memory expire one by one, also those that were written to a segment at once.
+        let memory_start = self.memory_start();
+        let mut newer_bytes = self.bytes;
+        let mut front = None;
+        let older = self
             .segments
+            .partition_point(|segment| segment.end <= memory_start);
+        let (older, newer) = self.segments.split_at(older);
+        if let Some(first) = newer.first() {
+            let older_bytes: u64 = older.iter().map(|segment| segment.bytes).sum();
+            let memory_bytes: u64 = self.memory_from(memory_start).map(Record::bytes).sum();
+            let front_bytes = self.bytes.saturating_sub(older_bytes + memory_bytes);
+            if memory_start > self.start.max(first.start) {
+                front = Some((memory_start, first.last_ms, front_bytes));
+            } else if older.is_empty() {
+                newer_bytes -= front_bytes;
+            }
+        }
+        let segments = older
             .iter()
-            .map(|segment| (segment.end, segment.last_ms, segment.bytes));
+            .map(|segment| (segment.end, segment.last_ms, segment.bytes))
+            .chain(front);
         let records = self
             .memory
-            .range(self.memory_before(self.segments_end())..)
+            .iter()
             .map(|(offset, record)| (offset + record.span(), record.time_ms, record.bytes()));
-        let mut newer_bytes = self.bytes;
         let mut start = None;
         for (end, time_ms, bytes) in segments
             .chain(records)
             .take_while(|(end, ..)| *end <= retention.keep_from)
         {
-            newer_bytes -= bytes;
+            newer_bytes = newer_bytes.saturating_sub(bytes);
             if time_ms < retention.oldest_ms || newer_bytes >= retention.bytes_max {
                 start = Some(end);
             } else if time_ms <= retention.newest_ms {

@@ -10,7 +10,7 @@ use super::{ONE, OTHER, edit, has_reported_loss};
 use crate::file_log::write_once::LARGE_BYTES;
 use crate::file_log::{CHECKPOINT_BYTES, FileLog, WriteOnce, wal};
 use crate::storage::bytes_of;
-use crate::{Appended, Directory, Log, NewBatch, Record, Sequence, conformance};
+use crate::{Appended, Directory, Log, NewBatch, Record, Retention, Sequence, conformance};
 
 fn open(directory: &Directory) -> FileLog {
     directory.set_clean_shutdown(7).unwrap();
@@ -103,6 +103,30 @@ fn rare_large_batch_does_not_wait_for_many_small_appends() {
     write(&mut log, &["frequent"; 10]);
     write(&mut log, &["usual"]);
     assert!(!is_in_wal(&log, "usual"));
+}
+
+#[test]
+fn recent_large_batches_expire_one_by_one() {
+    let (_kept, _directory, mut log) = new_log();
+    let records = write(&mut log, &["large"; 6]);
+    let retention = Retention {
+        bytes_max: bytes_of(&records[..2]),
+        ..Retention::older_than(0, 60)
+    };
+    for _ in 0..2 {
+        log.expire(ONE, retention).unwrap();
+        assert_eq!(log.extent(ONE).offsets, 40..60);
+    }
+}
+
+#[test]
+fn scrubber_reads_the_last_large_batch_from_its_segment() {
+    let (_kept, _directory, mut log) = new_log();
+    write(&mut log, &["large"]);
+    let segment = log.shards[&ONE].segments[0].path(&log.path, ONE);
+    edit(&segment, "large", |rest| rest[0] ^= 1);
+    let job = log.start_scrub(ONE, 0, 1).unwrap();
+    assert_eq!(job().unwrap_err().kind(), ErrorKind::InvalidData);
 }
 
 #[test]
