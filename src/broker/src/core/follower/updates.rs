@@ -96,6 +96,8 @@ impl Following<'_> {
             self.context.totals.replicated.add(&records);
             if !records.is_empty() && self.log.stage(&records, self.context).is_err() {
                 self.follower.lacks_room = true;
+                // The replica's own log may diverge, and must be gone before the next update for the staged one.
+                let _ = self.start_over(0, None, update.committed);
                 self.restart_handshake();
             }
             return;

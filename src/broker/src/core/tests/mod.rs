@@ -184,6 +184,13 @@ fn states_survive_in_a_sample_of_seeds() {
 }
 
 #[test]
+fn follower_that_drops_a_staged_log_commits_none_of_its_diverging_records() {
+    for seed in [1_924, 3_001, 4_032] {
+        assert_eq!(play(seed, Group::States).err(), None);
+    }
+}
+
+#[test]
 #[ignore = "takes minutes: make test-long"]
 fn states_survive_in_thousands_of_seeds() {
     check_seeds(5_000, Group::States);
