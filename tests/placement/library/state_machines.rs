@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use harness::{binary, wait};
 use tempfile::TempDir;
 
@@ -168,12 +168,24 @@ fn table_that_a_restore_has_lost_is_not_created_anew() -> Result<()> {
     store.fleet.restore(&backup)?;
 
     let remedy = "group create new --shards 4 --recover-id 3";
+    // Without a pause, a request reaches the center between the others' registrations and their first reports.
+    let began = Instant::now();
+    while began.elapsed() < DEADLINE {
+        match store.send(4, "POST", "new/counter", "") {
+            Ok((200, text)) => bail!("the lost counter returns {text}"),
+            Ok((_, text)) if text.contains(remedy) => break,
+            _ => std::thread::yield_now(),
+        }
+    }
     for node in 1..=BROKERS {
         let (status, text) = wait::until("a verdict", DEADLINE, || {
             let response = store.send(node, "POST", "new/counter", "").ok()?;
             (response.0 == 200 || response.1.contains(remedy)).then_some(response)
         })?;
-        ensure!(status == 503, "the lost counter returns {text}");
+        ensure!(
+            status == 503,
+            "the lost counter returns {text} on broker {node}"
+        );
     }
     store.fleet.shows("cluster health", remedy)?;
     let ctl = store.fleet.center.ctl();

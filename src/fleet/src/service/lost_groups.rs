@@ -5,9 +5,17 @@ use super::leader::Leader;
 use super::store::Store;
 use crate::controller::BrokerRequest;
 use input::detail::LostGroup;
+use scheduler::controller::Host;
 use scheduler::controller::health::Readiness;
-use scheduler::entity::{ClusterId, Liveness, Node};
+use scheduler::entity::{ClusterId, Liveness, Millis, Node};
 use scheduler::{Rejection, State};
+use tokio::time::{Duration, Instant, sleep};
+
+/// How long a request waits for the report of a broker before it is rejected.
+const REPORT_WAIT: Duration = Duration::from_secs(1);
+const REPORT_POLL: Duration = Duration::from_millis(50);
+/// For how long the first report of a broker is awaited. A broker that sends none must not keep groups from being made.
+const FIRST_REPORT_MS: Millis = 10_000;
 
 /// What an administrator has to do about a lost group.
 pub(super) fn remedy(state: &State, cluster: ClusterId, lost: &LostGroup) -> String {
@@ -33,28 +41,43 @@ pub(super) async fn check_not_lost(
     let Some(restored_at) = restored_at else {
         return Ok(());
     };
-    let reported: Option<Readiness> = leader
-        .ask_if_supported(cluster, BrokerRequest::LostShards(cluster))
-        .await?;
-    let Some(reported) = reported else {
-        return Ok(());
-    };
-    if let Some(lost) = reported.lost_groups().iter().find(|lost| lost.name == name) {
-        let remedy = local.read(|state| remedy(state, cluster, lost));
-        return Err(Rejection::Waiting(format!("{lost}: {remedy}")).into());
+    let began = Instant::now();
+    loop {
+        let reported: Option<Readiness> = leader
+            .ask_if_supported(cluster, BrokerRequest::LostShards(cluster))
+            .await?;
+        let Some(reported) = reported else {
+            return Ok(());
+        };
+        if let Some(lost) = reported.lost_groups().iter().find(|lost| lost.name == name) {
+            let remedy = local.read(|state| remedy(state, cluster, lost));
+            return Err(Rejection::Waiting(format!("{lost}: {remedy}")).into());
+        }
+        let now = leader.controller.core.host.log_time_ms();
+        let is_awaited = |broker: &&Node| {
+            is_about_to_report(broker, restored_at, now) && !reported.reporting.contains(&broker.id)
+        };
+        let Some(node) = local.read(|state| Some(state.nodes(cluster).find(is_awaited)?.id)) else {
+            return Ok(());
+        };
+        if began.elapsed() > REPORT_WAIT {
+            return Err(Rejection::Waiting(format!(
+                "broker {node} has yet to report which groups the restore of the center has lost"
+            ))
+            .into());
+        }
+        sleep(REPORT_POLL).await;
     }
-    // A broker that the backup shows as serving either reports or is fenced within its lease.
-    let is_awaited = |broker: &&Node| {
-        broker.uses_library()
-            && broker.liveness == Liveness::Serving
-            && broker.epoch < restored_at
-            && !reported.reporting.contains(&broker.id)
-    };
-    match local.read(|state| Some(state.nodes(cluster).find(is_awaited)?.id)) {
-        Some(node) => Err(Rejection::Waiting(format!(
-            "broker {node} has yet to report which groups the restore of the center has lost"
-        ))
-        .into()),
-        None => Ok(()),
-    }
+}
+
+/// Whether a broker's report is worth waiting for. One that the backup shows as serving either reports or is fenced
+/// within its lease. One that has just registered reports once it has its first layout.
+fn is_about_to_report(broker: &Node, restored_at: u64, now: Millis) -> bool {
+    let is_new = broker.epoch >= restored_at && now.abs_diff(broker.since) < FIRST_REPORT_MS;
+    broker.uses_library()
+        && match broker.liveness {
+            Liveness::Serving => broker.epoch < restored_at || is_new,
+            Liveness::Registered => is_new,
+            Liveness::Fenced | Liveness::Removed => false,
+        }
 }
