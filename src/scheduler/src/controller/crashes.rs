@@ -150,7 +150,8 @@ impl Crashes {
             });
             let is_reported = !reporters(&self.reports, session).is_empty()
                 && !self.ignored_until.contains_key(&key);
-            let evidence = if is_restarted {
+            // Only this evidence ends the session of a broker that was marked as stopping, so no later term replaces it.
+            let evidence = if is_restarted || state.is_being_replaced(key) {
                 Some(CrashEvidence::Restarted)
             } else {
                 (is_reported && case.is_refused).then_some(CrashEvidence::Refused)

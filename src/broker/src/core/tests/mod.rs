@@ -184,6 +184,13 @@ fn states_survive_in_a_sample_of_seeds() {
 }
 
 #[test]
+fn broker_with_a_clone_returns_after_an_election_in_the_center_and_more_false_signs() {
+    for seed in [618, 3_845, 4_417] {
+        assert_eq!(play(seed, Group::Crashes).err(), None);
+    }
+}
+
+#[test]
 fn follower_that_drops_a_staged_log_commits_none_of_its_diverging_records() {
     for seed in [1_924, 3_001, 4_032] {
         assert_eq!(play(seed, Group::States).err(), None);

@@ -28,14 +28,34 @@ pub(super) struct Outages {
     pub(super) serves_on: bool,
     /// When the center starts again, while it is down.
     pub(super) center_returns_ms: Option<u64>,
-    /// The last epoch and the end of each shard's log, when its leader last had a lease.
-    leased_tips: BTreeMap<u32, (u64, u64)>,
+    /// The tip of each shard's log, when its newest leader last had a lease.
+    leased_tips: BTreeMap<u32, LeasedTip>,
     /// The plain appends that were acknowledged.
     pub(super) acknowledged: u64,
     /// The answers about the end of a log that were given without a lease, or after a round.
     pub(super) confirmed: u64,
     /// The requests that a leader has refused.
     pub(super) refused: u64,
+}
+
+/// Where a leader's log ends. The order is that of the fields.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct LeasedTip {
+    leader_epoch: u64,
+    last_epoch: u64,
+    end: u64,
+}
+
+impl LeasedTip {
+    /// Whether a log with this last epoch and end has the leader's records. A last epoch between the two of the tip is
+    /// that of a leader whose records were never committed.
+    fn is_in(self, last_epoch: u64, end: u64) -> bool {
+        if last_epoch == self.last_epoch {
+            end >= self.end
+        } else {
+            last_epoch >= self.leader_epoch
+        }
+    }
 }
 
 /// The answers of one process that wait for their round, by ticket.
@@ -142,7 +162,11 @@ impl World {
             for (&(_, number), replica) in &process.core.replicas {
                 if replica.leader().is_some() {
                     let tip = self.outages.leased_tips.entry(number).or_default();
-                    *tip = (replica.log.tip().epoch, replica.log.end()).max(*tip);
+                    *tip = (*tip).max(LeasedTip {
+                        leader_epoch: replica.assignment.shard.leader_epoch,
+                        last_epoch: replica.log.tip().epoch,
+                        end: replica.log.end(),
+                    });
                 }
             }
         }
@@ -257,7 +281,8 @@ impl World {
             let reports = self.center.0.log_ends(shard).expect("it leads");
             let mut reports = state.valid_reports(shard, &reports);
             let leased = self.outages.leased_tips.get(&shard.number).copied();
-            reports.retain(|report| Some((report.last_epoch, report.end)) >= leased);
+            reports
+                .retain(|report| leased.is_none_or(|tip| tip.is_in(report.last_epoch, report.end)));
             let expected = state.shard(shard).expect("a shard").shard_epoch;
             if !reports.is_empty() {
                 self.center.apply(Command::ApproveUnclean(Recovery {
