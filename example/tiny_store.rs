@@ -1,14 +1,15 @@
 //! A sharded, replicated key-value store behind HTTP. `docs/guides/state-machines.md` walks through it.
 //!
 //! ```sh
-//! curl -L -X PUT localhost:9401/stock/apples -d 5
-//! curl -L -X POST 'localhost:9401/stock/apples?producer=7&sequence=0'    # 6, also if you repeat it
-//! curl -L localhost:9401/stock/apples
+//! curl -X PUT localhost:9401/stock/apples -d 5
+//! curl -X POST 'localhost:9401/stock/apples?producer=7&sequence=0'    # 6, also if you repeat it
+//! curl localhost:9401/stock/apples
 //! ```
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{Path, Query, State};
@@ -19,13 +20,16 @@ use clap::Parser;
 use placement_broker::client::cluster::{NewGroup, cluster, key_hash};
 use placement_broker::client::{Client, broker::Registration};
 use placement_broker::{
-    Broker, Bytes, Error, FileLog, Options, Record, Sequence, Snapshot, StateMachine, WriteOnce,
+    Broker, Bytes, Error, FileLog, Options, Record, Sequence, ShardId, Snapshot, StateMachine,
+    WriteOnce,
 };
 use prost::Message;
 use tokio::net::{TcpListener, TcpStream};
 
 /// Of a table that a write creates.
 const SHARDS: u32 = 4;
+/// How long a request follows its shard through a failover.
+const REQUEST_TIME: Duration = Duration::from_secs(10);
 /// The start of a receipt, which no number has.
 const RECEIPT_PREFIX: &str = "put ";
 
@@ -33,7 +37,7 @@ const RECEIPT_PREFIX: &str = "put ";
 #[derive(Default)]
 struct Store(Arc<BTreeMap<Bytes, Bytes>>);
 
-/// A command, and also a piece of a snapshot.
+/// A command, a piece of a snapshot, and the answer to a question for a key.
 #[derive(prost::Message)]
 struct Change {
     #[prost(bytes = "bytes", tag = "1")]
@@ -89,6 +93,11 @@ impl StateMachine for Store {
     fn restore(&mut self, piece: Bytes) -> std::io::Result<()> {
         self.change(Change::decode(&piece[..])?);
         Ok(())
+    }
+
+    fn ask(&self, key: Bytes) -> Option<Bytes> {
+        let value = self.0.get(&key).cloned();
+        Some(Change { key, value }.encode_to_vec().into())
     }
 }
 
@@ -161,11 +170,16 @@ type Target = Path<(String, String)>;
 async fn read(State(broker): State<Broker>, Path((table, key)): Target, uri: Uri) -> Response {
     let result = async {
         let shard = broker.shard_of(&table, &key)?;
-        let find = move |store: &Store| store.0.get(key.as_bytes()).cloned();
-        let value = broker.query(shard, find).await?;
+        let value = look_up(&broker, shard, key.into()).await?;
         value.ok_or_else(|| Error::NotFound("such key".into()))
     };
-    respond(result.await, &uri)
+    respond(&broker, result.await, &uri)
+}
+
+async fn look_up(broker: &Broker, shard: ShardId, key: Bytes) -> Result<Option<Bytes>, Error> {
+    let answer = broker.anywhere(REQUEST_TIME).ask(shard, key).await?;
+    let found = Change::decode(answer).map_err(|error| Error::Fatal(error.to_string()))?;
+    Ok(found.value)
 }
 
 /// With both, a repeat gets the first response. The sequence counts from 0 for each key, as a client knows no shards.
@@ -200,7 +214,8 @@ async fn write(
         let change = Change { key, value };
         let command = change.encode_to_vec();
         let own_receipt = receipt(&command);
-        let result = broker.propose(shard, command, sequence).await?;
+        let anywhere = broker.anywhere(REQUEST_TIME);
+        let result = anywhere.propose(shard, command, sequence).await?;
         let response = match change.value {
             None if result.is_empty() => {
                 let text =
@@ -210,23 +225,24 @@ async fn write(
             None => (!result.starts_with(RECEIPT_PREFIX.as_bytes())).then_some(result),
             // An empty result is that of a failed increment, or of a PUT in a snapshot of version 0.6.0.
             Some(value) if result.is_empty() => {
-                let is_stored = move |store: &Store| store.0.get(&change.key) == Some(&value);
-                broker.query(shard, is_stored).await?.then(Bytes::new)
+                let stored = look_up(&broker, shard, change.key).await?;
+                (stored == Some(value)).then(Bytes::new)
             }
             Some(_) => (result == own_receipt).then(Bytes::new),
         };
         Ok(response)
     };
     match result.await.transpose() {
-        Some(result) => respond(result, &uri),
+        Some(result) => respond(&broker, result, &uri),
         None => (StatusCode::CONFLICT, "this sequence has been used before\n").into_response(),
     }
 }
 
-fn respond(result: Result<Bytes, Error>, uri: &Uri) -> Response {
+fn respond(broker: &Broker, result: Result<Bytes, Error>, uri: &Uri) -> Response {
     let status = match &result {
         Ok(_) => StatusCode::OK,
-        Err(Error::NotLeader(Some(leader))) => {
+        // A leader of version 0.6.0 serves only the clients that come to it.
+        Err(Error::Outdated(node)) if let Some(leader) = address_of(broker, *node) => {
             return Redirect::temporary(&format!("http://{leader}{uri}")).into_response();
         }
         Err(Error::NotFound(_)) => StatusCode::NOT_FOUND,
@@ -237,4 +253,10 @@ fn respond(result: Result<Bytes, Error>, uri: &Uri) -> Response {
         Err(_) => StatusCode::SERVICE_UNAVAILABLE,
     };
     (status, result.map_err(|error| format!("{error}\n"))).into_response()
+}
+
+fn address_of(broker: &Broker, node: u32) -> Option<String> {
+    let view = broker.view();
+    let layout = view.layout();
+    layout.nodes.get(&node)?.addresses.first().cloned()
 }

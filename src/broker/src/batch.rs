@@ -21,12 +21,36 @@ pub struct Sequence {
     pub producer: u128,
     /// The sequence number: how many offsets the producer's earlier batches have taken in this shard.
     pub number: u64,
+    /// The rules by which the leader checks the sequence. They are not stored with the batch.
+    pub(crate) numbering: Numbering,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, prost::Enumeration)]
+pub(crate) enum Numbering {
+    Plain = 0,
+    /// See [`Sequence::kafka`].
+    Kafka = 1,
 }
 
 impl Sequence {
     /// A producer begins with the `number` 0 in each shard.
     pub fn new(producer: u128, number: u64) -> Sequence {
-        Sequence { producer, number }
+        Sequence {
+            producer,
+            number,
+            numbering: Numbering::Plain,
+        }
+    }
+
+    /// The sequence of a producer that counts as Kafka's do. Its numbers begin again at 0 after 2^31 - 1, and with each
+    /// `epoch`. Once an epoch has written to a shard, earlier ones get [`Error::StaleEpoch`] there. A used number with
+    /// another count of offsets gets [`Error::OutOfSequence`].
+    pub fn kafka(producer: u64, epoch: u16, number: u32) -> Sequence {
+        Sequence {
+            producer: u128::from(epoch) << u64::BITS | u128::from(producer),
+            number: number.into(),
+            numbering: Numbering::Kafka,
+        }
     }
 }
 

@@ -46,6 +46,14 @@ pub(crate) enum Unavailable {
     LacksBatches(LacksBatches),
     #[error("broker {node} has yet to say whether it can keep batches")]
     BatchSupportUnknown { node: u32 },
+    #[error("broker {node} has yet to say which version it has")]
+    VersionUnknown { node: u32 },
+    #[error("cannot reach broker {node}: {cause}")]
+    Unreachable { node: u32, cause: String },
+    #[error("no broker serves as the shard's leader")]
+    NoLeader,
+    #[error("the shard has accepted no producer id of this broker")]
+    NoProducer,
     /// A call of the replica's log has failed with the given error.
     #[error("the replica is failing: {0}")]
     LogFailed(String),
@@ -92,6 +100,8 @@ pub(crate) enum Unknown {
     BrokerStopped,
     #[error("the leader has not responded")]
     NoResponse,
+    #[error("the connection has failed")]
+    ConnectionLost,
     #[error("the delivery has panicked")]
     DeliveryPanicked,
 }

@@ -42,6 +42,12 @@ pub enum Error {
         "the sequence is too old to check, and was not appended now; go on with a new, higher producer id"
     )]
     Forgotten,
+    /// A later epoch of the [Kafka producer](crate::Sequence::kafka) has written to the shard.
+    #[error("not applied: the producer has a later epoch")]
+    StaleEpoch,
+    /// The request needs a later version of the library on the broker with this id.
+    #[error("not applied: broker {0} has an older version of the library, and must be upgraded")]
+    Outdated(u32),
 }
 
 impl Error {

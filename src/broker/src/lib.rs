@@ -50,13 +50,14 @@
 //! }
 //! ```
 //!
-//! To serve clients, take their connections from [`Broker::accept`], and pass your server to [`Running::with_server`].
+//! To serve clients, pass a listener to [`Running::serve`], or a server of your own to [`Running::with_server`].
 //! `docs/guides/build-a-broker.md` in the repository does that, and `example/tiny_broker.rs` is a broker behind HTTP.
 //!
 //! # Order, failure and cancellation
 //!
-//! Only a shard's leader appends and reads. Any other broker returns [`Error::NotLeader`]. To *cancel* a call is to
-//! drop its future, and a call is *cancel-safe* if that changes and loses nothing.
+//! Only a shard's leader appends and reads. Any other broker returns [`Error::NotLeader`], unless the call goes through
+//! [`Broker::anywhere`]. To *cancel* a call is to drop its future, and a call is *cancel-safe* if that changes and
+//! loses nothing.
 //!
 //! | Call | Order | After [`Error::OutcomeUnknown`] or a cancellation |
 //! |---|---|---|
@@ -64,6 +65,7 @@
 //! | [`Broker::append_batch`] | That of its [`Sequence`], if any | All or nothing is committed. Repeat the sequence. |
 //! | [`Broker::propose`] | As for a batch | As for a batch. |
 //! | [`Appender::append`] | That of the calls | As for a batch. Later ones are committed only if this one is. |
+//! | [`Anywhere::append`] | None among concurrent calls | All or nothing is committed, at most once. |
 //! | [`Producer::send`] | By key, that of the first polls | The record may be committed, at most once. |
 //! | [`Broker::read`], [`Broker::query`] | After all acknowledged writes | Nothing has changed. |
 //!
@@ -82,6 +84,7 @@ mod file_log;
 mod pool;
 mod producer;
 mod producer_table;
+mod relay;
 mod runtime;
 mod state_machine;
 mod storage;
@@ -95,7 +98,7 @@ pub use placement_client as client;
 pub use placement_client::cluster::ShardId;
 pub use producer::{Delivery, Producer, Written};
 pub use producer_table::ProducerTable;
-pub use runtime::{Appender, Broker, Exit, Options, Running};
+pub use runtime::{Anywhere, Appender, Broker, Exit, Options, Running};
 pub use state_machine::{Snapshot, StateMachine};
 pub use storage::{Directory, Extent, Log, ReadJob, Record, Retention, SyncJob};
 

@@ -3,6 +3,8 @@
 //! Only committed batches evict producers, one batch at a time and in the order of the log. So replicas with the same
 //! commit offset have the same table, however their records and commits have arrived.
 
+mod kafka;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::ops::RangeInclusive;
@@ -10,7 +12,7 @@ use std::ops::RangeInclusive;
 use bytes::{Buf, BufMut};
 use prost::encoding::{decode_varint, encode_varint};
 
-use crate::batch::Content;
+use crate::batch::{Content, Numbering};
 use crate::core::mistake;
 use crate::{Appended, BATCHES_IN_FLIGHT_MAX, Error, Record, Sequence};
 
@@ -101,7 +103,10 @@ impl ProducerTable {
         self.time_ms = self.time_ms.max(header.time_ms);
         self.end = self.end.max(header.end());
         self.has_state |= header.content != Content::Records;
-        if let Some(Sequence { producer, number }) = header.sequence {
+        if let Some(Sequence {
+            producer, number, ..
+        }) = header.sequence
+        {
             let entries = self.producers.entry(producer).or_default();
             entries.pop_front_if(|entry| entry.is_placeholder());
             // A producer that was evicted and accepted again may have begun anew at a lower number.
@@ -270,10 +275,20 @@ impl ProducerTable {
             .is_some_and(|entries| !entries[0].is_placeholder())
     }
 
+    /// The sequence number of a producer's next batch.
+    fn next_number(&self, producer: u128) -> u64 {
+        let last = self.producers.get(&producer).and_then(VecDeque::back);
+        last.map_or(0, |last| last.number + last.span)
+    }
+
     /// Checks the sequence of a batch that takes `span` offsets. Returns the result of the first append if the batch is
     /// a repeat, and `None` if it is its producer's next batch.
     pub(crate) fn check(&self, sequence: Sequence, span: u64) -> Result<Option<Appended>, Error> {
-        let Sequence { producer, number } = sequence;
+        let Sequence {
+            producer,
+            number,
+            numbering,
+        } = sequence;
         let entries = self.producers.get(&producer);
         let is_forgotten = entries.map_or_else(
             || self.find_forgotten(producer).is_ok(),
@@ -282,14 +297,16 @@ impl ProducerTable {
         if is_forgotten && !mistake!(TakesForgottenForNew) {
             return Err(Error::Forgotten);
         }
-        let expected = entries
-            .and_then(VecDeque::back)
-            .map_or(0, |last| last.number + last.span);
+        let expected = self.next_number(producer);
+        let out_of_sequence = Error::OutOfSequence(match numbering {
+            Numbering::Plain => expected,
+            Numbering::Kafka => expected % kafka::PERIOD,
+        });
         if number == expected || number > expected && mistake!(AllowsGaps) {
             return Ok(None);
         }
         if number > expected {
-            return Err(Error::OutOfSequence(expected));
+            return Err(out_of_sequence);
         }
         match entries
             .into_iter()
@@ -297,6 +314,7 @@ impl ProducerTable {
             .rfind(|entry| entry.number <= number)
         {
             Some(entry) if (entry.number, entry.span) == (number, span) => Ok(Some(entry.appended)),
+            Some(_) if numbering == Numbering::Kafka => Err(out_of_sequence),
             Some(_) => Err(Error::Invalid(format!(
                 "producer {producer} has used the sequence {number} for a different batch"
             ))),

@@ -164,7 +164,8 @@ pub type ReadJob = Box<dyn FnOnce() -> io::Result<Vec<Record>> + Send>;
 /// * A change that fails has no effect. Its replica is reported as failing until an `append` without records succeeds.
 /// * A read of corrupt data fails with [`ErrorKind::InvalidData`]. The replica is then [repaired](Log::repair), or
 ///   else copied anew from another broker.
-/// * A shard number with the highest bit set names a temporary copy of a state machine's log. Store it like any other.
+/// * A shard number with the highest bit set names a log that the library keeps beside a shard's own: a temporary copy
+///   for a state machine, or an empty log whose start marks a deletion. Store it like any other.
 pub trait Log: Send + 'static {
     /// The shards that the log has.
     fn shards(&self) -> Vec<ShardId>;
@@ -194,6 +195,12 @@ pub trait Log: Send + 'static {
     fn start_sync(&mut self) -> SyncJob {
         let result = self.sync();
         Box::new(|| result)
+    }
+
+    /// Whether the log's background work keeps up with its appends. While it does not, the broker neither admits nor
+    /// receives records, and commits those that it has. This method is called often, so serve it from memory.
+    fn has_room(&self) -> bool {
+        true
     }
 
     /// Like [`Log::read`], as a job, if the records are not in memory. Jobs run concurrently with each other and with

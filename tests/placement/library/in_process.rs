@@ -336,6 +336,11 @@ async fn brokers_of_a_center_with_tls_replicate_only_over_tls() -> Result<()> {
             .await?
             .send("key", "value")
             .await?;
+        for broker in brokers.values() {
+            let values = vec!["relayed".into()];
+            let (_, shard) = leader_of(&brokers).await?;
+            broker.anywhere(DEADLINE).append(shard, values).await?;
+        }
         assert_eq!(
             may_follow(brokers.values().next().unwrap()).await?,
             !center.uses_tls()

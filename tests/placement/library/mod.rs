@@ -1,5 +1,6 @@
 //! The crate `placement-broker` with real processes and default settings, mostly as `tiny_broker`.
 
+mod anywhere;
 mod batches;
 mod clocks;
 mod consumers;
@@ -14,6 +15,7 @@ mod outages;
 mod own_log;
 mod partitions;
 mod pressure;
+mod relayed_faults;
 mod restore;
 mod sick_parts;
 mod state_machines;

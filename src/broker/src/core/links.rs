@@ -114,6 +114,7 @@ impl Core {
             return;
         }
         self.settings.keeps_batches.insert(from.node, keeps_batches);
+        self.settings.levels.insert(from.node, level);
         self.context.crashes.record_message(from, always_confirms);
         if !positions.is_empty() {
             self.context

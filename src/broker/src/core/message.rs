@@ -14,6 +14,8 @@ pub(super) const LEVEL: u32 = ROUNDS_LEVEL;
 pub(super) const HELD_CHUNKS_LEVEL: u32 = 2;
 /// From this level on, a follower confirms its leader's rounds.
 pub(super) const ROUNDS_LEVEL: u32 = 3;
+/// From this level on, a follower stores its leader's floor.
+pub(super) const FLOOR_LEVEL: u32 = 3;
 /// A message is full at this size, so that a copy delays the records behind it only briefly.
 pub(super) const MESSAGE_BYTES: u64 = 512 << 10;
 /// The part of a message that patches may take.
@@ -126,6 +128,9 @@ pub(crate) struct Position {
     /// The follower has records of which it has not heard for a while whether they are committed.
     #[prost(bool, tag = "11")]
     pub(super) awaits_commit: bool,
+    /// The offset before which the follower has durably deleted the records. Version 0.6.0 leaves it out.
+    #[prost(uint64, optional, tag = "12")]
+    pub(super) floor: Option<u64>,
 }
 
 /// Tells a leader that a replica no longer follows it.
@@ -191,6 +196,9 @@ pub(crate) struct Update {
     /// The leader's latest round, which a follower confirms with its next position; 0 before the first.
     #[prost(uint64, tag = "16")]
     pub(super) round: u64,
+    /// The offset before which a builder has deleted the records.
+    #[prost(uint64, tag = "17")]
+    pub(super) floor: u64,
 }
 
 /// The retention of one group. Brokers also store this message.

@@ -63,10 +63,10 @@ use placement_client::cluster::IsrMember;
 
 pub(crate) use context::serves_without_center;
 pub use event::{Batch, Event};
-pub(crate) use leader::{Chance, ChunkOutcome};
+pub(crate) use leader::{Chance, ChunkOutcome, Deletion};
 pub(crate) use leases::Observation;
-pub(crate) use message::Envelope;
 pub use message::Message;
+pub(crate) use message::{Entry, Envelope};
 pub(crate) use metrics::Snapshot;
 pub(crate) use mistake::mistake;
 pub(crate) use node::lease::Lease;
@@ -87,7 +87,7 @@ use key::{Key, key};
 use leader::VERIFY_BYTES;
 use replica::Replica;
 use scrubber::Scrubber;
-use shard::log::staged_for;
+use shard::log::{floor_for, staged_for};
 use timing::SCAN_MS;
 
 /// The replicas of one registration of a broker.
@@ -116,11 +116,12 @@ impl Core {
         let mut context = Context::new(me, log, lag_ms);
         let mut replicas = BTreeMap::new();
         for id in stored {
-            let own = staged_for(id).unwrap_or(id);
+            let floored = floor_for(id);
+            let own = floored.or(staged_for(id)).unwrap_or(id);
             let replica = replicas
                 .entry(key(own))
                 .or_insert_with(|| Replica::open(own, &mut context));
-            if own != id {
+            if own != id && floored.is_none() {
                 replica.log.resume_staged(&mut context);
             }
         }

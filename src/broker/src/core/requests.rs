@@ -9,9 +9,10 @@ use super::Core;
 use super::context::Context;
 use super::event::{Batch, Event};
 use super::key::{Key, key};
-use super::leader::Leading;
+use super::leader::{Deletion, Leading};
 use super::payload::Payload;
 use super::replica::Replica;
+use crate::cause::Unavailable;
 use crate::{Error, NewBatch, ShardId, StoredBatch};
 
 /// The leader of a shard, if it is on this broker.
@@ -153,6 +154,34 @@ impl Core {
         has_lease: bool,
     ) -> Result<Range<u64>, Error> {
         serving(&mut self.replicas, &mut self.context, id, has_lease)?.seek(from, time_ms)
+    }
+
+    /// Begins or continues a deletion, and returns whether it is complete. A leader without a lease deletes nothing,
+    /// because it could not tell which replicas the center may elect.
+    pub(crate) fn delete_before(
+        &mut self,
+        id: ShardId,
+        deletion: Deletion,
+        has_lease: bool,
+    ) -> Result<bool, Error> {
+        let mut leading = serving(&mut self.replicas, &mut self.context, id, has_lease)?;
+        if !has_lease {
+            return Err(Unavailable::LeaseExpired.error());
+        }
+        leading.delete(deletion, &self.settings)
+    }
+
+    /// The first offset that clients could read of a replica.
+    pub(crate) fn first_offset(&self, id: ShardId) -> u64 {
+        let replica = self.replicas.get(&key(id));
+        replica.map_or(0, |replica| replica.log.readable_start())
+    }
+
+    /// The [first offsets](Core::first_offset) of all replicas that do not begin at 0.
+    pub(crate) fn first_offsets(&self) -> impl Iterator<Item = (ShardId, u64)> {
+        let logs = self.replicas.values().map(|replica| &replica.log);
+        logs.map(|log| (log.id(), log.readable_start()))
+            .filter(|(_, offset)| *offset > 0)
     }
 
     /// Whether a shard that has a replica here is sealed.

@@ -16,7 +16,16 @@ impl Core {
 
     /// Whether the driver is to go on receiving records on a lane.
     pub(crate) fn has_room(&self, lane: Lane) -> bool {
-        self.context.syncs.has_room(lane)
+        self.context.syncs.has_room(lane) && self.context.storage.has_room()
+    }
+
+    /// Whether the [log has room](crate::Log::has_room). If so, the appends that wait for it are admitted.
+    pub(crate) fn poll_log_room(&mut self) -> bool {
+        let has_room = self.context.storage.has_room();
+        if has_room {
+            self.admit_waiting();
+        }
+        has_room
     }
 
     /// Whether [`Core::start_sync`] would start a sync.

@@ -7,10 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::Receiver;
 use std::thread::{Builder, JoinHandle};
+use std::time::Duration;
 
 use crc32c::crc32c;
 use parking_lot::{Condvar, Mutex};
 use prost::Message;
+use tokio::time::Instant;
 
 use super::Shards;
 use super::disk::{sync_data, sync_path};
@@ -37,6 +39,9 @@ const BLOCK_BYTES: usize = 4_096;
 const PADDING_BYTES_MIN: usize = 128;
 /// This many segments are written before the first is synced, so that they share a commit of the file system's journal.
 const OPEN_FILES_MAX: usize = 32;
+/// A checkpoint that has not advanced for this long no longer holds appends back at admission. Its disk is sick, which
+/// has to show in the syncs.
+pub(super) const STALL_TIME: Duration = Duration::from_secs(1);
 
 /// The state of the log when a generation of the write-ahead log began.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -121,6 +126,7 @@ pub(super) struct Checkpoint {
     /// How many chunks the current attempt has synced, and `usize::MAX` once the attempt has ended.
     progress: Mutex<usize>,
     advanced: Condvar,
+    advanced_at: Mutex<Instant>,
     /// Whether the broker's start or the next checkpoint waits for this one. Only then are segments synced in parallel,
     /// which delays other syncs.
     is_late: AtomicBool,
@@ -148,6 +154,7 @@ impl Checkpoint {
             producers_bytes: AtomicU64::new(0),
             progress: Mutex::new(0),
             advanced: Condvar::new(),
+            advanced_at: Mutex::new(Instant::now()),
             is_late: AtomicBool::new(true),
         }
     }
@@ -197,6 +204,7 @@ impl Checkpoint {
             .collect::<io::Result<_>>()?;
         let sync = |(file, path): &(fs::File, PathBuf)| {
             sync_data(file, path)?;
+            *self.advanced_at.lock() = Instant::now();
             *self.progress.lock() += 1;
             self.advanced.notify_all();
             Ok(())
@@ -215,10 +223,20 @@ impl Checkpoint {
         })
     }
 
+    /// The progress at which the fraction `part` of the checkpoint is done. From this call on, the checkpoint hurries.
+    fn demand(&self, part: f64) -> usize {
+        self.is_late.store(true, Relaxed);
+        ((self.chunks.len() + 1) as f64 * part) as usize
+    }
+
+    /// Whether the fraction `part` of the checkpoint is done, or the attempt has ended or stalled.
+    pub(super) fn has_done_or_stalled(&self, part: f64) -> bool {
+        *self.progress.lock() >= self.demand(part) || self.advanced_at.lock().elapsed() > STALL_TIME
+    }
+
     /// Blocks until the fraction `part` of the checkpoint is done, or the attempt has ended.
     pub(super) fn wait_for(&self, part: f64) {
-        self.is_late.store(part > 0.0, Relaxed);
-        let wanted = ((self.chunks.len() + 1) as f64 * part) as usize;
+        let wanted = self.demand(part);
         self.advanced
             .wait_while(&mut self.progress.lock(), |done| *done < wanted);
     }

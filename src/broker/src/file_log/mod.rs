@@ -53,8 +53,6 @@ const SUBDIRECTORY: &str = "logs";
 /// A checkpoint begins when the write-ahead log and the batches that it points to have this size, plus as much again
 /// for every thousand shards. That bounds what is lost with the write-ahead log.
 const CHECKPOINT_BYTES: u64 = 8 << 20;
-/// Syncs slow down so that a checkpoint ends before this many further ones are due, which bounds the memory.
-const CHECKPOINTS_BEHIND_MAX: u64 = 3;
 /// A value up to this size is copied, because it would keep its whole network buffer in memory until the checkpoint.
 const COPIED_BYTES_MAX: usize = 64 << 10;
 /// Appends leave this much of the disk free, besides what the next checkpoint needs.
@@ -78,6 +76,8 @@ pub struct FileLog {
     findings: Findings,
     space: Gauge,
     checkpoint: Option<Running>,
+    /// The size of the write-ahead log when the last sync began, in multiples of the size of a checkpoint.
+    backlog: f64,
     /// When the records of the last checkpoint leave the memory.
     release: Option<Instant>,
     /// Why the last attempt at the checkpoint failed.
@@ -125,6 +125,7 @@ impl FileLog {
             unstored_commits: HashSet::new(),
             reader: Reader::default(),
             checkpoint: None,
+            backlog: 0.0,
             release: None,
             checkpoint_failure: None,
             checkpoint_bytes: CHECKPOINT_BYTES,
@@ -373,12 +374,8 @@ impl Log for FileLog {
         self.poll_checkpoint();
         self.wal.measure();
         self.plan_large_writes();
-        let excess = self.wal.bytes().saturating_sub(self.checkpoint_size());
-        let part = excess as f64 / (CHECKPOINTS_BEHIND_MAX * self.checkpoint_size()) as f64;
-        let awaited = self
-            .checkpoint
-            .as_ref()
-            .map(|running| Arc::clone(&running.checkpoint));
+        self.backlog = self.wal.bytes() as f64 / self.checkpoint_size() as f64;
+        let brake = self.sync_brake();
         let written_once = self
             .large
             .as_ref()
@@ -395,13 +392,18 @@ impl Log for FileLog {
             .unzip();
         let job = self.wal.seal_batch(begins_checkpoint);
         if begins_checkpoint {
+            self.backlog = 0.0;
             self.checkpoint = Some(Running::start_after(self.plan_checkpoint().into(), gate));
         }
         Box::new(move || {
             let _opener = opener;
-            awaited.inspect(|checkpoint| checkpoint.wait_for(part));
+            brake.inspect(|(checkpoint, part)| checkpoint.wait_for(*part));
             job()
         })
+    }
+
+    fn has_room(&self) -> bool {
+        self.is_checkpoint_on_time()
     }
 
     fn epoch_at(&mut self, shard: ShardId, offset: u64) -> io::Result<u64> {

@@ -1,5 +1,8 @@
-//! When the file log begins a checkpoint, and what it does once that has ended.
+//! When the file log begins a checkpoint, how it keeps appends from outrunning that, and what it does once the
+//! checkpoint has ended.
 
+use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -14,8 +17,30 @@ use super::write_once::LargeBatches;
 const CHECKPOINT_SHARDS: u64 = 1_000;
 /// Records stay in memory for this long after their checkpoint, for the readers that are just behind.
 const LINGER: Duration = Duration::from_millis(500);
+/// While the write-ahead log grows through this range, counted in checkpoints, appends are admitted only as the running
+/// checkpoint advances. That bounds the memory.
+const ADMISSION_BRAKE: Range<f64> = 1.0..3.0;
+/// The same for the syncs. The log gets this far only if its checkpoint has stalled, or its driver admits everything.
+const SYNC_BRAKE: Range<f64> = 3.0..5.0;
 
 impl FileLog {
+    /// The running checkpoint with the part of it that a `brake` waits for, if the backlog has reached that brake.
+    fn due_part(&self, brake: Range<f64>) -> Option<(&Arc<Checkpoint>, f64)> {
+        let part = (self.backlog - brake.start) / (brake.end - brake.start);
+        let running = self.checkpoint.as_ref().filter(|_| part > 0.0)?;
+        Some((&running.checkpoint, part))
+    }
+
+    pub(super) fn is_checkpoint_on_time(&self) -> bool {
+        self.due_part(ADMISSION_BRAKE)
+            .is_none_or(|(checkpoint, part)| checkpoint.has_done_or_stalled(part))
+    }
+
+    pub(super) fn sync_brake(&self) -> Option<(Arc<Checkpoint>, f64)> {
+        let (checkpoint, part) = self.due_part(SYNC_BRAKE)?;
+        Some((Arc::clone(checkpoint), part))
+    }
+
     fn release_memory(&mut self) {
         if self.release.take().is_some() {
             let kept = self

@@ -14,7 +14,7 @@ use crate::core::{AppenderSlot, Lease, Payload};
 use crate::{APPEND_BYTES_MAX, Appended, Error, NewBatch, ShardId, clock};
 
 /// A rejection for overload takes at least this long, so that a client that retries at once does not spin.
-const REJECTION_TIME: Duration = Duration::from_millis(500);
+pub(super) const REJECTION_TIME: Duration = Duration::from_millis(500);
 
 /// A callback for a committed append. It runs on the driver's thread, before any reader learns of the commit.
 type OnCommit = Box<dyn FnOnce(&mut State, Appended) + Send>;

@@ -4,16 +4,16 @@
 use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use log::Level;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use placement_client::broker::Broker as Session;
 use placement_client::cluster::{ClusterView, IsrMember};
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 use tokio::task::{JoinSet, spawn_blocking};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::appends::Reply;
 use super::calls::{Call, Calls};
@@ -23,9 +23,10 @@ use super::lost_groups::LostGroups;
 use super::machines::{self, Binding};
 use super::metrics::Meters;
 use super::outage::Tenure;
-use super::peers::{self, Outlet, Upstreams};
+use super::peers::{self, Outlet};
 use super::tls::Identity;
-use super::{Options, crashes};
+use super::upstreams::Upstreams;
+use super::{Handle, Options, crashes};
 use crate::core::{Core, Event, Lane, Lease, Link, Read, Reader, Report};
 use crate::pool::Unfinished;
 use crate::state_machine::Waiter;
@@ -42,6 +43,9 @@ const SECOND: Duration = Duration::from_secs(1);
 /// long to apply, and must leave time for the other tasks.
 const LAYOUT_PAUSE_FACTOR: u32 = 10;
 const LAYOUT_PAUSE_MAX: Duration = Duration::from_millis(100);
+/// How often a log without room is asked again.
+const ROOM_INTERVAL: Duration = Duration::from_millis(1);
+const ROOM_WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// The core and all else that the driver's tasks share. They reach it through [`Driver::with`].
 pub(super) struct State {
@@ -60,6 +64,8 @@ pub(super) struct State {
     /// end.
     pub(super) readers: HashMap<ShardId, watch::Sender<()>>,
     pub(super) outlets: BTreeMap<(Link, Lane), Outlet>,
+    /// See [`Broker::first_offset`](super::Broker::first_offset).
+    pub(super) first_offsets: Arc<RwLock<HashMap<ShardId, u64>>>,
     /// When the last sync ended.
     pub(super) synced: Instant,
     /// Whether the broker is shutting down, and rejects new appends.
@@ -80,7 +86,7 @@ pub(super) struct Driver {
     state: Mutex<State>,
     pub(super) session: Arc<Session>,
     pub(super) view: ClusterView,
-    pub(super) identity: Option<Identity>,
+    pub(super) identity: Option<Arc<Identity>>,
     calls: Calls,
     /// The caller's runtime, which has the connections to the center.
     pub(super) outside: tokio::runtime::Handle,
@@ -111,6 +117,8 @@ pub(super) struct Inputs {
     pub(super) connections: mpsc::Receiver<std::net::TcpStream>,
     pub(super) stop: oneshot::Receiver<Infallible>,
     pub(super) machines: Vec<Binding>,
+    /// The broker that serves relayed requests.
+    pub(super) broker: Weak<Handle>,
 }
 
 impl Driver {
@@ -118,7 +126,7 @@ impl Driver {
         core: Core,
         session: Arc<Session>,
         view: ClusterView,
-        identity: Option<Identity>,
+        identity: Option<Arc<Identity>>,
         calls: Calls,
         options: &Options,
         unfinished: Unfinished,
@@ -133,6 +141,7 @@ impl Driver {
             waiters: HashMap::new(),
             readers: HashMap::new(),
             outlets: BTreeMap::new(),
+            first_offsets: Arc::default(),
             synced: Instant::now(),
             is_closing: false,
             applied_revision: 0,
@@ -194,7 +203,11 @@ impl Driver {
             tasks.spawn(Arc::clone(&driver).sync());
             tasks.spawn(Arc::clone(&driver).tick());
             tasks.extend(unprobed.map(|unprobed| crashes::probe(Arc::clone(&driver), unprobed)));
-            tasks.spawn(peers::serve(Arc::clone(&driver), inputs.connections));
+            tasks.spawn(peers::serve(
+                Arc::clone(&driver),
+                inputs.broker,
+                inputs.connections,
+            ));
             tokio::select! {
                 biased;
                 _ = inputs.stop => {}
@@ -316,7 +329,8 @@ impl Driver {
     /// Waits while the log has too many unsynced bytes to receive more records on `lane`.
     pub(super) async fn has_room(&self, lane: Lane) {
         while !self.state.lock().core.has_room(lane) {
-            self.sync_began.notified().await;
+            // A log can lose its room without a sync, and then nothing notifies.
+            let _ = timeout(ROOM_WAIT_MAX, self.sync_began.notified()).await;
         }
     }
 
@@ -383,15 +397,33 @@ impl Driver {
         }
     }
 
+    /// Waits until a sync is wanted. Meanwhile it polls a log that `is_braked`, since nothing says when that has room.
+    async fn await_due_sync(&self, is_braked: &mut bool) {
+        while *is_braked {
+            *is_braked = !self.with(|state| state.core.poll_log_room());
+            if !*is_braked {
+                self.sync_began.notify_waiters();
+            } else if timeout(ROOM_INTERVAL, self.wants_sync.notified())
+                .await
+                .is_ok()
+            {
+                return;
+            }
+        }
+        self.wants_sync.notified().await;
+    }
+
     async fn sync(self: Arc<Self>) {
+        let mut is_braked = false;
         loop {
-            self.wants_sync.notified().await;
+            self.await_due_sync(&mut is_braked).await;
             // The records go to the followers first, in case the log syncs on this thread.
             tokio::task::yield_now().await;
             let began = Instant::now();
             let Some(job) = self.with(|state| state.core.start_sync()) else {
                 continue;
             };
+            is_braked = !self.state.lock().core.has_room(Lane::Main);
             self.sync_began.notify_waiters();
             let Ok(result) = spawn_blocking(job).await else {
                 return;
@@ -436,6 +468,8 @@ impl Driver {
                         let time_ms = state.reference.lock().earliest(clock::unix_ms());
                         state.core.expire(time_ms);
                     }
+                    let first_offsets = state.core.first_offsets().collect();
+                    *state.first_offsets.write() = first_offsets;
                 }
                 pause_ms
             });

@@ -3,10 +3,11 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use placement_client::cluster::{IsrMember, Layout, NodeState};
+use placement_client::cluster::{IsrMember, Layout};
 use tokio::time::Instant;
 
 use super::Broker;
+use super::membership::is_live;
 use crate::cause::Unknown;
 use crate::{Error, ShardId};
 
@@ -31,8 +32,7 @@ pub(super) fn record_redirect(shard: ShardId) {
 fn live_at(layout: &Layout, address: &str) -> Option<IsrMember> {
     let mut nodes = layout.nodes.values();
     let node = nodes.find(|node| {
-        matches!(node.state(), NodeState::Serving | NodeState::Draining)
-            && node.addresses.first().is_some_and(|first| first == address)
+        is_live(node) && node.addresses.first().is_some_and(|first| first == address)
     })?;
     Some(IsrMember {
         node: node.id,
@@ -41,8 +41,8 @@ fn live_at(layout: &Layout, address: &str) -> Option<IsrMember> {
 }
 
 impl Broker {
-    /// Forwards a request for a client that follows no redirects. `attempt` gets `None` to serve it here, or the
-    /// address of the leader to send it to, which must not forward it again.
+    /// Forwards a request over your own protocol, where [`Broker::anywhere`] has no call for it. `attempt` gets `None`
+    /// to serve it here, or the address of the leader to send it to, which must not forward it again.
     ///
     /// The call retries [what was not applied](Error::may_retry) for `time`, except in a sealed shard. An attempt that
     /// takes as long has an unknown outcome, and so has a cancelled call. So has an attempt whose leader is fenced, has

@@ -17,9 +17,10 @@ use super::calls::Calls;
 use super::connections::{PEEKS_MAX, accept_peers, raise_descriptor_limit};
 use super::driver::{Driver, Inputs};
 use super::options::{LAG, OnBroadcast};
+use super::relay::Relay;
 use super::requests::Requests;
 use super::tls::Identity;
-use super::{Broker, Handle, Options, Running, crashes, reports, settings};
+use super::{Broker, Handle, Options, Running, crashes, duties, membership, reports, settings};
 use crate::core::Core;
 use crate::producer_table::UnknownProducers;
 use crate::{Directory, Error, Log, pool};
@@ -117,7 +118,7 @@ impl Broker {
         identity: Option<Identity>,
         listener: Option<TcpListener>,
     ) -> Result<(Broker, Running), Error> {
-        let me = session.member();
+        let (me, identity) = (session.member(), identity.map(Arc::new));
         let mut view = session.follow();
 
         let mut calls_rx = Vec::new();
@@ -132,7 +133,7 @@ impl Broker {
             core,
             Arc::clone(&session),
             view.clone(),
-            identity,
+            identity.clone(),
             calls.clone(),
             &options,
             unfinished,
@@ -143,19 +144,10 @@ impl Broker {
         let settings = settings::Progress::new(&driver.has_new_groups);
         let has_crash_news = Arc::clone(&driver.has_crash_news);
         let (meters, tenure) = (Arc::clone(&driver.meters), driver.tenure());
-        let inputs = Inputs {
-            calls: calls_rx,
-            connections: connections_rx,
-            stop: stop_rx,
-            machines: options.machines,
-        };
-        std::thread::Builder::new()
-            .name("broker".to_owned())
-            .spawn(move || closed_tx.send(driver.run(inputs)))
-            .map_err(Error::cannot("start a thread"))?;
+        let (lease_losses, lease_losses_rx) = watch::channel(());
         let broker = Broker(Arc::new(Handle {
             control: calls.clone(),
-            settings: settings.clone(),
+            settings,
             requests,
             meters,
             peek_permits: options
@@ -165,7 +157,11 @@ impl Broker {
             connections,
             view: view.clone(),
             session: Arc::downgrade(&session),
-            tenure: tenure.clone(),
+            member: me,
+            tenure,
+            lease_losses: lease_losses_rx,
+            first_offsets: driver.with(|state| Arc::clone(&state.first_offsets)),
+            relay: Relay::new(identity, options.on_call.clone()),
             center,
             cluster: session.cluster(),
             lost_groups,
@@ -173,6 +169,17 @@ impl Broker {
             cluster_view: Default::default(),
             leaders: Default::default(),
         }));
+        let inputs = Inputs {
+            calls: calls_rx,
+            connections: connections_rx,
+            stop: stop_rx,
+            machines: options.machines.clone(),
+            broker: Arc::downgrade(&broker.0),
+        };
+        std::thread::Builder::new()
+            .name("broker".to_owned())
+            .spawn(move || closed_tx.send(driver.run(inputs)))
+            .map_err(Error::cannot("start a thread"))?;
 
         if options.outage_limit.is_some() {
             broker.follow_cluster();
@@ -180,34 +187,16 @@ impl Broker {
 
         let restart = Arc::new(Notify::new());
         let mut tasks = JoinSet::new();
+        let outages = Arc::clone(&broker.0.tenure.outages);
         tasks.spawn(reports::states(
             Arc::clone(&session),
             calls.clone(),
             reference,
-            tenure.outages,
+            outages,
         ));
-        tasks.spawn(crashes::report(
-            Arc::clone(&session),
-            calls.clone(),
-            has_crash_news,
-        ));
-        tasks.spawn(reports::offsets(Arc::clone(&session), broker.clone()));
-        tasks.spawn(reports::logs(
-            Arc::clone(&session),
-            calls.clone(),
-            view.clone(),
-        ));
-        tasks.spawn(settings::store(
-            calls.clone(),
-            directory.path().to_owned(),
-            settings,
-        ));
-        tasks.spawn(reports::load(
-            Arc::clone(&session),
-            calls,
-            options.capacity,
-            directory.path().to_owned(),
-        ));
+        tasks.spawn(crashes::report(Arc::clone(&session), calls, has_crash_news));
+        tasks.spawn(membership::watch_lease(broker.clone(), lease_losses));
+        broker.spawn_upkeep(&mut tasks, &session, &options, &directory);
         if let Some(listener) = listener {
             tasks.spawn(accept_peers(listener, broker.clone()));
         }
@@ -239,6 +228,42 @@ impl Broker {
                 servers: JoinSet::new(),
             },
         ))
+    }
+}
+
+impl Broker {
+    /// Spawns the periodic reports, and the tasks that the `options` ask for.
+    fn spawn_upkeep(
+        &self,
+        tasks: &mut JoinSet<Result<Infallible, Error>>,
+        session: &Arc<Session>,
+        options: &Options,
+        directory: &Directory,
+    ) {
+        let (calls, path) = (&self.0.control, directory.path());
+        tasks.spawn(reports::offsets(Arc::clone(session), self.clone()));
+        tasks.spawn(reports::logs(
+            Arc::clone(session),
+            calls.clone(),
+            self.view(),
+        ));
+        tasks.spawn(settings::store(
+            calls.clone(),
+            path.to_owned(),
+            self.0.settings.clone(),
+        ));
+        tasks.spawn(reports::load(
+            Arc::clone(session),
+            calls.clone(),
+            options.capacity,
+            path.to_owned(),
+        ));
+        for group in &options.groups {
+            tasks.spawn(duties::keep_group(self.clone(), group.clone()));
+        }
+        for task in &options.leader_tasks {
+            tasks.spawn(duties::follow_leaderships(self.clone(), task.clone()));
+        }
     }
 }
 

@@ -6,23 +6,29 @@ mod calls;
 mod cluster;
 mod connections;
 mod crashes;
+mod deletions;
 mod disk_reads;
 mod driver;
+mod duties;
 mod forwarding;
 mod journal;
 mod lifecycle;
 mod lost_groups;
 mod machines;
+mod membership;
 mod metrics;
 pub(crate) mod options;
 mod outage;
 mod peers;
 mod proposals;
+mod relay;
 mod reports;
 mod requests;
+mod servers;
 mod settings;
 mod shutdown;
 mod tls;
+mod upstreams;
 mod waits;
 
 use std::collections::HashMap;
@@ -30,17 +36,18 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use placement_client::Client;
 use placement_client::broker::{Broker as Session, ShardWriter};
 use placement_client::cluster::{
-    ClusterName, ClusterView, Layout, LeaderTables, Leaders, is_assignment_group,
+    ClusterName, ClusterView, IsrMember, Layout, LeaderTables, Leaders, is_assignment_group,
 };
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::timeout;
 
 pub use appends::Appender;
 pub use options::Options;
+pub use relay::Anywhere;
 pub use shutdown::{Exit, Running};
 
 use self::lost_groups::LostGroups;
@@ -69,7 +76,12 @@ struct Handle {
     view: ClusterView,
     /// The broker's registration. The reference is weak, so that the heartbeats end with [`Running`].
     session: Weak<Session>,
+    member: IsrMember,
     tenure: outage::Tenure,
+    /// Changes for as long as the broker may have been fenced.
+    lease_losses: watch::Receiver<()>,
+    first_offsets: Arc<RwLock<HashMap<ShardId, u64>>>,
+    relay: relay::Relay,
     center: Client,
     cluster: ClusterName,
     lost_groups: Arc<LostGroups>,

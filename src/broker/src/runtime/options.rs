@@ -1,15 +1,20 @@
 //! The options with which a builder starts a broker.
 
+use std::fmt::Display;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures::{FutureExt, TryFutureExt};
 use placement_client::broker::Registration;
-use placement_client::cluster::Resources;
+use placement_client::cluster::{NewGroup, Resources};
 
+use super::duties::LeaderTask;
 use super::machines::Binding;
-use crate::StateMachine;
+use super::relay::OnCall;
 use crate::producer_table::UnknownProducers;
+use crate::{Broker, Error, ShardId, StateMachine};
 
 /// The default of [`Options::lag`].
 pub(super) const LAG: Duration = Duration::from_secs(10);
@@ -38,6 +43,9 @@ pub struct Options {
     pub(super) shutdown_timeout: Duration,
     pub(super) capacity: Resources,
     pub(super) machines: Vec<Binding>,
+    pub(super) groups: Vec<NewGroup>,
+    pub(super) leader_tasks: Vec<LeaderTask>,
+    pub(super) on_call: Option<OnCall>,
     /// The handler for broadcasts. With `None`, the broker ignores all fleet commands.
     pub(super) on_broadcast: Option<OnBroadcast>,
 }
@@ -60,6 +68,9 @@ impl Options {
             shutdown_timeout: SHUTDOWN_TIMEOUT,
             capacity: Resources::default(),
             machines: Vec::new(),
+            groups: Vec::new(),
+            leader_tasks: Vec::new(),
+            on_call: None,
             on_broadcast: Some(Arc::new(|_, _, _| {
                 Err("declined: the broker handles no broadcasts".to_owned())
             })),
@@ -168,6 +179,54 @@ impl Options {
             matches: Arc::new(matches),
             factory: Arc::new(move || Box::new(new())),
         });
+        self
+    }
+
+    /// Creates an internal group as soon as there are enough brokers, and again if it is deleted. The log says why
+    /// that waits, and until then [`Broker::shard`] returns [`Error::NotFound`]. An existing group is not changed.
+    pub fn group(mut self, group: NewGroup) -> Options {
+        self.groups.push(group);
+        self
+    }
+
+    /// Runs a `task` for each shard that this broker leads, in the groups whose name `matches`. The task begins once
+    /// the shard serves. Its future is dropped when the leader epoch ends, or [`Broker::is_serving`] turns false.
+    ///
+    /// A task that fails or panics is logged, and starts again after a backoff. One that returns `Ok` does not.
+    ///
+    /// A task can briefly overlap with its successor's. The calls of [`Broker`] succeed only on the true leader, but
+    /// those of [`Anywhere`](crate::Anywhere) and your other effects do not check that.
+    pub fn while_leading<F, E>(
+        mut self,
+        matches: impl Fn(&str) -> bool + Send + Sync + 'static,
+        task: impl Fn(Broker, ShardId) -> F + Send + Sync + 'static,
+    ) -> Options
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: Display,
+    {
+        self.leader_tasks.push(LeaderTask {
+            matches: Arc::new(matches),
+            start: Arc::new(move |broker, shard| {
+                let running = task(broker, shard);
+                running.map_err(|error| format!("{error:#}")).boxed()
+            }),
+        });
+        self
+    }
+
+    /// Sets the handler for [`Broker::call`], which gets the caller's broker id and its request. Each call runs as a
+    /// task, and may arrive before [`Broker::start`] has returned.
+    pub fn on_call<F>(
+        mut self,
+        handler: impl Fn(Broker, u32, Bytes) -> F + Send + Sync + 'static,
+    ) -> Options
+    where
+        F: Future<Output = Result<Bytes, Error>> + Send + 'static,
+    {
+        self.on_call = Some(Arc::new(move |broker, caller, request| {
+            handler(broker, caller, request).boxed()
+        }));
         self
     }
 

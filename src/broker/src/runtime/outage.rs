@@ -69,6 +69,11 @@ impl Tenure {
         }
     }
 
+    /// When the lease ends or has ended, unless it is renewed.
+    pub(super) fn lease_end(&self) -> Option<Instant> {
+        self.lease.exclusive_until().map(Instant::from_std)
+    }
+
     /// Waits until the broker no longer serves without the center.
     pub(super) async fn outage_ended(&self) {
         const POLL_INTERVAL: Duration = Duration::from_millis(100);

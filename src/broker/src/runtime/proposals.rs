@@ -32,6 +32,19 @@ impl Broker {
         sequence: Option<Sequence>,
     ) -> Result<Bytes, Error> {
         let batch = NewBatch::of(Content::Command, command.as_ref()).sequence(sequence);
+        match self.propose_batch(shard, batch).await? {
+            Some(result) => Ok(result),
+            None if sequence.is_some() => Err(Error::Forgotten),
+            None => Err(Unknown::NoResult.error()),
+        }
+    }
+
+    /// Appends a command, and returns its result; `None` if it is committed, but the result is no longer kept.
+    pub(super) async fn propose_batch(
+        &self,
+        shard: ShardId,
+        batch: NewBatch,
+    ) -> Result<Option<Bytes>, Error> {
         let (reply, result) = oneshot::channel();
         let on_commit = Box::new(move |state: &mut State, Appended { offset, .. }| {
             state.wait_for_machine(shard, offset + 1, move |applier| {
@@ -41,8 +54,7 @@ impl Broker {
         let submitted = self.submit(shard, Payload::Batch(batch.into(), None), Some(on_commit));
         self.outcome(submitted).await?;
         match self.0.requests.within(STUCK_TIME, result).await {
-            Some(Ok(Some(result))) => Ok(result),
-            Some(Ok(None)) if sequence.is_some() => Err(Error::Forgotten),
+            Some(Ok(result)) => Ok(result),
             _ => Err(Unknown::NoResult.error()),
         }
     }
@@ -61,15 +73,25 @@ impl Broker {
         shard: ShardId,
         read: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Result<T, Error> {
+        let downcast = |machine: &dyn StateMachine| (machine as &dyn Any).downcast_ref().map(read);
+        self.query_machine(shard, downcast).await?.ok_or_else(|| {
+            let name = type_name::<M>();
+            Error::Invalid(format!("the group's state machine is no {name}"))
+        })
+    }
+
+    /// Like [`Broker::query`], for a state machine of any type.
+    pub(super) async fn query_machine<T: Send + 'static>(
+        &self,
+        shard: ShardId,
+        read: impl FnOnce(&dyn StateMachine) -> T + Send + 'static,
+    ) -> Result<T, Error> {
         let (reply, result) = oneshot::channel();
         let read = Offloaded::new(read, &self.0.requests.runtime, None);
         let callback = move |applier: &Applier| {
             let read = read.into_inner();
-            let machine: &dyn Any = &*applier.machine;
             if !reply.is_closed() {
-                let _ = reply.send(catch_unwind(AssertUnwindSafe(|| {
-                    machine.downcast_ref().map(read)
-                })));
+                let _ = reply.send(catch_unwind(AssertUnwindSafe(|| read(&*applier.machine))));
             }
         };
         let queued = self.0.requests.reads.request(move |state| {
@@ -83,11 +105,7 @@ impl Broker {
         let confirmed = queued.await?.confirmed().await;
         self.with_leader(shard, confirmed).await?;
         match self.0.requests.within(STUCK_TIME, result).await {
-            Some(Ok(Ok(Some(value)))) => Ok(value),
-            Some(Ok(Ok(None))) => Err(Error::Invalid(format!(
-                "the group's state machine is no {}",
-                type_name::<M>()
-            ))),
+            Some(Ok(Ok(value))) => Ok(value),
             Some(Ok(Err(panic))) => resume_unwind(panic),
             Some(Err(_)) | None => Err(Unavailable::QueryTimedOut.error()),
         }

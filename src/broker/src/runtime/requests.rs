@@ -86,7 +86,8 @@ impl Requests {
             if let Some((found, _)) =
                 numbered(rest.start, &records).find(|(_, record)| record.lookup_ms() >= time_ms)
             {
-                return Ok(found.start);
+                // The first offsets of the batch may be deleted.
+                return Ok(found.start.max(rest.start));
             }
             from = end_of(rest.start, &records);
             if from >= rest.end {
@@ -97,7 +98,12 @@ impl Requests {
 
     /// Reads committed records as the log stores them, with batches still encoded. A read from the disk runs outside
     /// the driver's thread.
-    async fn read(&self, shard: ShardId, offset: u64, bytes: usize) -> Result<Batch, Error> {
+    pub(super) async fn read(
+        &self,
+        shard: ShardId,
+        offset: u64,
+        bytes: usize,
+    ) -> Result<Batch, Error> {
         enum Start {
             Done(Unconfirmed<Batch>),
             OnDisk { read: Read, synced: Instant },

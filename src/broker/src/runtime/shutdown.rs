@@ -106,17 +106,6 @@ impl Broker {
 }
 
 impl Running {
-    /// Runs your protocol's server as a task. The server should end once the broker is [stopping](Broker::stopping),
-    /// and gets five seconds for that before the log closes. Its output is dropped, and the broker goes on if the
-    /// server ends early. If the server panics, the broker stops with an error, so that other brokers take over.
-    pub fn with_server(
-        mut self,
-        server: impl IntoFuture<Output: 'static, IntoFuture: Send + 'static>,
-    ) -> Running {
-        self.servers.spawn(server.into_future().map(drop));
-        self
-    }
-
     /// Runs until SIGTERM, Ctrl-C or a rolling restart, then moves the leaderships away and closes the log. Go on
     /// serving your protocol meanwhile. After an error, such as a second signal, the process should exit.
     ///

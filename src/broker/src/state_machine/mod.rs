@@ -43,6 +43,12 @@ pub trait StateMachine: Any + Send {
     /// Restores one piece of a snapshot. A new state machine gets all pieces in order before any other call. The
     /// snapshot may come from another version of your program.
     fn restore(&mut self, piece: Bytes) -> io::Result<()>;
+
+    /// Answers a question of [`Anywhere::ask`](crate::Anywhere::ask) on the leader, while the shard's commands wait.
+    /// `None` refuses a question that this version does not understand.
+    fn ask(&self, _question: Bytes) -> Option<Bytes> {
+        None
+    }
 }
 
 pub(crate) type Factory = Arc<dyn Fn() -> Box<dyn StateMachine> + Send + Sync>;

@@ -174,6 +174,7 @@ impl Following<'_> {
             is_corrupt: self.log.needs_copy() && !is_replaced,
             credit: is_throttled.then_some(self.follower.copy.credit),
             confirmed_round: confirms.then_some(self.follower.round),
+            floor: Some(self.log.synced_floor()),
             awaits_commit: std::mem::take(&mut self.follower.awaits_commit),
         })
     }
@@ -228,15 +229,16 @@ impl Following<'_> {
         }
     }
 
-    /// Deletes what the leader has deleted, if this broker knows of a retention too. A corrupt log follows in any case,
-    /// because no replica could patch the records that the leader lacks.
+    /// Deletes what the leader has deleted, if this broker knows of a retention or of the deletion too. A corrupt log
+    /// follows in any case, because no replica could patch the records that the leader lacks.
     pub(crate) fn follow_start(&mut self) {
         let LeaderStart::At(start) = self.follower.leader_start else {
             return;
         };
         if start > self.log.start()
-            && (self.log.retention().is_some()
-                && !self.machine.has_state(self.log.id(), self.context)
+            && (start <= self.log.floor()
+                || self.log.retention().is_some()
+                    && !self.machine.has_state(self.log.id(), self.context)
                 || self.log.is_corrupt() && !self.log.is_staging())
         {
             self.log.delete_before(start, self.context);

@@ -102,12 +102,20 @@ impl Following<'_> {
             }
             return;
         }
+        let mut committed = update.committed;
         if records.is_empty() || self.log.write(&records, self.context).is_ok() {
             self.traffic.bytes_in += bytes_of(&records);
             self.context.totals.replicated.add(&records);
-            let committed = update.committed.min(self.log.end());
-            self.log.commit(committed, self.pending, self.context);
+        } else {
+            // A log that refuses records still takes a deletion, which can make room.
+            committed = committed.min(update.floor);
         }
+        let committed = committed.min(self.log.end());
+        self.log.commit(committed, self.pending, self.context);
+        // The log records a failure, and the handshake reports it.
+        let _ = self
+            .log
+            .raise_floor(update.floor.min(committed), self.context);
     }
 
     /// Truncates or discards the log, and has the leader check the result.

@@ -20,6 +20,7 @@ use crate::core::payload::{AppenderSlot, Payload};
 use crate::core::shard::pending::Receipt;
 use crate::core::timing::RETRY_MS;
 use crate::producer_table::UnknownProducers;
+use crate::relay::is_relay_producer;
 use crate::storage::{HEADER_BYTES, bytes_of};
 use crate::{APPEND_BYTES_MAX, Appended, Error, Record};
 
@@ -132,7 +133,7 @@ impl Leading<'_> {
         let Payload::Batch(batch, None) = payload else {
             return false;
         };
-        matches!(self.deduplicate(batch.header, None), Ok(Some(_)))
+        matches!(self.deduplicate(&mut { batch.header }, None), Ok(Some(_)))
     }
 
     /// Whether an append may be written now: the leader is ready, holds no chunks, and has room in the windows.
@@ -155,15 +156,15 @@ impl Leading<'_> {
             let in_flight = self.pending.charged_bytes(node);
             self.context.admission.has_room(node, in_flight, bytes)
         });
-        !awaits_follower && (fits || mistake!(AdmitsEverything))
+        !awaits_follower && self.context.storage.has_room() && (fits || mistake!(AdmitsEverything))
     }
 
     /// Writes an append, unless it repeats a batch. The checks run here, because the shard may have changed while the
     /// append was waiting.
     fn admit(&mut self, mut append: Append) -> Result<(), Error> {
         self.check_leads()?;
-        let checked = match &append.payload {
-            Payload::Batch(batch, slot) => self.deduplicate(batch.header, slot.as_ref()),
+        let checked = match &mut append.payload {
+            Payload::Batch(batch, slot) => self.deduplicate(&mut batch.header, slot.as_ref()),
             Payload::Values(_) => Ok(None),
         };
         let first = match checked {
@@ -194,10 +195,10 @@ impl Leading<'_> {
     }
 
     /// Checks a batch against its appender's and its producer's order. Returns the result of the first attempt if the
-    /// batch is a duplicate, and `None` if it is new.
+    /// batch is a duplicate, and `None` if it is new. A sequence number that has wrapped is replaced in the `header`.
     fn deduplicate(
         &self,
-        header: Header,
+        header: &mut Header,
         slot: Option<&AppenderSlot>,
     ) -> Result<Option<Appended>, Error> {
         if slot.is_some_and(AppenderSlot::follows_failure) && !mistake!(GoesOnAfterFailure) {
@@ -218,7 +219,11 @@ impl Leading<'_> {
             .storage
             .producers(self.log.id())
             .unwrap_or_default();
+        table.check_epoch(sequence)?;
+        let sequence = *header.sequence.insert(table.unwrapped(sequence));
+        // The repeat of a relayed write is never appended again.
         let is_accepted = self.context.unknown_producers == UnknownProducers::Accept
+            && !is_relay_producer(sequence.producer)
             && !table.knows(sequence.producer);
         let checked = if is_accepted {
             Ok(None)

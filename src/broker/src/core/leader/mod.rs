@@ -8,6 +8,7 @@
 //! | `positions` | whether a follower's log matches, and how far |
 //! | `commit` | the commit offset |
 //! | `snapshots` | the chunks of a state machine's snapshot |
+//! | `deletions` | a builder's deletion of the first records |
 //! | `rounds` | commits and answers that a lease does not cover |
 //! | `isr`, `proposals` | who is in sync, and the reports to the center |
 //! | `reads`, `repair`, `copies`, `seal` | clients' reads, corruption, learners, and the end of an elastic shard |
@@ -15,6 +16,7 @@
 mod append;
 mod commit;
 mod copies;
+mod deletions;
 mod isr;
 mod positions;
 mod progress;
@@ -27,6 +29,7 @@ mod seal;
 mod snapshots;
 
 use self::append::LastTimes;
+pub(crate) use self::deletions::Deletion;
 use self::progress::{Control, Progress};
 use self::proposals::Proposals;
 pub(super) use self::repair::VERIFY_BYTES;

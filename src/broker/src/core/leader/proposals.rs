@@ -109,9 +109,11 @@ impl Leading<'_> {
         }));
     }
 
-    /// Whether neither a commit nor an answer waits for the followers.
+    /// Whether no commit, answer or deletion waits for the followers.
     fn is_idle(&self) -> bool {
-        self.log.committed() == self.log.end() && !self.leader.holds_answers()
+        self.log.committed() == self.log.end()
+            && !self.leader.holds_answers()
+            && !self.awaits_floor()
     }
 
     fn awaits_crashed_follower(&self) -> bool {
@@ -142,8 +144,9 @@ impl Leading<'_> {
     /// A proposal if the ISR should change. After a proposal with an unknown outcome, even the same ISR is proposed,
     /// because a new shard epoch voids the earlier proposal.
     fn due_isr(&self) -> Option<Subject> {
-        // A round waits for a follower like a commit. An isolated leader is replaced instead.
-        let awaits_round = self.leader.holds_answers() && !self.context.contacts.is_isolated();
+        // A round or a deletion waits for a follower like a commit. An isolated leader is replaced instead.
+        let awaits_round = (self.leader.holds_answers() || self.awaits_floor())
+            && !self.context.contacts.is_isolated();
         let leader = LeaderStatus {
             min_isr: self.assignment.min_isr,
             is_corrupt: self.log.is_corrupt(),
@@ -188,7 +191,8 @@ impl Leading<'_> {
             node,
             listing,
             is_lagging: progress.is_lagging(self.context),
-            is_complete: progress.matched >= Some(needed),
+            is_complete: progress.matched >= Some(needed)
+                && (!progress.lacks_floor(self.log.floor()) || mistake!(JoinsWithoutFloor)),
             is_failing: progress.position.is_failing,
             is_corrupt: progress.position.is_corrupt,
             is_slow: self.context.is_outlier(node),

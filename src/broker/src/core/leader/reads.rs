@@ -17,7 +17,7 @@ impl Leader {
         if log.committed() < self.earlier_commit_max {
             return Err(Unavailable::CommitOffsetUnknown.error());
         }
-        Ok(log.start()..log.committed())
+        Ok(log.readable_start()..log.committed())
     }
 }
 
@@ -29,7 +29,7 @@ impl Leading<'_> {
 
     /// The job for a client's read at `offset`, if that read would wait for the disk.
     pub(crate) fn start_read(&mut self, offset: u64, bytes: usize) -> Option<Read> {
-        if !(self.log.start()..self.log.committed()).contains(&offset) {
+        if !(self.log.readable_start()..self.log.committed()).contains(&offset) {
             return None;
         }
         let epoch = self.assignment.shard.leader_epoch;
@@ -45,8 +45,8 @@ impl Leading<'_> {
         fetched: Option<Fetched>,
     ) -> Result<Batch, Error> {
         // Records that are known to be committed can be read before the true commit offset is known.
-        let committed = if offset < self.log.committed() {
-            self.log.start()..self.log.committed()
+        let committed = if (self.log.floor()..self.log.committed()).contains(&offset) {
+            self.log.readable_start()..self.log.committed()
         } else {
             self.committed_offsets()?
         };

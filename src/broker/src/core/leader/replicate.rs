@@ -74,12 +74,16 @@ impl Leading<'_> {
         }
     }
 
-    /// Queues a probe for each follower whose response is overdue, and an empty update for each that has not been sent
-    /// the commit offset or the log's start.
+    /// Queues a probe for each follower whose response is overdue or that has yet to sync the floor, and an empty
+    /// update for each that has not been sent the commit offset or the log's start.
     pub(super) fn probe_followers(&mut self) {
         let log = self.log.bounds();
         for progress in &mut self.leader.followers {
-            if progress.goal.is_none() && self.context.contacts.take_probe(progress.node()) {
+            let floor = self.log.floor();
+            let lacks_floor = progress.lacks_floor(floor) && progress.matched >= Some(floor);
+            if progress.goal.is_none()
+                && (lacks_floor || self.context.contacts.take_probe(progress.node()))
+            {
                 progress.set_goal(log.end, self.context);
             }
             if progress.control.is_some() {
@@ -90,7 +94,7 @@ impl Leading<'_> {
                 progress.goal.is_some() && self.context.now_ms >= sent.time_ms + RETRY_MS;
             let kind = match progress.matched {
                 None if is_overdue => Kind::RequestPosition,
-                Some(_) if is_overdue => Kind::Probe,
+                Some(_) if is_overdue || lacks_floor => Kind::Probe,
                 Some(matched) if sent.committed < log.committed.min(matched) => Kind::Records,
                 Some(_) if sent.start < log.start => Kind::Records,
                 _ => continue,
@@ -188,6 +192,7 @@ impl Leading<'_> {
             start: Some(self.log.start()),
             end: self.log.end(),
             round: self.leader.rounds.round,
+            floor: self.log.floor(),
             ..Update::default()
         };
         if self.assignment.is_learner(node) {

@@ -1,4 +1,4 @@
-//! The settings that a broker stores itself: each group's name and retention, and which peers keep batches.
+//! The settings that a broker stores itself: each group's name and retention, and what its peers can do.
 //!
 //! A restore of the center can bring back an older retention, which must delete nothing.
 
@@ -23,6 +23,9 @@ pub(crate) struct Settings {
     pub(crate) keeps_batches: BTreeMap<u32, bool>,
     #[prost(message, required, tag = "3")]
     pub(crate) known_groups: KnownGroups,
+    /// The level of each broker's protocol, as it has last said.
+    #[prost(btree_map = "uint32, uint32", tag = "4")]
+    pub(crate) levels: BTreeMap<u32, u32>,
 }
 
 fn may_delete_more(offered: &str, current: &str) -> bool {
@@ -51,6 +54,8 @@ impl Settings {
             return None;
         }
         self.keeps_batches
+            .retain(|node, _| layout.nodes.contains_key(node));
+        self.levels
             .retain(|node, _| layout.nodes.contains_key(node));
         self.groups.retain(|id, _| layout.settings.contains_key(id));
         for (id, settings) in &layout.settings {

@@ -295,6 +295,11 @@ impl World {
     }
 
     pub(super) fn recover(&mut self) -> Checked {
+        self.recover_and_check(|_| Ok(()))
+    }
+
+    /// Ends the faults, and checks the recovery. `check` runs once the shards take writes again.
+    pub(super) fn recover_and_check(&mut self, check: fn(&mut World) -> Checked) -> Checked {
         self.noise = 0;
         self.load = LOAD;
         self.cuts.clear();
@@ -327,6 +332,7 @@ impl World {
                     !world.history.expires || world.has_freed(number, end)
                 })?;
                 self.await_producers()?;
+                check(self)?;
                 self.await_shards("apply", World::has_applied)?;
                 self.load = 0;
                 self.allow_copies();

@@ -17,6 +17,7 @@ mod outages;
 mod partitions;
 mod pressure;
 mod producers;
+mod relays;
 mod restores;
 mod snapshots;
 mod states;
@@ -85,6 +86,11 @@ pub(crate) enum Mistake {
     FencesRestarted,
     AnswersByLease,
     ConfirmsWithOneFollower,
+    RenumbersInDoubt,
+    ForgetsDoubt,
+    ReusesDoubtfulNumber,
+    DeletesAlone,
+    JoinsWithoutFloor,
 }
 
 thread_local! {
@@ -105,6 +111,8 @@ enum Group {
     Outages,
     /// A group of any kind, with true and false signs of crashes.
     Crashes,
+    /// A fixed group that any broker writes to, and whose first records are deleted.
+    Relays,
 }
 
 /// Simulates one seed, and returns the hash of the run, or the violation.
@@ -115,6 +123,7 @@ fn play(seed: u64, group: Group) -> Result<u64, String> {
     let played = match group {
         Group::Outages => world.play_partitions(),
         Group::Crashes => world.play_crashes(),
+        Group::Relays => world.play_relays(),
         _ => world.play(),
     };
     played.map_err(|violation| {
@@ -225,6 +234,47 @@ fn false_signs_of_a_crash_do_no_harm_in_thousands_of_seeds() {
     check_seeds(5_000, Group::Crashes);
 }
 
+/// The runs that find a mistake.
+fn group_for(mistake: Mistake) -> Group {
+    use Mistake::*;
+    match mistake {
+        SealsEarly | AppendsWhileSealing | RetriesInChild | AnswersSealedFirst => Group::Elastic,
+        CountsAbandonedSnapshots
+        | IgnoresShrinking
+        | HoldsNoChunks
+        | CommitsHeldChunks
+        | NeverHealsBySnapshot
+        | EmptyLeaderErases
+        | HidesRebuilding
+        | DiscardsStateFirst
+        | ForgetsCopiedProducers => Group::States,
+        ReadsEndWithoutRound
+        | ConfirmsAfterLaterEpoch
+        | CommitsWithIsrAlone
+        | ConfirmsWithIsrAlone
+        | ReusesEarlierRound
+        | ForgetsReportedLearner
+        | RefusesWithoutRound => Group::Outages,
+        DropsEveryCrashed | FencesRestarted | AnswersByLease | ConfirmsWithOneFollower => {
+            Group::Crashes
+        }
+        RenumbersInDoubt | ForgetsDoubt | ReusesDoubtfulNumber | DeletesAlone
+        | JoinsWithoutFloor => Group::Relays,
+        _ => Group::Fixed,
+    }
+}
+
+#[test]
+fn relayed_writes_and_deletions_hold_in_a_sample_of_seeds() {
+    check_seeds(50, Group::Relays);
+}
+
+#[test]
+#[ignore = "takes minutes: make test-long"]
+fn relayed_writes_and_deletions_hold_in_thousands_of_seeds() {
+    check_seeds(5_000, Group::Relays);
+}
+
 #[test]
 fn every_mistake_is_found() {
     let mut survivors = Vec::new();
@@ -284,36 +334,17 @@ fn every_mistake_is_found() {
         FencesRestarted,
         AnswersByLease,
         ConfirmsWithOneFollower,
+        RenumbersInDoubt,
+        ForgetsDoubt,
+        ReusesDoubtfulNumber,
+        DeletesAlone,
+        JoinsWithoutFloor,
     ] {
         if std::env::var("SIM_MISTAKES").is_ok_and(|names| !names.contains(&format!("{mistake:?}")))
         {
             continue;
         }
-        let group = match mistake {
-            SealsEarly | AppendsWhileSealing | RetriesInChild | AnswersSealedFirst => {
-                Group::Elastic
-            }
-            CountsAbandonedSnapshots
-            | IgnoresShrinking
-            | HoldsNoChunks
-            | CommitsHeldChunks
-            | NeverHealsBySnapshot
-            | EmptyLeaderErases
-            | HidesRebuilding
-            | DiscardsStateFirst
-            | ForgetsCopiedProducers => Group::States,
-            ReadsEndWithoutRound
-            | ConfirmsAfterLaterEpoch
-            | CommitsWithIsrAlone
-            | ConfirmsWithIsrAlone
-            | ReusesEarlierRound
-            | ForgetsReportedLearner
-            | RefusesWithoutRound => Group::Outages,
-            DropsEveryCrashed | FencesRestarted | AnswersByLease | ConfirmsWithOneFollower => {
-                Group::Crashes
-            }
-            _ => Group::Fixed,
-        };
+        let group = group_for(mistake);
         let simulate = |seed| play(seed, group);
         MISTAKE.set(Some(mistake));
         let caught = |seed| {

@@ -71,12 +71,12 @@ pub(super) struct Pending {
 }
 
 impl World {
-    fn next_serial(&mut self) -> u64 {
+    pub(super) fn next_serial(&mut self) -> u64 {
         self.serial += 1;
         self.serial
     }
 
-    fn new_values(&mut self) -> Vec<Bytes> {
+    pub(super) fn new_values(&mut self) -> Vec<Bytes> {
         (0..=self.random.below(3))
             .map(|_| format!("b{}", self.next_serial()).into())
             .collect()
@@ -172,7 +172,7 @@ impl World {
         found.map_or(u32::from(key) % SHARDS, |(number, _)| number)
     }
 
-    fn post(&mut self, request: Request) {
+    pub(super) fn post(&mut self, request: Request) {
         let shard = self.center.state().shard(shard_id(request.shard));
         let leader = shard.map(|shard| shard.leader.map(|leader| leader.node.0));
         let error = match self.stale_leader(request.shard).map(Some).or(leader) {
@@ -229,7 +229,10 @@ impl World {
         }
     }
 
-    fn response(&self, (attempt, deadline_ms): &(u64, u64)) -> Option<Result<Appended, Error>> {
+    pub(super) fn response(
+        &self,
+        (attempt, deadline_ms): &(u64, u64),
+    ) -> Option<Result<Appended, Error>> {
         let response = self.producers.responses.get(attempt).cloned();
         response.or_else(|| (self.now() >= *deadline_ms).then(|| Err(Unknown::NoResponse.error())))
     }

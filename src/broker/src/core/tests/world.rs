@@ -113,6 +113,7 @@ pub(super) struct World {
     pub(super) elastic: super::elastic::Elastic,
     pub(super) outages: super::outages::Outages,
     pub(super) crashes: super::crashes::Crashes,
+    pub(super) relays: super::relays::Relays,
     /// Reports whose caller has given up, each with the time at which it reaches the center.
     pub(super) late_reports: Vec<(u64, IsrMember, Report)>,
     pub(super) serial: u64,
@@ -144,6 +145,7 @@ impl World {
             elastic: Default::default(),
             outages: Default::default(),
             crashes: Default::default(),
+            relays: Default::default(),
             late_reports: Vec::new(),
             serial: 0,
         }
@@ -331,6 +333,7 @@ impl World {
         self.check_lease(process);
         self.serve_clients(process)?;
         self.serve_batches(process)?;
+        self.step_relays(process)?;
         process.core.context.lag_ms = self.pressure.lag_ms.unwrap_or(LAG_MS);
         self.press(process)?;
         process.core.tick(now - process.started_ms);

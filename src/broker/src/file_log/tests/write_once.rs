@@ -7,6 +7,7 @@ use tempfile::TempDir;
 
 use super::disk::{Image, Target};
 use super::{ONE, OTHER, edit, has_reported_loss};
+use crate::file_log::checkpoint::{Running, STALL_TIME};
 use crate::file_log::write_once::LARGE_BYTES;
 use crate::file_log::{CHECKPOINT_BYTES, FileLog, WriteOnce, wal};
 use crate::storage::bytes_of;
@@ -287,4 +288,29 @@ fn large_batches_wait_for_no_checkpoint_and_take_bounded_memory() {
     log = open(&directory);
     assert_eq!(log.extent(ONE).offsets, 0..1 + 10 * count);
     assert_eq!(log.read(ONE, 0, 1).unwrap()[0].value, "small");
+}
+
+#[test]
+fn appends_that_outrun_a_checkpoint_wait_for_room_and_not_in_their_sync() {
+    const VALUE_BYTES: usize = 1_000;
+    let (_temporary, _directory, mut log) = new_log();
+    let append = |log: &mut FileLog| {
+        log.append(ONE, &[Record::new(5, 1, vec![7; VALUE_BYTES])])
+            .unwrap();
+        log.sync().unwrap();
+    };
+    append(&mut log);
+    let (opener, gate) = std::sync::mpsc::sync_channel(0);
+    let began = tokio::time::Instant::now();
+    log.checkpoint = Some(Running::start_after(
+        log.plan_checkpoint().into(),
+        Some(gate),
+    ));
+    assert!(log.has_room());
+    log.checkpoint_bytes = 4 * VALUE_BYTES as u64;
+    (0..10).for_each(|_| append(&mut log));
+    assert!(!log.has_room() || began.elapsed() > STALL_TIME);
+    drop(opener);
+    log.checkpoint.as_ref().unwrap().checkpoint.wait_for(1.0);
+    assert!(log.has_room());
 }

@@ -6,6 +6,7 @@
 //!
 //! A failing call of the storage is only recorded here. The replica's role reacts to the failure afterwards.
 
+mod floor;
 mod reads;
 mod repair;
 mod retention;
@@ -14,6 +15,10 @@ mod staging;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
+use self::floor::Floor;
+pub(crate) use self::floor::floor_for;
+#[cfg(test)]
+pub(crate) use self::floor::floor_id;
 use self::repair::Repair;
 pub(crate) use self::repair::RepairStep;
 use self::retention::Expiry;
@@ -42,6 +47,7 @@ pub(crate) const UNREADABLE_EPOCH: u64 = 1;
 pub(crate) struct ReplicaLog {
     id: ShardId,
     start: u64,
+    floor: Floor,
     committed: u64,
     tip: Tip,
     /// The durable end. It is `None` until the next sync after records were removed, and after a leader epoch has begun
@@ -102,6 +108,7 @@ impl ReplicaLog {
     pub(crate) fn open(id: ShardId, context: &mut Context) -> ReplicaLog {
         let mut log = ReplicaLog {
             id,
+            floor: Floor::open(id, context),
             has_unchecked_table: context.storage.producers(id).is_some(),
             ..ReplicaLog::default()
         };
@@ -279,6 +286,7 @@ impl ReplicaLog {
         };
         self.committed = self.committed.clamp(offsets.start, offsets.end);
         self.expiry.truncate(self.committed);
+        self.clamp_floor(context);
         self.await_sync(context);
     }
 
@@ -292,6 +300,7 @@ impl ReplicaLog {
     /// Records that a sync begins, which covers the log as it is now.
     pub(crate) fn begin_sync(&mut self) {
         self.syncing = Some(self.tip);
+        self.floor.begin_sync();
         if let Some(staged) = &mut self.staged {
             staged.begin_sync();
         }
@@ -301,6 +310,7 @@ impl ReplicaLog {
     /// Records that the sync has succeeded.
     pub(crate) fn finish_sync(&mut self) {
         let covered = self.syncing.take();
+        self.floor.finish_sync();
         if let Some(staged) = &mut self.staged {
             staged.finish_sync();
         }

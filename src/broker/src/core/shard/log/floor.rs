@@ -1,0 +1,96 @@
+//! The *floor* of a log: the offset before which a builder has deleted the records.
+//!
+//! A storage deletes only whole batches, and may keep more. So clients read from the floor on, wherever the stored
+//! records begin. The storage keeps the floor as the start of a second, empty log, which needs no new format.
+
+use super::ReplicaLog;
+use crate::core::context::Context;
+use crate::{Error, ShardId};
+
+/// The bits in a shard's number that name the log with its floor.
+const FLOOR_BITS: u32 = 0b11 << 30;
+
+/// The shard whose floor has the name `id` in the storage, if it is one.
+pub(crate) fn floor_for(id: ShardId) -> Option<ShardId> {
+    (id.number & FLOOR_BITS == FLOOR_BITS).then_some(ShardId {
+        number: id.number ^ FLOOR_BITS,
+        ..id
+    })
+}
+
+pub(crate) fn floor_id(id: ShardId) -> ShardId {
+    ShardId {
+        number: id.number | FLOOR_BITS,
+        ..id
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Floor {
+    offset: u64,
+    /// As much of `offset` as the running sync makes durable.
+    syncing: u64,
+    /// As much of `offset` as is known to be durable.
+    synced: u64,
+}
+
+impl Floor {
+    pub(super) fn open(id: ShardId, context: &Context) -> Floor {
+        Floor {
+            offset: context.storage.extent(floor_id(id)).offsets.end,
+            ..Floor::default()
+        }
+    }
+
+    pub(super) fn begin_sync(&mut self) {
+        self.syncing = self.offset;
+    }
+
+    pub(super) fn finish_sync(&mut self) {
+        self.synced = self.syncing;
+    }
+}
+
+impl ReplicaLog {
+    pub(crate) fn floor(&self) -> u64 {
+        self.floor.offset
+    }
+
+    pub(crate) fn synced_floor(&self) -> u64 {
+        self.floor.synced
+    }
+
+    /// The first offset that clients can read.
+    pub(crate) fn readable_start(&self) -> u64 {
+        self.start.max(self.floor.offset.min(self.committed))
+    }
+
+    /// Raises the floor to `offset`, as far as the records are committed. That becomes durable with the next sync.
+    pub(crate) fn raise_floor(&mut self, offset: u64, context: &mut Context) -> Result<(), Error> {
+        let offset = offset.min(self.committed);
+        if offset > self.floor.offset {
+            self.store_floor(offset, context)?;
+            self.floor.offset = offset;
+        }
+        Ok(())
+    }
+
+    /// Lowers the floor to the end of a log that was cut, so that it hides no new record.
+    pub(super) fn clamp_floor(&mut self, context: &mut Context) {
+        let end = self.tip.end;
+        if self.floor.offset > end {
+            self.floor = Floor {
+                offset: end,
+                syncing: self.floor.syncing.min(end),
+                synced: self.floor.synced.min(end),
+            };
+            // The log records a failure.
+            let _ = self.store_floor(end, context);
+        }
+    }
+
+    fn store_floor(&mut self, offset: u64, context: &mut Context) -> Result<(), Error> {
+        context.syncs.request(self.id);
+        self.call(context, |storage, id| storage.reset(floor_id(id), offset))
+    }
+}

@@ -1,0 +1,97 @@
+//! What a broker knows of its own standing in the cluster, and of the other brokers.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use placement_client::cluster::{IsrMember, Layout, Node, NodeState};
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+
+use super::Broker;
+use crate::Error;
+
+/// How often the lease is checked, besides at its end and with each layout.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// After a pause of this length that has outlasted the lease, the center may have fenced the broker.
+const PAUSE_MIN: Duration = Duration::from_secs(2);
+
+pub(super) fn is_live(node: &Node) -> bool {
+    matches!(node.state(), NodeState::Serving | NodeState::Draining)
+}
+
+fn live_members(layout: &Layout) -> Vec<IsrMember> {
+    let live = layout.nodes.values().filter(|node| is_live(node));
+    let mut members = Vec::from_iter(live.map(|node| IsrMember {
+        node: node.id,
+        epoch: node.epoch,
+    }));
+    members.sort_by_key(|member| member.node);
+    members
+}
+
+/// Signals `losses` for as long as the broker may have been fenced.
+pub(super) async fn watch_lease(
+    broker: Broker,
+    losses: watch::Sender<()>,
+) -> Result<Infallible, Error> {
+    let mut view = broker.view();
+    let mut checked = Instant::now();
+    loop {
+        let end = broker.0.tenure.lease_end();
+        let left = end.and_then(|end| end.checked_duration_since(checked));
+        let pause = left.map_or(CHECK_INTERVAL, |left| left.min(CHECK_INTERVAL));
+        if let Ok(Err(ended)) = timeout(pause, view.changed()).await {
+            return Err(Error::of_center(ended));
+        }
+        let elapsed = std::mem::replace(&mut checked, Instant::now()).elapsed();
+        let was_paused = elapsed > PAUSE_MIN && end < Some(checked);
+        if was_paused || broker.may_be_fenced() {
+            losses.send_replace(());
+        }
+    }
+}
+
+impl Broker {
+    /// This broker's id, and the epoch of its registration. Each run of a broker has a higher epoch.
+    pub fn member(&self) -> IsrMember {
+        self.0.member
+    }
+
+    /// Returns a future that ends when the other brokers may take this one for dead, and at once if that is so now.
+    /// End then what only one broker may have, such as a client's session. Cancel-safe.
+    ///
+    /// That is when [`Broker::is_serving`] turns false, which comes before the center fences the broker. A broker that
+    /// [serves without the center](crate::Options::serve_without_center) may learn of it only afterwards. The future
+    /// also ends after a pause of the process that has outlasted the lease, and when the broker has stopped.
+    pub fn lease_lost(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut losses = self.0.lease_losses.clone();
+        losses.mark_unchanged();
+        if self.may_be_fenced() {
+            losses.mark_changed();
+        }
+        async move { _ = losses.changed().await }
+    }
+
+    fn may_be_fenced(&self) -> bool {
+        let layout = self.0.view.layout();
+        let own = layout.nodes.get(&self.0.member.node);
+        own.is_some_and(|node| node.state() == NodeState::Fenced) || !self.is_serving()
+    }
+
+    /// The brokers that the center counts as alive, by id. A broker that has restarted has a new epoch.
+    pub fn live_brokers(&self) -> Vec<IsrMember> {
+        live_members(&self.0.view.layout())
+    }
+
+    /// Waits until the [live brokers](Broker::live_brokers) are other than the `known` ones, and returns them.
+    /// Cancel-safe.
+    pub async fn live_brokers_changed(&self, known: &[IsrMember]) -> Vec<IsrMember> {
+        let mut view = self.view();
+        let changed = view.wait_for(|layout| live_members(layout) != known).await;
+        match changed.map(|layout| live_members(&layout)) {
+            Ok(members) => members,
+            // The view has ended with the center's client, and changes no more.
+            Err(_) => std::future::pending().await,
+        }
+    }
+}
