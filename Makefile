@@ -62,10 +62,12 @@ PYTHON := $(wildcard example/*/*.py tests/*/*.py tests/*/*/*.py src/python/*.py 
 KAFKA_MANIFEST := --manifest-path example/kafka/Cargo.toml
 KAFKA_FLAGS := $(KAFKA_MANIFEST) --release --locked --target-dir "$(TARGET_DIR)/kafka"
 KAFKA_BASELINE := $(TARGET_DIR)/kafka-45a35ea2/kafka-example
+# Debian keeps the sources of Go libraries here.
+GO := CGO_ENABLED=0 GO111MODULE=off GOPATH=/usr/share/gocode go
 # The tests of the examples run the binaries of PROFILE.
 EXAMPLE_TESTS = BINARIES="$(BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.sh python
 KAFKA_TESTS = KAFKA="$(TARGET_DIR)/kafka/release/kafka-example" KAFKA_CLIENTS="$(TOOLS)/kafka-clients" \
-    EXTRA_PYTHONPATH="$(TOOLS)/kafka-clients/python" $(EXAMPLE_TESTS)
+    KAFKA_BASELINE="$(KAFKA_BASELINE)" EXTRA_PYTHONPATH="$(TOOLS)/kafka-clients/python" $(EXAMPLE_TESTS)
 
 .PHONY: help setup build examples dist server run cluster cluster-stop demo demo-stop demo-redis demo-redis-stop \
 	test-programs test test-all test-long corruption-test upgrade-test semver-test console-test installation-test \
@@ -73,7 +75,7 @@ KAFKA_TESTS = KAFKA="$(TARGET_DIR)/kafka/release/kafka-example" KAFKA_CLIENTS="$
 	advisories clean agent-test postgres-test demo-mqtt demo-mqtt-stop lookup-test install uninstall needs-conda \
 	demo-workers demo-workers-stop bench-agent dns-test systemd-test manual reference release redis-tools \
 	python-stubs test-tools stress-test bench-broker bench-elastic programs kafka kafka-tools kafka-test demo-kafka \
-	demo-kafka-stop bench-kafka
+	demo-kafka-stop bench-kafka kafka-check
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -202,7 +204,7 @@ test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARG
 	@$(CARGO) test --release --locked -p scheduler --lib -- --ignored --nocapture \
 	    $(or $(ARGS),closed_loop:: jobs:: outages::)
 	@$(CARGO_TEST) --lib -- --ignored --nocapture $(or $(ARGS),no_record_is_lost keys_keep_their_order states_survive \
-	    answers_stay_linearizable false_signs)
+	    answers_stay_linearizable false_signs relayed_writes)
 	@$(if $(ARGS),,SIM_SEEDS=5000 $(CARGO_TEST) --tests -- core::tests::one_leader partitions::failsafe_mode_adds \
 	    slow_consumers::every_shard)
 	@$(if $(ARGS),,$(MAKE) test ARGS="--ignore-default-filter no_offset_goes_back")
@@ -298,14 +300,22 @@ redis-test: redis-tools test-programs
 	exit $$status
 	@$(if $(ARGS),,tests/redis/demo.sh "$(BINARIES)")
 
-kafka-tools: needs-kafka-clients kafka
+kafka-tools: needs-kafka-clients needs-sarama kafka
 	@install -D -m 644 -t "$(TOOLS)/kafka-clients" tests/kafka/{package.json,client.js}
 	@npm install --prefix "$(TOOLS)/kafka-clients" --ignore-scripts --no-audit --no-fund --loglevel=error
 	@bin/python.sh pip install --quiet --disable-pip-version-check --upgrade \
 	    --target "$(TOOLS)/kafka-clients/python" --requirement tests/kafka/requirements.txt
+	@bin/python.sh pip install --quiet --disable-pip-version-check --upgrade \
+	    --target "$(TOOLS)/kafka-clients/quix" --requirement tests/kafka/requirements-quix.txt
+	@$(GO) build -o "$(TOOLS)/kafka-clients/sarama" tests/kafka/sarama.go
 
-kafka-test: kafka-tools programs ## lint the Kafka example, and test it with four clients and faults; installs them
-	@$(if $(ARGS),,$(CARGO) clippy $(KAFKA_FLAGS) --all-targets -- -D warnings)
+kafka-check: needs-sarama ## lint the Kafka example and its client in Go; installs Go
+	@$(CARGO) clippy $(KAFKA_FLAGS) --all-targets -- -D warnings
+	@diff tests/kafka/sarama.go <(gofmt tests/kafka/sarama.go)
+	@$(GO) vet tests/kafka/sarama.go
+
+kafka-test: ## lint the Kafka example, and test it with seven clients, faults and an upgrade; installs them
+kafka-test: $(if $(ARGS),,kafka-check) needs-kafka $(KAFKA_BASELINE) kafka-tools programs
 	@$(KAFKA_TESTS) tests/kafka/kafka_tests.py $(ARGS)
 
 postgres-test: ## test PostgreSQL under the agent through ARGS (20) faults, as root; installs PostgreSQL
@@ -379,7 +389,7 @@ $(TARGET_DIR)/kafka-%/kafka-example:
 
 bench-kafka: ## benchmark the Kafka example with librdkafka, beside 0.6.0's and the disk's limit; ARGS selects a part
 bench-kafka: needs-kafka $(KAFKA_BASELINE) kafka-tools programs
-	@KAFKA_BASELINE="$(KAFKA_BASELINE)" $(KAFKA_TESTS) tests/kafka/kafka_bench.py $(ARGS)
+	@$(KAFKA_TESTS) tests/kafka/kafka_bench.py $(ARGS)
 
 bench-broker: setup ## benchmark the broker library beside 0.4.0's example and NATS, idle replicas and copy rates
 	@tests/release/examples.sh 754ee18 $(FLAGS)

@@ -108,6 +108,9 @@ missing_packages() {
     command -v ip >/dev/null || [ -x /usr/sbin/ip ] || echo iproute2
   elif [ "$wanted" = kafka ]; then
     command -v kcat >/dev/null || echo kcat
+  elif [ "$wanted" = sarama ]; then
+    command -v go >/dev/null || echo golang-go
+    [ -d /usr/share/gocode/src/github.com/Shopify/sarama ] || echo golang-github-shopify-sarama-dev
   elif [ "$wanted" = kafka-clients ]; then
     command -v npm >/dev/null || echo npm
     command -v ip >/dev/null || [ -x /usr/sbin/ip ] || echo iproute2

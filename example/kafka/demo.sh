@@ -28,13 +28,15 @@ start_agent() {
 start() {
     start_fleet
     retry "$ctl" group show __consumer_offsets
+    # A broker closes connections until it has its lease.
+    retry kcat -b 127.0.0.1:9092 -L
     cat <<END
 
 Three Kafka brokers are running. The first write creates its topic:
   echo hello | kcat -b 127.0.0.1:9092 -P -t news
   kcat -b 127.0.0.1:9092 -C -t news -e
   kcat -b 127.0.0.1:9092 -L -t news
-  $self kill 2    # the others take over after about 5 seconds
+  $self kill 2    # the others take over at once
   kcat -b 127.0.0.1:9092 -X auto.offset.reset=earliest -e -G readers news
   $ctl shard list
   $self kafka 2 b    # starts it again

@@ -4,11 +4,11 @@ import json
 import os
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from rig import BINARIES, DEADLINE_S, run, until
@@ -24,8 +24,9 @@ def enter_namespace() -> None:
 
 
 class Fleet:
-    def __init__(self, directory: Path, members: int = 1) -> None:
+    def __init__(self, directory: Path, members: int = 1, program: str | None = None) -> None:
         enter_namespace()
+        self.program = program or os.environ["KAFKA"]
         self.directory = directory
         self.center = ",".join(f"127.0.0.1:{8871 + 10 * index}" for index in range(members))
         self.brokers: dict[int, subprocess.Popen[bytes]] = {}
@@ -43,11 +44,15 @@ class Fleet:
     def show(self, line: str) -> Any:
         return json.loads(self.ctl(f"{line} -o json"))
 
-    def start(self, node: int) -> None:
+    def start(self, node: int, *more: str) -> None:
         flags = f"--node {node} --listen 127.0.0.1:{9091 + node} --replication 127.0.0.1:{19091 + node}"
-        command = [os.environ["KAFKA"], *flags.split(), "--center", self.center, "--data", f"{self.directory}/{node}"]
+        command = [self.program, *flags.split(), *more, "--center", self.center, "--data", f"{self.directory}/{node}"]
         with (self.directory / f"broker{node}.out").open("ab") as output:
             self.brokers[node] = subprocess.Popen(command, stderr=output)
+
+    def stop(self, node: int) -> None:
+        self.brokers[node].terminate()
+        assert self.brokers[node].wait(DEADLINE_S) == 0
 
     def kill(self, node: int) -> None:
         self.brokers[node].kill()
@@ -61,6 +66,14 @@ class Fleet:
 
     def create(self, topic: str, partitions: int, config: dict[str, str] | None = None) -> None:
         self.admin.create_topics([NewTopic(topic, partitions, config=config or {})])[topic].result(DEADLINE_S)
+
+
+def refusal(call: Callable[[], Any]) -> str:
+    try:
+        call()
+    except KafkaException as error:
+        return str(error.args[0].name())
+    raise AssertionError("it has succeeded")
 
 
 def write(topic: str, records: dict[int, bytes], config: dict[str, Any] | None = None) -> None:

@@ -11,31 +11,37 @@ import sys
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import kafka
-from confluent_kafka import OFFSET_INVALID, Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import OFFSET_INVALID, Consumer, Producer, TopicPartition
 from confluent_kafka.admin import ConfigResource, NewPartitions
 
 import kafka_faults
-from kafka_fleet import BROKERS, CONFIG, Fleet, enter_namespace, read, write
+import kafka_protocol
+from kafka_fleet import BROKERS, CONFIG, Fleet, enter_namespace, read, refusal, write
 from kafka_outage import clients_go_on
 from kafka_released import released_directories_keep_their_records_and_commits
+from kafka_restarts import consumers_go_on, upgrade_keeps_producers_and_offsets
 from rig import BINARIES, DEADLINE_S, ROOT, run, run_tests, until
 
 TOPIC = "news"
+CLIENTS = os.environ["KAFKA_CLIENTS"]
 PYTHON_CLIENT = [sys.executable, str(Path(__file__).with_name("kafka_client.py"))]
 LIBRARIES = {
     "confluent": [*PYTHON_CLIENT, "confluent"],
     "python": [*PYTHON_CLIENT, "python"],
-    "kafkajs": ["node", f"{os.environ['KAFKA_CLIENTS']}/client.js"],
+    "kafkajs": ["node", f"{CLIENTS}/client.js"],
+    "aiokafka": [sys.executable, str(Path(__file__).with_name("kafka_aio.py"))],
+    "sarama": [f"{CLIENTS}/sarama"],
 }
+QUIX = ["env", f"PYTHONPATH={CLIENTS}/quix", sys.executable, str(Path(__file__).with_name("kafka_quix.py"))]
 KCAT = {"produce": "-P -t", "consume": "-u -X auto.offset.reset=earliest -G readers"}
 
 
 def client_command(client: str, mode: str) -> list[str]:
     if client == "kcat":
-        return ["kcat", "-b", BROKERS, *KCAT[mode].split(), TOPIC]
+        # Without -E, kcat ends once each broker has failed before it has connected to any again.
+        return ["kcat", "-E", "-b", BROKERS, *KCAT[mode].split(), TOPIC]
     return [*LIBRARIES[client], mode, BROKERS, TOPIC]
 
 
@@ -74,18 +80,9 @@ def client_fails_over(client: str, directory: Path) -> None:
 
 def stopped_broker_leaves_the_metadata_before_its_fence(directory: Path) -> None:
     fleet = Fleet(directory)
-    fleet.brokers[3].terminate()
-    assert fleet.brokers[3].wait(DEADLINE_S) == 0
+    fleet.stop(3)
     listed = run("kcat", "-L", "-b", BROKERS.split(",")[0])
     assert "broker 2 at" in listed and "broker 3 at" not in listed, listed
-
-
-def refusal(call: Callable[[], Any]) -> str:
-    try:
-        call()
-    except KafkaException as error:
-        return str(error.args[0].name())
-    raise AssertionError("it has succeeded")
 
 
 def compressed_batches_are_kept_and_found_by_time(directory: Path) -> None:
@@ -196,7 +193,7 @@ def bad_requests_close_only_their_connections(directory: Path) -> None:
     for _ in range(5_000):
         body = bytes(draw.choices([0, 1, 97, 255], [12, 3, 1, 1], k=draw.randrange(80)))
         # Not Fetch, which may wait. Produce may have no response.
-        response(frame(draw.choice([0, *range(2, 23), 32, 37, 42]), draw.randrange(6), body), is_last=True)
+        response(frame(draw.choice([0, *range(2, 23), 32, 33, 37, 42, 44]), draw.randrange(6), body), is_last=True)
     # These announce the largest request, and send half of it or what the broker takes.
     stalled = [socket.create_connection(("127.0.0.1", 9092), 0.02) for _ in range(200)]
     for connection in stalled:
@@ -245,9 +242,16 @@ TESTS: dict[str, Callable[[Path], None]] = {
     "faults_without_idempotence": partial(kafka_faults.run, is_idempotent=False),
     **{f"client_{client}": partial(client_fails_over, client) for client in ("kcat", *LIBRARIES)},
     **{f"outage_{client}": partial(clients_go_on, partial(client_command, client)) for client in ("kcat", *LIBRARIES)},
+    **{f"restart_{client}": partial(consumers_go_on, client_command(client, "consume")) for client in LIBRARIES},
+    # kafkajs rejoins when a fetch finds another leader, and drops the commits that are in flight then.
+    "restart_kafkajs": partial(consumers_go_on, client_command("kafkajs", "consume"), may_repeat=True),
+    "restart_quix": partial(consumers_go_on, [*QUIX, "consume", BROKERS, TOPIC]),
+    "sarama_times": partial(kafka_protocol.sarama_writes_are_found_by_time, client_command("sarama", "produce")),
     **{
         test.__name__: test
         for test in (
+            *kafka_protocol.TESTS,
+            upgrade_keeps_producers_and_offsets,
             compressed_batches_are_kept_and_found_by_time,
             topics_are_created_grown_expired_and_deleted,
             members_share_the_partitions,

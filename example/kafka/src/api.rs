@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 
 use anyhow::{Context, Result, bail, ensure};
-use bytes::{Buf, Bytes};
+use bytes::{Buf, BufMut, Bytes};
 use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
@@ -17,31 +17,34 @@ use crate::frame::Frame;
 use crate::groups::{self, Caller};
 use crate::produce::{self, Appenders};
 use crate::server::Server;
-use crate::{fetch, list_offsets, metadata, topics};
+use crate::{configs, delete_records, fetch, legacy, list_offsets, metadata, topics};
 
 /// These stay below the versions that name topics by UUID.
-const VERSIONS: [(ApiKey, RangeInclusive<i16>); 20] = [
+const VERSIONS: [(ApiKey, RangeInclusive<i16>); 23] = [
     (ApiKey::ApiVersions, 0..=3),
     (ApiKey::Metadata, 0..=8),
-    // Only 3 and later are served, but older librdkafka compresses only if it is offered 0.
+    // Versions before 3 get an error, but older librdkafka compresses only if it is offered 0.
     (ApiKey::Produce, 0..=7),
     (ApiKey::InitProducerId, 0..=4),
     (ApiKey::Fetch, 4..=11),
-    (ApiKey::ListOffsets, 1..=5),
+    (ApiKey::ListOffsets, 0..=5),
     (ApiKey::FindCoordinator, 0..=2),
     (ApiKey::JoinGroup, 0..=5),
     (ApiKey::SyncGroup, 0..=3),
     (ApiKey::Heartbeat, 0..=3),
     (ApiKey::LeaveGroup, 0..=3),
-    (ApiKey::OffsetCommit, 2..=7),
+    (ApiKey::OffsetCommit, 1..=7),
     (ApiKey::OffsetFetch, 1..=5),
     (ApiKey::DescribeGroups, 0..=4),
-    (ApiKey::ListGroups, 0..=2),
+    (ApiKey::ListGroups, 0..=4),
     (ApiKey::DeleteGroups, 0..=1),
     (ApiKey::CreateTopics, 2..=4),
     (ApiKey::DeleteTopics, 1..=3),
     (ApiKey::CreatePartitions, 0..=1),
-    (ApiKey::DescribeConfigs, 1..=2),
+    (ApiKey::DeleteRecords, 0..=1),
+    (ApiKey::DescribeConfigs, 0..=2),
+    (ApiKey::AlterConfigs, 0..=1),
+    (ApiKey::IncrementalAlterConfigs, 0..=0),
 ];
 /// The topics and partitions of one request. Each takes far more memory than its bytes on the wire.
 const ITEMS_MAX: usize = 20_000;
@@ -120,6 +123,9 @@ pub async fn begin<'a>(
         header,
         body: frame,
     };
+    if is_legacy(key, version) {
+        return Ok(Box::pin(serve_legacy(server, key, request)));
+    }
     if key != ApiKey::Produce {
         return Ok(Box::pin(serve(server, key, request, peer)));
     }
@@ -147,6 +153,38 @@ pub async fn begin<'a>(
         );
         Ok(None)
     }))
+}
+
+fn is_legacy(key: ApiKey, version: i16) -> bool {
+    matches!(
+        (key, version),
+        (ApiKey::Produce, ..legacy::BATCHES_VERSION)
+            | (ApiKey::OffsetCommit, 1)
+            | (ApiKey::ListOffsets | ApiKey::DescribeConfigs, 0)
+    )
+}
+
+async fn serve_legacy(server: &Server, key: ApiKey, mut request: Request) -> Result<Option<Frame>> {
+    let version = request.header.request_api_version;
+    let mut frame = Frame::default();
+    let (body, fields) = (&mut request.body, &mut frame.fields);
+    fields.put_i32(request.header.correlation_id);
+    match key {
+        ApiKey::OffsetCommit => {
+            let response = groups::commit_offsets(server, legacy::offset_commit(body)?).await?;
+            response.encode(fields, version + 1)?
+        }
+        ApiKey::ListOffsets => {
+            let response = list_offsets::list_offsets(server, legacy::list_offsets(body)?).await?;
+            legacy::put_offsets(&response, fields)
+        }
+        ApiKey::DescribeConfigs => {
+            let response = configs::describe(server, legacy::describe_configs(body)?)?;
+            legacy::put_configs(&response, fields)
+        }
+        _ => legacy::refuse_produce(body, version, fields)?,
+    }
+    Ok(Some(frame))
 }
 
 async fn serve(
@@ -192,13 +230,18 @@ async fn serve(
             request.reply(groups::fetch_offsets(server, request.decode()?).await?)
         }
         ApiKey::DescribeGroups => request.reply(groups::describe(server, request.decode()?).await),
-        ApiKey::ListGroups => request.reply(groups::list(server).await),
+        ApiKey::ListGroups => request.reply(groups::list(server, request.decode()?).await),
         ApiKey::DeleteGroups => request.reply(groups::delete(server, request.decode()?).await),
         ApiKey::CreateTopics => request.reply(topics::create(server, request.decode()?).await),
         ApiKey::DeleteTopics => request.reply(topics::delete(server, request.decode()?).await),
         ApiKey::CreatePartitions => request.reply(topics::grow(server, request.decode()?).await),
-        ApiKey::DescribeConfigs => {
-            request.reply(topics::describe_configs(server, request.decode()?))
+        ApiKey::DeleteRecords => {
+            request.reply(delete_records::delete_records(server, request.decode()?).await?)
+        }
+        ApiKey::DescribeConfigs => request.reply(configs::describe(server, request.decode()?)?),
+        ApiKey::AlterConfigs => request.reply(configs::replace(server, request.decode()?).await),
+        ApiKey::IncrementalAlterConfigs => {
+            request.reply(configs::update(server, request.decode()?).await)
         }
         _ => bail!("{key:?} is not supported"),
     }

@@ -9,10 +9,9 @@ use anyhow::{Context, Result, ensure};
 use bytes::{BufMut, Bytes};
 use kafka_protocol::messages::ApiKey;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
+use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::api::{self, Response};
@@ -36,29 +35,16 @@ const CLOSING_TIME: Duration = Duration::from_secs(2);
 
 type Room = Option<SemaphorePermit<'static>>;
 
-pub async fn accept(server: Arc<Server>, listener: TcpListener) {
-    let mut connections = JoinSet::new();
-    loop {
-        let (stream, peer) = tokio::select! {
-            accepted = server.broker.accept(&listener) => accepted,
-            Some(_) = connections.join_next() => continue,
-            () = server.broker.stopping() => break,
-        };
-        let server = Arc::clone(&server);
-        connections.spawn(async move {
-            if let Err(error) = serve(&server, stream, peer).await
-                && !error.is::<std::io::Error>()
-            {
-                log::info!("closing the connection of {peer}: {error:#}");
-            }
-        });
+/// A connection that merely breaks is not worth a line in the log.
+pub async fn serve(server: Arc<Server>, stream: TcpStream) -> Result<()> {
+    match exchange(&server, stream).await {
+        Err(error) if error.is::<std::io::Error>() => Ok(()),
+        result => result,
     }
-    drop(listener);
-    while connections.join_next().await.is_some() {}
 }
 
-async fn serve(server: &Server, mut stream: TcpStream, peer: SocketAddr) -> Result<()> {
-    stream.set_nodelay(true)?;
+async fn exchange(server: &Server, mut stream: TcpStream) -> Result<()> {
+    let peer = stream.peer_addr()?;
     let (input, output) = stream.split();
     let (queue, responses) = mpsc::channel(IN_FLIGHT_MAX);
     let mut writing = pin!(write_responses(output, responses));

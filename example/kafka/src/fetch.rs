@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::api::check_items;
 use crate::frame::Frame;
+use crate::groups::{OFFSETS_TOPIC, feed};
 use crate::records;
 use crate::server::{Server, code, partition_error};
 
@@ -30,7 +31,9 @@ const PREFERRED_REPLICA_VERSION: i16 = 11;
 struct Partition {
     index: i32,
     shard: Result<ShardId, ResponseError>,
-    /// The offset after `batches`.
+    /// How many of Kafka's offsets each offset of the log stands for.
+    scale: u64,
+    /// The log's offset after `batches`.
     offset: u64,
     committed: Option<Range<u64>>,
     batches: Vec<StoredBatch>,
@@ -136,10 +139,16 @@ async fn find_ends(broker: &Broker, partitions: &mut [Partition]) {
 
 impl Partition {
     fn new(server: &Server, topic: &str, wanted: &FetchPartition) -> Partition {
+        let scale = if topic == OFFSETS_TOPIC {
+            feed::SLOT
+        } else {
+            1
+        };
         Partition {
+            scale,
             index: wanted.partition,
             shard: server.partition(topic, wanted.partition),
-            offset: wanted.fetch_offset as u64,
+            offset: wanted.fetch_offset as u64 / scale,
             committed: None,
             batches: Vec::new(),
             size: Size::new(wanted.partition_max_bytes),
@@ -173,7 +182,15 @@ impl Partition {
             }
         };
         self.committed = Some(read.committed);
-        for batch in read.records {
+        for mut batch in read.records {
+            let end = batch.offsets.end;
+            if self.scale > 1 {
+                let Ok(translated) = feed::translate(broker, batch) else {
+                    self.shard = Err(ResponseError::CorruptMessage);
+                    return;
+                };
+                batch = translated;
+            }
             let bytes = batch.values[0].len();
             // The first batch of a response may exceed the limits, or its consumer would be stuck.
             if response.bytes > 0 && bytes > response.room() {
@@ -186,7 +203,7 @@ impl Partition {
             }
             self.size.bytes += bytes;
             response.bytes += bytes;
-            self.offset = batch.offsets.end;
+            self.offset = end;
             self.batches.push(batch);
         }
     }
@@ -194,7 +211,10 @@ impl Partition {
     fn encode(&self, version: i16, frame: &mut Frame) {
         let committed = self.committed.as_ref();
         let (start, end) = committed.map_or((-1, -1), |offsets| {
-            (offsets.start as i64, offsets.end as i64)
+            (
+                (offsets.start * self.scale) as i64,
+                (offsets.end * self.scale) as i64,
+            )
         });
         frame.fields.put_i32(self.index);
         frame.fields.put_i16(code(&self.shard));

@@ -5,18 +5,18 @@ use kafka_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use placement_broker::{Broker, Error, ShardId};
-use tokio::sync::Semaphore;
+use placement_broker::{Broker, ShardId};
 
 use crate::api::check_items;
+use crate::groups::{OFFSETS_TOPIC, feed};
 use crate::records::{self, Found};
 use crate::server::{Server, code, partition_error};
 
 /// The special timestamps of ListOffsets.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
-/// Bounds the memory of the lookups that decompress a batch.
-static SEARCHES: Semaphore = Semaphore::const_new(2);
+/// A lookup reads about this much at a time.
+const SEARCH_BYTES: usize = 64 << 10;
 
 pub async fn list_offsets(
     server: &Server,
@@ -29,9 +29,7 @@ pub async fn list_offsets(
         for partition in topic.partitions {
             let result = match server.partition(&topic.name, partition.partition_index) {
                 Ok(_) if partition.timestamp < EARLIEST => Err(ResponseError::UnsupportedVersion),
-                Ok(shard) => look_up(&server.broker, shard, partition.timestamp)
-                    .await
-                    .map_err(partition_error),
+                Ok(shard) => look_up(&server.broker, &topic.name, shard, partition.timestamp).await,
                 Err(error) => Err(error),
             };
             let answer = ListOffsetsPartitionResponse::default()
@@ -50,22 +48,41 @@ pub async fn list_offsets(
 }
 
 /// The library finds the batch, and the record is searched within that.
-async fn look_up(broker: &Broker, shard: ShardId, timestamp: i64) -> Result<Found, Error> {
-    let committed = broker.committed(shard).await?;
-    let offset = match timestamp {
-        EARLIEST => return Ok(Found::at(committed.start as i64)),
-        LATEST => return Ok(Found::at(committed.end as i64)),
-        _ => broker.offset_at(shard, timestamp as u64).await?,
+async fn look_up(
+    broker: &Broker,
+    topic: &str,
+    shard: ShardId,
+    timestamp: i64,
+) -> Result<Found, ResponseError> {
+    let committed = broker.committed(shard).await.map_err(partition_error)?;
+    let mut offset = match timestamp {
+        EARLIEST => committed.start,
+        LATEST => committed.end,
+        _ => broker
+            .offset_at(shard, timestamp as u64)
+            .await
+            .map_err(partition_error)?,
     };
-    if offset >= committed.end {
+    if timestamp >= 0 && offset >= committed.end {
         return Ok(Found::at(-1));
     }
-    let _permit = SEARCHES.acquire().await;
-    let batches = broker.read_batches(shard, offset, 1).await?.records;
-    let search = tokio::task::spawn_blocking(move || records::find(batches.first()?, timestamp));
-    Ok(search
-        .await
-        .ok()
-        .flatten()
-        .unwrap_or(Found::at(offset as i64)))
+    if topic == OFFSETS_TOPIC {
+        return Ok(Found::at((offset * feed::SLOT) as i64));
+    }
+    if timestamp < 0 {
+        return Ok(Found::at(offset as i64));
+    }
+    // The records with that time may be the deleted part of the first batch, and then the later batches are searched.
+    offset = offset.max(committed.start);
+    while offset < committed.end {
+        let read = broker.read_batches(shard, offset, SEARCH_BYTES).await;
+        for batch in read.map_err(partition_error)?.records {
+            let (from, end) = (offset, batch.offsets.end);
+            if let Some(found) = records::find(batch, from, timestamp).await? {
+                return Ok(found);
+            }
+            offset = end;
+        }
+    }
+    Ok(Found::at(-1))
 }

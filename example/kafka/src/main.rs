@@ -1,10 +1,14 @@
 //! A replicated broker that speaks Kafka's protocol. `docs/guides/kafka.md` walks through it.
 
 mod api;
+mod compression;
+mod configs;
 mod connection;
+mod delete_records;
 mod fetch;
 mod frame;
 mod groups;
+mod legacy;
 mod list_offsets;
 mod metadata;
 mod produce;
@@ -20,7 +24,7 @@ use placement_broker::client::{Client, broker::Registration, cluster::cluster};
 use placement_broker::{Broker, FileLog, Options, WriteOnce};
 use tokio::net::TcpListener;
 
-use groups::{OFFSETS_TOPIC, Offsets};
+use groups::{Coordinator, STORES_MEMBERS};
 use server::Server;
 
 /// A replicated broker that speaks Kafka's protocol.
@@ -35,9 +39,12 @@ struct Flags {
     /// Write large batches once: never, if-new (in a new directory, or as in its last run) or always.
     #[arg(long, default_value = "if-new")]
     write_once: WriteOnce,
-    /// HOST:PORT for clients, which is also advertised to them.
+    /// HOST:PORT for clients.
     #[arg(long)]
     listen: String,
+    /// HOST:PORT at which clients reach this broker, if that is not the one of --listen.
+    #[arg(long, value_parser = host_and_port)]
+    advertise: Option<String>,
     /// HOST:PORT for the other brokers.
     #[arg(long)]
     replication: String,
@@ -58,6 +65,17 @@ struct Flags {
     replicas: u32,
 }
 
+fn host_and_port(text: &str) -> Result<String, &'static str> {
+    match text.rsplit_once(':') {
+        Some((host, port))
+            if !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok() =>
+        {
+            Ok(text.to_owned())
+        }
+        _ => Err("expected HOST:PORT"),
+    }
+}
+
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     env_logger::init_from_env(env_logger::Env::new().default_filter_or("info"));
@@ -68,19 +86,22 @@ async fn main() -> anyhow::Result<()> {
     let center = Client::new(&flags.center)?;
     let cluster = cluster("kafka", &flags.cluster);
     let registration = Registration::new(cluster.clone(), flags.node)?
-        .address(&flags.listen)
+        .address(flags.advertise.as_ref().unwrap_or(&flags.listen))
+        .label(STORES_MEMBERS, "true")
         .rack(&flags.rack);
     let options = Options::new(registration, &flags.data)
         .replication(&flags.replication)
         .serve_without_center()
         .always_confirm()
-        .state_machine(|group| group == OFFSETS_TOPIC, Offsets::default);
+        .accept_unknown_producers();
+    let coordinator = Arc::<Coordinator>::default();
+    let options = groups::configure(options, flags.replicas, Arc::clone(&coordinator));
     let open = FileLog::opener(flags.write_once);
     let (broker, running) = Broker::start(center.clone(), options, open).await?;
     let listener = TcpListener::bind(&flags.listen).await?;
-    let server = Arc::new(Server::new(flags, center, cluster, broker));
-    let running = running
-        .with_server(groups::maintain(Arc::clone(&server)))
-        .with_server(connection::accept(server, listener));
+    let server = Arc::new(Server::new(flags, center, cluster, broker, coordinator));
+    let running = running.serve(listener, move |_, stream| {
+        connection::serve(Arc::clone(&server), stream)
+    });
     Ok(running.until_signal().await?.finish()?)
 }

@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 
+use bytes::Bytes;
 use futures::TryFutureExt;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use kafka_protocol::messages::{
     InitProducerIdRequest, InitProducerIdResponse, ProduceRequest, ProduceResponse,
@@ -16,6 +16,9 @@ use crate::server::{Server, code, partition_error};
 
 /// Clients give up at once after this error, while they retry most others.
 pub const NO_TRANSACTIONS: ResponseError = ResponseError::TransactionalIdAuthorizationFailed;
+
+/// Once a request has decompressed this much, its other compressed batches are refused.
+const PLAIN_BYTES_MAX: usize = 256 << 20;
 
 /// Those of one connection, which keep its batches in order.
 pub type Appenders = HashMap<ShardId, Appender>;
@@ -29,21 +32,27 @@ pub fn init_producer(server: &Server, request: InitProducerIdRequest) -> InitPro
 }
 
 /// Queues the batches, and returns the future of the response.
-pub async fn produce(
-    server: &Server,
+pub async fn produce<'a>(
+    server: &'a Server,
     appenders: &mut Appenders,
     request: ProduceRequest,
-) -> impl Future<Output = ProduceResponse> + use<> {
+) -> impl Future<Output = ProduceResponse> + use<'a> {
+    let mut plain_bytes = PLAIN_BYTES_MAX;
     let mut topics = Vec::new();
     for topic in request.topic_data {
         let mut partitions = Vec::new();
         for partition in topic.partition_data {
             let index = partition.index;
-            let queued = match request.acks {
-                -1..=1 => queue(server, appenders, &topic.name, partition).await,
+            let shard = server.writable(&topic.name, index);
+            let records = partition.records.unwrap_or_default();
+            let queued = match (request.acks, shard) {
+                (-1..=1, Ok(shard)) => {
+                    queue(server, appenders, shard, records, &mut plain_bytes).await
+                }
+                (-1..=1, Err(error)) => Err(error),
                 _ => Err(ResponseError::InvalidRequiredAcks),
             };
-            partitions.push((index, queued));
+            partitions.push((index, shard, queued));
         }
         topics.push((topic.name, partitions));
     }
@@ -51,11 +60,14 @@ pub async fn produce(
         let mut response = ProduceResponse::default();
         for (name, partitions) in topics {
             let mut topic = TopicProduceResponse::default().with_name(name);
-            for (index, queued) in partitions {
+            for (index, shard, queued) in partitions {
                 let result = async { queued?.await }.await;
                 let partition = PartitionProduceResponse::default()
                     .with_index(index)
                     .with_error_code(code(&result))
+                    .with_log_start_offset(
+                        shard.map_or(-1, |shard| server.broker.first_offset(shard) as i64),
+                    )
                     .with_base_offset(result.map_or(-1, |appended| appended.offset as i64));
                 topic.partition_responses.push(partition);
             }
@@ -68,11 +80,11 @@ pub async fn produce(
 async fn queue(
     server: &Server,
     appenders: &mut Appenders,
-    topic: &str,
-    partition: PartitionProduceData,
+    shard: ShardId,
+    records: Bytes,
+    plain_bytes: &mut usize,
 ) -> Result<impl Future<Output = Result<Appended, ResponseError>> + use<>, ResponseError> {
-    let shard = server.partition(topic, partition.index)?;
-    let batch = records::parse(partition.records.unwrap_or_default())?;
+    let batch = records::parse(records, plain_bytes).await?;
     let appender = appenders
         .entry(shard)
         .or_insert_with(|| server.broker.appender(shard));

@@ -1,63 +1,133 @@
-//! Kafka's record batches. Each is stored as it came, as an opaque batch of the library.
+//! Kafka's record batches. Each is checked, and then stored as it came, as an opaque batch of the library.
 
-use std::io::Read;
+use std::time::UNIX_EPOCH;
 
 use bytes::{Buf, BufMut, Bytes};
 use kafka_protocol::ResponseError;
-use kafka_protocol::records::{Compression, RecordBatchDecoder};
+use kafka_protocol::records::{BatchDecodeInfo, Compression, RecordBatchDecoder, TimestampType};
 use placement_broker::{NewBatch, Sequence, StoredBatch};
 use prost::encoding::decode_varint;
 
+use crate::compression;
 use crate::frame::Frame;
 
 /// As Kafka's `message.max.bytes`.
 pub const BATCH_BYTES_MAX: usize = 1_048_588;
-/// A lookup by time decompresses no more than this.
-const PLAIN_BYTES_MAX: usize = 32 << 20;
+/// As Kafka's `message.timestamp.after.max.ms`.
+pub const FUTURE_MS_MAX: i64 = 3_600_000;
 
-/// Positions in the header of a batch. The checksum covers nothing before the magic byte.
+/// Positions in the header of a batch. The checksum covers all that follows it.
 const LENGTH_AT: usize = 8;
 const LEADER_EPOCH_AT: usize = 12;
 const MAGIC_AT: usize = 16;
+const CHECKSUM_AT: usize = 17;
+const ATTRIBUTES_AT: usize = 21;
 const LAST_OFFSET_DELTA_AT: usize = 23;
 const MAX_TIMESTAMP_AT: usize = 35;
 const RECORDS_AT: usize = 61;
 
-/// Java's clients put their snappy blocks behind a header that begins so.
-const SNAPPY_MAGIC: &[u8] = b"\x82SNAPPY\0";
-const SNAPPY_HEADER_BYTES: usize = 16;
+/// Checks what a Produce has for one partition. `plain_bytes` is how much the request may still decompress.
+pub async fn parse(bytes: Bytes, plain_bytes: &mut usize) -> Result<NewBatch, ResponseError> {
+    let header = check_header(&bytes)?;
+    let records = bytes.slice(RECORDS_AT..);
+    let (count, first_ms) = (header.record_count, header.min_timestamp);
+    let check = move |plain: &[u8]| highest_timestamp(plain, count, first_ms);
+    let highest = match header.compression {
+        Compression::None => check(&records),
+        codec => compression::inspect(records, codec, plain_bytes, check).await?,
+    };
+    let highest = highest.ok_or(ResponseError::InvalidRecord)?;
+    let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
+    if highest > now_ms + FUTURE_MS_MAX {
+        return Err(ResponseError::InvalidTimestamp);
+    }
+    let batch = NewBatch::opaque(with_max_timestamp(bytes, highest), count as u32);
+    Ok(batch
+        .timestamp(highest.max(0) as u64)
+        .sequence(sequence(&header)?))
+}
 
-/// Checks what a Produce has for one partition, without decompressing it.
-pub fn parse(bytes: Bytes) -> Result<NewBatch, ResponseError> {
+fn check_header(bytes: &Bytes) -> Result<BatchDecodeInfo, ResponseError> {
     if bytes.len() > BATCH_BYTES_MAX {
         return Err(ResponseError::MessageTooLarge);
     }
     let mut rest = bytes.clone();
-    let headers = RecordBatchDecoder::decode_batch_info(&mut rest)
+    let mut headers = RecordBatchDecoder::decode_batch_info(&mut rest)
         .map_err(|_| ResponseError::CorruptMessage)?;
-    let ([header], []) = (&headers[..], &rest[..]) else {
-        return Err(ResponseError::InvalidRecord);
-    };
+    let header = headers
+        .pop()
+        .filter(|_| headers.is_empty() && rest.is_empty());
+    let header = header.ok_or(ResponseError::InvalidRecord)?;
     let last_delta = (&bytes[LAST_OFFSET_DELTA_AT..]).get_i32();
-    if header.record_count < 1
+    if header.min_offset != 0
+        || header.record_count < 1
         || last_delta != header.record_count - 1
         || header.transactional
         || header.control
     {
         return Err(ResponseError::InvalidRecord);
     }
-    let timestamp = (&bytes[MAX_TIMESTAMP_AT..])
-        .get_i64()
-        .max(header.min_timestamp);
-    let batch =
-        NewBatch::opaque(&bytes, header.record_count as u32).timestamp(timestamp.max(0) as u64);
-    let Ok(producer) = u128::try_from(header.producer_id) else {
-        return Ok(batch);
+    if header.timestamp_type == TimestampType::LogAppend {
+        return Err(ResponseError::InvalidTimestamp);
+    }
+    Ok(header)
+}
+
+fn sequence(header: &BatchDecodeInfo) -> Result<Option<Sequence>, ResponseError> {
+    let Ok(producer) = u64::try_from(header.producer_id) else {
+        return Ok(None);
     };
-    // Each epoch counts from 0 again, and so is a producer of its own.
-    let epoch = u128::from(header.producer_epoch as u16) << u64::BITS;
-    let number = u64::try_from(header.base_sequence).map_err(|_| ResponseError::InvalidRecord)?;
-    Ok(batch.sequence(Sequence::new(epoch | producer, number)))
+    let epoch = u16::try_from(header.producer_epoch);
+    match (epoch, u32::try_from(header.base_sequence)) {
+        (Ok(epoch), Ok(number)) => Ok(Some(Sequence::kafka(producer, epoch, number))),
+        _ => Err(ResponseError::InvalidRecord),
+    }
+}
+
+/// Corrects the header's highest timestamp, which some clients leave out.
+fn with_max_timestamp(bytes: Bytes, timestamp: i64) -> Bytes {
+    if (&bytes[MAX_TIMESTAMP_AT..]).get_i64() == timestamp {
+        return bytes;
+    }
+    let mut bytes = bytes.to_vec();
+    (&mut bytes[MAX_TIMESTAMP_AT..]).put_i64(timestamp);
+    let checksum = crc32c::crc32c(&bytes[ATTRIBUTES_AT..]);
+    (&mut bytes[CHECKSUM_AT..]).put_u32(checksum);
+    bytes.into()
+}
+
+/// The highest timestamp of the records; `None` unless `plain` is exactly `count` well-formed ones.
+fn highest_timestamp(mut plain: &[u8], count: i32, first_ms: i64) -> Option<i64> {
+    let mut highest = i64::MIN;
+    for index in 0..count {
+        highest = highest.max(next_record(&mut plain, index.into(), first_ms)?);
+    }
+    plain.is_empty().then_some(highest)
+}
+
+/// Takes the record with this `index` in its batch, and returns its timestamp. `None` if it is malformed.
+fn next_record(plain: &mut &[u8], index: i64, first_ms: i64) -> Option<i64> {
+    let (_attributes, mut fields) = sized(plain)??.split_first()?;
+    let timestamp = first_ms.checked_add(signed_varint(&mut fields)?)?;
+    let offset_delta = signed_varint(&mut fields)?;
+    let (_key, _value) = (sized(&mut fields)?, sized(&mut fields)?);
+    for _ in 0..u32::try_from(signed_varint(&mut fields)?).ok()? {
+        let (_name, _value) = (sized(&mut fields)??, sized(&mut fields)?);
+    }
+    (offset_delta == index && fields.is_empty()).then_some(timestamp)
+}
+
+/// Takes a field that begins with its length. A negative length stands for null.
+fn sized<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
+    match usize::try_from(signed_varint(bytes)?) {
+        Ok(length) => bytes.split_off(..length).map(Some),
+        Err(_) => Some(None),
+    }
+}
+
+fn signed_varint(bytes: &mut &[u8]) -> Option<i64> {
+    let zigzag = decode_varint(bytes).ok()?;
+    Some((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))
 }
 
 /// Adds a batch to a fetch. It has no leader epoch, because clients see only committed records, and so need not check
@@ -84,64 +154,26 @@ impl Found {
     }
 }
 
-/// The first record with at least this timestamp; `None` if the batch cannot be opened.
-pub fn find(batch: &StoredBatch, wanted: i64) -> Option<Found> {
+/// The first record from the offset `from` on with at least the `wanted` timestamp.
+pub async fn find(
+    batch: StoredBatch,
+    from: u64,
+    wanted: i64,
+) -> Result<Option<Found>, ResponseError> {
     let bytes = &batch.values[0];
-    let header = RecordBatchDecoder::decode_batch_info(&mut bytes.clone())
-        .ok()?
-        .pop()?;
-    let plain = decompress(&bytes[RECORDS_AT..], header.compression).ok()?;
-    let mut rest = &plain[..];
-    for offset in batch.offsets.clone() {
-        let length = signed_varint(&mut rest)?;
-        let (_attributes, mut fields) = rest.split_off(..length as usize)?.split_first()?;
-        let timestamp = header
-            .min_timestamp
-            .checked_add(signed_varint(&mut fields)?)?;
-        if timestamp >= wanted {
-            return Some(Found {
-                offset: offset as i64,
-                timestamp,
-            });
+    let header = RecordBatchDecoder::decode_batch_info(&mut bytes.clone());
+    let header = header.ok().and_then(|mut headers| headers.pop());
+    let header = header.ok_or(ResponseError::CorruptMessage)?;
+    let (records, offsets) = (bytes.slice(RECORDS_AT..), batch.offsets);
+    let search = move |mut plain: &[u8]| {
+        for (index, offset) in (0..).zip(offsets) {
+            let timestamp = next_record(&mut plain, index, header.min_timestamp)?;
+            if offset >= from && timestamp >= wanted {
+                let offset = offset as i64;
+                return Some(Found { offset, timestamp });
+            }
         }
-    }
-    None
-}
-
-fn signed_varint(bytes: &mut &[u8]) -> Option<i64> {
-    let zigzag = decode_varint(bytes).ok()?;
-    Some((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))
-}
-
-/// The decoders of `kafka-protocol` have no limit, so a small batch could take all memory.
-fn decompress(bytes: &[u8], compression: Compression) -> anyhow::Result<Vec<u8>> {
-    let decoder: Box<dyn Read> = match compression {
-        Compression::None => Box::new(bytes),
-        Compression::Gzip => Box::new(flate2::read::GzDecoder::new(bytes)),
-        Compression::Lz4 => Box::new(lz4_flex::frame::FrameDecoder::new(bytes)),
-        Compression::Zstd => Box::new(ruzstd::decoding::StreamingDecoder::new(bytes)?),
-        Compression::Snappy => return decompress_snappy(bytes),
+        None
     };
-    let mut plain = Vec::new();
-    decoder
-        .take(PLAIN_BYTES_MAX as u64)
-        .read_to_end(&mut plain)?;
-    Ok(plain)
-}
-
-fn decompress_snappy(mut bytes: &[u8]) -> anyhow::Result<Vec<u8>> {
-    let is_framed =
-        bytes.starts_with(SNAPPY_MAGIC) && bytes.split_off(..SNAPPY_HEADER_BYTES).is_some();
-    let mut plain = Vec::new();
-    while !bytes.is_empty() {
-        let length = if is_framed {
-            bytes.try_get_u32()? as usize
-        } else {
-            bytes.len()
-        };
-        let block = bytes.split_off(..length).unwrap_or_default();
-        anyhow::ensure!(plain.len() + snap::raw::decompress_len(block)? <= PLAIN_BYTES_MAX);
-        plain.extend(snap::raw::Decoder::new().decompress_vec(block)?);
-    }
-    Ok(plain)
+    compression::inspect(records, header.compression, &mut { usize::MAX }, search).await
 }

@@ -1,5 +1,6 @@
 //! What all connections share.
 
+use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use kafka_protocol::ResponseError;
@@ -18,30 +19,40 @@ pub struct Server {
     pub center: Client,
     pub cluster: ClusterName,
     pub broker: Broker,
-    pub coordinator: Coordinator,
+    pub coordinator: Arc<Coordinator>,
     last_id_micros: Mutex<i64>,
 }
 
 impl Server {
-    pub fn new(flags: Flags, center: Client, cluster: ClusterName, broker: Broker) -> Server {
+    pub fn new(
+        flags: Flags,
+        center: Client,
+        cluster: ClusterName,
+        broker: Broker,
+        coordinator: Arc<Coordinator>,
+    ) -> Server {
         Server {
             flags,
             center,
             cluster,
             broker,
-            coordinator: Coordinator::default(),
+            coordinator,
             last_id_micros: Mutex::new(0),
         }
     }
 
-    /// The shard of a partition that clients may read and write.
     pub fn partition(&self, topic: &str, index: i32) -> Result<ShardId, ResponseError> {
-        if topic == OFFSETS_TOPIC {
-            return Err(ResponseError::InvalidTopicException);
-        }
         self.broker
             .shard(topic, index as u32)
             .map_err(|_| ResponseError::UnknownTopicOrPartition)
+    }
+
+    /// The shard of a partition that clients may change.
+    pub fn writable(&self, topic: &str, index: i32) -> Result<ShardId, ResponseError> {
+        if topic == OFFSETS_TOPIC {
+            return Err(ResponseError::InvalidTopicException);
+        }
+        self.partition(topic, index)
     }
 
     /// For producers and members. Unlike a counter in the center, the time does not go back when a backup is restored.
@@ -63,8 +74,9 @@ pub fn partition_error(error: Error) -> ResponseError {
         Error::NotFound(_) => ResponseError::UnknownTopicOrPartition,
         Error::OutOfRange(_) => ResponseError::OffsetOutOfRange,
         Error::OutcomeUnknown(_) => ResponseError::RequestTimedOut,
-        Error::OutOfSequence(_) => ResponseError::OutOfOrderSequenceNumber,
-        Error::Forgotten => ResponseError::UnknownProducerId,
+        Error::OutOfSequence(_) | Error::Forgotten => ResponseError::OutOfOrderSequenceNumber,
+        Error::StaleEpoch => ResponseError::InvalidProducerEpoch,
+        Error::Outdated(_) => ResponseError::UnsupportedVersion,
         Error::Invalid(_) => ResponseError::InvalidRecord,
         _ => ResponseError::UnknownServerError,
     }

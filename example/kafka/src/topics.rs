@@ -1,5 +1,6 @@
-//! Creating, growing, deleting and describing topics, as groups of the center.
+//! Creating, growing and deleting topics, as groups of the center.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
@@ -8,44 +9,30 @@ use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicR
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
-use kafka_protocol::messages::describe_configs_response::{
-    DescribeConfigsResourceResult, DescribeConfigsResult,
-};
 use kafka_protocol::messages::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
-    DeleteTopicsRequest, DeleteTopicsResponse, DescribeConfigsRequest, DescribeConfigsResponse,
-    TopicName,
+    DeleteTopicsRequest, DeleteTopicsResponse, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
+use placement_broker::Error;
 use placement_broker::client::cluster::{Group, GroupChange, Layout, NewGroup, Policy};
 use placement_broker::client::{self, Code};
-use placement_broker::{Error, RetentionLimit};
 
+use crate::configs::Configs;
 use crate::groups::OFFSETS_TOPIC;
 use crate::metadata::live_brokers;
-use crate::records::BATCH_BYTES_MAX;
 use crate::server::Server;
 
-/// Both as in Kafka.
+/// As in Kafka.
 const NAME_BYTES_MAX: usize = 249;
-const RETENTION_MS: u64 = 7 * 24 * 3_600_000;
 const PARTITIONS_MAX: i32 = 10_000;
-/// The configs that cannot have another value.
-const FIXED_CONFIGS: [(&str, &str); 3] = [
-    ("cleanup.policy", "delete"),
-    ("compression.type", "producer"),
-    ("message.timestamp.type", "CreateTime"),
-];
-/// The `resource_type` and the `config_source` of a topic in DescribeConfigs.
-const TOPIC_RESOURCE: i8 = 2;
-const TOPIC_SOURCE: i8 = 1;
 const NO_ASSIGNMENTS: &str = "the center places the replicas; move them with placement-ctl";
 /// How long a change waits until this broker's Metadata shows it.
 const VIEW_TIME: Duration = Duration::from_secs(5);
 
-struct Refusal(ResponseError, String);
+pub struct Refusal(ResponseError, String);
 
-fn refuse<T>(error: ResponseError, reason: impl Into<String>) -> Result<T, Refusal> {
+pub fn refuse<T>(error: ResponseError, reason: impl Into<String>) -> Result<T, Refusal> {
     Err(Refusal(error, reason.into()))
 }
 
@@ -60,7 +47,7 @@ impl From<client::Error> for Refusal {
     }
 }
 
-fn code_and_message(result: Result<(), Refusal>) -> (i16, Option<StrBytes>) {
+pub fn code_and_message(result: Result<(), Refusal>) -> (i16, Option<StrBytes>) {
     match result {
         Ok(()) => (0, None),
         Err(Refusal(error, reason)) => (error.code(), Some(reason.into())),
@@ -72,7 +59,7 @@ pub fn is_valid_name(name: &str) -> bool {
     name.len() <= NAME_BYTES_MAX && name.bytes().all(is_allowed) && !["", ".", ".."].contains(&name)
 }
 
-fn check_name(name: &str) -> Result<(), Refusal> {
+pub fn check_name(name: &str) -> Result<(), Refusal> {
     if !is_valid_name(name) || name == OFFSETS_TOPIC {
         return refuse(
             ResponseError::InvalidTopicException,
@@ -82,7 +69,7 @@ fn check_name(name: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn existing(server: &Server, name: &str) -> Result<Group, Refusal> {
+pub fn existing(server: &Server, name: &str) -> Result<Group, Refusal> {
     match server.broker.view().layout().group(name) {
         Some(group) => Ok(group.clone()),
         None => refuse(
@@ -92,7 +79,7 @@ fn existing(server: &Server, name: &str) -> Result<Group, Refusal> {
     }
 }
 
-async fn await_view(server: &Server, shows_change: impl FnMut(&Layout) -> bool) {
+pub async fn await_view(server: &Server, shows_change: impl FnMut(&Layout) -> bool) {
     if let Ok(mut view) = server.broker.cluster_view().await {
         let _ = tokio::time::timeout(VIEW_TIME, view.wait_for(shows_change)).await;
     }
@@ -100,8 +87,20 @@ async fn await_view(server: &Server, shows_change: impl FnMut(&Layout) -> bool) 
 
 pub async fn create(server: &Server, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let mut response = CreateTopicsResponse::default();
+    let mut counts = BTreeMap::<TopicName, usize>::new();
+    for topic in &request.topics {
+        *counts.entry(topic.name.clone()).or_default() += 1;
+    }
     for topic in request.topics {
-        let (code, message) = code_and_message(match plan(server, &topic) {
+        let planned = match counts.remove(&topic.name) {
+            Some(1) => plan(server, &topic),
+            Some(_) => refuse(
+                ResponseError::InvalidRequest,
+                "the request has this name twice",
+            ),
+            None => continue,
+        };
+        let (code, message) = code_and_message(match planned {
             Ok(group) if !request.validate_only => create_group(server, group).await,
             checked => checked.map(drop),
         });
@@ -160,50 +159,17 @@ fn plan(server: &Server, topic: &CreatableTopic) -> Result<NewGroup, Refusal> {
         let reason = format!("{replicas} replicas do not fit on {brokers} live brokers");
         return refuse(ResponseError::InvalidReplicationFactor, reason);
     }
-    configure(
-        NewGroup::new(topic.name.as_str(), partitions),
-        replicas,
-        topic,
-    )
-}
-
-/// A config that would have no effect is refused.
-fn configure(group: NewGroup, replicas: u32, topic: &CreatableTopic) -> Result<NewGroup, Refusal> {
-    let mut policy = Policy {
+    let mut configs = Configs::new(Policy {
         replicas,
         ..Policy::default()
-    };
-    let mut retention = RetentionLimit {
-        age_ms: Some(RETENTION_MS),
-        bytes: None,
-    };
+    });
     for config in &topic.configs {
-        let (name, value) = (
-            config.name.as_str(),
-            config.value.as_deref().unwrap_or_default(),
-        );
-        match (name, value.parse::<i64>()) {
-            ("retention.ms", Ok(limit @ -1..)) => retention.age_ms = limit.try_into().ok(),
-            ("retention.bytes", Ok(limit @ -1..)) => retention.bytes = limit.try_into().ok(),
-            ("min.insync.replicas", Ok(count @ 1..)) if count <= replicas.into() => {
-                policy.min_isr = count as u32
-            }
-            _ if FIXED_CONFIGS.contains(&(name, value)) => {}
-            _ => {
-                return refuse(
-                    ResponseError::InvalidConfig,
-                    format!("{name}={value} is not supported"),
-                );
-            }
-        }
+        configs.set(
+            &config.name,
+            Some(config.value.as_deref().unwrap_or_default()),
+        )?;
     }
-    let group = group.policy(policy);
-    // Clients spell "forever" as the highest number, which the setting cannot hold.
-    let retention = retention.representable();
-    if retention == RetentionLimit::default() {
-        return Ok(group);
-    }
-    Ok(group.setting("retention", retention.to_string()))
+    Ok(configs.apply_to(NewGroup::new(topic.name.as_str(), partitions)))
 }
 
 pub async fn grow(server: &Server, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
@@ -270,60 +236,4 @@ async fn delete_group(server: &Server, name: &str) -> Result<(), Refusal> {
     server.center.delete_group(&server.cluster, name).await?;
     await_view(server, |layout| !layout.groups.contains_key(&id)).await;
     Ok(())
-}
-
-/// Only topics have configs.
-pub fn describe_configs(
-    server: &Server,
-    request: DescribeConfigsRequest,
-) -> DescribeConfigsResponse {
-    let mut response = DescribeConfigsResponse::default();
-    for resource in request.resources {
-        let mut result =
-            DescribeConfigsResult::default().with_resource_type(resource.resource_type);
-        if resource.resource_type == TOPIC_RESOURCE {
-            let found = existing(server, &resource.resource_name)
-                .map(|group| result.configs = configs(server, &group));
-            (result.error_code, result.error_message) = code_and_message(found);
-        }
-        if let Some(keys) = resource.configuration_keys.filter(|keys| !keys.is_empty()) {
-            result.configs.retain(|config| keys.contains(&config.name));
-        }
-        response
-            .results
-            .push(result.with_resource_name(resource.resource_name));
-    }
-    response
-}
-
-fn configs(server: &Server, group: &Group) -> Vec<DescribeConfigsResourceResult> {
-    let settings = server
-        .broker
-        .view()
-        .layout()
-        .settings
-        .get(&group.id)
-        .cloned();
-    let retention = settings
-        .and_then(|settings| RetentionLimit::parse(settings.values.get("retention")?))
-        .unwrap_or_default();
-    let text = |limit: Option<u64>| limit.map_or(-1, i128::from).to_string();
-    let own = [
-        ("retention.ms", text(retention.age_ms)),
-        ("retention.bytes", text(retention.bytes)),
-        (
-            "min.insync.replicas",
-            group.policy.unwrap_or_default().min_isr.to_string(),
-        ),
-        ("max.message.bytes", BATCH_BYTES_MAX.to_string()),
-    ];
-    let fixed = FIXED_CONFIGS.map(|(name, value)| (name, value.to_owned()));
-    let described = own.into_iter().chain(fixed).map(|(name, value)| {
-        DescribeConfigsResourceResult::default()
-            .with_name(name.into())
-            .with_value(Some(value.into()))
-            .with_config_source(TOPIC_SOURCE)
-            .with_read_only(true)
-    });
-    described.collect()
 }

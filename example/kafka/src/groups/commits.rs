@@ -29,10 +29,7 @@ pub(super) async fn store(
     group: &str,
     offsets: Vec<Committed>,
 ) -> Result<(), ResponseError> {
-    let change = Change {
-        group: group.to_owned(),
-        offsets,
-    };
+    let change = Change::of_offsets(group.to_owned(), offsets);
     let proposal = server
         .broker
         .propose(shard_of(server, group)?, change.encode_to_vec(), None);
@@ -41,7 +38,7 @@ pub(super) async fn store(
 
 pub(super) async fn load(server: &Server, group: &str) -> Result<Arc<GroupOffsets>, ResponseError> {
     let name = group.to_owned();
-    let read = move |offsets: &Offsets| offsets.0.get(&name).cloned().unwrap_or_default();
+    let read = move |offsets: &Offsets| offsets.commits.get(&name).cloned().unwrap_or_default();
     server
         .broker
         .query(shard_of(server, group)?, read)

@@ -1,7 +1,9 @@
 //! One consumer group in Kafka's classic protocol. It does no I/O.
 //!
 //! In a rebalance, all members join. The oldest one then gets their subscriptions and assigns the partitions, and each
-//! member gets its part with its sync.
+//! member gets its part with its sync. Before that, the group is [stored](StoredGroup).
+
+mod stored;
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -16,8 +18,12 @@ use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse, SyncGroupReq
 use kafka_protocol::protocol::StrBytes;
 use tokio::sync::oneshot;
 
-/// A new group waits this long for further members. After a failover, that is the time until their next heartbeat.
+pub use stored::StoredGroup;
+
+/// A new group waits this long for further members.
 const FIRST_DELAY: Duration = Duration::from_secs(3);
+/// As Kafka's `offsets.retention.check.interval.ms`, after which it forgets an empty group without offsets.
+const EMPTY_TIME: Duration = Duration::from_secs(600);
 const SESSION_MS: RangeInclusive<i32> = 1_000..=1_800_000;
 const MEMBERS_MAX: usize = 1_000;
 /// From this version of JoinGroup on, a client gets its id first, so that its retries do not add members.
@@ -36,17 +42,31 @@ pub struct Caller {
 pub struct Group {
     phase: Phase,
     generation: i32,
+    /// That of the last generation.
+    protocol_type: Option<StrBytes>,
     protocol: StrBytes,
-    /// The oldest first.
+    /// The leader, and then the others by age.
     members: Vec<Member>,
     /// Until when each id that was given out may join.
     invited: HashMap<StrBytes, Instant>,
+    /// Counts the states that were to be stored.
+    revision: u64,
+    unstored: Option<Unstored>,
+}
+
+struct Unstored {
+    group: StoredGroup,
+    /// The members wait for the first attempt to store it.
+    is_awaited: bool,
 }
 
 #[derive(Clone, Copy, Default, PartialEq)]
 enum Phase {
     #[default]
-    Empty,
+    Unused,
+    Empty {
+        since: Instant,
+    },
     Joining {
         not_before: Instant,
         deadline: Instant,
@@ -64,6 +84,8 @@ struct Member {
     heard: Instant,
     assignment: Bytes,
     joining: Option<Reply<JoinGroupResponse>>,
+    /// The response to a join without a rebalance, until the group is stored.
+    rejoined: Option<JoinGroupResponse>,
     syncing: Option<Reply<Bytes>>,
 }
 
@@ -78,6 +100,18 @@ fn is_open<T>(reply: &Option<Reply<T>>) -> bool {
 }
 
 impl Member {
+    fn new(request: JoinGroupRequest, caller: Caller, now: Instant) -> Member {
+        Member {
+            request,
+            caller,
+            heard: now,
+            assignment: Bytes::new(),
+            joining: None,
+            rejoined: None,
+            syncing: None,
+        }
+    }
+
     fn subscription(&self, protocol: &StrBytes) -> Option<Bytes> {
         let offered = self
             .request
@@ -103,8 +137,66 @@ impl Member {
 }
 
 impl Group {
+    pub fn exists(&self) -> bool {
+        self.phase != Phase::Unused
+    }
+
     pub fn is_unused(&self) -> bool {
-        self.members.is_empty() && self.invited.is_empty()
+        !self.exists() && self.invited.is_empty() && self.unstored.is_none()
+    }
+
+    /// Forgets a group without members.
+    pub fn delete(&mut self) -> Result<(), ResponseError> {
+        if !self.members.is_empty() {
+            return Err(ResponseError::NonEmptyGroup);
+        }
+        (self.phase, self.generation) = (Phase::Unused, 0);
+        self.begin_store();
+        Ok(())
+    }
+
+    fn begin_store(&mut self) {
+        self.revision += 1;
+        self.unstored = Some(Unstored {
+            group: self.to_stored(),
+            is_awaited: true,
+        });
+    }
+
+    pub fn awaits_store(&self) -> bool {
+        self.unstored
+            .as_ref()
+            .is_some_and(|unstored| unstored.is_awaited)
+    }
+
+    /// The state that has yet to be stored, with its revision.
+    pub fn unstored(&self) -> Option<(u64, StoredGroup)> {
+        Some((self.revision, self.unstored.as_ref()?.group.clone()))
+    }
+
+    /// Takes the end of an attempt to store a revision. Unless that `is_done`, it stays for another one.
+    pub fn end_store(&mut self, revision: u64, is_done: bool) {
+        if revision == self.revision {
+            let rest = self.unstored.take().filter(|_| !is_done);
+            self.unstored = rest.map(|unstored| Unstored {
+                is_awaited: false,
+                ..unstored
+            });
+            self.answer_members();
+        }
+    }
+
+    /// Responds to the members that wait for a stable group.
+    fn answer_members(&mut self) {
+        if self.phase != Phase::Stable || self.awaits_store() {
+            return;
+        }
+        for member in &mut self.members {
+            if let Some(response) = member.rejoined.take() {
+                answer(&mut member.joining, Ok(response));
+            }
+            answer(&mut member.syncing, Ok(member.assignment.clone()));
+        }
     }
 
     /// A static member is known by its instance, and an empty id matches any of its runs.
@@ -182,14 +274,8 @@ impl Group {
     ) -> Result<Awaited<JoinGroupResponse>, ResponseError> {
         let known = self.check_join(&request)?;
         let (reply, awaited) = oneshot::channel();
-        let mut member = Member {
-            request,
-            caller,
-            heard: now,
-            assignment: Bytes::new(),
-            joining: Some(reply),
-            syncing: None,
-        };
+        let mut member = Member::new(request, caller, now);
+        member.joining = Some(reply);
         if member.request.member_id.is_empty() {
             if member.caller.version >= TWO_STEP_VERSION
                 && member.request.group_instance_id.is_none()
@@ -221,12 +307,18 @@ impl Group {
             Phase::Stable if has_restarted => member.subscription(&self.protocol).is_none(),
             // The leader joins again when a topic has changed.
             Phase::Stable => index == 0 || !is_unchanged,
+            // The response to its join was lost.
+            Phase::Syncing { .. } => has_restarted || !is_unchanged,
             _ => true,
         };
+        member.assignment = old.assignment.clone();
         if needs_rebalance {
             self.rebalance(now);
+        } else if has_restarted {
+            // The next coordinator would fence an id that is not stored.
+            member.rejoined = Some(response);
+            self.begin_store();
         } else {
-            member.assignment = old.assignment.clone();
             answer(&mut member.joining, Ok(response));
         }
         old.dismiss(if has_restarted {
@@ -247,10 +339,13 @@ impl Group {
 
     fn rebalance(&mut self, now: Instant) {
         let deadline = self.rebalance_deadline(now);
+        if self.members.is_empty() {
+            self.phase = Phase::Empty { since: now };
+            return self.begin_store();
+        }
         self.phase = match self.phase {
-            _ if self.members.is_empty() => Phase::Empty,
             Phase::Joining { .. } => return,
-            Phase::Empty => Phase::Joining {
+            Phase::Unused | Phase::Empty { .. } => Phase::Joining {
                 not_before: deadline.min(now + FIRST_DELAY),
                 deadline,
             },
@@ -260,20 +355,28 @@ impl Group {
             },
         };
         for member in &mut self.members {
+            member.rejoined = None;
             answer(&mut member.syncing, Err(ResponseError::RebalanceInProgress));
         }
     }
 
-    /// Removes the members that are silent or late, and ends the joining once all others are there.
+    /// Removes the members that are silent or late, and ends the joining once all others are there. A static member
+    /// that is late for the joining stays for its session.
     pub fn tick(&mut self, now: Instant) {
         self.invited.retain(|_, deadline| now < *deadline);
-        let is_late = matches!(self.phase, Phase::Joining { deadline, .. } | Phase::Syncing { deadline } if deadline <= now);
+        if matches!(self.phase, Phase::Empty { since } if since + EMPTY_TIME <= now) {
+            let _ = self.delete();
+        }
+        let is_join_over = matches!(self.phase, Phase::Joining { deadline, .. } if deadline <= now);
+        let is_sync_over = matches!(self.phase, Phase::Syncing { deadline } if deadline <= now);
         let count = self.members.len();
         self.members.retain_mut(|member| {
             if is_open(&member.joining) || is_open(&member.syncing) {
                 member.heard = now;
                 return true;
             }
+            let is_static = member.request.group_instance_id.is_some();
+            let is_late = is_sync_over || is_join_over && !is_static;
             !is_late && now < member.heard + member.session()
         });
         if self.members.len() < count {
@@ -281,7 +384,12 @@ impl Group {
         }
         let has_waited =
             matches!(self.phase, Phase::Joining { not_before, .. } if not_before <= now);
-        if has_waited && self.members.iter().all(|member| member.joining.is_some()) {
+        let has_joined = |member: &Member| member.joining.is_some();
+        if has_waited
+            && (is_join_over || self.members.iter().all(has_joined))
+            && let Some(leader) = self.members.iter().position(has_joined)
+        {
+            self.members[..=leader].rotate_right(1);
             self.begin_generation(now);
         }
     }
@@ -298,6 +406,7 @@ impl Group {
                 .all(|member| member.subscription(name).is_some())
         });
         self.protocol = common.cloned().unwrap_or_default();
+        self.protocol_type = Some(self.protocol_type());
         self.generation += 1;
         self.phase = Phase::Syncing {
             deadline: self.rebalance_deadline(now),
@@ -350,12 +459,9 @@ impl Group {
                     .map(|given| given.assignment.clone())
                     .unwrap_or_default();
             }
+            self.begin_store();
         }
-        if self.phase == Phase::Stable {
-            for member in &mut self.members {
-                answer(&mut member.syncing, Ok(member.assignment.clone()));
-            }
-        }
+        self.answer_members();
         Ok(awaited)
     }
 
@@ -408,18 +514,24 @@ impl Group {
     }
 
     pub fn protocol_type(&self) -> StrBytes {
-        self.members.first().map_or("consumer".into(), |first| {
-            first.request.protocol_type.clone()
-        })
+        let current = self
+            .members
+            .first()
+            .map(|first| &first.request.protocol_type);
+        let known = current.or(self.protocol_type.as_ref());
+        known.cloned().unwrap_or("consumer".into())
     }
 
-    pub fn describe(&self) -> DescribedGroup {
-        let state = match self.phase {
-            Phase::Empty => "Empty",
+    pub fn state(&self) -> &'static str {
+        match self.phase {
+            Phase::Unused | Phase::Empty { .. } => "Empty",
             Phase::Joining { .. } => "PreparingRebalance",
             Phase::Syncing { .. } => "CompletingRebalance",
             Phase::Stable => "Stable",
-        };
+        }
+    }
+
+    pub fn describe(&self) -> DescribedGroup {
         let members = self.members.iter().map(|member| {
             DescribedGroupMember::default()
                 .with_member_id(member.request.member_id.clone())
@@ -430,7 +542,7 @@ impl Group {
                 .with_member_assignment(member.assignment.clone())
         });
         DescribedGroup::default()
-            .with_group_state(state.into())
+            .with_group_state(self.state().into())
             .with_protocol_type(self.protocol_type())
             .with_protocol_data(self.protocol.clone())
             .with_members(members.collect())

@@ -1,4 +1,4 @@
-//! The committed offsets, as a state machine of the library.
+//! The committed offsets and the members of the groups, as a state machine of the library.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,9 +6,17 @@ use std::sync::Arc;
 use placement_broker::{Bytes, Record, Snapshot, StateMachine};
 use prost::Message;
 
-/// By consumer group. A snapshot shares each group's offsets until they change.
+use super::group::StoredGroup;
+
+/// The `group` of a change of members. Version 0.6.0 takes that change for the deletion of this unused name.
+const NO_GROUP: &str = "\0members";
+
+/// Both by the group's name. A snapshot shares each group's part until that changes.
 #[derive(Default)]
-pub struct Offsets(pub(super) BTreeMap<String, Arc<GroupOffsets>>);
+pub(super) struct Offsets {
+    pub commits: BTreeMap<String, Arc<GroupOffsets>>,
+    pub members: BTreeMap<String, Arc<StoredGroup>>,
+}
 
 /// By topic and partition.
 pub(super) type GroupOffsets = BTreeMap<(u32, u32), Committed>;
@@ -34,15 +42,50 @@ pub(super) struct Change {
     /// Without any, the group is deleted.
     #[prost(message, repeated, tag = "2")]
     pub offsets: Vec<Committed>,
+    /// If set, the other fields have no effect.
+    #[prost(message, optional, tag = "3")]
+    pub members: Option<StoredGroup>,
+}
+
+impl Change {
+    pub fn of_offsets(group: String, offsets: Vec<Committed>) -> Change {
+        Change {
+            group,
+            offsets,
+            members: None,
+        }
+    }
+
+    pub fn of_members(members: StoredGroup) -> Change {
+        Change {
+            members: Some(members),
+            ..Change::of_offsets(NO_GROUP.to_owned(), Vec::new())
+        }
+    }
 }
 
 impl Offsets {
-    fn change(&mut self, Change { group, offsets }: Change) {
-        if offsets.is_empty() {
-            self.0.remove(&group);
+    fn change(
+        &mut self,
+        Change {
+            group,
+            offsets,
+            members,
+        }: Change,
+    ) {
+        if let Some(stored) = members {
+            match stored.generation {
+                0 => self.members.remove(&stored.name),
+                _ => self.members.insert(stored.name.clone(), stored.into()),
+            };
             return;
         }
-        let known = Arc::make_mut(self.0.entry(group).or_default());
+        if offsets.is_empty() {
+            self.commits.remove(&group);
+            self.members.remove(&group);
+            return;
+        }
+        let known = Arc::make_mut(self.commits.entry(group).or_default());
         known.extend(
             offsets
                 .into_iter()
@@ -60,10 +103,16 @@ impl StateMachine for Offsets {
     }
 
     fn snapshot(&self) -> Snapshot {
-        Box::new(self.0.clone().into_iter().map(|(group, offsets)| {
-            let offsets = offsets.values().cloned().collect();
-            Change { group, offsets }.encode_to_vec().into()
-        }))
+        let commits = self.commits.clone().into_iter();
+        let commits = commits
+            .map(|(group, offsets)| Change::of_offsets(group, offsets.values().cloned().collect()));
+        let members = self.members.clone().into_values();
+        let members = members.map(|stored| Change::of_members(Arc::unwrap_or_clone(stored)));
+        Box::new(
+            commits
+                .chain(members)
+                .map(|change| change.encode_to_vec().into()),
+        )
     }
 
     fn restore(&mut self, piece: Bytes) -> std::io::Result<()> {

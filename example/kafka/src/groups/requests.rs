@@ -10,14 +10,15 @@ use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{
     DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse,
     GroupId, HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse,
-    LeaveGroupRequest, LeaveGroupResponse, ListGroupsResponse, SyncGroupRequest, SyncGroupResponse,
+    LeaveGroupRequest, LeaveGroupResponse, ListGroupsRequest, ListGroupsResponse, SyncGroupRequest,
+    SyncGroupResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 use placement_broker::Error;
 
 use super::commits::{load, store};
-use super::group::{Awaited, Caller};
-use super::{OFFSETS_SHARDS, OFFSETS_TOPIC, Offsets, with_group};
+use super::group::{Awaited, Caller, Group};
+use super::{OFFSETS_SHARDS, OFFSETS_TOPIC, Offsets, groups_of, with_group};
 use crate::server::{Server, code};
 
 /// A group is dropped, with the replies that it owes, when its shard gets another leader.
@@ -109,39 +110,53 @@ pub async fn describe(
     response
 }
 
-/// A group exists while it has members or offsets.
+/// A group exists while it has members or offsets, and for a while after its last member has left.
 async fn find(server: &Server, name: &str) -> Result<DescribedGroup, ResponseError> {
     let offsets = load(server, name).await?;
-    let described = with_group(server, name, |group, _| Ok(group.describe()))?;
-    if offsets.is_empty() && described.members.is_empty() {
-        return Err(ResponseError::GroupIdNotFound);
-    }
-    Ok(described)
+    with_group(server, name, |group, _| {
+        if offsets.is_empty() && !group.exists() {
+            return Err(ResponseError::GroupIdNotFound);
+        }
+        Ok(group.describe())
+    })
 }
 
 /// Those that this broker coordinates. A client asks every broker.
-pub async fn list(server: &Server) -> ListGroupsResponse {
+pub async fn list(server: &Server, request: ListGroupsRequest) -> ListGroupsResponse {
     let response = ListGroupsResponse::default();
-    let mut types = BTreeMap::new();
+    let mut listed = BTreeMap::new();
+    let summary = |group: &Group| (group.protocol_type(), group.state());
     for shard in (0..OFFSETS_SHARDS).flat_map(|number| server.broker.shard(OFFSETS_TOPIC, number)) {
-        let names = |offsets: &Offsets| Vec::from_iter(offsets.0.keys().cloned());
-        match server.broker.query(shard, names).await {
-            Ok(names) => types.extend(names.into_iter().map(|name| (name, "consumer".into()))),
-            Err(Error::NotLeader(Some(_))) => {}
-            Err(_) => {
-                return response.with_error_code(ResponseError::CoordinatorLoadInProgress.code());
-            }
-        }
+        let names = |offsets: &Offsets| Vec::from_iter(offsets.commits.keys().cloned());
+        let (names, groups) = match (
+            server.broker.query(shard, names).await,
+            groups_of(server, shard),
+        ) {
+            (Ok(names), Ok(groups)) => (names, groups),
+            (Err(Error::NotLeader(Some(_))), _) => continue,
+            _ => return response.with_error_code(ResponseError::CoordinatorLoadInProgress.code()),
+        };
+        listed.extend(
+            names
+                .into_iter()
+                .map(|name| (name, summary(&Group::default()))),
+        );
+        let by_name = groups.by_name.lock();
+        let existing = by_name.iter().filter(|(_, group)| group.exists());
+        listed.extend(existing.map(|(name, group)| (name.clone(), summary(group))));
     }
-    for (name, group) in server.coordinator.0.lock().values().flatten() {
-        if !group.is_unused() {
-            types.insert(name.clone(), group.protocol_type());
-        }
-    }
-    let groups = types.into_iter().map(|(name, protocol_type)| {
+    let filter = &request.states_filter;
+    listed.retain(|_, (_, state)| {
+        filter.is_empty()
+            || filter
+                .iter()
+                .any(|wanted| wanted.eq_ignore_ascii_case(state))
+    });
+    let groups = listed.into_iter().map(|(name, (protocol_type, state))| {
         ListedGroup::default()
             .with_group_id(GroupId(name.into()))
             .with_protocol_type(protocol_type)
+            .with_group_state(state.into())
     });
     response.with_groups(groups.collect())
 }
@@ -150,7 +165,10 @@ pub async fn delete(server: &Server, request: DeleteGroupsRequest) -> DeleteGrou
     let mut response = DeleteGroupsResponse::default();
     for name in request.groups_names {
         let result = match find(server, &name).await {
-            Ok(group) if group.members.is_empty() => store(server, &name, Vec::new()).await,
+            Ok(group) if group.members.is_empty() => {
+                let deleted = store(server, &name, Vec::new()).await;
+                deleted.and_then(|()| with_group(server, &name, |group, _| group.delete()))
+            }
             Ok(_) => Err(ResponseError::NonEmptyGroup),
             Err(error) => Err(error),
         };

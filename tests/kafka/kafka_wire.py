@@ -1,0 +1,104 @@
+"""Requests that are encoded by hand, for what no client can be made to send."""
+
+import gzip
+import socket
+import struct
+from typing import Any
+
+from rig import DEADLINE_S
+
+PRODUCE, LIST_OFFSETS, OFFSET_COMMIT, FIND_COORDINATOR, JOIN, HEARTBEAT, SYNC = 0, 2, 8, 10, 11, 12, 14
+CREATE_TOPICS, DESCRIBE_CONFIGS = 19, 32
+GZIP = 1
+CASTAGNOLI = 0x82F63B78
+
+
+def string(text: str | None) -> bytes:
+    return struct.pack(">h", -1) if text is None else struct.pack(">h", len(text)) + text.encode()
+
+
+def sized(data: bytes) -> bytes:
+    return struct.pack(">i", len(data)) + data
+
+
+def array(*items: bytes) -> bytes:
+    return struct.pack(">i", len(items)) + b"".join(items)
+
+
+def varint(number: int) -> bytes:
+    zigzag, encoded = number << 1 ^ number >> 63, b""
+    while zigzag > 0x7F:
+        zigzag, encoded = zigzag >> 7, encoded + bytes([zigzag & 0x7F | 0x80])
+    return encoded + bytes([zigzag])
+
+
+def crc32c(data: bytes) -> int:
+    checksum = 0xFFFFFFFF
+    for byte in data:
+        checksum ^= byte
+        for _ in range(8):
+            checksum = checksum >> 1 ^ CASTAGNOLI * (checksum & 1)
+    return checksum ^ 0xFFFFFFFF
+
+
+def record(index: int, value: bytes = b"value") -> bytes:
+    """A record without a key, whose time is ten times its index."""
+    fields = b"\0" + varint(10 * index) + varint(index) + varint(-1) + varint(len(value)) + value + varint(0)
+    return varint(len(fields)) + fields
+
+
+def batch(
+    count: int = 1,
+    sequence: tuple[int, int, int] = (-1, -1, -1),
+    records: bytes | None = None,
+    attributes: int = 0,
+    first_ms: int = 1_000,
+) -> bytes:
+    """A batch without its highest timestamp. `sequence` has the producer, its epoch and the first number."""
+    records = b"".join(map(record, range(count))) if records is None else records
+    records = gzip.compress(records) if attributes == GZIP else records
+    covered = struct.pack(">hiqqqhii", attributes, count - 1, first_ms, -1, *sequence, count) + records
+    return bytes(8) + sized(struct.pack(">ibI", -1, 2, crc32c(covered)) + covered)
+
+
+class Reader:
+    def __init__(self, data: bytes) -> None:
+        self.rest = data
+
+    def take(self, layout: str) -> Any:
+        size = struct.calcsize(f">{layout}")
+        values, self.rest = struct.unpack(f">{layout}", self.rest[:size]), self.rest[size:]
+        return values[0] if len(values) == 1 else values
+
+    def string(self) -> str:
+        return str(self.take(f"{max(0, self.take('h'))}s").decode())
+
+    def first_partition(self) -> "Reader":
+        """Skips to the fields after the index of the first topic's first partition."""
+        self.take("i")
+        self.string()
+        self.take("ii")
+        return self
+
+
+class Connection:
+    def __init__(self, node: int) -> None:
+        self.socket = socket.create_connection(("127.0.0.1", 9091 + node), DEADLINE_S)
+        self.input = self.socket.makefile("rb")
+
+    def send(self, key: int, version: int, body: bytes) -> None:
+        self.socket.sendall(sized(struct.pack(">hhi", key, version, 1) + string("test") + body))
+
+    def receive(self) -> Reader:
+        length, _correlation = struct.unpack(">ii", self.input.read(8))
+        return Reader(self.input.read(length - 4))
+
+    def call(self, key: int, version: int, body: bytes) -> Reader:
+        self.send(key, version, body)
+        return self.receive()
+
+    def produce(self, topic: str, records: bytes) -> tuple[int, int, int]:
+        """Returns the error, the batch's offset and the partition's first offset."""
+        body = string(None) + struct.pack(">hi", -1, 10_000) + array(string(topic) + array(bytes(4) + sized(records)))
+        error, offset, _time, start = self.call(PRODUCE, 7, body).first_partition().take("hqqq")
+        return error, offset, start
