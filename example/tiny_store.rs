@@ -28,8 +28,8 @@ use tokio::net::{TcpListener, TcpStream};
 
 /// Of a table that a write creates.
 const SHARDS: u32 = 4;
-/// How long a request follows its shard through a failover.
-const REQUEST_TIME: Duration = Duration::from_secs(10);
+/// How long a request follows its shard through a failover, or waits for a hung follower to leave the ISR.
+const REQUEST_TIME: Duration = Duration::from_secs(15);
 /// The start of a receipt, which no number has.
 const RECEIPT_PREFIX: &str = "put ";
 

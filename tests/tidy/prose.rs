@@ -17,7 +17,7 @@ pub fn lines(path: &str, text: &str) -> Vec<Finding> {
     if FOREIGN.contains(&path) {
         return findings;
     }
-    let tabs = path == "Makefile" || path.ends_with(".tsv");
+    let tabs = path == "Makefile" || path.ends_with(".tsv") || path.ends_with(".go");
     let wide = [".md", ".toml", ".tsv", ".txt"]
         .iter()
         .any(|end| path.ends_with(end));

@@ -195,9 +195,15 @@ fn manifest(path: &str, text: &str) -> Vec<Finding> {
                 format!("`state` has no network code: `{dependency}`"),
             ));
         }
-        // log4rs's traits return anyhow's errors.
-        let may_use_anyhow =
-            ["cmd", "control-plane", "placement-center"].contains(&package) || development;
+        // log4rs's traits return anyhow's errors, and so do the servers whose errors the broker library logs.
+        let may_use_anyhow = [
+            "cmd",
+            "control-plane",
+            "placement-broker",
+            "placement-center",
+        ]
+        .contains(&package)
+            || development;
         if dependency == "anyhow" && !may_use_anyhow {
             findings.push(Finding::file(
                 path,

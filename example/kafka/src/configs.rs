@@ -92,7 +92,16 @@ impl Configs {
             }
             _ if fixed_configs().contains(&(name, value.to_owned())) => {}
             _ => {
-                let reason = format!("{name:.200}={value:.200} is not supported");
+                let fixed = fixed_configs()
+                    .into_iter()
+                    .find(|(known, _)| *known == name);
+                let allowed = match (name, fixed) {
+                    (_, Some((_, fixed))) => format!("it is always {fixed}"),
+                    ("retention.ms" | "retention.bytes", _) => "use a number, or -1".to_owned(),
+                    ("min.insync.replicas", _) => format!("use 1 to {}", self.policy.replicas),
+                    _ => "this broker has no such config".to_owned(),
+                };
+                let reason = format!("{name:.200}={value:.200} is not supported: {allowed}");
                 return refuse(ResponseError::InvalidConfig, reason);
             }
         }

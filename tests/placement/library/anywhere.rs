@@ -263,7 +263,10 @@ async fn task_follows_the_leadership_and_ends_with_the_lease() -> Result<()> {
     timeout(DEADLINE, lost).await?;
     ensure!(!rig.brokers[&3].has_lease());
     runs_on(&[]).await?;
+    let mut held = rig.brokers[&3].lease_held().boxed();
+    ensure!(timeout(QUIET_TIME, &mut held).await.is_err());
     rig.server.restart()?;
+    timeout(DEADLINE, held).await?;
     wait::until_async("a task", DEADLINE, || leading.lock().unwrap().len() == 1).await
 }
 

@@ -63,7 +63,7 @@ impl Store {
             .max_redirects(0)
             .http_status_as_error(false);
         let agent = config
-            .timeout_global(Some(Duration::from_secs(15)))
+            .timeout_global(Some(Duration::from_secs(30)))
             .build()
             .new_agent();
         let send = |url: &str| {

@@ -3,6 +3,7 @@
 //! In a rebalance, all members join. The oldest one then gets their subscriptions and assigns the partitions, and each
 //! member gets its part with its sync. Before that, the group is [stored](StoredGroup).
 
+mod description;
 mod stored;
 
 use std::collections::HashMap;
@@ -12,13 +13,13 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse, SyncGroupRequest};
 use kafka_protocol::protocol::StrBytes;
 use tokio::sync::oneshot;
 
 pub use stored::StoredGroup;
+use stored::Unstored;
 
 /// A new group waits this long for further members.
 const FIRST_DELAY: Duration = Duration::from_secs(3);
@@ -52,12 +53,6 @@ pub struct Group {
     /// Counts the states that were to be stored.
     revision: u64,
     unstored: Option<Unstored>,
-}
-
-struct Unstored {
-    group: StoredGroup,
-    /// The members wait for the first attempt to store it.
-    is_awaited: bool,
 }
 
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -153,37 +148,6 @@ impl Group {
         (self.phase, self.generation) = (Phase::Unused, 0);
         self.begin_store();
         Ok(())
-    }
-
-    fn begin_store(&mut self) {
-        self.revision += 1;
-        self.unstored = Some(Unstored {
-            group: self.to_stored(),
-            is_awaited: true,
-        });
-    }
-
-    pub fn awaits_store(&self) -> bool {
-        self.unstored
-            .as_ref()
-            .is_some_and(|unstored| unstored.is_awaited)
-    }
-
-    /// The state that has yet to be stored, with its revision.
-    pub fn unstored(&self) -> Option<(u64, StoredGroup)> {
-        Some((self.revision, self.unstored.as_ref()?.group.clone()))
-    }
-
-    /// Takes the end of an attempt to store a revision. Unless that `is_done`, it stays for another one.
-    pub fn end_store(&mut self, revision: u64, is_done: bool) {
-        if revision == self.revision {
-            let rest = self.unstored.take().filter(|_| !is_done);
-            self.unstored = rest.map(|unstored| Unstored {
-                is_awaited: false,
-                ..unstored
-            });
-            self.answer_members();
-        }
     }
 
     /// Responds to the members that wait for a stable group.
@@ -520,31 +484,5 @@ impl Group {
             .map(|first| &first.request.protocol_type);
         let known = current.or(self.protocol_type.as_ref());
         known.cloned().unwrap_or("consumer".into())
-    }
-
-    pub fn state(&self) -> &'static str {
-        match self.phase {
-            Phase::Unused | Phase::Empty { .. } => "Empty",
-            Phase::Joining { .. } => "PreparingRebalance",
-            Phase::Syncing { .. } => "CompletingRebalance",
-            Phase::Stable => "Stable",
-        }
-    }
-
-    pub fn describe(&self) -> DescribedGroup {
-        let members = self.members.iter().map(|member| {
-            DescribedGroupMember::default()
-                .with_member_id(member.request.member_id.clone())
-                .with_group_instance_id(member.request.group_instance_id.clone())
-                .with_client_id(member.caller.client_id.clone())
-                .with_client_host(format!("/{}", member.caller.host).into())
-                .with_member_metadata(member.subscription(&self.protocol).unwrap_or_default())
-                .with_member_assignment(member.assignment.clone())
-        });
-        DescribedGroup::default()
-            .with_group_state(self.state().into())
-            .with_protocol_type(self.protocol_type())
-            .with_protocol_data(self.protocol.clone())
-            .with_members(members.collect())
     }
 }

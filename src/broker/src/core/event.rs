@@ -27,6 +27,12 @@ pub enum Event {
     Confirmed(u64, Result<(), Error>),
 }
 
+impl Event {
+    pub(super) fn isr_changed(shard: ShardId, old: &[u32], new: &[u32]) -> Event {
+        Event::Notice(shard, format!("the ISR is {new:?}, and was {old:?}"))
+    }
+}
+
 /// Committed records of one shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]

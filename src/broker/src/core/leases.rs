@@ -108,8 +108,12 @@ impl Core {
         self.replicas.get(&key(id))?.leader()?.successor()
     }
 
-    /// Whether this broker alone has lost the center: its peers have their leases, or it has lost its followers too.
+    /// Whether this broker alone has lost the center: it has heard of its fence, its peers have their leases, or it has
+    /// lost its followers too.
     pub(crate) fn is_cut_off(&self) -> bool {
-        self.context.leases.is_cut_off(self.context.now_ms) || self.context.contacts.is_isolated()
+        let context = &self.context;
+        !context.peer(context.me.node).is_live
+            || context.leases.is_cut_off(context.now_ms)
+            || context.contacts.is_isolated()
     }
 }

@@ -129,6 +129,14 @@ impl Core {
                 leading(&mut self.replicas, &mut self.context, departure.shard)
             {
                 leading.receive_departure(from, &departure);
+                if has_lease
+                    && leading
+                        .leader
+                        .successor()
+                        .is_some_and(|node| node != to.node)
+                {
+                    leading.context.leases.record_successor();
+                }
             }
         }
         for patch in patches {

@@ -144,7 +144,7 @@ impl Broker {
         let settings = settings::Progress::new(&driver.has_new_groups);
         let has_crash_news = Arc::clone(&driver.has_crash_news);
         let (meters, tenure) = (Arc::clone(&driver.meters), driver.tenure());
-        let (lease_losses, lease_losses_rx) = watch::channel(());
+        let lease_signals = membership::LeaseSignals::new();
         let broker = Broker(Arc::new(Handle {
             control: calls.clone(),
             settings,
@@ -159,7 +159,7 @@ impl Broker {
             session: Arc::downgrade(&session),
             member: me,
             tenure,
-            lease_losses: lease_losses_rx,
+            lease_signals: lease_signals.subscribe(),
             first_offsets: driver.with(|state| Arc::clone(&state.first_offsets)),
             relay: Relay::new(identity, options.on_call.clone()),
             center,
@@ -195,7 +195,7 @@ impl Broker {
             outages,
         ));
         tasks.spawn(crashes::report(Arc::clone(&session), calls, has_crash_news));
-        tasks.spawn(membership::watch_lease(broker.clone(), lease_losses));
+        tasks.spawn(membership::watch_lease(broker.clone(), lease_signals));
         broker.spawn_upkeep(&mut tasks, &session, &options, &directory);
         if let Some(listener) = listener {
             tasks.spawn(accept_peers(listener, broker.clone()));

@@ -12,6 +12,8 @@ use crate::Error;
 
 /// How often the lease is checked, besides at its end and with each layout.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The same while the broker may be fenced.
+const FENCED_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// After a pause of this length that has outlasted the lease, the center may have fenced the broker.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 
@@ -29,25 +31,68 @@ fn live_members(layout: &Layout) -> Vec<IsrMember> {
     members
 }
 
-/// Signals `losses` for as long as the broker may have been fenced.
+/// Two channels, one of which changes with each check of the lease.
+pub(super) struct LeaseSignals<T> {
+    lost: T,
+    held: T,
+}
+
+impl LeaseSignals<watch::Sender<()>> {
+    pub(super) fn new() -> Self {
+        LeaseSignals {
+            lost: watch::Sender::new(()),
+            held: watch::Sender::new(()),
+        }
+    }
+
+    pub(super) fn subscribe(&self) -> LeaseSignals<watch::Receiver<()>> {
+        LeaseSignals {
+            lost: self.lost.subscribe(),
+            held: self.held.subscribe(),
+        }
+    }
+}
+
+/// A future that ends with the next change of `signal`, when its sender is gone, or at once if it `is_due`.
+fn next_signal(
+    signal: &watch::Receiver<()>,
+    is_due: bool,
+) -> impl Future<Output = ()> + Send + use<> {
+    let mut signal = signal.clone();
+    signal.mark_unchanged();
+    if is_due {
+        signal.mark_changed();
+    }
+    async move { _ = signal.changed().await }
+}
+
 pub(super) async fn watch_lease(
     broker: Broker,
-    losses: watch::Sender<()>,
+    signals: LeaseSignals<watch::Sender<()>>,
 ) -> Result<Infallible, Error> {
     let mut view = broker.view();
-    let mut checked = Instant::now();
+    let (mut checked, mut was_fenced) = (Instant::now(), true);
     loop {
         let end = broker.0.tenure.lease_end();
         let left = end.and_then(|end| end.checked_duration_since(checked));
-        let pause = left.map_or(CHECK_INTERVAL, |left| left.min(CHECK_INTERVAL));
+        let interval = if was_fenced {
+            FENCED_CHECK_INTERVAL
+        } else {
+            CHECK_INTERVAL
+        };
+        let pause = left.map_or(interval, |left| left.min(interval));
         if let Ok(Err(ended)) = timeout(pause, view.changed()).await {
             return Err(Error::of_center(ended));
         }
         let elapsed = std::mem::replace(&mut checked, Instant::now()).elapsed();
         let was_paused = elapsed > PAUSE_MIN && end < Some(checked);
-        if was_paused || broker.may_be_fenced() {
-            losses.send_replace(());
-        }
+        was_fenced = was_paused || broker.may_be_fenced();
+        let signal = if was_fenced {
+            &signals.lost
+        } else {
+            &signals.held
+        };
+        signal.send_replace(());
     }
 }
 
@@ -61,21 +106,27 @@ impl Broker {
     /// End then what only one broker may have, such as a client's session. Cancel-safe.
     ///
     /// That is when [`Broker::is_serving`] turns false, which comes before the center fences the broker. A broker that
-    /// [serves without the center](crate::Options::serve_without_center) may learn of it only afterwards. The future
+    /// [serves without the center](crate::Options::serve_without_center) learns of it only afterwards. The future
     /// also ends after a pause of the process that has outlasted the lease, and when the broker has stopped.
     pub fn lease_lost(&self) -> impl Future<Output = ()> + Send + use<> {
-        let mut losses = self.0.lease_losses.clone();
-        losses.mark_unchanged();
-        if self.may_be_fenced() {
-            losses.mark_changed();
-        }
-        async move { _ = losses.changed().await }
+        next_signal(&self.0.lease_signals.lost, self.may_be_fenced())
+    }
+
+    /// The opposite of [`Broker::lease_lost`]: ends once the broker counts as alive, as it does within a moment of its
+    /// start, or has stopped. Cancel-safe.
+    pub fn lease_held(&self) -> impl Future<Output = ()> + Send + use<> {
+        next_signal(&self.0.lease_signals.held, !self.may_be_fenced())
     }
 
     fn may_be_fenced(&self) -> bool {
-        let layout = self.0.view.layout();
-        let own = layout.nodes.get(&self.0.member.node);
-        own.is_some_and(|node| node.state() == NodeState::Fenced) || !self.is_serving()
+        let is_listed = self
+            .0
+            .view
+            .layout()
+            .nodes
+            .get(&self.0.member.node)
+            .is_some_and(is_live);
+        !is_listed || !self.is_serving()
     }
 
     /// The brokers that the center counts as alive, by id. A broker that has restarted has a new epoch.

@@ -78,8 +78,7 @@ struct Handle {
     session: Weak<Session>,
     member: IsrMember,
     tenure: outage::Tenure,
-    /// Changes for as long as the broker may have been fenced.
-    lease_losses: watch::Receiver<()>,
+    lease_signals: membership::LeaseSignals<watch::Receiver<()>>,
     first_offsets: Arc<RwLock<HashMap<ShardId, u64>>>,
     relay: relay::Relay,
     center: Client,

@@ -157,7 +157,7 @@ impl Options {
 
     /// Follows Kafka's rule: a producer that a shard does not know, or has forgotten, is accepted at any
     /// [sequence number](crate::Sequence). A quiet producer then goes on, where it would get
-    /// [`Error::Forgotten`](crate::Error::Forgotten) for good. All brokers need the same choice.
+    /// [`Error::Forgotten`] for good. All brokers need the same choice.
     ///
     /// In exchange, the repeat of a forgotten producer's batch is appended again, and the first batch that arrives
     /// from a producer is accepted although an earlier one is missing. Keep one batch in flight until the first is

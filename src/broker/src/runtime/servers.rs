@@ -2,13 +2,18 @@
 
 use std::any::{Any, type_name};
 use std::fmt::Display;
+use std::time::Duration;
 
 use futures::FutureExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use super::{Broker, Running};
 use crate::Error;
+
+/// How long a server waits for the first lease before it accepts clients.
+const FIRST_LEASE_TIME: Duration = Duration::from_secs(2);
 
 type Boxed = Box<dyn std::error::Error>;
 type SharedBoxed = Box<dyn std::error::Error + Send + Sync>;
@@ -36,7 +41,8 @@ impl Running {
     /// [Accepts](Broker::accept) clients until the broker is [stopping](Broker::stopping), and runs `talk` as a task
     /// for each. `talk` should then end between two requests, for which it has five seconds.
     ///
-    /// An error or a panic of `talk` is logged, and ends only its connection.
+    /// The first client is accepted once the broker [has its lease](Broker::lease_held), or after two seconds. An error
+    /// or a panic of `talk` is logged, and ends only its connection.
     pub fn serve<F, E>(
         self,
         listener: TcpListener,
@@ -48,6 +54,7 @@ impl Running {
     {
         let broker = self.broker.clone();
         self.with_server(async move {
+            let _ = timeout(FIRST_LEASE_TIME, broker.lease_held()).await;
             let mut clients = JoinSet::new();
             loop {
                 let (stream, address) = tokio::select! {

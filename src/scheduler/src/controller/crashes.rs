@@ -150,7 +150,7 @@ impl Crashes {
             });
             let is_reported = !reporters(&self.reports, session).is_empty()
                 && !self.ignored_until.contains_key(&key);
-            // Only this evidence ends the session of a broker that was marked as stopping, so no later term replaces it.
+            // Only this evidence ends the session of a broker that was marked as stopping, so it outlasts the term.
             let evidence = if is_restarted || state.is_being_replaced(key) {
                 Some(CrashEvidence::Restarted)
             } else {

@@ -53,9 +53,47 @@ struct Subscription {
     metadata: Bytes,
 }
 
+/// A state that has yet to be stored.
+pub(super) struct Unstored {
+    group: StoredGroup,
+    /// The members wait for the first attempt to store it.
+    is_awaited: bool,
+}
+
 impl Group {
+    pub(super) fn begin_store(&mut self) {
+        self.revision += 1;
+        self.unstored = Some(Unstored {
+            group: self.to_stored(),
+            is_awaited: true,
+        });
+    }
+
+    pub fn awaits_store(&self) -> bool {
+        self.unstored
+            .as_ref()
+            .is_some_and(|unstored| unstored.is_awaited)
+    }
+
+    /// The state that has yet to be stored, with its revision.
+    pub fn unstored(&self) -> Option<(u64, StoredGroup)> {
+        Some((self.revision, self.unstored.as_ref()?.group.clone()))
+    }
+
+    /// Takes the end of an attempt to store a revision. Unless that `is_done`, it stays for another one.
+    pub fn end_store(&mut self, revision: u64, is_done: bool) {
+        if revision == self.revision {
+            let rest = self.unstored.take().filter(|_| !is_done);
+            self.unstored = rest.map(|unstored| Unstored {
+                is_awaited: false,
+                ..unstored
+            });
+            self.answer_members();
+        }
+    }
+
     /// The group without its name.
-    pub(super) fn to_stored(&self) -> StoredGroup {
+    fn to_stored(&self) -> StoredGroup {
         let members = self.members.iter().map(|member| {
             let request = &member.request;
             let subscriptions = request.protocols.iter().map(|offered| Subscription {

@@ -227,8 +227,8 @@ impl Leading<'_> {
         match (verdict, &report.subject) {
             (Verdict::Accepted(shard_epoch), Subject::Isr(_)) => {
                 proposals.settle();
-                let text = format!("the ISR is {proposed:?}, and was {:?}", shard.isr);
-                self.context.events.push(Event::Notice(self.log.id(), text));
+                let notice = Event::isr_changed(self.log.id(), &shard.isr, &proposed);
+                self.context.events.push(notice);
                 shard.isr = proposed;
                 // The eligible replicas are unknown until the layout shows this shard epoch.
                 shard.elr.clear();

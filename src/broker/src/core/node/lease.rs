@@ -44,6 +44,8 @@ pub(crate) struct Leases {
 struct PeerLeases {
     first_ms: u64,
     last_ms: u64,
+    /// One of those peers follows a successor of this broker.
+    has_successor: bool,
 }
 
 impl Leases {
@@ -73,13 +75,22 @@ impl Leases {
         self.peers = (self.own != Lease::Held).then_some(PeerLeases {
             first_ms: recent.map_or(now_ms, |recent| recent.first_ms),
             last_ms: now_ms,
+            has_successor: recent.is_some_and(|recent| recent.has_successor),
         });
+    }
+
+    /// Records that the peer of the last [message](Leases::record_leased_peer) follows a successor of this broker.
+    pub(crate) fn record_successor(&mut self) {
+        if let Some(peers) = &mut self.peers {
+            peers.has_successor = true;
+        }
     }
 
     /// Whether the center is known to run, although this broker does not reach it.
     pub(crate) fn is_cut_off(&self, now_ms: u64) -> bool {
-        self.recent_peers(now_ms)
-            .is_some_and(|recent| recent.last_ms >= recent.first_ms + CUT_OFF_MS)
+        self.recent_peers(now_ms).is_some_and(|recent| {
+            recent.has_successor || recent.last_ms >= recent.first_ms + CUT_OFF_MS
+        })
     }
 
     fn recent_peers(&self, now_ms: u64) -> Option<PeerLeases> {
@@ -93,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_lasting_leases_of_peers_show_that_a_broker_is_cut_off() {
+    fn only_lasting_leases_of_peers_or_a_successor_show_that_a_broker_is_cut_off() {
         let mut leases = Leases {
             own: Lease::Outage,
             ..Leases::default()
@@ -106,5 +117,10 @@ mod tests {
         leases.record_leased_peer(63_000);
         assert!(leases.is_cut_off(63_000));
         assert!(!leases.is_cut_off(66_000));
+
+        leases.record_leased_peer(70_000);
+        leases.record_successor();
+        assert!(leases.is_cut_off(70_000));
+        assert!(!leases.is_cut_off(73_000));
     }
 }

@@ -148,6 +148,14 @@ impl Replica {
         let old = &self.assignment.shard;
         let is_new_epoch = !self.is_assigned() || shard.leader_epoch != old.leader_epoch;
         context.has_lost_peers |= self.is_assigned() && !has_same_peers(old, shard);
+        // The layout has come before the response to the leader's proposal, or the center has changed the ISR itself.
+        let is_same_isr =
+            old.isr.len() == shard.isr.len() && old.isr.iter().all(|node| shard.isr.contains(node));
+        if self.leader().is_some() && !is_new_epoch && !is_same_isr {
+            context
+                .events
+                .push(Event::isr_changed(self.log.id(), &old.isr, &shard.isr));
+        }
         self.assignment.shard = shard.clone();
         self.assignment.lineage = lineage.cloned().map(Box::new);
         if is_new_epoch {

@@ -79,7 +79,8 @@ fn check_size(payload: &[u8]) -> Result<(), Error> {
 
 impl Broker {
     /// The calls that reach a shard wherever it is led, for clients that follow no redirects. Each call tries for
-    /// `time`, and its last attempt gets at least a second. Ten seconds outlast a failover with the default lease.
+    /// `time`, and its last attempt gets at least a second. With the defaults, 15 seconds outlast a failover, and the
+    /// removal of a hung follower from the ISR.
     ///
     /// The first such call has the broker follow the [whole cluster](Broker::cluster_view).
     pub fn anywhere(&self, time: Duration) -> Anywhere {
