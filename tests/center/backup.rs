@@ -11,6 +11,7 @@ use harness::server::{Kind, Options};
 use harness::{Server, binary, client};
 use protocol::etcdserverpb::HashKvRequest;
 use protocol::etcdserverpb::maintenance_client::MaintenanceClient;
+use sha2::{Digest, Sha256};
 
 fn ensure_success(output: &Output) -> Result<()> {
     ensure!(output.status.success(), "{output:?}");
@@ -100,5 +101,33 @@ async fn new_server_restores_backup_of_running_server() -> Result<()> {
         damaged.status.code() == Some(1) && stderr.contains("corrupt"),
         "{stderr}"
     );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_of_a_newer_format_is_verified_and_rotated() -> Result<()> {
+    let server = Server::center()?;
+    let dir = tempfile::TempDir::new_in(binary::scratch()?)?;
+    let file = dir.path().join("prod-20200101T000000Z.snap");
+    ensure_success(&server.ctl().command("snapshot save")?.arg(&file).output()?)?;
+    let mut bytes = fs::read(&file)?;
+    bytes.truncate(bytes.len() - 32);
+    bytes[16] = 99;
+    let digest = Sha256::digest(&bytes);
+    bytes.extend_from_slice(&digest);
+    fs::write(&file, bytes)?;
+
+    let mut status = server.ctl().command("snapshot status")?;
+    let status = status.arg(&file).output()?;
+    ensure_success(&status)?;
+    let warning = String::from_utf8(status.stderr)?;
+    ensure!(
+        warning.contains("format 99, so only its checksum"),
+        "{warning}"
+    );
+
+    let mut rotate = server.ctl().command("snapshot rotate")?;
+    ensure_success(&rotate.arg(dir.path()).args(["prod", "1"]).output()?)?;
+    ensure!(!file.exists(), "the series did not count the backup");
     Ok(())
 }

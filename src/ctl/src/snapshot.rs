@@ -9,12 +9,12 @@ use std::fs::File;
 use std::io::BufReader;
 use std::path::Path;
 
-use placement_center::maintenance::backup::file::{FileError, Reader, Verified};
+use placement_center::maintenance::backup::{Intact, check};
 use serde::Serialize;
 
 use super::Error;
 use super::arguments::SnapshotCommand;
-use super::output::Output;
+use super::output::{Output, notify};
 use super::progress::Progress;
 
 pub use save::run as save;
@@ -40,11 +40,11 @@ struct View {
     bytes: u64,
     cluster_id: String,
     sha256: String,
-    format: u8,
+    format: u32,
 }
 
 impl View {
-    fn new(backup: &Verified) -> View {
+    fn new(backup: &Intact) -> View {
         View {
             format: backup.header.format,
             revision: backup.header.revision,
@@ -84,20 +84,20 @@ fn open(path: &Path) -> Result<(File, u64), Error> {
 }
 
 /// Reads a whole backup and checks it.
-fn verify(path: &Path, what: &'static str) -> Result<Verified, Error> {
+fn verify(path: &Path, what: &'static str) -> Result<Intact, Error> {
     let (file, length) = open(path)?;
     let mut progress = Progress::new(what, length);
-    let verifying = || -> Result<Verified, FileError> {
-        let mut reader = Reader::open(BufReader::new(file))?;
-        while reader.next_chunk()?.is_some() {
-            progress.reached(reader.length());
-        }
-        reader.finish()
-    };
-    let verified = verifying();
+    let checked = check(BufReader::new(file), length, |read| progress.reached(read));
     progress.clear();
-    verified.map_err(|source| Error::Backup {
+    let backup = checked.map_err(|source| Error::Backup {
         path: path.to_owned(),
         source,
-    })
+    })?;
+    if backup.header.is_newer() {
+        notify(&format!(
+            "warning: the backup has format {}, so only its checksum was verified; a newer placement-ctl restores it",
+            backup.header.format
+        ));
+    }
+    Ok(backup)
 }

@@ -8,6 +8,8 @@
 //! ```
 //!
 //! The padding and hash are for etcd's tools, which use the file length to recognize a complete snapshot.
+//!
+//! Every later data format must keep the header, the padding and the hash: [`check`](super::check()) relies on them.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use sha2::{Digest, Sha256};
@@ -16,9 +18,9 @@ use std::io::{self, Read};
 use storage::{Applied, CHUNK_BYTES_MAX, FORMAT_MAX, FORMAT_MIN, Snapshot, SnapshotSequence};
 
 const MAGIC: &[u8; 16] = b"placement-center";
-const HEADER_BYTES: usize = MAGIC.len() + 4 + 3 * 8;
+pub(super) const HEADER_BYTES: usize = MAGIC.len() + 4 + 3 * 8;
 const LENGTH_BYTES: usize = 4;
-const BLOCK_BYTES: u64 = 512;
+pub(super) const BLOCK_BYTES: u64 = 512;
 /// Length of the hash at the end.
 pub const DIGEST_BYTES: usize = 32;
 
@@ -65,6 +67,37 @@ impl Header {
     }
 
     fn decode(bytes: &[u8; HEADER_BYTES]) -> Result<Header, FileError> {
+        let any = AnyHeader::decode(bytes)?;
+        let format = (FORMAT_MIN..=FORMAT_MAX).find(|format| u32::from(*format) == any.format);
+        Ok(Header {
+            format: format.ok_or(FileError::Version(any.format))?,
+            cluster_id: any.cluster_id,
+            revision: any.revision,
+            keys: any.keys,
+        })
+    }
+}
+
+/// A [`Header`] whose data format this binary may not know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AnyHeader {
+    /// The data format that a binary must support to restore the backup.
+    pub format: u32,
+    /// The source cluster.
+    pub cluster_id: u64,
+    /// The revision of the backup.
+    pub revision: i64,
+    /// Live keys at that revision.
+    pub keys: u64,
+}
+
+impl AnyHeader {
+    /// Whether only a newer binary can read the chunks.
+    pub fn is_newer(&self) -> bool {
+        self.format > FORMAT_MAX.into()
+    }
+
+    pub(super) fn decode(bytes: &[u8; HEADER_BYTES]) -> Result<AnyHeader, FileError> {
         if bytes[..MAGIC.len()] != *MAGIC {
             let is_etcds = bytes[ETCD_MAGIC_AT..].starts_with(&ETCD_MAGIC);
             return Err(if is_etcds {
@@ -79,10 +112,8 @@ impl Header {
             u64::from_le_bytes(number.expect("the slice has eight bytes"))
         };
         let version = bytes[MAGIC.len()..MAGIC.len() + 4].try_into();
-        let version = u32::from_le_bytes(version.expect("the slice has four bytes"));
-        let format = (FORMAT_MIN..=FORMAT_MAX).find(|format| u32::from(*format) == version);
-        Ok(Header {
-            format: format.ok_or(FileError::Version(version))?,
+        Ok(AnyHeader {
+            format: u32::from_le_bytes(version.expect("the slice has four bytes")),
             cluster_id: number(0),
             revision: i64::try_from(number(1)).map_err(|_| FileError::Corrupt("the revision"))?,
             keys: number(2),
@@ -262,17 +293,26 @@ impl<R: Read> Reader<R> {
     }
 
     fn fill(&mut self, bytes: &mut [u8], what: &'static str) -> Result<(), FileError> {
-        self.input.read_exact(bytes).map_err(|error| {
-            if error.kind() == io::ErrorKind::UnexpectedEof {
-                FileError::Truncated(what)
-            } else {
-                FileError::Read(error)
-            }
-        })?;
+        read_part(&mut self.input, bytes, what)?;
         self.hash.update(&*bytes);
         self.length += bytes.len() as u64;
         Ok(())
     }
+}
+
+/// Fills `bytes` with the part of a backup that `what` names.
+pub(super) fn read_part(
+    input: &mut impl Read,
+    bytes: &mut [u8],
+    what: &'static str,
+) -> Result<(), FileError> {
+    input.read_exact(bytes).map_err(|error| {
+        if error.kind() == io::ErrorKind::UnexpectedEof {
+            FileError::Truncated(what)
+        } else {
+            FileError::Read(error)
+        }
+    })
 }
 
 /// Fuzz target: reads the input as a raw file, or as a header and chunks to which valid checksums and a trailer are

@@ -2,6 +2,7 @@
 //! bootstrapped from it. [`mod@file`] defines the format, [`mod@restore`] builds a data directory from it, and
 //! `maintenance::snapshot` streams it to clients.
 
+mod check;
 mod destination;
 pub mod file;
 mod renewal;
@@ -9,6 +10,7 @@ mod restore;
 mod schedule;
 mod series;
 
+pub use check::{Intact, check};
 pub use file::fuzz_file;
 pub use restore::{Plan, RestoreError, Restored, restore};
 pub use schedule::Schedule;

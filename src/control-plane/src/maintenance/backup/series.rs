@@ -3,7 +3,7 @@
 //! Backups of another cluster id or of a higher revision are neither counted nor deleted, because the running cluster
 //! may be an empty successor of the one that had the data. The same holds for files that fail verification.
 
-use super::file::Reader;
+use super::check::check;
 use crate::clock::{seconds_since_epoch, unix_seconds};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
@@ -143,8 +143,10 @@ fn summary(backup: &Path) -> io::Result<Summary> {
     if let Some(summary) = cached_summary(backup) {
         return Ok(summary);
     }
-    let verified = Reader::open(BufReader::new(File::open(backup)?)).and_then(Reader::finish);
-    let header = verified.map_err(io::Error::other)?.header;
+    let file = File::open(backup)?;
+    let length = file.metadata()?.len();
+    let checked = check(BufReader::new(file), length, |_| {});
+    let header = checked.map_err(io::Error::other)?.header;
     let summary = Summary {
         cluster_id: format!("{:016x}", header.cluster_id),
         revision: header.revision,

@@ -177,6 +177,34 @@ fn recognizes_other_file_types() {
 }
 
 #[test]
+fn backup_of_a_newer_format_is_checked_by_its_hash_and_not_restored() {
+    const NEWER: u32 = 300;
+    let mut bytes = backup()[..44].to_vec();
+    bytes[16..20].copy_from_slice(&NEWER.to_le_bytes());
+    // No chunks of a known format, and more than one read.
+    bytes.resize(5_000 * 512, 0xff);
+    let digest = Sha256::digest(&bytes);
+    bytes.extend_from_slice(&digest);
+    let check = |bytes: &[u8]| super::check(bytes, bytes.len() as u64, |_| {});
+
+    let intact = check(&bytes).expect("a whole backup");
+    assert_eq!(
+        (intact.header.format, intact.header.cluster_id),
+        (NEWER, 0xc1)
+    );
+    assert_eq!(intact.digest[..], digest[..]);
+    for at in [20, 100, 544, bytes.len() - 512, bytes.len() - 1] {
+        let mut corrupt = bytes.clone();
+        corrupt[at] ^= 1;
+        assert!(check(&corrupt).is_err(), "a changed byte at {at}");
+        assert!(check(&bytes[..at]).is_err(), "cut at {at}");
+    }
+    let parent = tempfile::tempdir().expect("a directory");
+    let target = plan(&parent.path().join("data"));
+    assert!(restore(Cursor::new(&bytes), &target, |_| {}).is_err());
+}
+
+#[test]
 fn restore_never_overwrites() {
     let bytes = backup();
     let target = tempfile::tempdir().expect("a directory");
