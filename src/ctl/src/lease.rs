@@ -68,7 +68,7 @@ pub fn id(text: &str) -> Result<i64, &'static str> {
 /// Parses a TTL into seconds.
 pub fn ttl(text: &str) -> Result<i64, &'static str> {
     let with_unit = || {
-        let time = humantime::parse_duration(text).ok()?;
+        let time = crate::times::duration(text).ok()?;
         let whole = (time.subsec_nanos() == 0).then_some(time.as_secs())?;
         i64::try_from(whole).ok()
     };

@@ -36,6 +36,7 @@ mod status;
 mod suggest;
 mod tables;
 mod team;
+mod times;
 mod tree;
 mod trust;
 mod typed;

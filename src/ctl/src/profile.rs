@@ -58,7 +58,7 @@ pub struct Profile {
 fn seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<f64>, D::Error> {
     let value = toml::Value::deserialize(deserializer)?;
     let text = value.as_str().unwrap_or_default().trim();
-    let with_unit = || Some(humantime::parse_duration(text).ok()?.as_secs_f64());
+    let with_unit = || Some(crate::times::duration(text).ok()?.as_secs_f64());
     match text.parse().ok().or_else(with_unit) {
         Some(seconds) => Ok(Some(seconds)),
         None => value.try_into().map(Some).map_err(de::Error::custom),

@@ -8,8 +8,8 @@ use scheduler::ConsumptionChange;
 use scheduler::entity::NodeId;
 
 use super::{ClusterApi, segment};
-use crate::Error;
 use crate::tables::{cell, listed_with};
+use crate::{Error, times};
 
 /// Subcommands of `consumer`.
 #[derive(Debug, Subcommand)]
@@ -81,21 +81,21 @@ impl Name {
 }
 
 fn parse_ms(text: &str) -> Result<u64, humantime::DurationError> {
-    Ok(humantime::parse_duration(text)?
+    Ok(times::duration(text)?
         .as_millis()
         .try_into()
         .unwrap_or(u64::MAX))
 }
 
 fn parse_poll_limit(text: &str) -> Result<u64, String> {
-    if text == "never" {
+    if text.eq_ignore_ascii_case("never") {
         return Err("a poll limit cannot be turned off; give a long one, such as 24h".to_owned());
     }
     parse_ms(text).map_err(|error| error.to_string())
 }
 
 fn parse_expiry(text: &str) -> Result<u64, humantime::DurationError> {
-    if text == "never" {
+    if text.eq_ignore_ascii_case("never") {
         Ok(0)
     } else {
         parse_ms(text)
@@ -106,27 +106,11 @@ fn now() -> SystemTime {
     UNIX_EPOCH + Duration::from_secs(placement_center::clock::unix_seconds())
 }
 
-fn parse_time(text: &str) -> Option<SystemTime> {
-    if let Some(ago) = text.strip_prefix('-') {
-        return now().checked_sub(humantime::parse_duration(ago).ok()?);
-    }
-    let parse = |rest| {
-        time::OffsetDateTime::parse(
-            &format!("{text}{rest}"),
-            &time::format_description::well_known::Rfc3339,
-        )
-        .ok()
-    };
-    ["", "Z", ":00Z", "T00:00:00Z"]
-        .into_iter()
-        .find_map(parse)
-        .map(Into::into)
-}
-
 fn parse_target(text: &str) -> Result<ResetTarget, &'static str> {
-    match (text, text.parse(), parse_time(text)) {
+    let word = text.to_lowercase();
+    match (word.as_str(), text.parse(), times::instant(text, now())) {
         ("earliest", ..) => Ok(ResetTarget::Earliest),
-        ("latest", ..) => Ok(ResetTarget::Latest),
+        ("latest" | "now", ..) => Ok(ResetTarget::Latest),
         (_, Ok(offset), _) => Ok(ResetTarget::Offset(offset)),
         (.., Some(time)) if time > now() + Duration::from_secs(1) => {
             Err("that is in the future; a time without a zone is in UTC")

@@ -140,7 +140,7 @@ fn cap(text: &str) -> Result<Cap, &'static str> {
 }
 
 pub(super) fn millis(text: &str) -> Result<u64, &'static str> {
-    let time = humantime::parse_duration(text)
+    let time = crate::times::duration(text)
         .ok()
         // A bare 0 is easily meant as "never".
         .filter(|_| text.contains(char::is_alphabetic))
