@@ -42,6 +42,8 @@ fn api(request: &str) -> Canned {
             "shard":{"shard":"a/b/17",SHARD},"operator":null,"waits_for":null,"limit":"4 moves to node 1"}"#
                 .to_owned()
         }
+        "/log%3Amain/shards/lost/0/leader" => r#"{"leader":null,"revision":7}"#.to_owned(),
+        "/log%3Amain/shards/a/1/leader" => r#"{"leader":1,"revision":7}"#.to_owned(),
         "/log%3Amain/shards/a/0/move" => r#"{"operator":12,"revision":7}"#.to_owned(),
         "/log%3Amain/shards/lost/0/explain" => {
             r#"{"shard":{"shard":"lost/0","leader":null,SHARD},"nodes":[
@@ -120,6 +122,9 @@ fn commands_send_expected_requests_and_print_responses() {
         ("shard list --limit 1", "GET", "/shards?limit=1", shards),
         ("shard explain a/b/17", "GET", "/shards/a%2Fb/17/explain", reasons),
         ("shard transfer a/0 --to 3", "POST", r#"/shards/a/0/leader {"to":3}"#, "shard a/0 is led by broker 3\n"),
+        ("shard transfer a/1 --to 3", "POST", r#"/shards/a/1/leader {"to":3}"#, "shard a/1 is led by broker 1\n"),
+        ("shard transfer lost/0 --to 3", "POST", r#"/shards/lost/0/leader {"to":3}"#,
+            "shard lost/0 has no leader; `shard explain` says why\n"),
         ("shard move a/0 --from 1 --to 3", "POST", r#"/shards/a/0/move {"from":1,"to":3}"#,
             "operator 12 moves shard a/0 from broker 1 to broker 3\nprogressing, 2 steps left\n"),
         ("node owner a/b --count 2", "GET", "/owners?key=a%2Fb&count=2",

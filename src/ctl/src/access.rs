@@ -15,6 +15,8 @@ use crate::http::response::Response;
 use crate::tables::cell;
 
 const PATH: &str = "/v1/access";
+const UNRESTRICTED: &str =
+    "warning: this has no effect until `placement-ctl access restrict` enables authentication";
 
 /// The grants that allow heartbeats.
 const BROKER_GRANTS: [&str; 2] = ["broker", "admin"];
@@ -54,9 +56,7 @@ pub fn set_closed(
         &ClusterAccessChange { closed, force },
     )?;
     if closed && !client.get::<AccessView>(PATH)?.restricted {
-        notify(
-            "warning: this has no effect until `placement-ctl access restrict` enables authentication",
-        );
+        notify(UNRESTRICTED);
     }
     let state = if closed {
         "closed to users without a grant"
@@ -64,6 +64,23 @@ pub fn set_closed(
         "open to every user"
     };
     Ok(output.message(&changed, &format!("cluster {cluster} is {state}"))?)
+}
+
+/// Warns if a grant on some consumer groups of `cluster` keeps no user out of the others. The grant is made by then, so
+/// a failed request is no error.
+pub fn warn_unless_closed(client: &Client, cluster: &str) {
+    let view = client.get::<ClusterView>(&cluster_path(cluster));
+    if view.is_ok_and(|view| !view.closed) {
+        notify(&format!(
+            "warning: this limits nothing until `placement-ctl cluster close {cluster}` closes the cluster"
+        ));
+    }
+    if client
+        .get::<AccessView>(PATH)
+        .is_ok_and(|access| !access.restricted)
+    {
+        notify(UNRESTRICTED);
+    }
 }
 
 /// Runs a change and, if it `removes_rights`, names the running brokers that are locked out afterwards. They do not

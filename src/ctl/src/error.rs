@@ -118,6 +118,11 @@ pub enum Error {
         "there is no cluster yet: start a broker, or run `placement-ctl cluster create KIND:NAME`"
     )]
     NoCluster,
+    /// The user may read none of the broker clusters.
+    #[error(
+        "this user has `read` access to no cluster: `placement-ctl role grant-cluster` gives it"
+    )]
+    NoReadableCluster,
     /// Standard input is not valid JSON.
     #[error("standard input is not valid JSON: {0}")]
     NoJson(String),
@@ -342,6 +347,7 @@ impl Error {
         match self {
             Error::NotFound(_)
             | Error::NoCluster
+            | Error::NoReadableCluster
             | Error::NoBroker(..)
             | Error::Missing(_)
             | Error::Refused {

@@ -108,6 +108,9 @@ pub fn roles(client: &Client, output: &Output, command: &RoleCommand) -> Result<
                 &format!("{}?access={access}{query}", cluster_of(role, name)),
                 NO_BODY,
             )?;
+            if consumer_group.is_some() {
+                crate::access::warn_unless_closed(client, name);
+            }
             done(
                 output,
                 &granted,

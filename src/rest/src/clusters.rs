@@ -36,6 +36,9 @@ pub struct ClusterView {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct Clusters {
     pub clusters: Vec<ClusterView>,
+    /// There are other clusters, which the caller may not read.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub incomplete: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize, ToSchema)]

@@ -85,6 +85,8 @@ pub struct Transfer {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = TransferredShard)]
 pub struct Transferred {
+    /// The leader now. It is null, or another broker, if the new leader has failed meanwhile or still waits.
+    pub leader: Option<NodeId>,
     /// The previous leader, if the new one still waits for it to stop.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<NodeId>,

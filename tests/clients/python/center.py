@@ -192,9 +192,12 @@ class Center:
     def starting_with(self, member: int) -> list[str]:
         return self.endpoints[member:] + self.endpoints[:member]
 
-    def ctl(self, command: str, stdin: str = "") -> str:
+    def run_ctl(self, command: str, stdin: str = "") -> "subprocess.CompletedProcess[str]":
         arguments = [str(CTL), *self.ctl_flags, *command.split()]
-        done = subprocess.run(arguments, cwd=self.directory, input=stdin, text=True, capture_output=True, timeout=120)
+        return subprocess.run(arguments, cwd=self.directory, input=stdin, text=True, capture_output=True, timeout=120)
+
+    def ctl(self, command: str, stdin: str = "") -> str:
+        done = self.run_ctl(command, stdin)
         assert done.returncode == 0, f"{command}: {done.stderr}"
         return done.stdout
 

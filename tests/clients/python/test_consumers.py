@@ -130,11 +130,15 @@ class Consumers(unittest.TestCase):
             "user add bob --new-password-file -",
             "role add billing",
             "user grant bob billing",
-            "role grant-cluster billing consume worker:main --consumer-group billing-*",
             "access restrict",
-            "cluster close worker:main",
         ):
             center.ctl(command, "secret\n")
+        grant = "role grant-cluster billing consume worker:main --consumer-group billing-*"
+        self.assertIn("this limits nothing", center.run_ctl(grant).stderr)
+        center.ctl("cluster close worker:main")
+        self.assertNotIn("this limits nothing", center.run_ctl(grant).stderr)
+        shown = center.run_ctl("--user bob:secret consumer show orders billing-eu")
+        self.assertIn("has `read` access to no cluster", shown.stderr)
         client = center.client(tls=center.tls("root"), user="bob", password="secret")
         [shard] = client.subscribe(["orders"], "billing-eu").poll()
         shard.commit(1)

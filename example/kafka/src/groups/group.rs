@@ -43,7 +43,7 @@ pub struct Caller {
 pub struct Group {
     phase: Phase,
     generation: i32,
-    /// That of the last generation.
+    /// The protocol type of the last generation.
     protocol_type: Option<StrBytes>,
     protocol: StrBytes,
     /// The leader, and then the others by age.

@@ -209,7 +209,10 @@ async fn list(State(shared): State<Shared>, uri: Uri) -> Result<Json<Clusters>, 
         .into_iter()
         .map(|summary| cluster_view(&users, summary))
         .collect();
-    Ok(Json(Clusters { clusters }))
+    Ok(Json(Clusters {
+        clusters,
+        incomplete: shared.services().clusters().hides_any(),
+    }))
 }
 
 async fn one(

@@ -294,6 +294,7 @@ pub(super) fn transferred(
     ((_, shard), revision): Versioned<(ShardId, Shard)>,
 ) -> Json<Transferred> {
     Json(Transferred {
+        leader: shard.acting_leader().map(|leader| leader.node),
         waits_for: shard.handover.as_ref().map(|handover| handover.from.node),
         leader_epoch: shard.leader_epoch,
         shard_epoch: shard.shard_epoch,

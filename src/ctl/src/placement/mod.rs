@@ -131,10 +131,15 @@ pub fn cluster_path(name: &str) -> String {
 
 /// The path of the cluster that `--cluster` names, or of the only one.
 pub fn only_path(client: &Client) -> Result<String, Error> {
-    Ok(match &client.cluster {
-        Some(name) => cluster_path(name),
-        None => cluster_path(only_cluster(&cluster_names(client)?)?),
-    })
+    if let Some(name) = &client.cluster {
+        return Ok(cluster_path(name));
+    }
+    let all: Clusters = client.get("/v1/clusters")?;
+    if all.clusters.is_empty() && all.incomplete {
+        return Err(Error::NoReadableCluster);
+    }
+    let names = Vec::from_iter(all.clusters.into_iter().map(|view| view.cluster));
+    Ok(cluster_path(only_cluster(&names)?))
 }
 
 /// The full names of all clusters.
@@ -214,7 +219,9 @@ async fn clusters(center: &Center, output: &Output, command: &ClusterCommand) ->
         }
         ClusterCommand::Health { name, check } => {
             match ClusterApi::find(client, output, name.as_deref()) {
-                Err(Error::NoCluster) => health::of_center(client, output, *check)?,
+                Err(Error::NoCluster | Error::NoReadableCluster) => {
+                    health::of_center(client, output, *check)?
+                }
                 found => health::run(&found?, *check)?,
             }
         }

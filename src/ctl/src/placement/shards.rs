@@ -18,6 +18,20 @@ use crate::tables::{Column, cell, listed, listed_with};
 /// Maximum shards per page.
 const PAGE_MAX: usize = 10_000;
 
+/// Who leads after a transfer to `to`.
+fn transferred(response: &serde_json::Value, to: Option<u32>) -> String {
+    if let Some(old) = response["waits_for"].as_u64() {
+        return format!("has no leader until broker {old} has stopped it");
+    }
+    match (response.get("leader"), to) {
+        (Some(serde_json::Value::Null), _) => "has no leader; `shard explain` says why".to_owned(),
+        (Some(leader), _) => format!("is led by broker {leader}"),
+        // A center before 0.7.0 does not name the leader.
+        (None, Some(to)) => format!("is led by broker {to}"),
+        (None, None) => "is led by its preferred broker".to_owned(),
+    }
+}
+
 /// Runs a `shard` subcommand.
 pub async fn run(client: &Client, output: &Output, Shard { command }: &Shard) -> Result<(), Error> {
     let cluster_api = ClusterApi::find(client, output, None)?;
@@ -32,17 +46,8 @@ pub async fn run(client: &Client, output: &Output, Shard { command }: &Shard) ->
                 expected_shard_epoch: None,
             };
             let response: Response<serde_json::Value> = client.post(&path, &body)?;
-            let leader = to.map_or_else(
-                || "its preferred broker".to_owned(),
-                |to| format!("broker {to}"),
-            );
             let ShardName { group, number } = shard;
-            let message = match response["waits_for"].as_u64() {
-                Some(old) => format!(
-                    "shard {group}/{number} has no leader until broker {old} has stopped it"
-                ),
-                None => format!("shard {group}/{number} is led by {leader}"),
-            };
+            let message = format!("shard {group}/{number} {}", transferred(&response, *to));
             Ok(output.message(&response, &message)?)
         }
         ShardCommand::Move {

@@ -124,6 +124,14 @@ impl Clusters<'_> {
         self.store.read(read).await
     }
 
+    /// Whether [`Self::list`] leaves out a cluster that the caller may not read.
+    pub fn hides_any(self) -> bool {
+        self.store.local().read(|state| {
+            let mut names = state.clusters().map(full_name);
+            names.any(|name| !Caller::may_read(&name))
+        })
+    }
+
     pub async fn get(self, name: &ClusterName) -> Result<Summary> {
         let read = |state: &State| Ok(summarizer(state)(name.find(state)?));
         Ok(self.store.read(read).await?.0)
