@@ -75,6 +75,8 @@ fn follower_without_status_is_restarted_only_when_it_has_to_lead() -> Result<()>
         .ctl()
         .until_ok("group create logs --shards 1 --replicas 2")?;
     let follower = 3 - fleet.wait_for_state("logs/0", "ready", "")?;
+    // If its first `follow` hook hung too, the center would move the shard back before the agent tried to lead.
+    fleet.wait_for_text(&format!("node{follower}.out"), "logs/0: following")?;
     fleet.touch(&format!("busy{follower}"))?;
     outlast(8);
     check_never_restarted(&fleet)?;
