@@ -41,6 +41,8 @@ pub(super) async fn start_with(
             broker.view().layout().nodes[&node].state() == NodeState::Serving
         })
         .await?;
+        // The first lease comes with a later heartbeat, and a broker that never had one does not serve on.
+        wait::until_async("its lease", DEADLINE, || broker.has_lease()).await?;
         anyhow::Ok(((address, broker), running))
     });
     let started = try_join_all(starts).await?.into_iter().unzip();
