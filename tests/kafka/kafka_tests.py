@@ -246,7 +246,7 @@ TESTS: dict[str, Callable[[Path], None]] = {
     # kafkajs rejoins when a fetch finds another leader, and drops the commits that are in flight then.
     "restart_kafkajs": partial(consumers_go_on, client_command("kafkajs", "consume"), may_repeat=True),
     "restart_quix": partial(consumers_go_on, [*QUIX, "consume", BROKERS, TOPIC]),
-    "sarama_times": partial(kafka_protocol.sarama_writes_are_found_by_time, client_command("sarama", "produce")),
+    "sarama_times": partial(kafka_protocol.sarama_writes_are_found_by_time, client_command("sarama", "batch")),
     **{
         test.__name__: test
         for test in (

@@ -1,4 +1,4 @@
-// Debian's Sarama with its defaults. Usage: sarama produce|consume BROKERS TOPIC, with one record for each line.
+// Debian's Sarama with its defaults. Usage: sarama produce|batch|consume BROKERS TOPIC, with one record for each line.
 package main
 
 import (
@@ -37,6 +37,21 @@ func produce(client sarama.Client, topic string) error {
 	return err
 }
 
+// produceBatch sends all lines at once, with timestamps a second apart.
+func produceBatch(client sarama.Client, topic string) error {
+	producer, err := sarama.NewSyncProducerFromClient(client)
+	if err != nil {
+		return err
+	}
+	var messages []*sarama.ProducerMessage
+	stamp := time.Now().Add(-time.Hour)
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); stamp = stamp.Add(time.Second) {
+		value := sarama.StringEncoder(lines.Text())
+		messages = append(messages, &sarama.ProducerMessage{Topic: topic, Value: value, Timestamp: stamp})
+	}
+	return producer.SendMessages(messages)
+}
+
 // Sarama ends a session whenever its coordinator changes, and expects the application to begin the next.
 func consume(client sarama.Client, topic string) error {
 	group, err := sarama.NewConsumerGroupFromClient("readers", client)
@@ -56,9 +71,14 @@ func main() {
 	config.Version = sarama.V2_1_0_0
 	config.Producer.Return.Successes = true
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
+	if mode == "batch" {
+		config.Producer.Flush.Frequency = time.Second
+	}
 	client, err := sarama.NewClient(strings.Split(brokers, ","), config)
 	if err == nil && mode == "produce" {
 		err = produce(client, topic)
+	} else if err == nil && mode == "batch" {
+		err = produceBatch(client, topic)
 	} else if err == nil {
 		err = consume(client, topic)
 	}
