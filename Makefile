@@ -77,68 +77,43 @@ KAFKA_TESTS = KAFKA="$(TARGET_DIR)/kafka/release/kafka-example" KAFKA_CLIENTS="$
 	python-stubs test-tools stress-test bench-broker bench-elastic programs kafka kafka-tools kafka-test demo-kafka \
 	demo-kafka-stop bench-kafka kafka-check
 
-help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
-
-setup: ## install missing build dependencies (Debian) and compile RocksDB once
-	@bin/setup.sh
-	@bin/rocksdb.sh
-
-# What one target needs beyond the build. List it first, so that anything missing is named before compiling.
-needs-%:
-	@bin/setup.sh $*
-
-needs-conda:
-	@bin/conda.sh
-
-build: setup ## build the binaries into target/release
-	@$(CARGO) build $(FLAGS) --bins
-
-# The directory is checked first: under sudo, the build would run again with root's toolchain and cache.
-install: ## build the three programs and install them into PREFIX/bin; PREFIX is ~/.local, and /usr/local for root
-	@mkdir -p "$(BINDIR)" 2>/dev/null && [[ -w "$(BINDIR)" ]] || \
-	    { echo "install: cannot write to $(BINDIR): choose another PREFIX, or see docs/getting-started/install.md" >&2; exit 1; }
-	@$(MAKE) build
-	@install -m 755 $(foreach program,$(PROGRAMS),"$(TARGET_DIR)/release/$(program)") "$(BINDIR)"
-	@echo "installed $(PROGRAMS) into $(BINDIR)"
-
-uninstall: ## remove the three programs from PREFIX/bin
-	@rm -fv $(foreach program,$(PROGRAMS),"$(BINDIR)/$(program)")
-
-examples: setup ## build the example programs into target/release/examples
-	@$(CARGO) build $(FLAGS) --examples
-
-dist: needs-python build ## build a tar.gz, a Debian package and the Python wheel into target/dist
-	@bin/dist.sh
-	@bin/dist.sh wheel
-
-release: needs-pgo build ## like dist, with a profile-guided server and the container image; installs LLVM
-	@bin/pgo.sh
-	@BIN="$(TARGET_DIR)/pgo/optimized/placement-center" AGENT="$(TARGET_DIR)/release/placement-agent" bin/dist.sh
-	@bin/dist.sh wheel
-	@bin/image.sh
-
-server: setup
-	@$(CARGO) build $(RUN_FLAGS) --no-default-features --bin placement-center
-
-programs: setup
-	@$(CARGO) build $(RUN_FLAGS) --bins --examples
+##@ First steps
 
 run: server ## start one server; ARGS="--grpc-port=9000" adds flags, CONF=FILE selects the configuration
 	@$(if $(QUICK),echo "run: this is the quick build; measure and deploy that of make build" >&2)
 	@exec "$(BINARIES)/placement-center" --conf=$(call quote,$(CONF)) $(ARGS)
 
-cluster: programs ## start a local three-member cluster in the background
-	@bin/cluster.sh start
+test: export PLACEMENT_TEST_SMALL_WAL = 1
+test: test-tools ## run the unit, system and Python tests; ARGS=name selects by name, also among the stress tests
+ifneq ($(filter test_%,$(firstword $(ARGS))),)
+	@$(SUITES) Python $(call quote,$(UNITTEST) $(ARGS))
+else
+	@$(SUITES) documentation $(call quote,$(CARGO_TEST) --doc --quiet -- $(filter-out -%,$(ARGS))) \
+	    Rust $(call rust_suite,5,$(or $(ARGS),--filterset 'not ($(call listed,stress) | $(call listed,slow))')) \
+	    $(if $(ARGS),,Python $(call quote,$(UNITTEST)))
+endif
 
-cluster-stop: ## stop the local cluster and keep its data
-	@bin/cluster.sh stop
+programs: setup ## build all programs and examples into target/quick/release, the build that run and test use
+	@$(CARGO) build $(RUN_FLAGS) --bins --examples
+
+# A line that begins with `##@` is the title of a group, and `##` after a target describes it.
+help: ## list the targets
+	@awk -F ':.*## ' '/^##@ / { printf "%s%s\n", gap, substr($$0, 5); gap = "\n" } \
+	    /^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+
+##@ Demos (they use the ports of make run, so start one at a time)
 
 demo: programs ## start three members and six example brokers in three racks, to try out placement
 	@bin/demo.sh start
 
 demo-stop: ## stop the demo
 	@bin/demo.sh stop
+
+demo-kafka: kafka programs ## start one member and three brokers that speak Kafka's protocol; installs kcat
+	@example/kafka/demo.sh start
+
+demo-kafka-stop: ## stop the Kafka demo
+	@example/kafka/demo.sh stop
 
 demo-workers: needs-python programs ## start three members and four workers, and balance twelve jobs by their CPU load
 	@example/workers/demo.sh start
@@ -154,207 +129,55 @@ demo-redis: needs-redis programs
 demo-redis-stop: ## stop the Redis demo
 	@example/redis/demo.sh stop
 
-kafka: needs-kafka
-	@$(CARGO) build $(KAFKA_FLAGS)
-
-demo-kafka: kafka programs ## start one member and three brokers that speak Kafka's protocol; installs kcat
-	@example/kafka/demo.sh start
-
-demo-kafka-stop: ## stop the Kafka demo
-	@example/kafka/demo.sh stop
-
 demo-mqtt: needs-mqtt programs ## start three members and three agents with one Mosquitto per shard; installs Mosquitto
 	@example/mqtt/demo.sh start
 
 demo-mqtt-stop: ## stop the MQTT demo
 	@example/mqtt/demo.sh stop
 
-# The programs that the system tests start. With the test binaries, so that both have the same features.
-test-programs: needs-test setup
-	@$(CARGO) build $(RUN_FLAGS) --bins --examples --tests
+cluster: programs ## start a local three-member cluster in the background
+	@bin/cluster.sh start
 
-# Writing them below src/ makes Cargo link the programs again, which must not happen while tests run.
-python-stubs:
-	@bin/python.sh true
+cluster-stop: ## stop the local cluster and keep its data
+	@bin/cluster.sh stop
 
-# The ignored tests that run are the privileged ones (.config/nextest.toml), if this machine allows them.
-# PLACEMENT_SERVER_BIN names another server, such as a packaged one.
-test-tools: needs-test python-stubs test-programs
-	@bin/cargo-tool.sh "$(TOOLS)" nextest
+##@ Install and package (the optimized build, which takes longer)
 
-test: export PLACEMENT_TEST_SMALL_WAL = 1
-test: test-tools ## run the unit, system and Python tests; ARGS=name selects by name, also among the stress tests
-ifneq ($(filter test_%,$(firstword $(ARGS))),)
-	@$(SUITES) Python $(call quote,$(UNITTEST) $(ARGS))
-else
-	@$(SUITES) documentation $(call quote,$(CARGO_TEST) --doc --quiet -- $(filter-out -%,$(ARGS))) \
-	    Rust $(call rust_suite,5,$(or $(ARGS),--filterset 'not ($(call listed,stress) | $(call listed,slow))')) \
-	    $(if $(ARGS),,Python $(call quote,$(UNITTEST)))
-endif
+build: setup ## build the optimized programs into target/release
+	@$(CARGO) build $(FLAGS) --bins
 
-stress-test: test-tools ## run what make test leaves out: long waits, packaging, old releases, sweeps, scale and memory
-	@$(if $(ARGS),,$(SUITES) Rust $(call rust_suite,5,--filterset '$(call listed,slow)'))
-	@$(SUITES) Rust $(call rust_suite,2,--filterset '$(call listed,stress)$(if $(ARGS), | $(call listed,slow))' $(ARGS))
+examples: setup ## build the optimized examples into target/release/examples
+	@$(CARGO) build $(FLAGS) --examples
 
-test-all: ## run every suite and print a table of the results; it resumes, and ARGS="suite ..." selects some
-	@MAKE="$(MAKE)" tests/all.sh "$(TARGET_DIR)/test-all" $(ARGS)
+kafka: needs-kafka ## build the Kafka example into target/kafka/release; installs kcat
+	@$(CARGO) build $(KAFKA_FLAGS)
 
-test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARGS=name runs one of these tests
-	@$(CARGO) test $(FLAGS) --test simulation -- --ignored --nocapture $(ARGS)
-	@$(CARGO) test --release --locked -p scheduler --lib -- --ignored --nocapture \
-	    $(or $(ARGS),closed_loop:: jobs:: outages::)
-	@$(CARGO_TEST) --lib -- --ignored --nocapture $(or $(ARGS),no_record_is_lost keys_keep_their_order states_survive \
-	    answers_stay_linearizable false_signs relayed_writes)
-	@$(if $(ARGS),,SIM_SEEDS=5000 $(CARGO_TEST) --tests -- core::tests::one_leader partitions::failsafe_mode_adds \
-	    slow_consumers::every_shard)
-	@$(if $(ARGS),,$(MAKE) test ARGS="--ignore-default-filter no_offset_goes_back")
+# The directory is checked first: under sudo, the build would run again with root's toolchain and cache.
+install: ## build the three programs and install them into PREFIX/bin; PREFIX is ~/.local, and /usr/local for root
+	@mkdir -p "$(BINDIR)" 2>/dev/null && [[ -w "$(BINDIR)" ]] || \
+	    { echo "install: cannot write to $(BINDIR): choose another PREFIX, or see docs/getting-started/install.md" >&2; exit 1; }
+	@$(MAKE) build
+	@install -m 755 $(foreach program,$(PROGRAMS),"$(TARGET_DIR)/release/$(program)") "$(BINDIR)"
+	@echo "installed $(PROGRAMS) into $(BINDIR)"
 
-corruption-test: test-programs ## flip bytes across the files of a killed member, FLIPS per file (20); takes minutes
-	@CORRUPTION_FLIPS=$(or $(FLIPS),20) $(CARGO_TEST) --test system -- --nocapture corruption::sweep::
+uninstall: ## remove the three programs from PREFIX/bin
+	@rm -fv $(foreach program,$(PROGRAMS),"$(BINDIR)/$(program)")
 
-console-test: ## test the console in a headless browser; screenshots go to target/console-screenshots
-console-test: needs-browser test-programs
-	@$(CARGO_TEST) --test system -- --include-ignored --nocapture $(or $(ARGS),console::)
+dist: needs-python build ## build a tar.gz, a Debian package and the Python wheel into target/dist
+	@bin/dist.sh
+	@bin/dist.sh wheel
 
-installation-test: ## test the documents, packages and monitoring files; installs Prometheus, zsh and fish
-installation-test: needs-installation test-programs
-	@$(CARGO_TEST) --test system -- --include-ignored $$(tests/privileges.sh) $(or $(ARGS),installation::)
-	@$(if $(ARGS),,PLACEMENT_BINARIES="$(BINARIES)" bin/python.sh python tests/clients/python/installation.py)
+release: needs-pgo build ## like dist, with a profile-guided server and the container image; installs LLVM
+	@bin/pgo.sh
+	@BIN="$(TARGET_DIR)/pgo/optimized/placement-center" AGENT="$(TARGET_DIR)/release/placement-agent" bin/dist.sh
+	@bin/dist.sh wheel
+	@bin/image.sh
 
-systemd-test: ## run the package and its guides on machines with a live systemd, as root; installs systemd-nspawn
-	@reason=$$(tests/systemd/run.sh 2>&1) || { echo "systemd-test: skipped: $$reason"; exit; }; \
-	$(MAKE) needs-systemd test-programs; \
-	tests/systemd/run.sh "$(TARGET_DIR)/systemd" "$(BINARIES)" $(lastword $(RELEASES)) $(addprefix -k ,$(ARGS))
+##@ Develop
 
-# Prints the path of the server of the shell's $release, or with EXAMPLE=NAME that of an example.
-RELEASED_PROGRAM = tests/release/server.sh "$(CACHE)/releases" $$release $(or $(QUICK),$(FLAGS))
-
-# The help of a release tells its newest data format, and so which tests apply to it.
-upgrade-test: ## upgrade from each release, roll back, and run its samples; OLD="path ..." names its binaries
-upgrade-test: $(if $(ARGS),,needs-redis needs-mqtt) test-programs
-	@for release in $(or $(OLD),$(RELEASES)); do \
-	    old=$$($(RELEASED_PROGRAM)); \
-	    skip=; [[ $$("$$old" --help) != *--metrics-port* ]] || skip="--skip first_release::"; \
-	    format=1; [[ $$("$$old" --help) != *--storage-large-values-raise-format* ]] || format=2; \
-	    [[ $$("$$old" --help) != *--placement-failover-raises-format* ]] || format=3; \
-	    initial=$$("$$old" --help | sed -nE 's/.* to ([0-9]+)\] \[key: storage.initial_format\].*/\1/p'); \
-	    [[ -z $$initial ]] || { format=$$initial; skip+=" --skip fences::"; }; \
-	    for other in 1 2 3 4 5; do ((other == format)) || skip+=" --skip ::format_$${other}_"; done; \
-	    "$$old" --version; \
-	    OLD="$$old" $(CARGO_TEST) --test release -- --ignored --nocapture --test-threads 1 $$skip \
-	        $(or $(ARGS),upgrade::); \
-	    [[ $$format -ge 4 && -z "$(filter-out library::%,$(ARGS))" ]] || continue; \
-	    broker=$$(EXAMPLE=tiny_broker $(RELEASED_PROGRAM)); \
-	    store=; if ((format >= 5)); then store=$$(EXAMPLE=tiny_store $(RELEASED_PROGRAM)); \
-	    else skip+=" --skip upgrade::sequences::"; fi; \
-	    OLD_BROKER="$$broker" OLD_STORE="$$store" $(CARGO_TEST) --test system -- --ignored --nocapture $$skip \
-	        $(or $(ARGS),library::upgrade::); \
-	done
-	@for commit in $(if $(ARGS),,$(RELEASES)); do \
-	    git cat-file -e $$commit || { echo "skipping the samples of $$commit, which need the git history"; continue; }; \
-	    tests/release/examples.sh $$commit $(RUN_FLAGS); \
-	    built+=" $$commit"; \
-	done; \
-	echo $${built:-} | bin/python.sh xargs --no-run-if-empty --max-args 1 --max-procs $(SAMPLE_JOBS) \
-	    sh -c 'tests/release/samples.sh "$$1" "$$0"' "$(BINARIES)"
-
-# As a minor release: between versions 0.x the tool would allow every break. It skips hidden modules, so the
-# baseline gets that mark on the two that are not public. A crate that the release lacks is not compared.
-semver-test: setup ## compare the Rust API of the public crates with the last release
-	@bin/cargo-tool.sh "$(TOOLS)" semver-checks
-	@rm -rf "$(TARGET_DIR)/semver-baseline"
-	@mkdir -p "$(TARGET_DIR)/semver-baseline"
-	@git archive $(lastword $(RELEASES)) | tar -x -C "$(TARGET_DIR)/semver-baseline"
-	@sed -i -E 's/pub mod (peer|internal) /#[doc(hidden)] &/' "$(TARGET_DIR)/semver-baseline/src/protocol/src/lib.rs"
-	@$(CARGO) semver-checks --baseline-root "$(TARGET_DIR)/semver-baseline" --release-type minor --default-features \
-	    $$(sed -nE 's/^name = "($(subst $() ,|,$(PUBLIC_CRATES)))"$$/--package \1/p' "$(TARGET_DIR)/semver-baseline/Cargo.lock")
-
-api-test: test-programs ## test every HTTP route with generated requests (schemathesis); takes minutes
-	@tests/center/api/install.sh
-	@$(CARGO_TEST) --test system -- --include-ignored --nocapture api::
-
-compat-test: COMPAT_DIR ?= $(TARGET_DIR)/compat
-compat-test: ## run kube-apiserver and RabbitMQ against three members; installs both from conda-forge
-compat-test: needs-conda test-programs
-	@tests/etcd/compat/install.sh "$(abspath $(COMPAT_DIR))"
-	@COMPAT_DIR="$(abspath $(COMPAT_DIR))" $(CARGO_TEST) --test system -- --ignored --nocapture --test-threads 1 compat::
-
-chart-test: CHART_TOOLS ?= $(TARGET_DIR)/kubernetes
-chart-test: ## run the Helm chart and the Compose file in namespaces, as root; installs Kubernetes
-chart-test: needs-conda needs-chart test-programs
-	@tests/packaging/kubernetes/install.sh "$(abspath $(CHART_TOOLS))"
-	@tests/packaging/kubernetes/run.sh "$(CHART_TOOLS)" "$(BINARIES)" $(addprefix -k ,$(ARGS))
-
-redis-tools: needs-redis needs-redis-clients
-	@bin/conda.sh "$(TOOLS)/redis8" redis-server=8
-	@bin/conda.sh "$(TOOLS)/valkey" valkey-server=9
-	@install -D -m 644 -t "$(TOOLS)/redis-clients" tests/redis/clients/{package.json,client.js}
-	@npm install --prefix "$(TOOLS)/redis-clients" --ignore-scripts --no-audit --no-fund --loglevel=error
-
-redis-test: ## test Redis under the agent's driver and under the example's hooks; installs servers and clients
-redis-test: redis-tools test-programs
-	@no_tests=5; status=$$no_tests; \
-	for suite in driver failsafe durability discovery lifecycle; do \
-	    $(EXAMPLE_TESTS) tests/redis/$$suite.py $(ARGS) && status=0 || (($$? == no_tests)); \
-	done; \
-	exit $$status
-	@$(if $(ARGS),,tests/redis/demo.sh "$(BINARIES)")
-
-kafka-tools: needs-kafka-clients needs-sarama kafka
-	@install -D -m 644 -t "$(TOOLS)/kafka-clients" tests/kafka/{package.json,client.js}
-	@npm install --prefix "$(TOOLS)/kafka-clients" --ignore-scripts --no-audit --no-fund --loglevel=error
-	@bin/python.sh pip install --quiet --disable-pip-version-check --upgrade \
-	    --target "$(TOOLS)/kafka-clients/python" --requirement tests/kafka/requirements.txt
-	@bin/python.sh pip install --quiet --disable-pip-version-check --upgrade \
-	    --target "$(TOOLS)/kafka-clients/quix" --requirement tests/kafka/requirements-quix.txt
-	@$(GO) build -o "$(TOOLS)/kafka-clients/sarama" tests/kafka/sarama.go
-
-kafka-check: needs-sarama ## lint the Kafka example and its client in Go; installs Go
-	@$(CARGO) clippy $(KAFKA_FLAGS) --all-targets -- -D warnings
-	@diff tests/kafka/sarama.go <(gofmt tests/kafka/sarama.go)
-	@$(GO) vet tests/kafka/sarama.go
-
-kafka-test: ## lint the Kafka example, and test it with seven clients, faults and an upgrade; installs them
-kafka-test: $(if $(ARGS),,kafka-check) needs-kafka $(KAFKA_BASELINE) kafka-tools programs
-	@$(KAFKA_TESTS) tests/kafka/kafka_tests.py $(ARGS)
-
-postgres-test: ## test PostgreSQL under the agent through ARGS (20) faults, as root; installs PostgreSQL
-postgres-test: needs-postgres test-programs
-	@$(EXAMPLE_TESTS) tests/postgres/faults.py $(ARGS)
-	@$(if $(ARGS),,$(EXAMPLE_TESTS) tests/postgres/hazards.py)
-
-lookup-test: ## find leaders with dig, redis-cli, HAProxy and Mosquitto's clients, as root; installs them
-lookup-test: needs-redis needs-postgres needs-mqtt needs-lookup test-programs
-	@$(EXAMPLE_TESTS) tests/placement/lookup/clients.py $(ARGS)
-
-dns-test: ## run CoreDNS, dnsmasq and HAProxy against a center through partitions, as root; installs them
-dns-test: needs-conda needs-redis needs-lookup test-programs
-	@bin/conda.sh "$(TARGET_DIR)/coredns" coredns
-	@export PATH="$$PATH:$(TARGET_DIR)/coredns/bin" && $(EXAMPLE_TESTS) tests/placement/lookup/outages.py $(ARGS)
-
-agent-test: test-programs ## test the agent through 50 elections, with 10,000 replicas, on a busy machine and in pools
-	@$(CARGO_TEST) --test system -- --ignored --nocapture --test-threads 1 \
-	    $(or $(ARGS),agent::long:: clients::rust::pool::)
-
-workflow-test: ## check the hosted workflows; installs actionlint from conda-forge
-	@bin/conda.sh "$(TARGET_DIR)/actionlint" actionlint=1.7
-	@"$(TARGET_DIR)/actionlint/bin/actionlint" .github/workflows/*.yml
-
-manual: ## build the manual as a site in target/manual/site and check its links; installs mdBook from conda-forge
-	@bin/conda.sh "$(TARGET_DIR)/mdbook" mdbook=0.5 mdbook-mermaid=0.17 lychee=0.23
-	@PATH="$(TARGET_DIR)/mdbook/bin:$$PATH" bin/manual.sh "$(TARGET_DIR)"
-
-reference: test-programs ## regenerate the manual's pages of commands and settings from the programs' help
-	@PLACEMENT_BINARIES="$(BINARIES)" bin/python.sh python tests/clients/python/reference.py
-
-fuzz: setup ## fuzz every decoder for FUZZ_SECONDS (60) each; ARGS=name selects one; see docs/internals/testing.md
-	@bin/cargo-tool.sh "$(TOOLS)" fuzz
-	@for target in $(or $(ARGS),$(shell cd fuzz && ls corpus)); do \
-	    mkdir -p fuzz/target/corpus/$$target; \
-	    RUSTC_BOOTSTRAP=1 $(CARGO) fuzz run --sanitizer none $$target \
-	        $(or $(FUZZ_INPUT),fuzz/target/corpus/$$target fuzz/corpus/$$target) \
-	        -- -max_total_time=$(FUZZ_SECONDS) -timeout=10 -rss_limit_mb=2048; \
-	done
+setup: ## install missing build dependencies (Debian) and compile RocksDB once
+	@bin/setup.sh
+	@bin/rocksdb.sh
 
 check: ## check formatting, lints, documentation, shell scripts, JavaScript and Python; changes no files
 check: needs-lint setup
@@ -377,39 +200,17 @@ fix: setup ## format the code and apply automatic lint fixes
 	@bin/python.sh ruff check --quiet --fix-only $(PYTHON)
 	@bin/python.sh ruff format --quiet $(PYTHON)
 
-bench: setup ## benchmark against etcd and print the table in docs/reference/benchmarks.md; ARGS="--quick" for a short run
-	@$(CARGO) bench --profile release --locked --workspace --bench compare -- $(ARGS)
+reference: test-programs ## regenerate the manual's pages of commands and settings from the programs' help
+	@PLACEMENT_BINARIES="$(BINARIES)" bin/python.sh python tests/clients/python/reference.py
 
-# The Kafka example of a release. It shares the compiled dependencies, so `make kafka` must follow.
-$(TARGET_DIR)/kafka-%/kafka-example:
-	@mkdir -p "$(@D)/sources"
-	@git archive $* | tar --extract --directory "$(@D)/sources"
-	@cd "$(@D)/sources" && $(CARGO) build $(KAFKA_FLAGS)
-	@cp "$(TARGET_DIR)/kafka/release/kafka-example" "$@"
+manual: ## build the manual as a site in target/manual/site and check its links; installs mdBook from conda-forge
+	@bin/conda.sh "$(TARGET_DIR)/mdbook" mdbook=0.5 mdbook-mermaid=0.17 lychee=0.23
+	@PATH="$(TARGET_DIR)/mdbook/bin:$$PATH" bin/manual.sh "$(TARGET_DIR)"
 
-bench-kafka: ## benchmark the Kafka example with librdkafka, beside 0.6.0's and the disk's limit; ARGS selects a part
-bench-kafka: needs-kafka $(KAFKA_BASELINE) kafka-tools programs
-	@$(KAFKA_TESTS) tests/kafka/kafka_bench.py $(ARGS)
-
-bench-broker: setup ## benchmark the broker library beside 0.4.0's example and NATS, idle replicas and copy rates
-	@tests/release/examples.sh 754ee18 $(FLAGS)
-	@$(CARGO) bench --profile release --locked --workspace --bench broker -- \
-	    --baseline "$(TARGET_DIR)/release/examples/broker-754ee18" $(ARGS)
-
-bench-elastic: build examples ## benchmark splits, consumer groups, and a failover with 100,000 sealed shards
-	@$(CARGO) bench --profile release --locked --workspace --bench elastic -- $(ARGS)
-
-bench-control: setup ## benchmark placement: failover, heartbeats, planner, load balancing; takes minutes
-	@$(CARGO) bench --profile release --locked --workspace --bench control -- $(ARGS)
-	@$(CARGO) bench --profile release --locked --workspace --bench planner -- --large --rounds 1
-	@$(CARGO) bench --profile release --locked --workspace --bench load
-
-bench-agent: build ## measure what it costs the agent to measure 300 shards
-	@PLACEMENT_BINARIES="$(TARGET_DIR)/release" $(CARGO) bench --profile release --locked --workspace --bench agent
-
-bench-redis: ## run Redis under the agent and under Sentinel through random faults; ARGS=1-100 are the seeds
-bench-redis: redis-tools test-programs
-	@$(EXAMPLE_TESTS) tests/redis/oracle.py $(ARGS)
+kafka-check: needs-sarama ## lint the Kafka example and its client in Go; installs Go
+	@$(CARGO) clippy $(KAFKA_FLAGS) --all-targets -- -D warnings
+	@diff tests/kafka/sarama.go <(gofmt tests/kafka/sarama.go)
+	@$(GO) vet tests/kafka/sarama.go
 
 deny: ## check the licenses and sources of the dependencies
 	@bin/cargo-tool.sh "$(TOOLS)" deny
@@ -419,5 +220,171 @@ advisories: ## check the dependencies against the RustSec database
 	@bin/cargo-tool.sh "$(TOOLS)" deny
 	@$(CARGO) deny --locked --workspace --config .deny.toml check advisories
 
+workflow-test: ## check the hosted workflows; installs actionlint from conda-forge
+	@bin/conda.sh "$(TARGET_DIR)/actionlint" actionlint=1.7
+	@"$(TARGET_DIR)/actionlint/bin/actionlint" .github/workflows/*.yml
+
 clean: ## remove the build output
 	@$(CARGO) clean
+
+##@ More tests
+
+test-all: ## run every suite and print a table of the results; it resumes, and ARGS="suite ..." selects some
+	@MAKE="$(MAKE)" tests/all.sh "$(TARGET_DIR)/test-all" $(ARGS)
+
+stress-test: test-tools ## run what make test leaves out: long waits, packaging, old releases, sweeps, scale and memory
+	@$(if $(ARGS),,$(SUITES) Rust $(call rust_suite,5,--filterset '$(call listed,slow)'))
+	@$(SUITES) Rust $(call rust_suite,2,--filterset '$(call listed,stress)$(if $(ARGS), | $(call listed,slow))' $(ARGS))
+
+test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARGS=name runs one of these tests
+	@$(CARGO) test $(FLAGS) --test simulation -- --ignored --nocapture $(ARGS)
+	@$(CARGO) test --release --locked -p scheduler --lib -- --ignored --nocapture \
+	    $(or $(ARGS),closed_loop:: jobs:: outages::)
+	@$(CARGO_TEST) --lib -- --ignored --nocapture $(or $(ARGS),no_record_is_lost keys_keep_their_order states_survive \
+	    answers_stay_linearizable false_signs relayed_writes)
+	@$(if $(ARGS),,SIM_SEEDS=5000 $(CARGO_TEST) --tests -- core::tests::one_leader partitions::failsafe_mode_adds \
+	    slow_consumers::every_shard)
+	@$(if $(ARGS),,$(MAKE) test ARGS="--ignore-default-filter no_offset_goes_back")
+
+corruption-test: test-programs ## flip bytes across the files of a killed member, FLIPS per file (20); takes minutes
+	@CORRUPTION_FLIPS=$(or $(FLIPS),20) $(CARGO_TEST) --test system -- --nocapture corruption::sweep::
+
+upgrade-test: ## upgrade from each release, roll back, and run its samples; OLD="path ..." names its binaries
+upgrade-test: $(if $(ARGS),,needs-redis needs-mqtt) test-programs
+	@tests/release/upgrade.sh "$(CACHE)/releases" "$(BINARIES)" $(or $(OLD),$(RELEASES)) \
+	    -- $(or $(QUICK),$(FLAGS)) -- $(RUN_FLAGS) -- $(ARGS)
+	@$(if $(ARGS),,tests/release/all-samples.sh "$(BINARIES)" $(SAMPLE_JOBS) $(RELEASES) -- $(RUN_FLAGS))
+
+semver-test: setup ## compare the Rust API of the public crates with the last release
+	@bin/cargo-tool.sh "$(TOOLS)" semver-checks
+	@tests/release/semver.sh "$(TARGET_DIR)" $(lastword $(RELEASES)) $(PUBLIC_CRATES)
+
+api-test: test-programs ## test every HTTP route with generated requests (schemathesis); takes minutes
+	@tests/center/api/install.sh
+	@$(CARGO_TEST) --test system -- --include-ignored --nocapture api::
+
+console-test: ## test the console in a headless browser; screenshots go to target/console-screenshots
+console-test: needs-browser test-programs
+	@$(CARGO_TEST) --test system -- --include-ignored --nocapture $(or $(ARGS),console::)
+
+agent-test: test-programs ## test the agent through 50 elections, with 10,000 replicas, on a busy machine and in pools
+	@$(CARGO_TEST) --test system -- --ignored --nocapture --test-threads 1 \
+	    $(or $(ARGS),agent::long:: clients::rust::pool::)
+
+fuzz: setup ## fuzz every decoder for FUZZ_SECONDS (60) each; ARGS=name selects one; see docs/internals/testing.md
+	@bin/cargo-tool.sh "$(TOOLS)" fuzz
+	@bin/fuzz.sh $(FUZZ_SECONDS) $(ARGS)
+
+##@ Tests with other software
+
+installation-test: ## test the documents, packages and monitoring files; installs Prometheus, zsh and fish
+installation-test: needs-installation test-programs
+	@$(CARGO_TEST) --test system -- --include-ignored $$(tests/privileges.sh) $(or $(ARGS),installation::)
+	@$(if $(ARGS),,PLACEMENT_BINARIES="$(BINARIES)" bin/python.sh python tests/clients/python/installation.py)
+
+systemd-test: ## run the package and its guides on machines with a live systemd, as root; installs systemd-nspawn
+	@reason=$$(tests/systemd/run.sh 2>&1) || { echo "systemd-test: skipped: $$reason"; exit; }; \
+	$(MAKE) needs-systemd test-programs; \
+	tests/systemd/run.sh "$(TARGET_DIR)/systemd" "$(BINARIES)" $(lastword $(RELEASES)) $(addprefix -k ,$(ARGS))
+
+chart-test: CHART_TOOLS ?= $(TARGET_DIR)/kubernetes
+chart-test: ## run the Helm chart and the Compose file in namespaces, as root; installs Kubernetes
+chart-test: needs-conda needs-chart test-programs
+	@tests/packaging/kubernetes/install.sh "$(abspath $(CHART_TOOLS))"
+	@tests/packaging/kubernetes/run.sh "$(CHART_TOOLS)" "$(BINARIES)" $(addprefix -k ,$(ARGS))
+
+compat-test: COMPAT_DIR ?= $(TARGET_DIR)/compat
+compat-test: ## run kube-apiserver and RabbitMQ against three members; installs both from conda-forge
+compat-test: needs-conda test-programs
+	@tests/etcd/compat/install.sh "$(abspath $(COMPAT_DIR))"
+	@COMPAT_DIR="$(abspath $(COMPAT_DIR))" $(CARGO_TEST) --test system -- --ignored --nocapture --test-threads 1 compat::
+
+kafka-test: ## lint the Kafka example, and test it with seven clients, faults and an upgrade; installs them
+kafka-test: $(if $(ARGS),,kafka-check) needs-kafka $(KAFKA_BASELINE) kafka-tools programs
+	@$(KAFKA_TESTS) tests/kafka/kafka_tests.py $(ARGS)
+
+redis-test: ## test Redis under the agent's driver and under the example's hooks; installs servers and clients
+redis-test: redis-tools test-programs
+	@tests/redis/run.sh "$(BINARIES)" $(ARGS)
+
+postgres-test: ## test PostgreSQL under the agent through ARGS (20) faults, as root; installs PostgreSQL
+postgres-test: needs-postgres test-programs
+	@$(EXAMPLE_TESTS) tests/postgres/faults.py $(ARGS)
+	@$(if $(ARGS),,$(EXAMPLE_TESTS) tests/postgres/hazards.py)
+
+lookup-test: ## find leaders with dig, redis-cli, HAProxy and Mosquitto's clients, as root; installs them
+lookup-test: needs-redis needs-postgres needs-mqtt needs-lookup test-programs
+	@$(EXAMPLE_TESTS) tests/placement/lookup/clients.py $(ARGS)
+
+dns-test: ## run CoreDNS, dnsmasq and HAProxy against a center through partitions, as root; installs them
+dns-test: needs-conda needs-redis needs-lookup test-programs
+	@bin/conda.sh "$(TARGET_DIR)/coredns" coredns
+	@export PATH="$$PATH:$(TARGET_DIR)/coredns/bin" && $(EXAMPLE_TESTS) tests/placement/lookup/outages.py $(ARGS)
+
+##@ Benchmarks
+
+bench: setup ## benchmark against etcd and print the table in docs/reference/benchmarks.md; ARGS="--quick" for a short run
+	@$(CARGO) bench --profile release --locked --workspace --bench compare -- $(ARGS)
+
+bench-control: setup ## benchmark placement: failover, heartbeats, planner, load balancing; takes minutes
+	@$(CARGO) bench --profile release --locked --workspace --bench control -- $(ARGS)
+	@$(CARGO) bench --profile release --locked --workspace --bench planner -- --large --rounds 1
+	@$(CARGO) bench --profile release --locked --workspace --bench load
+
+bench-broker: setup ## benchmark the broker library beside 0.4.0's example and NATS, idle replicas and copy rates
+	@tests/release/examples.sh 754ee18 $(FLAGS)
+	@$(CARGO) bench --profile release --locked --workspace --bench broker -- \
+	    --baseline "$(TARGET_DIR)/release/examples/broker-754ee18" $(ARGS)
+
+bench-kafka: ## benchmark the Kafka example with librdkafka, beside 0.6.0's and the disk's limit; ARGS selects a part
+bench-kafka: needs-kafka $(KAFKA_BASELINE) kafka-tools programs
+	@$(KAFKA_TESTS) tests/kafka/kafka_bench.py $(ARGS)
+
+bench-elastic: build examples ## benchmark splits, consumer groups, and a failover with 100,000 sealed shards
+	@$(CARGO) bench --profile release --locked --workspace --bench elastic -- $(ARGS)
+
+bench-agent: build ## measure what it costs the agent to measure 300 shards
+	@PLACEMENT_BINARIES="$(TARGET_DIR)/release" $(CARGO) bench --profile release --locked --workspace --bench agent
+
+bench-redis: ## run Redis under the agent and under Sentinel through random faults; ARGS=1-100 are the seeds
+bench-redis: redis-tools test-programs
+	@$(EXAMPLE_TESTS) tests/redis/oracle.py $(ARGS)
+
+# The remaining targets are steps of those above, and are not listed.
+
+# What one target needs beyond the build. List it first, so that anything missing is named before compiling.
+needs-%:
+	@bin/setup.sh $*
+
+needs-conda:
+	@bin/conda.sh
+
+server: setup
+	@$(CARGO) build $(RUN_FLAGS) --no-default-features --bin placement-center
+
+# The programs that the system tests start. With the test binaries, so that both have the same features.
+test-programs: needs-test setup
+	@$(CARGO) build $(RUN_FLAGS) --bins --examples --tests
+
+# Writing them below src/ makes Cargo link the programs again, which must not happen while tests run.
+python-stubs:
+	@bin/python.sh true
+
+# The ignored tests that run are the privileged ones (.config/nextest.toml), if this machine allows them.
+# PLACEMENT_SERVER_BIN names another server, such as a packaged one.
+test-tools: needs-test python-stubs test-programs
+	@bin/cargo-tool.sh "$(TOOLS)" nextest
+
+redis-tools: needs-redis needs-redis-clients
+	@tests/redis/install.sh "$(TOOLS)"
+
+kafka-tools: needs-kafka-clients needs-sarama kafka
+	@tests/kafka/install.sh "$(TOOLS)/kafka-clients"
+	@$(GO) build -o "$(TOOLS)/kafka-clients/sarama" tests/kafka/sarama.go
+
+# The Kafka example of a release. It shares the compiled dependencies, so `make kafka` must follow.
+$(TARGET_DIR)/kafka-%/kafka-example:
+	@mkdir -p "$(@D)/sources"
+	@git archive $* | tar --extract --directory "$(@D)/sources"
+	@cd "$(@D)/sources" && $(CARGO) build $(KAFKA_FLAGS)
+	@cp "$(TARGET_DIR)/kafka/release/kafka-example" "$@"
