@@ -12,7 +12,7 @@ out=$run_dir/placement-center.out
 wait_seconds=60
 
 if [[ ! -x $bin ]]; then
-    echo "start.sh: $bin not found; build it first: make build" >&2
+    echo "start.sh: $bin not found; build it first: make programs, or make build" >&2
     exit 1
 fi
 if [[ $(basename "$bin") != placement-center* ]]; then
