@@ -60,6 +60,53 @@ pub struct Groups {
     pub next: Option<String>,
 }
 
+/// What the leaders of a group's shards have lately reported about their data.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct GroupData {
+    /// The number of shards, including the sealed ones. A sum over fewer shards is a lower bound.
+    pub shards: usize,
+    /// The offsets from the first record to the end. A compacted log has fewer records than that.
+    pub records: ShardSum,
+    /// The end offsets. Their sum grows with each record, and retention does not lower it.
+    pub end_offsets: ShardSum,
+    /// The size of one replica of each shard.
+    pub size_bytes: ShardSum,
+    /// The leaders' smoothed inbound traffic.
+    pub bytes_in_per_second: ShardSum,
+    /// The leaders' smoothed outbound traffic, with replication.
+    pub bytes_out_per_second: ShardSum,
+    /// The shards whose load is known, by number: those among the cluster's 1,000 hottest, and up to 500 others.
+    pub loads: Vec<ShardData>,
+}
+
+/// A sum over the shards for which a figure is known.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ShardSum {
+    /// Null if the figure is known for no shard.
+    pub value: Option<u64>,
+    /// The number of shards in the sum.
+    pub shards: usize,
+}
+
+impl FromIterator<u64> for ShardSum {
+    fn from_iter<T: IntoIterator<Item = u64>>(known: T) -> ShardSum {
+        let add = |sum: ShardSum, value: u64| ShardSum {
+            value: Some(value.saturating_add(sum.value.unwrap_or(0))),
+            shards: sum.shards + 1,
+        };
+        known.into_iter().fold(ShardSum::default(), add)
+    }
+}
+
+/// The size and the traffic of a shard. A figure that the brokers do not report is null.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ShardData {
+    pub number: u32,
+    pub size_bytes: Option<u64>,
+    pub bytes_in_per_second: Option<u64>,
+    pub bytes_out_per_second: Option<u64>,
+}
+
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct CreatedGroup {
     pub name: String,

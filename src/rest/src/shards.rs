@@ -48,13 +48,15 @@ pub struct ShardView {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<WorstProblem>)]
     pub problem: Option<Open<WorstProblem>>,
-    /// The offset of the first record. This and the next two are only in a single shard whose leader reports them.
+    /// The offset of the first record. This and the end are absent unless the shard's leader reports them, and in
+    /// a list without the parameter `offsets`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub start_offset: Option<u64>,
     /// The offset after the last committed record.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub end_offset: Option<u64>,
-    /// The leader's records that each follower lacks, by broker id. One whose log is unknown is absent.
+    /// The leader's records that each follower lacks, by broker id. One whose log is unknown is absent. Only in a
+    /// single shard.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub follower_lag: Option<std::collections::BTreeMap<String, u64>>,
     #[serde(skip)]

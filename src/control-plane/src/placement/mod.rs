@@ -4,6 +4,7 @@
 mod bulk_recovery;
 mod consumers;
 mod explain;
+mod group_data;
 mod groups;
 mod health;
 mod load;
@@ -121,6 +122,7 @@ pub fn routes() -> Api<Shared> {
         .merge(nodes::routes())
         .merge(owners::routes())
         .merge(groups::routes())
+        .merge(group_data::routes())
         .merge(shards::routes())
         .merge(lookup::routes())
         .merge(consumers::routes())

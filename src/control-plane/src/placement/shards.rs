@@ -59,7 +59,14 @@ const PROBLEMS: [ShardProblem; PROBLEM_NAMES.len()] = [
     ShardProblem::Reported(ShardState::Failing),
     ShardProblem::Reported(ShardState::Starting),
 ];
-const LIST: &[Parameter] = &[GROUP, NODE, ONLY, SEARCH, SORT, DESCENDING, LIMIT, AFTER];
+const OFFSETS: Parameter = Parameter::new(
+    "offsets",
+    Values::Flag,
+    "Adds `start_offset` and `end_offset` to the shards whose leaders report them.",
+);
+const LIST: &[Parameter] = &[
+    GROUP, NODE, ONLY, SEARCH, SORT, DESCENDING, OFFSETS, LIMIT, AFTER,
+];
 
 pub(super) fn routes() -> Api<Shared> {
     let shard = "/v1/clusters/{cluster}/shards/{group}/{number}";
@@ -214,7 +221,7 @@ async fn list(
     uri: Uri,
 ) -> Result<Json<Shards>, ApiError> {
     let query = Query::parse(&uri, LIST)?;
-    let cluster = cluster(name)?;
+    let (cluster, wants_offsets) = (cluster(name)?, query.flag(OFFSETS)?);
     let mut list = match Order::of(&query)? {
         Some(order) => sorted_page(&shared, &cluster, order, &query, &uri).await?,
         None => {
@@ -232,7 +239,21 @@ async fn list(
     for shard in &mut list.shards {
         add_readiness(shard, &readiness);
     }
+    if wants_offsets {
+        add_offsets(&shared, &mut list.shards).await;
+    }
     Ok(Json(list))
+}
+
+async fn add_offsets(shared: &Shared, shards: &mut [ShardView]) {
+    let led = shards.iter().filter(|shard| shard.leader.is_some());
+    let led = led.filter_map(|shard| shard.id).collect();
+    let extents = shared.services().group_data().extents(led).await;
+    for shard in shards {
+        let extent = shard.id.and_then(|id| extents.get(&id));
+        shard.start_offset = extent.map(|extent| extent.start);
+        shard.end_offset = extent.map(|extent| extent.end);
+    }
 }
 
 async fn sorted_page(

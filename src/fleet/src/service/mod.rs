@@ -11,6 +11,7 @@ pub mod consumer_groups;
 pub mod consumers;
 pub mod elastic;
 pub mod following;
+pub mod group_data;
 pub mod groups;
 pub mod health;
 pub mod leader;
@@ -90,6 +91,7 @@ services! {
     brokers: brokers::Brokers { store, leader }
     registration: registration::Registration { store, leader, clusters }
     groups: groups::Groups { store, leader, load, clusters }
+    group_data: group_data::GroupReports { store, leader, load }
     shards: shards::Shards { store, leader, load, elastic }
     readiness: readiness::ShardReports { store, leader }
     consumers: consumers::Consumers { store, leader }
