@@ -146,7 +146,7 @@ impl Browser {
     }
 
     /// Polls until `check` returns a value. On timeout, the error includes the page's text.
-    fn until<T>(&self, what: &str, mut check: impl FnMut() -> Option<T>) -> Result<T> {
+    pub fn until<T>(&self, what: &str, mut check: impl FnMut() -> Option<T>) -> Result<T> {
         let found = wait::until(what, TIMEOUT, &mut check);
         found.with_context(|| format!("the page says:\n{}", self.read(READ).unwrap_or_default()))
     }

@@ -1,11 +1,12 @@
-//! The page of consumer groups.
+//! The pages of consumer groups.
 
-use anyhow::Result;
-use placement_client::Client;
+use anyhow::{Result, ensure};
 use placement_client::cluster::cluster;
-use serde_json::json;
+use placement_client::{Client, Subscription};
+use serde_json::{Value, json};
 
 use super::browser::Browser;
+use super::edge_cases::with_one_member;
 use super::fixture::{FLEET, Fixture};
 
 #[test]
@@ -40,4 +41,138 @@ fn consumer_group_is_reset_and_its_member_evicted() -> Result<()> {
         shown["shards"][0]["offset"].as_u64() > Some(0)
     })?;
     browser.ensure_no_errors(None)
+}
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn subscription_is_shown_reset_and_evicted_in_all_its_topics() -> Result<()> {
+    const TOPICS: [&str; 2] = ["orders", "refunds"];
+    let fixture = Fixture::start()?;
+    fixture.brokers.create_group("refunds", 3)?;
+    let runtime = tokio::runtime::Runtime::new()?;
+    let _consumer = runtime.block_on(async {
+        let subscription = Subscription::new(cluster("example", "test"), TOPICS, "billing");
+        Client::new(fixture.center.urls())?
+            .subscribe(subscription)
+            .await
+    })?;
+    let path = |topic| format!("{FLEET}/groups/{topic}/consumers/billing");
+    let mut records = 0;
+    for topic in TOPICS {
+        let written = fixture.brokers.probe(topic)?.len();
+        fixture.until(&path(topic), |shown| shown["lag"] == written)?;
+        records += written;
+    }
+    let browser = Browser::open(&fixture.url()?)?;
+    browser.go("consumers")?;
+    browser.has("table[aria-label='Consumer groups'] tbody tr:only-child")?;
+    browser.click("billing")?;
+    browser.sees(&[
+        &format!("Lag in records\n{records}\n"),
+        "orders and refunds",
+    ])?;
+    browser.has("table[aria-label=Members] tbody tr:only-child")?;
+    browser.has("[data-key='row refunds'] a[href*='topic=refunds']")?;
+    browser.click_near("refunds", "Offsets")?;
+    browser.sees(&["Offsets in refunds", "refunds/2"])?;
+    browser.screenshot("subscription")?;
+
+    browser.click("Reset")?;
+    browser.fill("topic", "")?;
+    browser.fill("target", "time")?;
+    browser.fill("time", "-30M")?;
+    browser.click("Reset offsets")?;
+    browser.sees(&["is ambiguous"])?;
+    browser.fill("time", "")?;
+    browser.fill("target", "latest")?;
+    browser.click("Reset offsets")?;
+    browser.closed()?;
+    browser.confirm("", "Evict", "Evict member")?;
+    for topic in TOPICS {
+        fixture.until(&path(topic), |shown| {
+            shown["lag"] == 0 && shown["members"] == json!([])
+        })?;
+    }
+    browser.ensure_no_errors(None)
+}
+
+fn warned(id: u32, name: &str, topic: &str, warning: &str, lag: Option<u64>) -> Value {
+    let member = json!({ "id": id, "alias": "web-1", "shards": 1, "last_poll_ms": 5, "lag": lag });
+    json!({ "id": id, "name": name, "group": topic, "members": [member], "lag": lag, "warning": warning })
+}
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn every_warning_is_named_with_a_remedy() -> Result<()> {
+    with_one_member(|browser, _| {
+        let mut billing = [
+            warned(1, "billing", "orders", "expired", Some(70)),
+            warned(2, "billing", "refunds", "stuck", None),
+        ];
+        billing[0]["expired_records"] = json!(459);
+        let others = [
+            warned(3, "archive", "clicks", "skipped", Some(9)),
+            warned(4, "mail", "clicks", "from_the_future", Some(0)),
+        ];
+        let all = json!({ "consumers": ([billing.clone(), others].concat()) });
+        let list = "GET /v1/clusters/a%3Ab/consumers";
+        browser.intercept(list, "200", &all)?;
+        let headlines = [
+            "with an expired offset: billing of orders",
+            "with skipped records: archive of clicks",
+            "with a stuck partition: billing of refunds",
+            "with the warning from_the_future: mail of clicks",
+        ];
+        for page in ["overview", "consumers"] {
+            browser.go(page)?;
+            browser.sees(&headlines)?;
+            let first = browser.text(".attention > :first-child")?;
+            ensure!(first.contains("Reset that partition"), "{first}");
+            browser.screenshot(&format!("warnings-{page}"))?;
+        }
+        browser.intercept(list, "200", &json!({ "consumers": billing }))?;
+        browser.go("consumers?consumer=billing")?;
+        browser.sees(&[
+            "billing has an expired offset in orders",
+            "restart or evict it",
+            "at least 459 records",
+            "at least 70\nknown for 1 of 2 topics",
+        ])?;
+        browser.screenshot("warnings-subscription")?;
+
+        // The server has neither topic.
+        browser.click("Reset")?;
+        browser.click("Reset offsets")?;
+        browser.sees(&["Done in 0 of 2 topics. Failed in"])
+    })
+}
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn times_are_read_as_by_placement_ctl_or_refused() -> Result<()> {
+    with_one_member(|browser, _| {
+        for (text, expected) in [
+            ("2026-12-31", "2026-12-31T00:00:00.000Z"),
+            ("2026-12-31+08:00", "2026-12-30T16:00:00.000Z"),
+            ("2026-12-31T08:00", "2026-12-31T08:00:00.000Z"),
+            ("2026-12-31 08:00:01.5-01:00", "2026-12-31T09:00:01.500Z"),
+            ("now", "2027-01-31T00:00:00.000Z"),
+            ("-1h 30m", "2027-01-30T22:30:00.000Z"),
+            ("-7D", "2027-01-24T00:00:00.000Z"),
+            ("-30M", "is ambiguous"),
+            ("-30", "is not a time"),
+            ("-7 fortnights", "is not a time"),
+            ("2026-02-30", "is not a time"),
+            ("12/31/2026", "is not a time"),
+            ("-99y", "before 1970"),
+        ] {
+            let read = browser.read(&format!(
+                "return import(`${{location.origin}}/console/times.js`)
+                    .then(({{ readTime }}) => new Date(readTime({text:?}, Date.parse('2027-01-31'))).toJSON())
+                    .catch((error) => error.message);"
+            ))?;
+            ensure!(read.contains(expected), "{text}: {read}");
+        }
+        Ok(())
+    })
 }

@@ -24,7 +24,7 @@ pub fn with_one_member(test: fn(&Browser, &Fixture) -> Result<()>) -> Result<()>
 }
 
 /// Creates the root user.
-fn make_root(fixture: &Fixture, password: &str) -> Result<()> {
+pub fn make_root(fixture: &Fixture, password: &str) -> Result<()> {
     let root = json!({ "name": "root", "password": password });
     fixture.post("/v1/users", &root.to_string())?;
     fixture.put("/v1/users/root/roles/root", "")
@@ -388,6 +388,7 @@ fn pages_show_the_last_known_state_without_a_quorum() -> Result<()> {
     for (page, text) in [
         ("keys", "color"),
         ("groups", "30"),
+        ("groups?group=orders", "Last offset"),
         ("shards", "/0"),
         ("brokers", "127.0.0.1:"),
     ] {

@@ -110,6 +110,10 @@ fn service_keeps_a_concurrent_change() -> Result<()> {
         browser.click("Add")?;
         browser.sees(&["web already has an instance w1"])?;
         submit(browser, "service", "other", "Add")?;
+        // The console opens the new service a moment after the dialog has closed.
+        browser.until("the new service", || {
+            (browser.text(".panel h2").ok()? == "other").then_some(())
+        })?;
 
         browser.go("services?service=web")?;
         browser.sees(&["v 2"])?;

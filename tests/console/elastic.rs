@@ -12,7 +12,7 @@ fn elastic_group_is_managed_from_its_page() -> Result<()> {
     let fixture = Fixture::start()?;
     let browser = Browser::open(&fixture.url()?)?;
     browser.go("groups")?;
-    browser.click("New group")?;
+    browser.click("New topic")?;
     submit(
         &browser,
         &[("name", "clicks"), ("shards", "1"), ("elastic", "")],
@@ -25,7 +25,7 @@ fn elastic_group_is_managed_from_its_page() -> Result<()> {
 
     browser.go("shards?shard=clicks%2F0")?;
     browser.click_near("Placement of clicks/0", "Delete")?;
-    submit(&browser, &[("repeated", "clicks/0")], "Delete shard")?;
+    submit(&browser, &[("repeated", "clicks/0")], "Delete partition")?;
     browser.go("groups")?;
     browser.sees(&["2 open, 2 sealed"])
 }
@@ -43,7 +43,7 @@ fn reshard(browser: &Browser) -> Result<()> {
     submit(browser, &[("children", "3")], "Split")?;
     browser.sees(&["3 open, 1 sealed", "33.3 %"])?;
     browser.confirm("clicks/1", "Merge with next", "Merge")?;
-    browser.sees(&["2 open, 3 sealed", "66.7 %"])?;
+    browser.sees(&["2 open, 3 sealed", "66.7 %", "Last offset"])?;
     browser.has(".lineage .sealed[data-key='clicks/2'] ~ .open[data-key='clicks/4']")
 }
 

@@ -72,7 +72,7 @@ fn find_the_cause(browser: &Browser) -> Result<()> {
     browser.sees(&["20,000", "are not serving"])?;
     let first = browser.text(".attention > :first-child")?;
     ensure!(
-        first.contains("138 shards without a serving leader"),
+        first.contains("138 partitions without a serving leader"),
         "{first}"
     );
     browser.has(".attention:not(:has(> :nth-child(6)))")?;
@@ -95,11 +95,11 @@ fn find_the_cause(browser: &Browser) -> Result<()> {
 /// Prints the time from navigation to content, which depends on the machine and is not asserted.
 fn visit_pages(browser: &Browser) -> Result<()> {
     for (name, address, content) in [
-        ("overview", "overview", "138 shards without"),
+        ("overview", "overview", "138 partitions without"),
         ("shards", "shards", "payments/0"),
         ("brokers", "brokers", "Broker 283"),
         ("map", "map", "1 of 100 down"),
-        ("map-broker", "map?node=17", "Shards of Broker 17"),
+        ("map-broker", "map?node=17", "Partitions of Broker 17"),
         ("shard", "shards?shard=payments%2F0", "are down"),
         ("groups", "groups?group=jobs", "Owners"),
         ("load", "load", "No broker reports its load"),

@@ -15,6 +15,7 @@ mod incident;
 mod pages;
 mod peers;
 mod proxy;
+mod topics;
 
 use anyhow::Result;
 use browser::Browser;

@@ -11,7 +11,7 @@ const PAGES: &[(&str, &str, &[&str])] = &[
         "overview",
         "overview",
         &[
-            "Writes per second",
+            "Center writes per second",
             "Watch lag",
             "member 3",
             "example:test",
@@ -33,7 +33,12 @@ const PAGES: &[(&str, &str, &[&str])] = &[
     (
         "groups",
         "groups?group=orders",
-        &["orders", "Replicas per shard", "racks", "No consumer group"],
+        &[
+            "orders",
+            "Replicas per partition",
+            "racks",
+            "No consumer group",
+        ],
     ),
     (
         "shards",
@@ -59,7 +64,7 @@ const PAGES: &[(&str, &str, &[&str])] = &[
     (
         "load",
         "load",
-        &["Brokers by resource", "Broker 6", "Hottest shards"],
+        &["Brokers by resource", "Broker 6", "Hottest partitions"],
     ),
     ("moves", "moves", &["New plan", "No running operators"]),
     ("keys", "keys", &["app/", "14 keys"]),
@@ -102,7 +107,7 @@ const PAGES: &[(&str, &str, &[&str])] = &[
             "live",
             "leads the center",
             "broker 6 is serving",
-            "group orders was created",
+            "topic orders was created",
         ],
     ),
     (

@@ -12,6 +12,10 @@ export function shard(name) {
     return link(name, to('shards', { shard: name }));
 }
 
+export function topic(name) {
+    return link(name, to('groups', { group: name }));
+}
+
 function lease(id) {
     return link(`Lease ${id}`, to('leases', { lease: id }));
 }

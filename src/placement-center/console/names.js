@@ -2,6 +2,7 @@
 // The names of brokers, for the pages and the server's texts that have only their ids.
 
 import { getLastKnown, path } from './api.js';
+import { withTerms } from './terms.js';
 
 const MAX_AGE_MS = 15_000;
 /** A command between backticks, which needs its ids, or a list of brokers. */
@@ -52,13 +53,13 @@ export function aliasOf(node, cluster = selected) {
 }
 
 /**
- * Turns "broker 2000005 leads" into "broker cache-1 leads".
+ * Turns "broker 2000005 leads" into "broker cache-1 leads", and the API's words into the console's.
  * @param {string} text
  * @param {string} [cluster]
  * @returns {string}
  */
 export function withNames(text, cluster) {
-    return text.replace(MENTION, (mention) =>
+    return withTerms(text).replace(MENTION, (mention) =>
         mention.startsWith('`') ? mention : mention.replace(/\d+/g, (id) => aliasOf(Number(id), cluster) ?? id),
     );
 }

@@ -2,6 +2,7 @@
 
 import { h } from './dom.js';
 import { withNames } from './names.js';
+import { withTerms } from './terms.js';
 import { bytes, listed, plural, span } from './words.js';
 
 /** A word with a colour: good, warn, bad, busy or none. */
@@ -90,11 +91,12 @@ function copyProgress(copy, named) {
 /** What went wrong, and what can be done about it. */
 export function problem(error) {
     if (error.code === 'user_missing') return notice('warn', 'Sign in to see this.');
+    const message = withTerms(error.message);
     // The hint is for programs.
-    if (error.status === 404) return notice('warn', error.message);
+    if (error.status === 404) return notice('warn', message);
     return notice(
         error.status === 403 ? 'warn' : 'bad',
-        h('div', null, h('p', null, error.message), error.hint && h('p', null, h('small', null, error.hint))),
+        h('div', null, h('p', null, message), error.hint && h('p', null, h('small', null, error.hint))),
     );
 }
 

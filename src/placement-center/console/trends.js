@@ -10,7 +10,7 @@ export function committed(members) {
     return Math.max(0, ...members.map(({ status }) => status?.committed_index ?? 0));
 }
 
-/** `kept` remembers which moment is looked at, `draw` shows the charts anew. */
+/** The charts of the brokers and of the center. `kept` remembers which moment is looked at, `draw` shows them anew. */
 export function trends(kept, draw) {
     const samples = history.samples();
     const at = samples[kept.at] ? kept.at : null;
@@ -28,12 +28,12 @@ export function trends(kept, draw) {
         const values = samples.map(({ time }) => history.fleetTraffic(time, field));
         return { name, values, isStale: values.at(-1) === null };
     });
-    return [
+    const brokers = [
         traffic[0].values.some((value) => value !== null) &&
             chart({
                 ...common,
-                title: 'Broker traffic',
-                hint: 'Bytes per second that the brokers report, with replication',
+                title: 'Broker traffic, with replication',
+                hint: 'Bytes per second that the brokers receive and send',
                 lines: traffic,
                 format: (value) => (value === null ? '–' : `${bytes(Math.round(value))}/s`),
                 least: 1_024,
@@ -41,17 +41,19 @@ export function trends(kept, draw) {
         fleet[0].values.some((value) => value > 0) &&
             chart({
                 ...common,
-                title: 'Writable shards',
-                hint: 'Shards of all broker clusters that accept writes',
+                title: 'Writable partitions',
+                hint: 'Partitions of all broker clusters that accept writes',
                 lines: fleet,
                 format: count,
                 least: 1,
             }),
+    ];
+    const center = [
         chart({
             ...common,
-            title: 'Writes per second',
-            hint: 'Committed log entries',
-            lines: [{ name: 'all', values: samples.map((sample, index) => writes(sample, samples[index - 1])) }],
+            title: 'Center writes per second',
+            hint: 'Entries committed to the center’s own log. Records go to the brokers, and are not counted',
+            lines: [{ name: 'metadata', values: samples.map((sample, index) => writes(sample, samples[index - 1])) }],
             format: (value) => (value === null ? '–' : count(Math.round(value))),
             least: 10,
         }),
@@ -80,6 +82,7 @@ export function trends(kept, draw) {
             least: 10,
         }),
     ];
+    return { brokers: brokers.filter(Boolean), center, hasTraffic: Boolean(brokers[0]) };
 }
 
 /** A line for each member; `read` makes a value from its status now and before. */

@@ -8,6 +8,8 @@ import { span } from './words.js';
 
 export const NO_BROKERS =
   'No broker has registered yet. See docs/reference/placement.md, or run make demo to start six.';
+export const NO_ACCESS =
+  'You may not read any broker cluster. Ask root for read access: placement-ctl role grant-cluster ROLE read CLUSTER';
 
 /** Reads `#/shards?only=unavailable`. */
 export function address() {
@@ -31,6 +33,8 @@ export class Visit {
     /** The age of what is being loaded, if the member has no leader. */
     #age;
     #loading = null;
+    /** Whether there are clusters that the user may not read. */
+    #hidesClusters = false;
 
     /** `place` is where the page is shown. */
     constructor(page, place, values) {
@@ -121,7 +125,8 @@ export class Visit {
     /** Whether there is what the page is about. Brokers may come while somebody waits for them. */
     async #hasPlace() {
         if (!this.#page.ofBrokers || this.values.cluster) return true;
-        const { clusters } = await this.get('/v1/clusters');
+        const { clusters, incomplete } = await this.get('/v1/clusters');
+        this.#hidesClusters = incomplete;
         this.values.cluster = clusters[0]?.cluster;
         return clusters.length > 0;
     }
@@ -152,7 +157,7 @@ export class Visit {
     #content() {
         if (this.#told?.data) return this.#view(this.#told);
         if (this.#failure) return null;
-        return this.#told ? h('p', { class: 'none' }, NO_BROKERS) : loading();
+        return this.#told ? h('p', { class: 'none' }, this.#hidesClusters ? NO_ACCESS : NO_BROKERS) : loading();
     }
 
     /**

@@ -10,7 +10,7 @@ use crate::console::fixture::{FLEET, Fixture};
 pub fn check_groups(browser: &Browser, fixture: &Fixture) -> Result<()> {
     let parcels = format!("{FLEET}/groups/parcels");
     browser.go("groups")?;
-    browser.click("New group")?;
+    browser.click("New topic")?;
     for (name, value) in [("name", "parcels"), ("shards", "4"), ("replicas", "2")] {
         browser.fill(name, value)?;
     }
@@ -35,15 +35,15 @@ pub fn check_groups(browser: &Browser, fixture: &Fixture) -> Result<()> {
     ensure!(changed["policy"]["spread"] == "zone", "{changed}");
 
     browser.click("Delete")?;
-    browser.click("Delete group")?;
+    browser.click("Delete topic")?;
     ensure!(
         fixture.get(&parcels)?["shards"] == 6,
         "deleted without confirmation"
     );
     browser.fill("repeated", "parcels")?;
-    browser.click("Delete group")?;
+    browser.click("Delete topic")?;
     browser.closed()?;
     ensure!(fixture.get(&parcels)?["code"] == json!("not_found"));
     // A refresh of the page may have asked for the group in between.
-    browser.ensure_no_errors(Some("/groups/parcels - Failed to load resource"))
+    browser.ensure_no_errors(Some("parcels"))
 }

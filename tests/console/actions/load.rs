@@ -52,7 +52,7 @@ pub fn check_load(browser: &Browser, fixture: &Fixture) -> Result<()> {
     browser.fill("name", "jobs")?;
     browser.click("Create")?;
     browser.closed()?;
-    browser.sees(&["one owner per shard"])?;
+    browser.sees(&["one owner per partition"])?;
     browser.click("Edit")?;
     browser.fill("shards", "13")?;
     browser.click("Save")?;
@@ -62,7 +62,7 @@ pub fn check_load(browser: &Browser, fixture: &Fixture) -> Result<()> {
         group["mode"] == "assignment" && group["shards"] == 13,
         "{group}"
     );
-    browser.sees(&["All 13 shards"])?;
+    browser.sees(&["All 13 partitions"])?;
     // Or a refresh could ask for the deleted group.
     browser.click("Close")?;
     browser.has("#page:not(:has(.panel))")?;

@@ -8,7 +8,7 @@ import { PROBLEMS } from '../problems.js';
 import * as pulse from '../pulse.js';
 import { to } from '../visit.js';
 import { listed, plain, plural } from '../words.js';
-import { WARNINGS } from './consumer.js';
+import { headline, warningsOf } from './warnings.js';
 
 /**
  * @typedef {{ kind: string, text: string, href?: string, details?: unknown[] }} Finding
@@ -30,7 +30,7 @@ const PAGES = { overloaded: 'load', too_hot: 'load', load_unknown: 'load', pause
 /**
  * @param {{ kv: { over_quota: boolean } }} own
  * @param {Member[]} members
- * @param {{ fleets: Fleet[], error?: Error } | undefined} brokers
+ * @param {{ fleets: Fleet[], error?: Error, incomplete?: boolean } | undefined} brokers
  * @returns {HTMLElement}
  */
 export function attention(own, members, brokers) {
@@ -48,7 +48,8 @@ export function attention(own, members, brokers) {
     const lines = found.map(({ kind, text, href, details = [] }) =>
         notice(kind, details.length > 0 ? fold(text, details) : text, href && link('View', href)),
     );
-    const quiet = brokers && members.length > 0 ? notice('good', 'Nothing needs attention.') : loading();
+    const calm = brokers?.incomplete ? 'Nothing that you may read needs attention.' : 'Nothing needs attention.';
+    const quiet = brokers && members.length > 0 ? notice('good', calm) : loading();
     return h('div', { class: 'attention', 'data-key': 'attention' }, lines.length > 0 ? lines : quiet);
 }
 
@@ -117,7 +118,7 @@ function ofShards({ code, kind, text }, { cluster, health }) {
         h('p', null, prose(withNames(`${message}: ${remedy}`, cluster))),
     );
     const href = to('shards', { cluster, only: code });
-    return [{ kind, text: `${cluster}: ${plural(health[code], 'shard')} ${text}`, href, details }];
+    return [{ kind, text: `${cluster}: ${plural(health[code], 'partition')} ${text}`, href, details }];
 }
 
 /**
@@ -155,9 +156,15 @@ function ofOthers({ cluster, health }) {
 function ofConsumers({ cluster, consumers }) {
     const href = to('consumers', { cluster });
     if (!consumers) return [{ kind: '', text: `${cluster}: the lag of consumer groups is unknown`, href }];
-    return Object.entries(WARNINGS).flatMap(([code, words]) => {
-        const names = consumers.filter(({ warning }) => warning === code).map((one) => `${one.name} of ${one.group}`);
-        const text = `${cluster}: ${plural(names.length, 'consumer group')} with ${words}: ${listed(names)}`;
-        return names.length > 0 ? [{ kind: 'warn', text, href }] : [];
+    return warningsOf(consumers).map((warning) => {
+        const [{ name, group }] = warning.affected;
+        const isOne = warning.affected.every((consumer) => consumer.name === name);
+        const topic = warning.affected.length === 1 ? group : undefined;
+        return {
+            kind: warning.kind,
+            text: `${cluster}: ${headline(warning)}`,
+            href: isOne ? to('consumers', { cluster, topic, consumer: name }) : href,
+            details: [h('p', null, prose(warning.remedy))],
+        };
     });
 }

@@ -48,7 +48,7 @@ export function about(node, visit) {
     ].filter(Boolean);
     const others = Object.entries(labels.others).map(([name, value]) => `${name}=${value}`);
     const limit = (value) => h('small', null, value === null ? 'no limit' : `at most ${count(value)}`);
-    const copies = link(count(node.replicas), to('shards', { node: node.id }), 'Shards with a replica on this broker');
+    const copies = link(count(node.replicas), to('shards', { node: node.id }), 'Partitions on this broker');
     return detail(visit, {
         name: 'node',
         title: called(node),
@@ -64,7 +64,7 @@ export function about(node, visit) {
                 ['Location', labelled.join(', ') || 'no rack, zone or host'],
                 others.length > 0 && ['Labels', others.join(', ')],
                 ['Weight', count(node.weight)],
-                ['Leader of', plural(node.leaders, 'shard'), limit(node.caps.leaders)],
+                ['Leader of', plural(node.leaders, 'partition'), limit(node.caps.leaders)],
                 ['Replicas', copies, limit(node.caps.replicas)],
                 !isDown(node) && ['In sync', count(node.in_sync)],
                 ['Epoch', String(node.epoch)],
@@ -110,7 +110,7 @@ function actions(node, visit) {
         node.maintenance_until_ms
             ? act('End maintenance', endMaintenance(name, base), `${name} is out of maintenance.`)
             : act('Maintenance', maintenance(name, base), `${name} is under maintenance.`),
-        act('Weight', weight(node, base), `The weight of ${name} was changed. A plan rebalances the shards.`),
+        act('Weight', weight(node, base), `The weight of ${name} was changed. A plan rebalances the partitions.`),
         act('Remove', removal(node, base), `${name} was removed.`, { kind: 'danger' }),
     ];
 }

@@ -31,7 +31,7 @@ export function cause(shard, replicas, isAssigned) {
     const down = replicas.filter((replica) => replica.role !== 'learner' && isDown(replica));
     const names = listed(down.map(({ node }) => node));
     const causes = [
-        shard.leader === null ? `No ${isAssigned ? 'owner' : 'leader'}.` : `The shard is ${problem.name}.`,
+        shard.leader === null ? `No ${isAssigned ? 'owner' : 'leader'}.` : `The partition is ${problem.name}.`,
         down.length > 0 && (down.length > 1 ? `Brokers ${names} are down.` : `Broker ${names} is down.`),
         shard.detail && `It is ${shard.state} on ${shard.detail}`,
     ];

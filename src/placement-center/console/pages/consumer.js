@@ -1,12 +1,12 @@
 // @ts-check
-// One consumer group: its lag over time, its members and its offsets.
+// A consumer group in one topic: its lag over time and its offsets.
 
-import { path, post } from '../api.js';
+import { path } from '../api.js';
 import { chart } from '../chart.js';
-import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import { shard as shardLink } from '../links.js';
-import { facts, link, mark, panel } from '../parts.js';
+import { facts, mark, problem, section } from '../parts.js';
+import { shownSum, sumOf } from '../sums.js';
 import { table } from '../table.js';
 import { count, span } from '../words.js';
 
@@ -14,28 +14,16 @@ import { count, span } from '../words.js';
  * @typedef {import('../visit.js').Visit} Visit
  * @typedef {{ lag: number | null }} Lag
  * @typedef {Lag & { id: number, alias: string, shards: number, last_poll_ms: number | null, evicted: boolean }} Member
- * @typedef {Lag & { number: number } & Record<'offset' | 'end' | 'member', number | null>} Shard
- * @typedef {Lag & { id: number, group: string, name: string, members: Member[], warning: string | null }} Consumer
+ * @typedef {Lag & { number: number, start?: number } & Record<'offset' | 'end' | 'member', number | null>} Shard
+ * @typedef {{ warning: string | null, expired_records?: number }} Trouble
+ * @typedef {Lag & Trouble & { id: number, group: string, name: string, members: Member[] }} Consumer
  * @typedef {{ poll_limit_ms: number, expiry_ms: number | null }} Settings
- * @typedef {Consumer & Settings & { shards: Shard[], lag_history?: (number | null)[] }} Details
+ * @typedef {Consumer & Settings & { shards?: Shard[], lag_history?: (number | null)[], error?: Error }} Details
  */
 
-/** @type {Record<string, string>} */
-export const WARNINGS = {
-    beyond_end: 'an offset beyond the end',
-    abandoned: 'lag and no member',
-    stalled: 'a member that does not poll',
-    growing: 'growing lag',
-};
-export const UNKNOWN_LAG = 'A leader has not reported where its shard ends, or an offset is beyond that';
+const UNKNOWN_LAG = 'A leader has not reported where its partition ends, or an offset is beyond that';
 const SAMPLE_MS = 5_000;
 const SHARDS_SHOWN = 20;
-const TARGETS = [
-    ['earliest', 'The first record'],
-    ['latest', 'The end'],
-    ['time', 'A time'],
-    ['offset', 'An offset'],
-];
 
 /**
  * @param {{ group: string, name: string }} consumer
@@ -47,59 +35,37 @@ export function consumerUrl({ group, name }, visit) {
 }
 
 /**
- * @param {Consumer} consumer
+ * The lag of one row, or the sum of one for each topic.
+ * @param {Lag[]} rows
  * @returns {unknown}
  */
-export function warningMark({ warning }) {
-    return warning && mark(WARNINGS[warning] ?? warning, 'warn');
+export function lagOf(...rows) {
+    return shownSum(sumOf(rows.map(({ lag }) => lag)), 'topic', UNKNOWN_LAG);
 }
 
 /**
- * @param {Details} consumer
+ * The lag in several topics together. They are sampled at the same times, but may have begun at different ones.
+ * @param {Details[]} topics
+ * @param {string} name Of the line.
  * @param {Visit} visit
  * @returns {HTMLElement}
  */
-export function consumerPanel(consumer, visit) {
-    const { poll_limit_ms: limit, expiry_ms: expiry } = consumer;
-    return panel(
-        `${consumer.name} of ${consumer.group}`,
-        [resetButton(consumer, visit), link('Close', visit.at({ topic: undefined, consumer: undefined }))],
-        facts([
-            ['Lag', [lagOf(consumer), ' ', warningMark(consumer)]],
-            ['Poll limit', span(limit)],
-            ['Expires', expiry ? `after ${span(expiry)} without members` : 'never'],
-        ]),
-        h('div', { class: 'charts' }, lagChart(consumer.lag_history ?? [], visit)),
-        memberTable(consumer, visit),
-        shardTable(consumer),
-        consumer.shards.length > SHARDS_SHOWN &&
-            h('p', { class: 'more' }, `The ${SHARDS_SHOWN} shards with the most lag are shown.`),
-    );
-}
-
-/**
- * @param {Lag} row
- * @returns {unknown}
- */
-function lagOf({ lag }) {
-    return lag === null ? mark('unknown', '', UNKNOWN_LAG) : count(lag);
-}
-
-/**
- * @param {(number | null)[]} values
- * @param {Visit} visit
- * @returns {HTMLElement}
- */
-function lagChart(values, visit) {
+export function lagChart(topics, name, visit) {
+    const histories = topics.map(({ lag_history: history = [] }) => history);
+    const length = Math.min(...histories.map((history) => history.length));
+    const values = Array.from({ length }, (_, index) => {
+        const { value, known, all } = sumOf(histories.map((history) => history.at(index - length)));
+        return known === all ? value : null;
+    });
     const kept = /** @type {{ at?: number | null }} */ (visit.kept);
-    const at = kept.at ?? null;
-    return chart({
+    const at = (kept.at ?? length) < length ? kept.at : null;
+    const drawn = chart({
         title: 'Lag over time',
         hint: 'Up to 15 minutes, since the last election in the center',
-        lines: [{ name: 'records', values, isStale: values.at(-1) === null }],
+        lines: [{ name, values, isStale: values.at(-1) === null }],
         format: (/** @type {number | null} */ value) => count(value && Math.round(value)),
         least: 10,
-        span: values.length > 1 && `${span((values.length - 1 - (at ?? 0)) * SAMPLE_MS)} ago`,
+        span: length > 1 && `${span((length - 1 - (at ?? 0)) * SAMPLE_MS)} ago`,
         times: [...values.keys()],
         at,
         look: (/** @type {number | null} */ index) => {
@@ -107,79 +73,61 @@ function lagChart(values, visit) {
             visit.draw();
         },
     });
+    return h('div', { class: 'charts' }, drawn);
+}
+
+/**
+ * @param {string} topic
+ * @param {Details} consumer
+ * @returns {HTMLElement}
+ */
+export function offsetSection(topic, consumer) {
+    const { poll_limit_ms: limit, expiry_ms: expiry, shards = [], error } = consumer;
+    if (error) return section(`Offsets in ${topic}`, null, problem(error));
+    const more = `${SHARDS_SHOWN} of ${count(shards.length)} partitions are shown: the expired, then the most lag.`;
+    return section(
+        `Offsets in ${topic}`,
+        null,
+        facts([
+            ['Poll limit', span(limit)],
+            ['Expires', expiry ? `after ${span(expiry)} without members` : 'never'],
+        ]),
+        shardTable(consumer),
+        shards.length > SHARDS_SHOWN && h('p', { class: 'more' }, more),
+    );
+}
+
+/**
+ * @param {Shard} shard
+ * @returns {boolean}
+ */
+function isExpired({ offset, start }) {
+    return offset !== null && offset < (start ?? 0);
 }
 
 /**
  * @param {Details} consumer
- * @param {Visit} visit
  * @returns {HTMLElement}
  */
-function memberTable(consumer, visit) {
-    const evict = (/** @type {Member} */ { id }) => {
-        const question = {
-            title: `Evict member ${id}?`,
-            text: 'The others repeat what it has not committed. It joins again when it polls.',
-            confirm: 'Evict member',
-            run: () => post(`${consumerUrl(consumer, visit)}/evict`, { member: id }),
-        };
-        return acting(visit)('Evict', question, 'Its shards move when its lease has expired.', {});
-    };
-    /** @type {{ name: string, align?: string, cell: (member: Member) => unknown }[]} */
-    const columns = [
-        { name: 'Member', cell: ({ id, alias }) => [h('b', null, id), ` ${alias}`] },
-        { name: 'Shards', align: 'number', cell: ({ shards }) => count(shards) },
-        { name: 'Lag', align: 'number', cell: lagOf },
-        { name: 'Since last poll', align: 'number', cell: (member) => span(member.last_poll_ms) },
-        { name: 'Actions', cell: (member) => (member.evicted ? mark('evicted', 'warn') : evict(member)) },
-    ];
-    const key = (/** @type {Member} */ { id }) => id;
-    const none = 'It has no members.';
-    return table({ label: 'Members', rows: consumer.members, small: false, chosen: null, key, none, columns });
-}
-
-/**
- * @param {Details} consumer
- * @returns {HTMLElement}
- */
-function shardTable({ group, shards }) {
+function shardTable({ group, members, shards = [] }) {
     const rank = (/** @type {Shard} */ { lag }) => lag ?? Number.MAX_VALUE;
-    const rows = [...shards].sort((one, other) => rank(other) - rank(one)).slice(0, SHARDS_SHOWN);
+    const rows = shards
+        .toSorted((one, other) => Number(isExpired(other)) - Number(isExpired(one)) || rank(other) - rank(one))
+        .slice(0, SHARDS_SHOWN);
+    const aliases = new Map(members.map(({ id, alias }) => [id, alias]));
+    const committed = (/** @type {Shard} */ shard) => [
+        isExpired(shard) && [mark('expired', 'bad', 'Retention has deleted the record at this offset'), ' '],
+        shard.offset === null ? h('span', { class: 'dim' }, 'none') : count(shard.offset),
+    ];
     /** @type {{ name: string, align?: string, cell: (shard: Shard) => unknown }[]} */
     const columns = [
-        { name: 'Shard', cell: ({ number }) => shardLink(`${group}/${number}`) },
-        { name: 'Offset', align: 'number', cell: ({ offset }) => count(offset) },
+        { name: 'Partition', cell: ({ number }) => shardLink(`${group}/${number}`) },
+        { name: 'Member', cell: ({ member }) => (member === null ? 'none' : aliases.get(member) || member) },
+        { name: 'First offset', align: 'number', cell: ({ start }) => count(start) },
+        { name: 'Committed', align: 'number', cell: committed },
         { name: 'End', align: 'number', cell: ({ end }) => count(end) },
         { name: 'Lag', align: 'number', cell: lagOf },
-        { name: 'Member', align: 'number', cell: ({ member }) => member ?? '–' },
     ];
     const key = (/** @type {Shard} */ { number }) => number;
-    return table({ label: 'Offsets', rows, small: false, chosen: null, key, none: '', columns });
-}
-
-/**
- * @param {Details} consumer
- * @param {Visit} visit
- * @returns {HTMLElement}
- */
-function resetButton(consumer, visit) {
-    const question = {
-        title: `Reset the offsets of ${consumer.name}?`,
-        text: 'Its members skip or repeat records, and go on from there.',
-        fields: [
-            { name: 'target', label: 'Move to', options: TARGETS },
-            { name: 'time', label: 'Local time', kind: 'datetime-local' },
-            { name: 'offset', label: 'Offset', kind: 'number', min: 0 },
-            { name: 'shard', label: 'Only this shard', kind: 'number', min: 0, placeholder: 'all' },
-        ],
-        confirm: 'Reset offsets',
-        danger: true,
-        run: async (/** @type {Record<string, string>} */ { target, time, offset, shard }) => {
-            if (Boolean(time) !== (target === 'time') || Boolean(offset) !== (target === 'offset')) {
-                throw new Error('Fill in the time or the offset if you move to it, and only then.');
-            }
-            const to = { time: { time_ms: Date.parse(time) }, offset: { offset: Number(offset) } }[target] ?? target;
-            return post(`${consumerUrl(consumer, visit)}/reset`, { to, shard: shard ? Number(shard) : null });
-        },
-    };
-    return acting(visit)('Reset', question, 'The offsets are reset.', {});
+    return table({ label: 'Offsets', rows, small: false, chosen: null, key, none: 'No partitions.', columns });
 }

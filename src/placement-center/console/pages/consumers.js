@@ -4,22 +4,30 @@
 import { query } from '../api.js';
 import { h } from '../dom.js';
 import { filter } from '../form.js';
+import { topic as topicLink } from '../links.js';
 import { listing, searchField } from '../listing.js';
-import { bar, link, mark, problem, section } from '../parts.js';
+import { bar, fold, link, mark, notice, problem, prose, section } from '../parts.js';
+import { sumOf } from '../sums.js';
 import { table } from '../table.js';
 import { to } from '../visit.js';
-import { count, listed } from '../words.js';
-import { UNKNOWN_LAG, consumerPanel, consumerUrl, warningMark } from './consumer.js';
+import { listed, plural } from '../words.js';
+import { consumerUrl, lagOf } from './consumer.js';
+import { loadSubscription, programsOf, subscriptionPage } from './subscription.js';
+import { headline, warningMarks, warningsOf } from './warnings.js';
 
 /**
  * @typedef {import('../visit.js').Visit} Visit
  * @typedef {import('./consumer.js').Consumer} Consumer
  * @typedef {{ consumers?: Consumer[], next?: string | null, error?: Error }} Consumers
  * @typedef {{ group: string, shards?: { number: number, lag: number | null }[], error?: Error }} Offsets
- * @typedef {{ all: Consumer[], chosen?: import('./consumer.js').Details & { error?: Error } }} Page
+ * @typedef {{ all: Consumer[], chosen?: import('./subscription.js').Subscription }} Page
+ * @typedef {{ name: string, topics: Consumer[] }} Row
  */
 
 const LISTED = 100;
+const TOPICS_NAMED = 3;
+/** The least lag that fills a bar, so that a few records look like few. */
+const FULL_BAR_MIN = 1_000;
 /** The lag by shard takes one request for each consumer group. */
 const DETAILED_MAX = 10;
 
@@ -32,11 +40,8 @@ export default {
      * @returns {Promise<Page>}
      */
     async load(visit) {
-        const { topic: group, consumer: name } = visit.values;
-        return {
-            all: await visit.all(`${visit.cluster}/consumers?limit=1000`, 'consumers'),
-            chosen: name && (await visit.look(consumerUrl({ group, name }, visit))),
-        };
+        if (visit.values.consumer) return { all: [], chosen: await loadSubscription(visit) };
+        return { all: await visit.all(`${visit.cluster}/consumers?limit=1000`, 'consumers') };
     },
 
     /**
@@ -45,18 +50,18 @@ export default {
      * @returns {unknown[]}
      */
     view({ all, chosen }, visit) {
-        const topic = (/** @type {Consumer} */ { group }) => link(group, to('groups', { group }));
-        const [name, ...others] = columns(all);
-        const shown = [name, { name: 'Topic', cell: topic }, ...others];
+        if (chosen) return subscriptionPage(chosen, visit);
+        const rows = rowsOf(all);
+        const [name, ...others] = columns(rows);
+        const shown = [name, { name: 'Topics', cell: topicsOf }, ...others];
         return [
-            chosen && (chosen.error ? problem(chosen.error) : consumerPanel(chosen, visit)),
+            remedies(all),
             filter(searchField(visit, 'name, topic or member')),
             listing(visit, {
                 label: 'Consumer groups',
-                rows: [...all.filter(({ warning }) => warning), ...all.filter(({ warning }) => !warning)],
-                key: ({ id }) => id,
-                chosen: ({ id }) => id === chosen?.id,
-                words: (row) => [row.name, row.group, ...row.members.map(({ alias }) => alias)],
+                rows,
+                key: (row) => row.name,
+                words: (row) => [row.name, ...row.topics.flatMap(searchedIn)],
                 none: 'No consumer group reads from this cluster. See docs/guides/consumer-groups.md.',
                 columns: shown,
             }),
@@ -97,36 +102,81 @@ export async function loadLags(visit, groups) {
 
 /**
  * @param {Consumers} response
+ * @param {string} topic
  * @returns {HTMLElement}
  */
-export function consumerSection({ consumers, next, error }) {
+export function consumerSection({ consumers, next, error }, topic) {
     if (!consumers) return section('Consumer groups', null, problem(error));
+    const rows = rowsOf(consumers);
     const list = table({
         label: 'Consumer groups',
-        rows: consumers,
+        rows,
         small: false,
         chosen: null,
-        key: (/** @type {Consumer} */ { name }) => name,
+        key: (/** @type {Row} */ { name }) => name,
         none: 'No consumer group reads it.',
-        columns: columns(consumers),
+        columns: columns(rows, topic),
     });
-    return section('Consumer groups', null, list, next && h('p', { class: 'more' }, `The first ${LISTED} are shown.`));
+    const more = next && h('p', { class: 'more' }, `The first ${LISTED} are shown.`);
+    return section('Consumer groups', null, remedies(consumers), list, more);
+}
+
+/**
+ * One row for each name, the worst warning first.
+ * @param {Consumer[]} consumers
+ * @returns {Row[]}
+ */
+function rowsOf(consumers) {
+    const troubled = warningsOf(consumers).flatMap(({ affected }) => affected);
+    const ordered = [...troubled, ...consumers.filter(({ warning }) => !warning)];
+    return [...Map.groupBy(ordered, ({ name }) => name)].map(([name, topics]) => ({ name, topics }));
 }
 
 /**
  * @param {Consumer[]} consumers
- * @returns {{ name: string, align?: string, cell: (row: Consumer) => unknown }[]}
+ * @returns {HTMLElement | false}
  */
-function columns(consumers) {
-    const worst = Math.max(1, ...consumers.map(({ lag }) => lag ?? 0));
-    const readers = (/** @type {Consumer} */ { members }) =>
-        listed(members.map(({ id, alias }) => alias || id)) || mark('no members', 'warn');
-    const behind = (/** @type {Consumer} */ { lag }) =>
-        lag === null ? mark('unknown', '', UNKNOWN_LAG) : [h('p', null, count(lag)), bar(lag / worst)];
-    const named = (/** @type {Consumer} */ { group, name }) =>
-        link(name, to('consumers', { topic: group, consumer: name }));
+function remedies(consumers) {
+    const notices = warningsOf(consumers).map((warning) =>
+        notice(warning.kind, fold(headline(warning), h('p', null, prose(warning.remedy)))),
+    );
+    return notices.length > 0 && h('div', { class: 'attention', 'data-key': 'remedies' }, notices);
+}
+
+/**
+ * @param {Consumer} consumer
+ * @returns {string[]}
+ */
+function searchedIn({ group, members }) {
+    return [group, ...members.map(({ alias }) => alias)];
+}
+
+/**
+ * @param {Row} row
+ * @returns {unknown}
+ */
+function topicsOf({ topics }) {
+    if (topics.length > TOPICS_NAMED) return plural(topics.length, 'topic');
+    return topics.map(({ group }, at) => [at > 0 && ', ', topicLink(group)]);
+}
+
+/**
+ * @param {Row[]} rows
+ * @param {string} [topic] The one whose offsets a link opens.
+ * @returns {{ name: string, align?: string, cell: (row: Row) => unknown }[]}
+ */
+function columns(rows, topic) {
+    const known = (/** @type {Row} */ { topics }) => sumOf(topics.map(({ lag }) => lag));
+    const worst = rows.reduce((most, row) => Math.max(most, known(row).value ?? 0), FULL_BAR_MIN);
+    const readers = (/** @type {Row} */ { topics }) =>
+        listed(programsOf(topics).map(({ name }) => name)) || mark('no members', 'warn');
+    const behind = (/** @type {Row} */ row) => {
+        const sum = known(row);
+        return [h('p', null, lagOf(...row.topics)), sum.known === sum.all && bar((sum.value ?? 0) / worst)];
+    };
+    const named = (/** @type {Row} */ { name }) => link(name, to('consumers', { topic, consumer: name }));
     return [
-        { name: 'Consumer group', cell: (row) => [named(row), ' ', warningMark(row)] },
+        { name: 'Consumer group', cell: (row) => [named(row), warningMarks(row.topics)] },
         { name: 'Members', cell: readers },
         { name: 'Lag in records', align: 'number', cell: behind },
     ];

@@ -4,6 +4,7 @@ import { post } from '../api.js';
 import { h } from '../dom.js';
 import { button, notice, panel } from '../parts.js';
 import { table } from '../table.js';
+import { withTerms } from '../terms.js';
 import { loadEffect } from '../utilization.js';
 import { count, plural } from '../words.js';
 
@@ -39,7 +40,7 @@ export function foreseen(visit) {
     return panel('Simulation result', button('Close', close, { kind: 'quiet' }), [
         h('p', null, `${plural(told.copies, 'replica')} would be rebuilt on ${plural(left, 'broker')}.`),
         standing(told, 'Immediately', 'After repair'),
-        h('p', null, `The busiest broker would lead ${plural(busiest, 'shard')}.`),
+        h('p', null, `The busiest broker would lead ${plural(busiest, 'partition')}.`),
         loadEffect(told.load),
         obstacles(told.blocked),
     ]);
@@ -69,7 +70,7 @@ export function outcome(made) {
 function standing({ before, after }, now = 'Now', end = 'After') {
     const permille = (value) => `${(value / 10).toFixed(0)} %`;
     const rows = [
-        ['Shards without a leader', 'leaderless', count],
+        ['Partitions without a leader', 'leaderless', count],
         ['Missing replicas', 'missing', count],
         ['Poorly spread replicas', 'crowded', count],
         ['Replicas on leaving brokers', 'leaving', count],
@@ -92,6 +93,6 @@ function standing({ before, after }, now = 'Now', end = 'After') {
 
 function obstacles(blocked) {
     const told = ({ reason, shards, example }) =>
-        notice('warn', `No move can fix ${plural(shards, 'shard')}, such as ${example}: ${reason}`);
+        notice('warn', `No move can fix ${plural(shards, 'partition')}, such as ${example}: ${withTerms(reason)}`);
     return blocked.map(told);
 }

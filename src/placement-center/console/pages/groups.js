@@ -17,12 +17,13 @@ import { loadRanges, rangeSection } from './ranges.js';
 import { describedRules, editingRules } from './rules.js';
 import { groupSettings } from './settings.js';
 import { shardCount } from './shards.js';
+import { dataFigures, loadData, partitionSection } from './topic.js';
 
 /** Shards of an assignment group whose owners its panel names. */
 const OWNERS_LISTED = 12;
 
 export default {
-    title: 'Shard groups',
+    title: 'Topics',
     ofBrokers: true,
     every: 5_000,
 
@@ -38,7 +39,8 @@ export default {
             chosen.owned = first.shards;
         } else if (chosen && !chosen.error) {
             const ranges = chosen.elastic && loadRanges(chosen, visit);
-            [chosen.ranges, chosen.consumers] = await Promise.all([ranges, loadConsumers(visit)]);
+            const parts = [ranges, loadConsumers(visit), loadData(chosen, visit)];
+            [chosen.ranges, chosen.consumers, chosen.data] = await Promise.all(parts);
         }
         return { groups, chosen, intents };
     },
@@ -46,12 +48,12 @@ export default {
     view({ groups, chosen, intents }, visit) {
         const work = intents.filter(({ kind }) => ['replica_count', 'rules'].includes(kind));
         if (chosen) return page({ ...chosen, health: groups.find(({ id }) => id === chosen.id)?.health }, work, visit);
-        const made = ({ name }) => `Group ${name} was created.`;
+        const made = ({ name }) => `${name} was created.`;
         return section(
-            'Groups',
+            'Topics and assignment groups',
             [
                 acting(visit)('New assignment group', makingAssignment(visit), made),
-                acting(visit)('New group', making(visit), made, { kind: 'primary' }),
+                acting(visit)('New topic', making(visit), made, { kind: 'primary' }),
             ],
             work.map(intentNotice),
             filter(searchField(visit, 'name or problem')),
@@ -68,16 +70,16 @@ function list(groups, visit) {
     };
     const replicated = [ofReplicas('Min ISR', 'min_isr', 'number'), ofReplicas('Spread over', 'spread')];
     const priority = ({ policy }) => policy.priority;
-    const groupLink = (group) => link(group, visit.at({ group, after: undefined }));
+    const groupLink = (group) => link(group, visit.at({ group, after: undefined, from: undefined }));
     return listing(visit, {
-        label: 'Shard groups',
+        label: 'Topics',
         rows: groups,
         key: ({ name }) => name,
         words: (group) => [group.name, group.mode, health(group).textContent],
-        none: 'No groups. Create one here or from a client.',
+        none: 'No topics. Create one here or from a client.',
         columns: [
-            { name: 'Group', sort: 'name', value: (it) => it.name, cell: ({ name }) => groupLink(name) },
-            { name: 'Shards', align: 'number', sort: 'shards', value: shardCount, cell: shards },
+            { name: 'Topic', sort: 'name', value: (it) => it.name, cell: ({ name }) => groupLink(name) },
+            { name: 'Partitions', align: 'number', sort: 'shards', value: shardCount, cell: shards },
             { name: 'Health', sort: 'problem', value: rank, cell: health },
             ofReplicas('Replicas', 'replicas', 'number', 'one owner'),
             ...(groups.some(({ mode }) => mode !== 'assignment') ? replicated : []),
@@ -93,7 +95,7 @@ function rank({ health: counts }) {
 
 function owners({ name, shards: size, owned }) {
     const pairs = owned.map(({ shard, leader }) => [shard, leader === null ? mark('no owner', 'bad') : broker(leader)]);
-    return section('Owners', link(`All ${plural(size, 'shard')}`, to('shards', { group: name })), facts(pairs));
+    return section('Owners', link(`All ${plural(size, 'partition')}`, to('shards', { group: name })), facts(pairs));
 }
 
 function health({ name, health: counts }) {
@@ -105,7 +107,7 @@ function health({ name, health: counts }) {
 
 function shards({ name, shards: size, elastic }) {
     const label = elastic ? `${count(elastic.open.length)} open, ${count(elastic.sealed)} sealed` : count(size);
-    return link(label, to('shards', { group: name }), `The shards of ${name}`);
+    return link(label, to('shards', { group: name }), `The partitions of ${name}`);
 }
 
 function page(group, work, visit) {
@@ -113,7 +115,8 @@ function page(group, work, visit) {
         about(group, visit),
         work.filter(({ id }) => id === group.id).map(intentNotice),
         group.ranges && rangeSection(group, group.ranges, visit),
-        group.consumers && consumerSection(group.consumers),
+        group.consumers && consumerSection(group.consumers, group.name),
+        group.data && partitionSection(group.name, group.data, visit),
         !group.error && groupSettings(group, visit.cluster + path`/groups/${group.name}`, visit),
     ];
 }
@@ -125,10 +128,11 @@ function about(told, visit) {
         told,
         tools: (group) => tools(group, visit),
         view: (group) => [
+            group.data && dataFigures(group.data),
             facts([
-                ['Shards', shards(group)],
+                ['Partitions', shards(group)],
                 group.health && ['Health', health(group)],
-                ...(group.mode === 'assignment' ? [['Mode', 'one owner per shard']] : described(group.policy)),
+                ...(group.mode === 'assignment' ? [['Mode', 'one owner per partition']] : described(group.policy)),
                 ...describedRules(group.rules),
             ]),
             group.owned && owners(group),
@@ -137,10 +141,10 @@ function about(told, visit) {
 }
 
 function making(visit) {
-    const size = number('shards', 'Shards', 12, { hint: 'Can be increased later, but reduced only if elastic' });
-    const elasticity = { name: 'elastic', label: 'Elastic: shards can be split and merged', kind: 'checkbox' };
+    const size = number('shards', 'Partitions', 12, { hint: 'Can be increased later, but reduced only if elastic' });
+    const elasticity = { name: 'elastic', label: 'Elastic: partitions can be split and merged', kind: 'checkbox' };
     return {
-        title: 'New group',
+        title: 'New topic',
         fields: [{ name: 'name', label: 'Name', required: true }, size, elasticity, ...fields()],
         confirm: 'Create',
         run: ({ name, shards: wanted, elastic, ...policy }) =>
@@ -154,7 +158,7 @@ function makingAssignment(visit) {
     return {
         ...group,
         title: 'New assignment group',
-        text: 'Each shard has one owner and no data, so it can move to any live broker.',
+        text: 'Each partition has one owner and no data, so it can move to any live broker.',
         fields: group.fields.slice(0, 2),
         run: ({ name, shards: wanted }) =>
             post(`${visit.cluster}/groups`, { name, shards: Number(wanted), mode: 'assignment' }),
@@ -164,12 +168,12 @@ function makingAssignment(visit) {
 function tools(group, visit) {
     const { name, policy, mode, rules, elastic } = group;
     const size = shardCount(group);
-    const growth = elastic ? [] : [number('shards', 'Shards', size, { min: size })];
+    const growth = elastic ? [] : [number('shards', 'Partitions', size, { min: size })];
     const act = acting(visit);
     const base = `${visit.cluster}${path`/groups/${name}`}`;
     const revision = {
         title: `Edit ${name}`,
-        text: 'Replicas are added, moved or removed until all shards match the policy.',
+        text: 'Replicas are added, moved or removed until all partitions match the policy.',
         fields: [...growth, ...(mode === 'assignment' ? [] : fields(policy))],
         confirm: 'Save',
         // Refused if somebody else has changed the policy meanwhile.
@@ -181,9 +185,9 @@ function tools(group, visit) {
     };
     const removal = {
         title: `Delete ${name}?`,
-        text: `The brokers delete all replicas of its ${plural(size, 'shard')}. Their data is lost.`,
+        text: `The brokers delete all replicas of its ${plural(size, 'partition')}. Their data is lost.`,
         fields: [repeat(name)],
-        confirm: 'Delete group',
+        confirm: mode === 'assignment' ? 'Delete assignment group' : 'Delete topic',
         danger: true,
         run: () => change('DELETE', base),
         goOn: () => visit.filter({ group: undefined }),

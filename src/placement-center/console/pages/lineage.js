@@ -2,6 +2,7 @@
 // Draws an elastic group's shards: keys from top to bottom, and one column for each split or merge.
 
 import { h, svg } from '../dom.js';
+import { withTerms } from '../terms.js';
 import { to } from '../visit.js';
 import { clock } from '../words.js';
 
@@ -64,7 +65,8 @@ function box({ shard, leader, lineage }, times) {
     const height = keyShare(lineage);
     const corner = { x: length(start / times.length), y: length(parseInt(first, 16) / HASHES) };
     const middle = { x: '50%', y: '50%' };
-    const label = [shard, phase, leader === null && 'no leader', reason, obstacle].filter(Boolean).join(' · ');
+    const causes = [reason, obstacle].map((text) => withTerms(text ?? ''));
+    const label = [shard, phase, leader === null && 'no leader', ...causes].filter(Boolean).join(' · ');
     const kind = (leader === null && 'bad') || (obstacle && 'warn') || phase;
     return svg(
         'a',

@@ -41,7 +41,7 @@ const SETTINGS = /** @type {const} */ ([
     { key: 'low_watermark_percent', name: 'Low disk watermark (%)' },
     { key: 'high_watermark_percent', name: 'High disk watermark (%)' },
     { key: 'tolerance_percent', name: 'Tolerance above the lower bound (%)' },
-    { key: 'cooldown_ms', name: 'Cooldown per shard (ms)' },
+    { key: 'cooldown_ms', name: 'Cooldown per partition (ms)' },
 ]);
 
 const SWITCH = [
@@ -77,7 +77,7 @@ export default {
             summary(load),
             peak(load, visit),
             section('Brokers by resource', null, heatMap(rows), pager(visit, next)),
-            section('Hottest shards', null, hottest(load.hottest)),
+            section('Hottest partitions', null, hottest(load.hottest)),
             section('Settings', edit, facts([['Balancing by load', settings.enabled ? 'on' : 'off'], ...values])),
         ];
     },
@@ -89,7 +89,7 @@ export default {
  */
 function summary({ nodes, waiting, left_out: leftOut, peak_permille: peak, lower_bound_permille: bound }) {
     if (nodes.every(({ reports }) => reports === 'missing')) {
-        return notice('', 'No broker reports its load, so shards are balanced by count.');
+        return notice('', 'No broker reports its load, so partitions are balanced by count.');
     }
     if (waiting) return notice('warn', `Load balancing is waiting: ${withNames(waiting)}`);
     if (nodes.every(({ capacity }) => RESOURCES.every(({ key }) => !capacity[key]))) {
@@ -174,14 +174,14 @@ function hottest(shards) {
         cell: (/** @type {HotShard} */ { load }) => format(load[key]),
     }));
     return table({
-        label: 'Hottest shards',
+        label: 'Hottest partitions',
         rows: shards,
         small: false,
         chosen: null,
         key: (/** @type {HotShard} */ hot) => hot.shard,
-        none: 'No shard load has been reported.',
+        none: 'No partition load has been reported.',
         columns: [
-            { name: 'Shard', cell: name },
+            { name: 'Partition', cell: name },
             { name: 'Leader', cell: (/** @type {HotShard} */ hot) => (hot.leader ? broker(hot.leader) : '–') },
             { name: 'Utilization', align: 'number', cell: (/** @type {HotShard} */ hot) => percent(hot.permille) },
             ...resources,

@@ -73,7 +73,7 @@ export default {
         return [
             h('p', { class: 'summary row', 'data-key': 'summary' }, summary(nodes), troubles(health)),
             chosen && about(chosen, visit),
-            chosen && !isSmall && section(`Shards of ${called(chosen)}`, cut, replicaTiles(chosen, shards, colors)),
+            chosen && !isSmall && section(`Partitions of ${called(chosen)}`, cut, replicaTiles(chosen, shards, colors)),
             filter(
                 searchField(visit, 'name, state, label …'),
                 choice('Color by', COLORINGS, colors.byLoad ? 'load' : 'trouble', recolor),
@@ -93,7 +93,7 @@ export default {
 function troubles(health) {
     if (health.error) return [mark('health unknown', 'bad')];
     return PROBLEMS.filter(({ code }) => health[code] > 0).map(({ code, kind, name }) =>
-        link(mark(`${plural(health[code], 'shard')} ${name}`, kind), to('shards', { only: code })),
+        link(mark(`${plural(health[code], 'partition')} ${name}`, kind), to('shards', { only: code })),
     );
 }
 

@@ -7,6 +7,7 @@ import { shard } from '../links.js';
 import { aliasOf } from '../names.js';
 import { mark } from '../parts.js';
 import { table } from '../table.js';
+import { withTerms } from '../terms.js';
 import { clock, plain } from '../words.js';
 
 /** Operators that are listed. */
@@ -23,10 +24,10 @@ export function operatorTable(operators, running, visit) {
             none: running ? 'No running operators.' : 'No recent operators.',
             columns: [
                 { name: 'Operator', cell: ({ id }) => id },
-                { name: 'Shard', cell: (operator) => shard(operator.shard) },
+                { name: 'Partition', cell: (operator) => shard(operator.shard) },
                 { name: 'Reason', cell: ({ kind, plan }) => plain(kind) + (plan === null ? '' : `, plan ${plan}`) },
                 { name: 'Replica', cell: ({ from, to }) => `${called(from)} → ${called(to)}` },
-                { name: 'State', cell: ({ state, reason }) => [mark(state, KINDS[state]), ' ', reason] },
+                { name: 'State', cell: outcome },
                 { name: 'Next', cell: ({ state, steps }) => state === 'running' && plain(steps[0]) },
                 { name: 'Started', cell: (operator) => clock(operator.created_ms) },
                 { name: '', align: 'tools', cell: (operator) => giveUp(operator, visit) },
@@ -34,6 +35,10 @@ export function operatorTable(operators, running, visit) {
         }),
         operators.length === LISTED && h('p', { class: 'more' }, `The newest ${LISTED} are shown.`),
     ];
+}
+
+function outcome({ state, reason }) {
+    return [mark(state, KINDS[state]), ' ', withTerms(reason ?? '')];
 }
 
 function giveUp({ id, shard: name, state }, visit) {

@@ -10,7 +10,7 @@ import { PROBLEMS } from '../problems.js';
 import * as pulse from '../pulse.js';
 import { table } from '../table.js';
 import { committed, trends } from '../trends.js';
-import { NO_BROKERS, to } from '../visit.js';
+import { NO_ACCESS, NO_BROKERS, to } from '../visit.js';
 import { bytes, count, span } from '../words.js';
 import { attention } from './attention.js';
 
@@ -49,14 +49,19 @@ export default {
         const few = { disabled: members.length < 2 };
         const handOver = acting(visit)('Transfer leadership', transfer(members), told, few);
         const backup = acting(visit)('Download backup', BACKUP, (name) => `Downloaded ${name}.`);
+        const charts = trends(visit.kept, () => visit.draw());
+        const drawn = (all) => all.length > 0 && h('div', { class: 'charts', 'data-key': 'charts' }, all);
+        const lacksTraffic = !charts.hasTraffic && brokers?.fleets.length > 0;
         return [
             attention(own, members, brokers),
-            h(
-                'div',
-                { class: 'charts', 'data-key': 'charts' },
-                trends(visit.kept, () => visit.draw()),
+            section(
+                'Brokers',
+                lacksTraffic ? dim('Their traffic is unknown: none has been reported') : dim('They store the records'),
+                drawn(charts.brokers),
+                brokers?.error && problem(brokers.error),
+                fleetTable(brokers),
             ),
-            section('Brokers', null, brokers?.error && problem(brokers.error), fleetTable(brokers)),
+            section('Center', dim('It stores placement, offsets and keys, but no records'), drawn(charts.center)),
             section('Members', handOver, memberTable(members)),
             section('Store', [link('Browse keys', to('keys')), backup], store(own)),
         ];
@@ -65,7 +70,7 @@ export default {
 
 /** Asks how the brokers are, and shows it when it is known. */
 async function askForBrokers(visit) {
-    const { clusters = [], error } = await visit.look('/v1/clusters');
+    const { clusters = [], incomplete, error } = await visit.look('/v1/clusters');
     const asked = clusters.map(async (cluster) => ({
         ...cluster,
         health: await visit.look(path`/v1/clusters/${cluster.cluster}/health`),
@@ -76,7 +81,8 @@ async function askForBrokers(visit) {
     const fleets = await Promise.all(asked);
     const troubled = fleets.filter(({ health }) => health.problems?.length || health.intents?.length);
     await Promise.all(troubled.map(({ cluster }) => loadNames(cluster)));
-    visit.kept.brokers = { fleets, error: error ?? fleets.find(({ health }) => health.error)?.health.error };
+    const failure = error ?? fleets.find(({ health }) => health.error)?.health.error;
+    visit.kept.brokers = { fleets, incomplete, error: failure };
     visit.draw();
 }
 
@@ -119,7 +125,7 @@ function consoleOf({ http_url: url }) {
     return /^https?:/.test(url) ? link(url.replace(/^https?:\/\//, ''), `${url}/`) : '–';
 }
 
-function fleetTable({ fleets, error } = {}) {
+function fleetTable({ fleets, incomplete, error } = {}) {
     if (!fleets) return loading();
     if (error && fleets.length === 0) return null;
     const ailing = ({ code: only, kind, name }) => ({
@@ -134,13 +140,13 @@ function fleetTable({ fleets, error } = {}) {
         label: 'Broker clusters',
         rows: fleets,
         key: ({ cluster }) => cluster,
-        none: NO_BROKERS,
+        none: incomplete ? NO_ACCESS : NO_BROKERS,
         columns: [
             { name: 'Cluster', cell: ({ cluster }) => link(cluster, to('map', { cluster })) },
             { name: 'Brokers', align: 'number', cell: brokerCount },
-            { name: 'Groups', align: 'number', cell: ({ groups }) => count(groups) },
+            { name: 'Topics', align: 'number', cell: ({ groups }) => count(groups) },
             {
-                name: 'Shards',
+                name: 'Partitions',
                 align: 'number',
                 cell: (row) => link(count(row.shards), to('shards', { cluster: row.cluster })),
             },

@@ -25,7 +25,7 @@ export function making(visit) {
             'Computes the fewest moves that replace missing replicas, fix their spread and balance the load.',
             'Nothing moves until it is approved.',
         ],
-        fields: [{ name: 'spread', label: 'For groups spread over', options: SPREADS }],
+        fields: [{ name: 'spread', label: 'For topics spread over', options: SPREADS }],
         confirm: 'Compute',
         run: ({ spread }) => post(`${visit.cluster}/plans`, { spread }),
         goOn(made) {

@@ -24,7 +24,7 @@ const USUAL = { replicas: 3, min_isr: '', spread: 'rack', strictness: 'preferred
 export function described({ replicas, min_isr: least, spread, strictness, unclean, priority }) {
     const word = (choices, value) => choices.find(([known]) => known === value)?.[1] ?? value;
     return [
-        ['Replicas per shard', replicas],
+        ['Replicas per partition', replicas],
         ['Min ISR', least],
         ['Spread over', word(SPREADS, spread)],
         ['If spread is impossible', word(STRICTNESS, strictness)],
@@ -38,7 +38,7 @@ export function fields(policy = USUAL) {
     const { replicas, min_isr: least, spread, strictness, unclean, priority } = policy;
     const half = { max: 255, required: policy !== USUAL, hint: 'Default: a majority' };
     return [
-        number('replicas', 'Replicas per shard', replicas, { max: 255 }),
+        number('replicas', 'Replicas per partition', replicas, { max: 255 }),
         number('min_isr', 'Min ISR', least, half),
         { name: 'spread', label: 'Spread over', value: spread, options: SPREADS },
         { name: 'strictness', label: 'If spread is impossible', value: strictness, options: STRICTNESS },

@@ -7,6 +7,7 @@ import { broker, shard as shardLink } from '../links.js';
 import { pager, part } from '../pager.js';
 import { mark, section } from '../parts.js';
 import { table } from '../table.js';
+import { withTerms } from '../terms.js';
 import { loadUsage, shardLoad } from '../usage.js';
 import { plural } from '../words.js';
 import { keyShare, lineagePicture } from './lineage.js';
@@ -60,10 +61,10 @@ export function rangeSection(group, { open, sealed, hottest }, visit) {
     const older = group.elastic.sealed - sealed.length;
     /** @type {{ name: string, align?: string, cell: (shard: Shard) => unknown }[]} */
     const columns = [
-        { name: 'Open shard', cell: title },
+        { name: 'Open partition', cell: title },
         { name: 'Keys', align: 'number', cell: ({ lineage }) => `${SHARE.format(100 * keyShare(lineage))} %` },
         { name: 'Leader', cell: leader },
-        { name: 'Origin', cell: ({ lineage }) => lineage.reason || '–' },
+        { name: 'Origin', cell: ({ lineage }) => withTerms(lineage.reason || '–') },
         { name: 'Load', align: 'number', cell: ({ shard }) => shardLoad(hottest.get(shard)) ?? '–' },
         {
             name: '',
@@ -72,12 +73,13 @@ export function rangeSection(group, { open, sealed, hottest }, visit) {
         },
     ];
     const key = (/** @type {Shard} */ { shard }) => shard;
+    const none = 'No open partitions.';
     return section(
         'Key ranges over time',
         scalingButton(group, visit),
         lineagePicture([...sealed, ...open]),
-        older > 0 && h('p', { class: 'more' }, `Not drawn: ${plural(older, 'older sealed shard')}.`),
-        table({ label: 'Open shards', rows, columns, key, none: 'No open shards.', small: false, chosen: null }),
+        older > 0 && h('p', { class: 'more' }, `Not drawn: ${plural(older, 'older sealed partition')}.`),
+        table({ label: 'Open partitions', rows, columns, key, none, small: false, chosen: null }),
         pager(visit, next),
     );
 }
@@ -90,7 +92,7 @@ function title({ shard, lineage: { phase, obstacle } }) {
     return [
         shardLink(shard),
         phase === 'sealing' && [' ', mark(phase, 'busy')],
-        obstacle && [' ', mark('not split', 'warn'), h('small', { class: 'below' }, obstacle)],
+        obstacle && [' ', mark('not split', 'warn'), h('small', { class: 'below' }, withTerms(obstacle))],
     ];
 }
 

@@ -14,10 +14,10 @@ import { listed } from '../words.js';
 
 const CHILDREN_MAX = 64;
 const SCALING = [
-    { name: 'target_rate', label: 'Target rate per shard (bytes per second)', placeholder: 'none' },
-    { name: 'min_shards', label: 'Fewest open shards', placeholder: '1' },
-    { name: 'max_shards', label: 'Most open shards', placeholder: '1000' },
-    { name: 'merge_after_ms', label: 'Merge cool shards after (ms)', placeholder: '600000', min: 0 },
+    { name: 'target_rate', label: 'Target rate per partition (bytes per second)', placeholder: 'none' },
+    { name: 'min_shards', label: 'Fewest open partitions', placeholder: '1' },
+    { name: 'max_shards', label: 'Most open partitions', placeholder: '1000' },
+    { name: 'merge_after_ms', label: 'Merge cool partitions after (ms)', placeholder: '600000', min: 0 },
 ];
 
 /**
@@ -35,22 +35,22 @@ export function reshardButtons({ name, elastic: { open } }, shard, phase, visit)
     const url = visit.cluster + path`/groups/${name}/reshard`;
     const split = {
         title: `Split ${name}/${shard}?`,
-        text: 'It is sealed and stays readable. New shards share its keys evenly.',
-        fields: [number('children', 'New shards', 2, { min: 2, max: CHILDREN_MAX })],
+        text: 'It is sealed and stays readable. New partitions share its keys evenly.',
+        fields: [number('children', 'New partitions', 2, { min: 2, max: CHILDREN_MAX })],
         confirm: 'Split',
         run: (/** @type {{ children: string }} */ { children }) =>
             post(url, { parents: [shard], children: Number(children) }),
     };
     const merge = {
         title: `Merge ${name}/${shard} and ${name}/${next}?`,
-        text: 'Both are sealed and stay readable. One new shard takes their keys.',
+        text: 'Both are sealed and stay readable. One new partition takes their keys.',
         confirm: 'Merge',
         run: () => post(url, { parents: [shard, next], children: 1 }),
     };
     const outcome = (/** @type {{ children: number[] }} */ { children }) =>
         children.length > 0
             ? `The keys now belong to ${listed(children.map((child) => `${name}/${child}`))}.`
-            : 'Still sealing. New shards appear if that completes in time.';
+            : 'Still sealing. New partitions appear if that completes in time.';
     const disabled = phase === 'sealing' || position < 0;
     return [
         acting(visit)('Split', split, outcome, { disabled }),
@@ -70,7 +70,7 @@ function deleteButton(group, shard, visit) {
         title: `Delete ${name}?`,
         text: 'The brokers delete all its replicas. Its records are lost.',
         fields: [repeat(name)],
-        confirm: 'Delete shard',
+        confirm: 'Delete partition',
         danger: true,
         run: () => change('DELETE', visit.cluster + path`/shards/${group}/${shard}`),
         goOn: () => visit.set({ shard: undefined }),
@@ -86,7 +86,7 @@ function deleteButton(group, shard, visit) {
 export function scalingButton(group, visit) {
     const question = {
         title: `Automatic scaling of ${group.name}`,
-        text: 'With a target rate, the center splits hot shards and merges cool ones.',
+        text: 'With a target rate, the center splits hot partitions and merges cool ones.',
         fields: SCALING.map(({ name, label, ...others }) =>
             number(name, label, group.settings?.[`placement.${name}`], { required: false, ...others }),
         ),

@@ -103,7 +103,7 @@ function starting(visit) {
         title: 'Restart brokers',
         text: [
             'One at a time, each broker transfers its leaderships and exits. Its supervisor must restart it.',
-            'The next one starts once all shards are fully replicated. If another broker fails, the restart stops.',
+            'The next one starts once all partitions are fully replicated. If another broker fails, the restart stops.',
         ],
         fields: [
             { name: 'nodes', label: 'Brokers', ...numbers },

@@ -57,7 +57,7 @@ function told({ version }) {
 
 function settingTable(config, visit) {
     const act = acting(visit);
-    const scope = config.isGroup ? 'group' : 'broker';
+    const scope = config.isGroup ? 'topic' : 'broker';
     const removal = (name) => ({
         title: `Remove ${name}?`,
         text: visit.values.node

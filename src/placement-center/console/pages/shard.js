@@ -10,6 +10,7 @@ import { aliasOf, withNames } from '../names.js';
 import { facts, fold, link, mark, notice } from '../parts.js';
 import { PROBLEMS, isDown } from '../problems.js';
 import { table } from '../table.js';
+import { withTerms } from '../terms.js';
 import { to } from '../visit.js';
 import { count, plural } from '../words.js';
 import { called, marks } from './broker.js';
@@ -54,7 +55,8 @@ export function explanation(told, visit) {
         told,
         tools: ({ shard: { lineage }, group }) =>
             lineage && reshardButtons(group, lineage.number, lineage.phase, visit),
-        view: ({ shard, group, nodes, operator, waits_for: waits, limit, scaling }) => {
+        view: ({ shard, group, nodes, operator, waits_for: awaited, limit, scaling }) => {
+            const waits = awaited && withNames(awaited);
             const { own = [], others = [] } = Object.groupBy(nodes, ({ role }) => (role ? 'own' : 'others'));
             const isAssigned = group.mode === 'assignment';
             return [
@@ -63,16 +65,16 @@ export function explanation(told, visit) {
                     ['State', state(shard)],
                     [isAssigned ? 'Owner' : 'Leader', shard.leader === null ? 'none' : broker(shard.leader)],
                     ['Address', shard.address ?? '–'],
-                    ['Group', link(group.name, to('groups', { group: group.name }))],
+                    [isAssigned ? 'Assignment group' : 'Topic', link(group.name, to('groups', { group: group.name }))],
                     ['Leader epoch', String(shard.leader_epoch)],
-                    ['Shard epoch', String(shard.shard_epoch)],
+                    ['Partition epoch', String(shard.shard_epoch)],
                     shard.restarts && ['Restarts', count(shard.restarts)],
                     operator && ['In progress', link(`Operator ${operator}`, to('moves')), h('small', null, waits)],
-                    limit && ['Limited by', limit],
+                    limit && ['Limited by', withNames(limit)],
                 ]),
-                scaling && h('p', null, `Scaling: ${scaling}`),
+                scaling && h('p', null, `Scaling: ${withNames(scaling)}`),
                 reasons(own, shard, visit),
-                folded(others),
+                folded(others.map((row) => ({ ...row, reason: withTerms(row.reason) }))),
                 !isAssigned && lastResort(shard, own, group.policy, visit),
             ];
         },
@@ -85,7 +87,7 @@ function reasons(nodes, shard, visit) {
         label: `Each broker’s role in ${shard.shard}`,
         rows: nodes.sort((one, other) => order(one) - order(other) || one.node - other.node),
         key: ({ node }) => node,
-        none: 'No broker has this shard.',
+        none: 'No broker has this partition.',
         columns: [
             { name: 'Broker', cell: ({ node }) => broker(node) },
             { name: 'State', cell: (row) => h('span', { class: 'marks' }, marks(row)) },
@@ -130,7 +132,7 @@ function lastResort(shard, nodes, policy, visit) {
 function handingOver(node, { shard, shard_epoch: epoch }, visit) {
     return {
         title: `Make broker ${aliasOf(node) ?? node} the leader of ${shard}?`,
-        text: 'The shard’s clients switch to it immediately.',
+        text: 'The partition’s clients switch to it immediately.',
         confirm: 'Transfer',
         run: () => post(`${visit.cluster}/shards/${named(shard)}/leader`, { to: node, expected_shard_epoch: epoch }),
     };

@@ -15,6 +15,7 @@ import { table } from '../table.js';
 import { loadUsage, shardLoad } from '../usage.js';
 import { count, plural } from '../words.js';
 import { loadLags } from './consumers.js';
+import { offsetColumns } from './offsets.js';
 import { explain, explanation, state } from './shard.js';
 
 const AILMENTS = [['', 'all'], ...PROBLEMS.map(({ code, text }) => [code, text])];
@@ -31,7 +32,7 @@ const LEGEND = [
 ];
 
 export default {
-    title: 'Shards',
+    title: 'Partitions',
     ofBrokers: true,
     every: 3_000,
 
@@ -41,7 +42,7 @@ export default {
         const order = /\D/.test(after ?? '') ? {} : { sort: sorting(visit).sort, descending, search };
         const [groups, page, chosen, { hottest }] = await Promise.all([
             visit.get(`${visit.cluster}/groups`),
-            paged(visit, `${visit.cluster}/shards`, { group, node, only, ...order }),
+            paged(visit, `${visit.cluster}/shards`, { group, node, only, offsets: true, ...order }),
             shard && explain(shard, visit),
             loadUsage(visit),
         ]);
@@ -59,13 +60,13 @@ export default {
         return [
             chosen && explanation(chosen, visit),
             filter(
-                searchField(visit, 'shard name'),
+                searchField(visit, 'partition name'),
                 ofGroup(groups, visit),
                 choice('Show', AILMENTS, only, (value) => visit.filter({ only: value })),
                 field('Replica on broker', node, (value) => visit.filter({ node: value }), number),
                 acting(visit)('Locate a key', locating(groups, visit), located, { disabled: !groups.groups.length }),
             ),
-            total > 0 && h('p', { class: 'summary' }, plural(total, 'shard')),
+            total > 0 && h('p', { class: 'summary' }, plural(total, 'partition')),
             !shards.every(isAssigned) && legend(),
             list(shards, isAssigned, visit),
             pager(visit, next),
@@ -81,9 +82,9 @@ export function shardCount({ shards, elastic }) {
 function ofGroup({ groups, next }, visit) {
     const { group = '' } = visit.values;
     const choose = (value) => visit.filter({ group: value });
-    if (next) return field('Group', group, choose, { placeholder: 'all' });
+    if (next) return field('Topic', group, choose, { placeholder: 'all' });
     const names = [['', 'all'], ...groups.map((entry) => [entry.name, `${entry.name} (${count(shardCount(entry))})`])];
-    return choice('Group', names, group, choose);
+    return choice('Topic', names, group, choose);
 }
 
 function locating({ groups, next }, visit) {
@@ -91,7 +92,7 @@ function locating({ groups, next }, visit) {
     return {
         title: 'Locate a key',
         fields: [
-            { name: 'group', label: 'Group', value: visit.values.group, options, required: true },
+            { name: 'group', label: 'Topic', value: visit.values.group, options, required: true },
             { name: 'key', label: 'Key' },
         ],
         confirm: 'Locate',
@@ -104,7 +105,7 @@ function located({ shard }) {
     return `The key belongs to ${shard}.`;
 }
 
-function legend() {
+export function legend() {
     const sample = (kind) => h('span', { class: `copy ${kind}`, 'aria-hidden': 'true' }, 'n');
     const entries = LEGEND.map(([kind, meaning]) => h('span', null, sample(kind), ` ${meaning}`));
     return h('p', { class: 'legend' }, h('span', { class: 'dim' }, 'Replica on broker n:'), entries);
@@ -113,22 +114,23 @@ function legend() {
 function list(shards, isAssigned, visit) {
     const { shard: chosen, group, node, only, search } = visit.values;
     const hasReplicas = !shards.every(isAssigned);
-    const none = 'No shards. Create a shard group here or from a client.';
+    const none = 'No partitions. Create a topic here or from a client.';
     const why = { title: 'Explain placement' };
     const optional = (name, key) =>
         shards.some((row) => row[key] !== undefined) && { name, align: 'number', cell: (row) => count(row[key]) };
     return table({
-        label: 'Shards',
+        label: 'Partitions',
         rows: shards,
         key: ({ shard }) => shard,
-        none: query({ group, node, only, search }) ? 'No matching shards.' : none,
+        none: query({ group, node, only, search }) ? 'No matching partitions.' : none,
         chosen: ({ shard }) => shard === chosen,
         sorting: sorting(visit),
         columns: [
-            { name: 'Shard', sort: 'shard', cell: ({ shard }) => choose(visit, 'shard', shard, shard, why) },
+            { name: 'Partition', sort: 'shard', cell: ({ shard }) => choose(visit, 'shard', shard, shard, why) },
             { name: 'State', sort: 'problem', cell: state },
             { name: hasReplicas ? 'Leader' : 'Owner', sort: 'leader', cell: leader },
             hasReplicas && { name: 'Replicas', cell: (row) => (isAssigned(row) ? 'one owner' : copies(row)) },
+            ...(shards.some((row) => row.end_offset !== undefined) ? offsetColumns() : []),
             { name: 'Load', align: 'number', cell: ({ hot }) => shardLoad(hot) ?? '–' },
             optional('Consumer lag', 'lag'),
             optional('Restarts', 'restarts'),
@@ -136,7 +138,7 @@ function list(shards, isAssigned, visit) {
     });
 }
 
-function leader({ leader: node, preferred, recovering, address }) {
+export function leader({ leader: node, preferred, recovering, address }) {
     if (node === null) return mark('none', 'bad');
     const isOther = !recovering && node !== preferred;
     return [
@@ -149,7 +151,7 @@ function leader({ leader: node, preferred, recovering, address }) {
 }
 
 /** The brokers with a copy, the leader first; what is not in sync stands out. */
-function copies({ replicas, learners, isr, elr, leader: first }) {
+export function copies({ replicas, learners, isr, elr, leader: first }) {
     const order = [...replicas].sort((one, other) => (other === first) - (one === first) || one - other);
     const state = (node) => {
         if (node === first) return ['leads', 'leads'];

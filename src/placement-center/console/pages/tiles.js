@@ -58,7 +58,7 @@ export function brokerTile(node, shards, colors, visit) {
 }
 
 /**
- * The shards that it leads come first. The Shards page has the same links for the keyboard.
+ * The shards that it leads come first. The Partitions page has the same links for the keyboard.
  * @param {Broker} node
  * @param {Shard[]} shards
  * @param {Colors} colors
@@ -116,8 +116,8 @@ function color(trouble, share, { byLoad }) {
 export function tileLegend(byLoad, hasReplicas) {
     const shades = LEGEND_SHARES.map((share) => [heatClass(share), percent(share * 1_000)]);
     const entries = [...(byLoad ? [...shades, ['unknown', 'unknown']] : TROUBLE_LEGEND), ['bad', 'down or failing']];
-    const scale = byLoad ? ' Shards are shaded relative to the hottest.' : '';
-    const hint = hasReplicas ? `Squares lead, dots follow.${scale}` : 'Choose a broker to see its shards.';
+    const scale = byLoad ? ' Partitions are shaded relative to the hottest.' : '';
+    const hint = hasReplicas ? `Squares lead, dots follow.${scale}` : 'Choose a broker to see its partitions.';
     const samples = entries.map(([kind, text]) => h('span', { class: 'row' }, h('i', { class: `tile ${kind}` }), text));
     return h('p', { class: 'legend' }, samples, h('span', { class: 'dim' }, hint));
 }

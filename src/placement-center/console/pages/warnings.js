@@ -1,0 +1,99 @@
+// @ts-check
+// What can be wrong with a consumer group, and what to do about it.
+
+import { mark } from '../parts.js';
+import { listed, plural } from '../words.js';
+
+/**
+ * @typedef {import('./consumer.js').Consumer} Consumer
+ * @typedef {{ code: string, kind: string, words: string, remedy: string }} Warning
+ */
+
+/** @type {Warning[]} Worst first. `words` follows "a consumer group with". */
+const WARNINGS = [
+    {
+        code: 'expired',
+        kind: 'bad',
+        words: 'an expired offset',
+        remedy:
+            'Retention has deleted the record at a committed offset, so the consumer stands still or is about to ' +
+            'skip. Reset that partition to the first record. Then add members, or raise the topic’s retention.',
+    },
+    {
+        code: 'skipped',
+        kind: 'bad',
+        words: 'skipped records',
+        remedy:
+            'Retention has deleted unread records in the last five minutes. ' +
+            'Add members or make them faster, or raise the topic’s retention.',
+    },
+    {
+        code: 'beyond_end',
+        kind: 'warn',
+        words: 'an offset beyond the end',
+        remedy: 'Reset the offset of that partition, or its next records are skipped.',
+    },
+    {
+        code: 'stuck',
+        kind: 'warn',
+        words: 'a stuck partition',
+        remedy:
+            'A partition has unread records and a member, but no commit for a minute or more. Look at that ' +
+            'member’s log, and restart or evict it. To skip a record that always fails, reset only that partition.',
+    },
+    {
+        code: 'abandoned',
+        kind: 'warn',
+        words: 'lag and no member',
+        remedy: 'Start a consumer, or run `placement-ctl consumer delete`.',
+    },
+    {
+        code: 'stalled',
+        kind: 'warn',
+        words: 'a member that does not poll',
+        remedy: 'Restart that member, or start another one.',
+    },
+    {
+        code: 'growing',
+        kind: 'warn',
+        words: 'growing lag',
+        remedy: 'Add members or make them faster, unless a single partition has all the lag.',
+    },
+];
+
+/**
+ * The warnings of some consumer groups, worst first, each with those that have it.
+ * @param {Consumer[]} consumers
+ * @returns {(Warning & { affected: Consumer[] })[]}
+ */
+export function warningsOf(consumers) {
+    const byCode = Map.groupBy(consumers, ({ warning }) => warning ?? '');
+    const unknown = [...byCode.keys()].filter((code) => code && WARNINGS.every((known) => known.code !== code));
+    const remedy = 'This console does not know that warning. Run `placement-ctl doctor`.';
+    return [...WARNINGS, ...unknown.map((code) => ({ code, kind: 'warn', words: `the warning ${code}`, remedy }))]
+        .map((warning) => ({ ...warning, affected: byCode.get(warning.code) ?? [] }))
+        .filter(({ affected }) => affected.length > 0);
+}
+
+/**
+ * @param {Consumer[]} consumers
+ * @returns {unknown[]}
+ */
+export function warningMarks(consumers) {
+    return warningsOf(consumers).map(({ kind, words, remedy }) => [
+        ' ',
+        mark(words.replace(/^(an?|the) /, ''), kind, remedy.replaceAll('`', '')),
+    ]);
+}
+
+/**
+ * Such as "2 consumer groups with growing lag: billing of orders and mail of 200 topics".
+ * @param {Warning & { affected: Consumer[] }} warning
+ * @returns {string}
+ */
+export function headline({ words, affected }) {
+    const names = [...Map.groupBy(affected, ({ name }) => name)].map(
+        ([name, topics]) => `${name} of ${topics.length > 1 ? plural(topics.length, 'topic') : topics[0].group}`,
+    );
+    return `${plural(names.length, 'consumer group')} with ${words}: ${listed(names)}`;
+}
