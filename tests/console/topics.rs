@@ -11,6 +11,11 @@ use super::edge_cases::{make_root, with_one_member};
 use super::fixture::{FLEET, Fixture};
 use super::idle::IdleBrokers;
 
+fn until_data(fixture: &Fixture, predicate: impl Fn(&Value) -> bool) -> Result<()> {
+    let path = format!("{FLEET}/groups/single?data=true");
+    fixture.until(&path, |topic| predicate(&topic["data"]))
+}
+
 /// Starts two brokers with the topic `single`, whose four partitions have one replica and one record each.
 fn with_records() -> Result<Fixture> {
     let mut fixture = Fixture::empty(Plan::default())?;
@@ -26,11 +31,9 @@ fn with_records() -> Result<Fixture> {
     let topic =
         json!({ "name": "single", "shards": 4, "policy": policy, "assignment": assignment });
     fixture.post(&format!("{FLEET}/groups"), &topic.to_string())?;
-    fixture.until(&format!("{FLEET}/groups/single/data"), |data| {
-        data["records"]["shards"] == 4
-    })?;
+    until_data(&fixture, |data| data["records"]["shards"] == 4)?;
     ensure!(fixture.brokers.probe("single")?.len() == 4);
-    fixture.until(&format!("{FLEET}/groups/single/data"), |data| {
+    until_data(&fixture, |data| {
         data["records"] == json!({ "value": 4, "shards": 4 })
             && data["size_bytes"]["shards"] == 4
             && data["size_bytes"]["value"].as_u64() > Some(0)
@@ -49,7 +52,7 @@ fn sums_and_offsets_leave_out_a_partition_without_a_leader() -> Result<()> {
         let [led, lost] = [0, 3].map(|number| &list["shards"][number]);
         led["start_offset"] == 0 && led["end_offset"] == 1 && lost.get("end_offset").is_none()
     })?;
-    fixture.until(&format!("{FLEET}/groups/single/data"), |data| {
+    until_data(&fixture, |data| {
         data["shards"] == 4
             && data["records"] == json!({ "value": 3, "shards": 3 })
             && data["size_bytes"]["shards"] == 3

@@ -42,6 +42,9 @@ pub struct GroupView {
     /// Shard counts by condition; only in the list of groups.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub health: Option<ShardCounts>,
+    /// Only with the parameter `data`, and not for an assignment group. The ETag does not cover it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data: Option<GroupData>,
 }
 
 impl GroupView {

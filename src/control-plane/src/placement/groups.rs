@@ -10,14 +10,14 @@ use data_path::error::ServiceError;
 use data_path::server::http::ApiError;
 use data_path::server::http::condition::{self, IF_TAG, etag};
 use data_path::server::http::decode::{AFTER, LIMIT, Query};
-use data_path::server::http::reference::{Api, about};
+use data_path::server::http::reference::{Api, Parameter, Values, about};
 use data_path::server::http::shared::Changed;
 use http::{StatusCode, Uri};
 use rest::ErrorBody;
 use rest::groups::{CreatedGroup, GroupView, Groups};
 use rest::groups::{Creation, Update};
 use rest::groups::{GroupNames, GroupResult, GroupResults, NewGroups};
-use scheduler::entity::{Group, Rules};
+use scheduler::entity::{Group, GroupMode, Rules};
 use xxhash_rust::xxh3::xxh3_64;
 
 const HINT_CREATE: &str = "send {\"name\": \"orders\", \"shards\": 12}, optionally with a \"policy\" that overrides the defaults, \
@@ -28,6 +28,12 @@ const HINT_CREATE_MANY: &str = "send {\"groups\": [{\"name\": \"orders\", \"shar
 const HINT_DELETE_MANY: &str = "send {\"names\": [\"orders\"]}";
 const HINT_RULES: &str = "send {\"require\": [\"tier=ssd\"], \"forbid\": [\"tenant=a\"], \"leader_zones\": [\"eu-1\"]}; \
      omitted lists are empty";
+
+const DATA: Parameter = Parameter::new(
+    "data",
+    Values::Flag,
+    "Adds the records, the size and the traffic of its shards.",
+);
 
 pub(super) fn routes() -> Api<Shared> {
     let (groups, group) = (
@@ -72,7 +78,9 @@ pub(super) fn routes() -> Api<Shared> {
         .get(
             group,
             one,
-            about("get_group", "Shows a group.").returns::<GroupView>(200),
+            about("get_group", "Shows a group.")
+                .query(&[DATA])
+                .returns::<GroupView>(200),
         )
         .patch(
             group,
@@ -121,6 +129,7 @@ fn group_view(state: &scheduler::State, group: &Group) -> GroupView {
         settings: group.settings.values.clone(),
         settings_version: group.settings.version,
         health: None,
+        data: None,
     }
 }
 
@@ -149,10 +158,15 @@ async fn one(
     name: Named<(String, String)>,
     uri: Uri,
 ) -> Result<impl IntoResponse, ApiError> {
-    Query::parse(&uri, &[])?;
+    let wants_data = Query::parse(&uri, &[DATA])?.flag(DATA)?;
     let ((cluster, name), groups) = (in_cluster(name)?, shared.services().groups());
-    let (group, _) = groups.get(&cluster, &name, group_view).await?;
-    Ok((etag(version(&group)), Json(group)))
+    let (mut group, _) = groups.get(&cluster, &name, group_view).await?;
+    let tag = etag(version(&group));
+    if wants_data && group.mode != GroupMode::Assignment {
+        let reports = shared.services().group_data();
+        group.data = Some(reports.get(&cluster, &name).await?);
+    }
+    Ok((tag, Json(group)))
 }
 
 /// The group's ETag: a hash of its JSON, because a group has no version number.

@@ -4,7 +4,6 @@
 mod bulk_recovery;
 mod consumers;
 mod explain;
-mod group_data;
 mod groups;
 mod health;
 mod load;
@@ -122,7 +121,6 @@ pub fn routes() -> Api<Shared> {
         .merge(nodes::routes())
         .merge(owners::routes())
         .merge(groups::routes())
-        .merge(group_data::routes())
         .merge(shards::routes())
         .merge(lookup::routes())
         .merge(consumers::routes())

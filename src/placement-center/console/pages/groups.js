@@ -31,7 +31,7 @@ export default {
         const { group } = visit.values;
         const [groups, chosen, { intents = [] }] = await Promise.all([
             visit.all(`${visit.cluster}/groups`, 'groups'),
-            group && visit.look(`${visit.cluster}${path`/groups/${group}`}`),
+            group && visit.look(`${visit.cluster}${path`/groups/${group}`}?data=true`),
             visit.look(`${visit.cluster}/intents`),
         ]);
         if (chosen?.mode === 'assignment') {
@@ -40,7 +40,7 @@ export default {
         } else if (chosen && !chosen.error) {
             const ranges = chosen.elastic && loadRanges(chosen, visit);
             const parts = [ranges, loadConsumers(visit), loadData(chosen, visit)];
-            [chosen.ranges, chosen.consumers, chosen.data] = await Promise.all(parts);
+            [chosen.ranges, chosen.consumers, chosen.content] = await Promise.all(parts);
         }
         return { groups, chosen, intents };
     },
@@ -116,7 +116,7 @@ function page(group, work, visit) {
         work.filter(({ id }) => id === group.id).map(intentNotice),
         group.ranges && rangeSection(group, group.ranges, visit),
         group.consumers && consumerSection(group.consumers, group.name),
-        group.data && partitionSection(group.name, group.data, visit),
+        group.content && partitionSection(group.name, group.content, visit),
         !group.error && groupSettings(group, visit.cluster + path`/groups/${group.name}`, visit),
     ];
 }
@@ -128,7 +128,7 @@ function about(told, visit) {
         told,
         tools: (group) => tools(group, visit),
         view: (group) => [
-            group.data && dataFigures(group.data),
+            group.content && dataFigures(group.content),
             facts([
                 ['Partitions', shards(group)],
                 group.health && ['Health', health(group)],

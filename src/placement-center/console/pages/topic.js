@@ -1,7 +1,7 @@
 // @ts-check
 // The data of a topic: its size, records and rates, and its partitions.
 
-import { path, query } from '../api.js';
+import { query } from '../api.js';
 import { h } from '../dom.js';
 import { shard as shardLink } from '../links.js';
 import { button, link, problem, section } from '../parts.js';
@@ -24,7 +24,7 @@ import { copies, leader, legend } from './shards.js';
  * @typedef {import('./offsets.js').Offsets & Condition & Placement} Partition
  * @typedef {{ shards: Partition[], total: number, error?: Error }} Partitions
  * @typedef {{ id: number, shards: number, time: number, end: number }} Sample
- * @typedef {{ totals: Totals & { error?: Error }, partitions: Partitions, samples: Sample[], skipped: number }} Data
+ * @typedef {{ totals: Totals, partitions: Partitions, samples: Sample[], skipped: number }} Data
  */
 
 const PAGE = 20;
@@ -37,19 +37,16 @@ const NO_OFFSETS = 'A partition has no leader, or its leader does not report its
 const NO_LOAD = 'A partition has no leader or no load report, or is not among the hottest of a large cluster';
 
 /**
- * Takes two requests, however many partitions there are.
- * @param {{ id: number, name: string }} topic
+ * Takes one request, however many partitions there are.
+ * @param {{ id: number, name: string, data: Totals }} topic
  * @param {Visit} visit
  * @returns {Promise<Data>}
  */
-export async function loadData({ id, name }, visit) {
+export async function loadData({ id, name, data: totals }, visit) {
     const skipped = /^\d{1,9}$/.test(visit.values.from) ? Number(visit.values.from) : 0;
     const wanted = query({ group: name, sort: 'problem', offsets: true, limit: PAGE, after: skipped });
     const time = performance.now();
-    const [totals, partitions] = await Promise.all([
-        /** @type {Promise<Data['totals']>} */ (visit.look(visit.cluster + path`/groups/${name}/data`)),
-        /** @type {Promise<Partitions>} */ (visit.look(`${visit.cluster}/shards${wanted}`)),
-    ]);
+    const partitions = /** @type {Partitions} */ (await visit.look(`${visit.cluster}/shards${wanted}`));
     const kept = /** @type {{ samples?: Sample[] }} */ (visit.kept);
     kept.samples = sampled(kept.samples ?? [], id, totals, time);
     return { totals, partitions, samples: kept.samples, skipped };
@@ -59,12 +56,12 @@ export async function loadData({ id, name }, visit) {
  * Adds a sample of the end offsets. Only complete sums over the same partitions can be compared.
  * @param {Sample[]} earlier
  * @param {number} id
- * @param {Data['totals']} totals
+ * @param {Totals} totals
  * @param {number} time
  * @returns {Sample[]}
  */
-function sampled(earlier, id, { error, shards, end_offsets: ends }, time) {
-    if (error || ends.value === null || ends.shards < shards) return [];
+function sampled(earlier, id, { shards, end_offsets: ends }, time) {
+    if (ends.value === null || ends.shards < shards) return [];
     const end = Number(ends.value);
     const goesOn = earlier.every((sample) => sample.id === id && sample.shards === shards && sample.end <= end);
     return [...earlier.filter((sample) => goesOn && time - sample.time <= WINDOW_MS), { id, shards, time, end }];
@@ -75,7 +72,6 @@ function sampled(earlier, id, { error, shards, end_offsets: ends }, time) {
  * @returns {HTMLElement}
  */
 export function dataFigures({ totals, samples }) {
-    if (totals.error) return problem(totals.error);
     /** @type {(sum: ShardSum, reason: string, format: (value: number) => string) => unknown} */
     const shown = ({ value, shards: known }, reason, format) =>
         shownSum({ value, known, all: totals.shards }, 'partition', reason, format);
@@ -121,7 +117,7 @@ function recordRate(samples) {
  */
 export function partitionSection(name, { totals, partitions: { shards: rows, total, error }, skipped }, visit) {
     if (error) return section('Partitions', null, problem(error));
-    const loads = new Map((totals.loads ?? []).map((load) => [`${name}/${load.number}`, load]));
+    const loads = new Map(totals.loads.map((load) => [`${name}/${load.number}`, load]));
     /** @type {{ name: string, align?: string, cell: (partition: Partition) => unknown }[]} */
     const columns = [
         { name: 'Partition', cell: ({ shard }) => shardLink(shard) },
