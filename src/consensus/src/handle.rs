@@ -1,7 +1,7 @@
 //! The group's client interface: admission control, proposals and read barriers. Enforces the limits on requests in
 //! flight; the driver handles admitted commands.
 
-use crate::clock::{self, LogClock};
+use crate::clock::{self, LogClock, Stopwatch};
 use crate::config::Config;
 use crate::control::{CONTROLS_MAX, ChangeError, Control, TransferError};
 use crate::core::{MemberChange, Position};
@@ -104,6 +104,8 @@ pub(crate) struct Shared {
     pub(crate) stalls: Stalls,
     /// The cluster's initial voters.
     pub(crate) founders: Vec<u64>,
+    /// The term and the time of the last request to transfer the leadership.
+    last_transfer: ArcSwap<Option<(u64, Stopwatch)>>,
     pending_count: AtomicUsize,
     pending_bytes: AtomicUsize,
     count_max: usize,
@@ -121,6 +123,7 @@ impl Shared {
             stopping: AtomicBool::new(false),
             log_clock: LogClock::start(),
             stalls: Stalls::start(),
+            last_transfer: ArcSwap::default(),
             pending_count: AtomicUsize::new(0),
             pending_bytes: AtomicUsize::new(0),
             count_max: config.proposals_count_max,
@@ -412,10 +415,18 @@ impl<R: Send + 'static> Handle<R> {
     /// [`TransferError`].
     pub async fn transfer_leader(&self, to: Option<u64>) -> Result<u64, TransferError> {
         let (reply_tx, reply_rx) = oneshot::channel();
+        let request = (self.status().term, Stopwatch::start());
+        self.shared.last_transfer.store(Arc::new(Some(request)));
         self.controls_tx
             .try_send(Control::Transfer { to, reply_tx })
             .map_err(|_| TransferError::Unavailable)?;
         reply_rx.await.unwrap_or(Err(TransferError::Unavailable))
+    }
+
+    /// The time since this member was last asked to transfer its leadership, if that was in `term`.
+    pub fn time_since_transfer(&self, term: u64) -> Option<Duration> {
+        let (asked_in, asked_at) = (**self.shared.last_transfer.load())?;
+        (asked_in == term).then(|| asked_at.elapsed())
     }
 
     /// The current status of this member.

@@ -14,6 +14,7 @@ mod election;
 mod endpoints;
 mod growth;
 mod helpers;
+mod leases;
 pub(crate) mod links;
 mod locks;
 mod membership;

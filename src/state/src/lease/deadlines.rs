@@ -6,6 +6,8 @@
 //! remainder, so a renewal may be acknowledged only when no checkpoint of the lease is applied or in flight. [`Phase`]
 //! tracks this.
 
+mod succession;
+
 use super::{Checkpoint, LeaseInfo, LeaseRef};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
@@ -42,6 +44,8 @@ struct TrackedLease {
     /// Time of its valid heap entry; entries with another time are stale.
     wake: u64,
     phase: Phase,
+    /// Whether the deadline is the one that this leader has assumed at its promotion, with no renewal since.
+    is_assumed: bool,
 }
 
 /// The outcome of a renewal.
@@ -88,6 +92,8 @@ pub struct Deadlines {
     wakes: BinaryHeap<Reverse<(u64, i64)>>,
     /// The term in which this member leads.
     term: Option<u64>,
+    /// The last term in which this member has led, while it still has that term's deadlines.
+    ended_term: Option<u64>,
     /// Leases granted since the last call that passed the time. They have no deadline yet.
     unscheduled_ids: Vec<i64>,
     /// Work found to be due, in order.
@@ -99,7 +105,7 @@ pub struct Deadlines {
 impl Deadlines {
     /// Replaces all leases with those of a new state.
     pub(super) fn replace(&mut self, leases: &BTreeMap<i64, LeaseInfo>) {
-        self.demote();
+        *self = Deadlines::default();
         let tracked = leases.iter().map(|(id, info)| (*id, unscheduled(*info)));
         self.leases = tracked.collect();
     }
@@ -177,7 +183,7 @@ impl Deadlines {
     /// the time in which it could not be renewed.
     pub fn promote(&mut self, term: u64, now: u64, slack_ms: u64) {
         self.demote();
-        self.term = Some(term);
+        (self.term, self.ended_term) = (Some(term), None);
         let mut wakes = Vec::with_capacity(self.leases.len());
         for (id, tracked) in &mut self.leases {
             let info = tracked.info;
@@ -193,6 +199,7 @@ impl Deadlines {
                 since: now,
                 wake: NEVER,
                 phase,
+                is_assumed: true,
             };
             wakes.push(Reverse(tracked.schedule(*id)));
         }
@@ -204,6 +211,7 @@ impl Deadlines {
         let leases = std::mem::take(&mut self.leases);
         *self = Deadlines {
             leases,
+            ended_term: self.term.or(self.ended_term),
             ..Deadlines::default()
         };
     }
@@ -223,6 +231,7 @@ impl Deadlines {
         // Never shorten a deadline that a leader change extended.
         tracked.deadline = tracked.deadline.max(now + ttl_ms(&tracked.info));
         tracked.since = now;
+        tracked.is_assumed = false;
         #[cfg(feature = "mutants")]
         if crate::mutation::is_mutant_active(crate::mutation::Mutation::CheckpointKept) {
             tracked.phase = Phase::Clean;
@@ -443,6 +452,7 @@ fn unscheduled(info: LeaseInfo) -> TrackedLease {
         since: 0,
         wake: NEVER,
         phase: Phase::Clean,
+        is_assumed: false,
     }
 }
 

@@ -1,6 +1,7 @@
 //! Revokes expired leases. One task on the Raft leader handles all leases.
 
 use super::{Leases, millis};
+use crate::raft::peers::Requester;
 use consensus::Role;
 use futures::future::BoxFuture;
 use state::lease::LeaseRef;
@@ -30,10 +31,12 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Revokes expired leases until `stop` is cancelled.
 pub fn run_lease_expiry(
     leases: Arc<Leases>,
+    peers: Requester,
     stop: CancellationToken,
 ) -> BoxFuture<'static, Result<(), Infallible>> {
     Box::pin(async move {
         let mut pause = Duration::ZERO;
+        let mut last_leader = None;
         loop {
             tokio::select! {
                 () = stop.cancelled() => return Ok(()),
@@ -42,7 +45,7 @@ pub fn run_lease_expiry(
                 () = leases.handle.leader_changed() => {}
             }
             let pass = async {
-                leases.follow_leadership().await;
+                leases.follow_leadership(&peers, &mut last_leader).await;
                 leases.expire_batch().await
             };
             tokio::select! {
@@ -55,10 +58,12 @@ pub fn run_lease_expiry(
 
 impl Leases {
     /// Starts tracking lease time when this member becomes the Raft leader, and stops when it steps down.
-    async fn follow_leadership(&self) {
+    /// `last_leader` remembers the last other member that has led, with its term.
+    async fn follow_leadership(&self, peers: &Requester, last_leader: &mut Option<(u64, u64)>) {
         let status = self.handle.status();
         let tracked_term = self.published.deadlines().term();
         if status.role != Role::Leader {
+            *last_leader = status.leader.zip(Some(status.term)).or(*last_leader);
             if tracked_term.is_some() {
                 self.published.deadlines().demote();
                 self.published.notify();
@@ -73,6 +78,7 @@ impl Leases {
         if !matches!(caught_up, Ok(Ok(()))) || !self.leads_in(status.term) {
             return;
         }
+        let _taking_over = self.taking_over.write().await;
         let count = {
             let mut deadlines = self.published.deadlines();
             deadlines.promote(status.term, self.now_ms(), millis(self.slack));
@@ -80,6 +86,12 @@ impl Leases {
         };
         self.published.notify();
         log::info!("tracking {count} leases as leader of term {}", status.term);
+        if let Some((predecessor, term)) = *last_leader
+            && term + 1 == status.term
+            && count > 0
+        {
+            self.inherit(peers, predecessor, status.term).await;
+        }
     }
 
     /// Revokes one batch of expired leases. Returns the time taken; `None` if none is due.

@@ -4,7 +4,7 @@ use super::Leases;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;
-use protocol::placement::internal::v1::leases_told::{Life as Wire, life::State};
+use protocol::placement::internal::v1::leases_told::{Deadline, Life as Wire, life::State};
 use protocol::placement::internal::v1::{LeasesAsked, LeasesTold};
 use state::lease::TimeToLive;
 use std::time::Duration;
@@ -20,6 +20,7 @@ pub fn encode_request(ids: &[i64], renew: bool) -> Bytes {
     let request = LeasesAsked {
         ids: ids.to_vec(),
         renew,
+        deadlines: None,
     };
     request.encode_to_vec().into()
 }
@@ -47,6 +48,10 @@ impl Leases {
     pub fn handle_forwarded(&self, encoded: Bytes) -> BoxFuture<'_, Bytes> {
         Box::pin(async move {
             let response = match LeasesAsked::decode(encoded) {
+                Ok(LeasesAsked {
+                    deadlines: Some(asked),
+                    ..
+                }) => return encode_response(Vec::new(), self.hand_over(asked)),
                 Ok(request) if request.ids.len() <= IDS_MAX => {
                     let lives = async {
                         if request.renew {
@@ -62,10 +67,13 @@ impl Leases {
             let Ok(Ok(lives)) = response else {
                 return Bytes::new();
             };
-            let lives = lives.into_iter().map(wire).collect();
-            LeasesTold { lives }.encode_to_vec().into()
+            encode_response(lives.into_iter().map(wire).collect(), Vec::new())
         })
     }
+}
+
+fn encode_response(lives: Vec<Wire>, deadlines: Vec<Deadline>) -> Bytes {
+    LeasesTold { lives, deadlines }.encode_to_vec().into()
 }
 
 fn wire(life: TimeToLive) -> Wire {
@@ -95,7 +103,7 @@ mod tests {
                 remaining_ms: 59_999,
             },
         ];
-        let response = |lives: Vec<Wire>| Bytes::from(LeasesTold { lives }.encode_to_vec());
+        let response = |lives: Vec<Wire>| encode_response(lives, Vec::new());
         let all: Vec<_> = lives.map(wire).to_vec();
         assert_eq!(
             decode_response(response(all.clone()), 3),

@@ -4,6 +4,7 @@
 mod checkpoints;
 mod expiry;
 mod forwarded;
+mod succession;
 
 pub use checkpoints::write_checkpoints;
 pub use expiry::run_lease_expiry;
@@ -16,6 +17,7 @@ use state::machine::Reply;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
+use tokio::sync::RwLock;
 use tokio::time::Instant;
 
 /// Attempts to renew a lease that is concurrently revoked and granted again.
@@ -29,6 +31,9 @@ pub struct Leases {
     slack: Duration,
     /// Origin of the deadline clock.
     started: Instant,
+    /// Locked for writing while a new leader may still shorten its deadlines, so that it reports no remaining time that
+    /// it then takes back.
+    taking_over: RwLock<()>,
 }
 
 impl Leases {
@@ -39,6 +44,7 @@ impl Leases {
             published,
             slack: election,
             started: Instant::now(),
+            taking_over: RwLock::default(),
         }
     }
 
@@ -79,6 +85,7 @@ impl Leases {
     /// As [`Leases::renew`].
     pub async fn lives(&self, ids: &[i64]) -> Result<Vec<TimeToLive>, ReadError> {
         let term = self.term()?;
+        drop(self.taking_over.read().await);
         self.confirm_leadership(term).await?;
         let now = self.now_ms();
         let mut deadlines = self.published.deadlines();

@@ -370,3 +370,31 @@ fn no_lease_expires_early_in_random_runs() {
         }
     }
 }
+
+#[test]
+fn successor_takes_over_only_the_deadlines_that_it_has_not_renewed() {
+    let mut old = granted(&[(1, 15), (2, 15), (3, 15)]);
+    assert_eq!(old.hand_over(TERM - 1, i64::MIN, 9, 0), []);
+    let remaining = old.hand_over(TERM, i64::MIN, 9, 10 * SECOND);
+    assert_eq!(old.renew(1, 10 * SECOND), Renewal::NotLeading);
+    assert_eq!(old.hand_over(TERM, 2, 1, 0), [(lease(2), 15 * SECOND)]);
+
+    let mut new = granted(&[(1, 15), (2, 15)]);
+    let granted_again = LeaseInfo {
+        granted: 2,
+        ..info(15, 0)
+    };
+    new.update(3, Some(&granted_again));
+    new.promote(TERM + 1, 0, SLACK);
+    new.renew(2, 0);
+    new.inherit(TERM + 1, &remaining, 0);
+    assert_eq!(expired(&mut new, 5 * SECOND - 1), NONE);
+    assert_eq!(expired(&mut new, 15 * SECOND - 1), [1]);
+}
+
+#[test]
+fn deadlines_are_not_handed_over_after_a_snapshot() {
+    let mut old = granted(&[(1, 15)]);
+    old.replace(&[(1, info(15, 0))].into());
+    assert_eq!(old.hand_over(TERM, i64::MIN, 9, 0), []);
+}
