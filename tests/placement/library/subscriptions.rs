@@ -15,15 +15,15 @@ use wire::consumer_service_client::ConsumerServiceClient;
 use super::DEADLINE;
 use super::tiny::{self, Fleet};
 
-struct Rig {
-    fleet: Fleet,
-    producer: tiny::Client,
-    client: Client,
+pub(super) struct Rig {
+    pub fleet: Fleet,
+    pub producer: tiny::Client,
+    pub client: Client,
 }
 
 impl Rig {
     /// The topic `orders` is created with these flags.
-    fn run(flags: &str, test: impl AsyncFnOnce(Rig) -> Result<()>) -> Result<()> {
+    pub fn run(flags: &str, test: impl AsyncFnOnce(Rig) -> Result<()>) -> Result<()> {
         let data = TempDir::new_in(binary::scratch()?)?;
         let (fleet, producer) = Fleet::start(data.path())?;
         fleet.center.ctl().run("group delete orders")?;
@@ -45,22 +45,22 @@ impl Rig {
         })
     }
 
-    fn ctl(&self, command: &str) -> Result<String> {
+    pub fn ctl(&self, command: &str) -> Result<String> {
         self.fleet.center.ctl().run(command)
     }
 
-    fn show(&self, topic: &str) -> Result<Value> {
+    pub fn show(&self, topic: &str) -> Result<Value> {
         Ok(serde_json::from_str(
             &self.ctl(&format!("consumer show {topic} billing -o json"))?,
         )?)
     }
 
-    fn write(&self, count: usize) -> Result<()> {
+    pub fn write(&self, count: usize) -> Result<()> {
         (0..count)
             .try_for_each(|_| wait::until("a write", DEADLINE, || self.producer.write(0)).map(drop))
     }
 
-    async fn join(&self) -> Result<Consumer> {
+    pub async fn join(&self) -> Result<Consumer> {
         Ok(self
             .client
             .consume(cluster("tiny", "main"), "orders", "billing")
@@ -68,7 +68,7 @@ impl Rig {
     }
 }
 
-fn subscription(name: &str) -> Subscription {
+pub(super) fn subscription(name: &str) -> Subscription {
     Subscription::new(cluster("tiny", "main"), ["orders"], name)
 }
 

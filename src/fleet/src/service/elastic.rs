@@ -6,19 +6,20 @@ use super::store::Store;
 use super::{Result, Versioned};
 use crate::controller::BrokerRequest;
 use data_path::audit::audit_change;
+use data_path::error::{Outcome, ServiceError};
 use futures::future::try_join_all;
 use rest::elastic::{Resharding, STILL_HELD};
 use scheduler::counted;
 use scheduler::entity::{GroupId, Lineage, Phase, Reshard, ShardId};
-use scheduler::{Command, Rejection, SealReport, Session, State};
+use scheduler::{Command, Missing, Preparation, Rejection, SealReport, Session, State};
 use std::time::Duration;
 
 /// How long a response waits for the children.
 const SEAL_WAIT: Duration = Duration::from_secs(1);
-/// How long a deletion waits for consumers to release the shard; a few of their heartbeats.
+/// How long a deletion waits for a consumer to release a shard; a few of their heartbeats.
 const RELEASE_WAIT: Duration = Duration::from_secs(2);
-/// Consumer groups from which a shard is taken at a time.
-const SKIPS_MAX: usize = 64;
+/// The commands that a deletion proposes at a time. It needs a few for each consumer group.
+const COMMANDS_IN_FLIGHT_MAX: usize = 64;
 
 #[derive(Clone, Copy)]
 pub struct Elastic<'a> {
@@ -146,44 +147,80 @@ impl Elastic<'_> {
     pub async fn delete(self, name: &ShardName) -> Result<u64> {
         let deleting = async {
             let id = self.store.shard(name).await?;
-            self.take_from_consumers(id).await?;
-            self.store.change(Command::DeleteShard(id, None)).await
+            self.delete_in_order(id, None).await
         };
         audit_change(&format!("delete {name}"), deleting).await
     }
 
-    /// A deletion frees the shard's children at once, so no consumer may have its records in hand by then.
-    async fn take_from_consumers(self, id: ShardId) -> Result<()> {
+    /// Deletes a shard as [`State::prepare_deletion`] describes. A refusal leaves every offset as it was.
+    async fn delete_in_order(self, id: ShardId, broker: Option<(Session, u64)>) -> Result<u64> {
         let store = self.store;
-        let local = store.local();
-        for batch in local
-            .read(|state| state.skip_commands(id))
-            .chunks(SKIPS_MAX)
-        {
-            try_join_all(batch.iter().map(|skip| store.change(skip.clone()))).await?;
+        let deletion = Command::DeleteShard(id, broker);
+        let Preparation { transfers, skips } = self
+            .unless_held(RELEASE_WAIT, |state| state.prepare_deletion(id))
+            .await?;
+        if transfers.is_empty() && skips.is_empty() {
+            return store.change(deletion).await;
         }
-        let mut changes = local.subscribe();
-        store.raft.read_barrier(store.deadline).await?;
-        let holder = |state: &State| {
-            let mut groups = state.consumer_groups_of(id.group).into_iter();
-            Some(
-                groups
-                    .find(|group| state.is_releasing(group.id, id))?
-                    .name
-                    .to_owned(),
-            )
+        match self.propose_all(&transfers).await {
+            Err(ServiceError::Placement(rejection)) => return Err(still_held(rejection)),
+            result => result?,
+        }
+        let finishing = async {
+            self.propose_all(&skips).await?;
+            store.raft.read_barrier(store.deadline).await?;
+            // Only a member that has joined or left since the transfers makes this wait.
+            self.unless_held(RELEASE_WAIT, |state| {
+                state.deletion_blocker(id).map_or(Ok(()), Err)
+            })
+            .await?;
+            store.change(deletion).await
         };
-        let released =
-            async { while local.read(holder).is_some() && changes.changed().await.is_ok() {} };
-        let deadline = store.deadline.no_later_than(RELEASE_WAIT);
-        let _ = deadline.within(&store.raft.abort, released).await;
-        let Some(name) = local.read(holder) else {
-            return Ok(());
+        // Offsets may have moved by now, so no error may say that nothing has changed.
+        finishing.await.map_err(|error| match error {
+            ServiceError::Placement(Rejection::Unknown(Missing::Shard(gone))) if gone == id => {
+                error
+            }
+            _ => ServiceError::TimedOut(Outcome::Unknown),
+        })
+    }
+
+    async fn propose_all(self, commands: &[Command]) -> Result<()> {
+        let propose = async |command: &Command| match self.store.change(command.clone()).await {
+            // Its consumer group was deleted meanwhile.
+            Err(ServiceError::Placement(Rejection::Unknown(_))) => Ok(()),
+            result => result.map(drop),
         };
-        let reason = format!(
-            "{STILL_HELD}: consumer group {name} now skips it, and releases it with its next poll or an eviction"
-        );
-        Err(Rejection::Waiting(reason).into())
+        for batch in commands.chunks(COMMANDS_IN_FLIGHT_MAX) {
+            try_join_all(batch.iter().map(propose)).await?;
+        }
+        Ok(())
+    }
+
+    /// Repeats `attempt` after each change of the state, for at most `time`, while it names a consumer group.
+    async fn unless_held<T>(
+        self,
+        time: Duration,
+        attempt: impl Fn(&State) -> std::result::Result<T, &str>,
+    ) -> Result<T> {
+        let store = self.store;
+        let mut changes = store.local().subscribe();
+        let deadline = store.deadline.no_later_than(time);
+        loop {
+            let found = store
+                .local()
+                .read(|state| attempt(state).map_err(str::to_owned));
+            let name = match found {
+                Ok(value) => return Ok(value),
+                Err(name) => name,
+            };
+            let changed = deadline.within(&store.raft.abort, changes.changed()).await;
+            if !matches!(changed, Ok(Ok(()))) {
+                return Err(still_held(format_args!(
+                    "a member of consumer group {name} has to poll again, or to be evicted"
+                )));
+            }
+        }
     }
 
     pub async fn expire(self, led: Led, newer_bytes: u64) -> Result<u64> {
@@ -213,11 +250,12 @@ impl Elastic<'_> {
                 }))
         };
         // `apply` refuses anyone else, who must not move offsets either.
+        let broker = Some((session, led.epoch));
         if self.store.read(leads).await?.0 {
-            self.take_from_consumers(led.shard).await?;
+            return self.delete_in_order(led.shard, broker).await;
         }
         self.store
-            .change(Command::DeleteShard(led.shard, Some((session, led.epoch))))
+            .change(Command::DeleteShard(led.shard, broker))
             .await
     }
 
@@ -241,4 +279,9 @@ impl Elastic<'_> {
         };
         Some(format!("it exists because {}; {now}", lineage.reason))
     }
+}
+
+/// The refusal of a deletion that can be repeated soon.
+fn still_held(cause: impl std::fmt::Display) -> ServiceError {
+    Rejection::Waiting(format!("{STILL_HELD}: {cause}")).into()
 }

@@ -153,32 +153,19 @@ impl State {
             .map_or(Ok(()), |(topic, added)| self.check_consumed(topic, added))
     }
 
-    /// The commands that take a sealed shard from the consumers that have not finished it, before it is deleted. Only a
-    /// shard that exists can be in a handover, which ends when its holder has polled or has lost its lease.
-    ///
-    /// They move the offset beyond the end, where no commit of a sealed shard can put it.
-    pub fn skip_commands(&self, log: ShardId) -> Vec<Command> {
-        let Some(end) = self.lineage(log).and_then(Lineage::sealed_end) else {
-            return Vec::new();
-        };
-        let offsets = [(log.number, Some(end.saturating_add(1)))];
-        self.readers_of(log.group)
-            .into_iter()
-            .filter(|group| self.consumers(*group).next().is_some())
-            .filter(|&group| self.offset(ShardId { group, ..log }).unwrap_or(0) < end)
-            .map(|group| Command::ResetOffsets(group, offsets.into()))
-            .collect()
-    }
-
-    /// Whether a member of `group` may still process records of a shard that was [skipped](State::skip_commands).
+    /// Whether a member of `group` holds a shard that has nothing for it to read. It may then still process records of
+    /// a [deleted shard](State::prepare_deletion), which is this one or an ancestor.
     pub fn is_releasing(&self, group: GroupId, log: ShardId) -> bool {
         let id = ShardId { group, ..log };
         let end = self.lineage(log).and_then(Lineage::sealed_end);
-        end.is_some() && self.offset(id) > end && self.shard(id).and_then(Shard::holder).is_some()
+        let offset = self.offset(id);
+        let is_skipped = end.is_some() && offset > end;
+        let is_empty = end == Some(0) && offset.is_none();
+        (is_skipped || is_empty) && self.shard(id).and_then(Shard::holder).is_some()
     }
 
-    /// The shards that a member may read: not those that are [being released](State::is_releasing), nor their
-    /// descendants.
+    /// The shards that a member may read: those that are due, unless an ancestor is
+    /// [being released](State::is_releasing).
     pub fn held_shards(
         &self,
         group: ConsumerGroup<'_>,
@@ -205,7 +192,11 @@ impl State {
             }
         }
         self.claimed_shards(group.id, member)
-            .filter(move |(id, shard)| shard.handover.is_none() && !withheld.contains(&id.number))
+            .filter(move |(id, shard)| {
+                shard.handover.is_none()
+                    && !withheld.contains(&id.number)
+                    && self.reading(*id, self.lineage(log(id.number))) == Reading::Due
+            })
     }
 
     /// The members of a consumer group, oldest first.

@@ -3,6 +3,7 @@
 mod addresses;
 mod assignment;
 mod consumers;
+mod deletion;
 mod elastic;
 mod evacuation;
 mod handovers;
@@ -22,6 +23,7 @@ mod walk;
 pub use addresses::ShardLeader;
 pub(crate) use addresses::split_port;
 pub use consumers::{ConsumerGroup, Reading};
+pub use deletion::Preparation;
 pub(crate) use elastic::OPEN_SHARDS_MAX;
 pub(crate) use evacuation::{Evacuation, EvacuationKind};
 use handovers::Handovers;
