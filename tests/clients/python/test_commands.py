@@ -66,11 +66,20 @@ class Commands(unittest.TestCase):
         self.assertEqual(dict(until("a call", lambda: calls)[0]), {"level": "info"})
 
     def test_limits_on_copies_reach_only_a_broker_that_knows_them(self) -> None:
+        self.check_limits_on_copies(watched=0, reported=0)
+
+    def test_limits_on_copies_reach_a_broker_that_reports_through_another_member(self) -> None:
+        self.center = Center(self, 3, LONG_LEASE)
+        leader = self.center.leader()
+        self.check_limits_on_copies(watched=(leader + 1) % 3, reported=(leader + 2) % 3)
+
+    def check_limits_on_copies(self, watched: int, reported: int) -> None:
         self.limit_copies()
-        channel = self.enterContext(grpc.insecure_channel(self.center.endpoints[0]))
+        channels = [self.enterContext(grpc.insecure_channel(endpoint)) for endpoint in self.center.endpoints]
         cluster = pb.ClusterName(kind="worker", name="main")
 
         def call(method: str, request: Any) -> Iterator[bytes]:
+            channel = channels[watched if "Watch" in method else reported]
             return channel.unary_stream(f"/placement.v1.{method}")(request.SerializeToString(), DEADLINE_S)
 
         def settings(*, elastic: bool) -> Iterator[set[str]]:

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use scheduler::Rejection;
 use scheduler::controller::{Core, NotLeader, Offsets};
+use scheduler::entity::ShardId;
 use state::machine::encode_reply;
 pub use state::placement::messages::{BrokerRequest, BrokerResponse, LoadRequest, LoadResponse};
 use state::placement::{decode_peer_message, encode_peer_message};
@@ -54,6 +55,7 @@ impl Controller {
                 Request::ExpiredLeases(id) => Response::ExpiredLeases(core.expired_leases(*id)?),
                 Request::Load(request) => Response::Load(self.handle_load(request.clone()).await?),
                 Request::ReportShards(session, report) => {
+                    self.note_copy_limiters(report.copies.is_some().then_some(*session));
                     Response::ShardsReported(core.record_shards(*session, report.clone())?)
                 }
                 Request::ReportExtents(session, extents) => {
@@ -77,6 +79,14 @@ impl Controller {
                 }
                 Request::ConsumerActivity(groups) => {
                     Response::ConsumerActivity(core.consumer_activity(groups)?)
+                }
+                Request::Verdicts(groups) => Response::Verdicts(core.verdicts(groups)?),
+                Request::CopyLimiters => Response::CopyLimiters(self.known_copy_limiters()),
+                Request::LeaderLoads(cluster, shards) => {
+                    let sample = core.last_sample(*cluster);
+                    let load =
+                        |id: &ShardId| Some((*id, sample.as_ref()?.snapshot.leader_load(*id)?));
+                    Response::LeaderLoads(shards.iter().filter_map(load).collect())
                 }
                 Request::Offsets(id) => Response::Offsets(core.offsets(*id)?),
                 Request::Extents(groups) => Response::Extents(core.extents(groups)?),

@@ -17,6 +17,7 @@
 
 mod balancing;
 mod closed_streams;
+mod copy_limiters;
 mod forwarded;
 mod freshness;
 mod probe;
@@ -27,6 +28,7 @@ mod throttle;
 mod updates;
 
 pub use balancing::{run_balancer, run_load_balancer};
+pub use copy_limiters::follow_copy_limiters;
 pub use forwarded::{BrokerRequest, BrokerResponse, LoadRequest, LoadResponse, no_reports};
 pub(crate) use freshness::Freshness;
 pub use proof::run_proof_renewal;
@@ -143,7 +145,7 @@ pub struct Controller {
     /// a crash arrive.
     has_news: Arc<Notify>,
     pub(crate) closed_streams: closed_streams::ClosedStreams,
-    /// The registrations that have reported to this member that they obey the limits on copies.
+    /// The registrations that are known to obey the limits on copies.
     pub(crate) copy_limiters: watch::Sender<BTreeMap<NodeKey, NodeEpoch>>,
     /// Whether this member keeps up with the leader. Receivers are notified each time that it is found not to.
     pub(crate) freshness: watch::Sender<Freshness>,

@@ -17,10 +17,8 @@ use std::time::Duration;
 
 /// How long a request waits for the offsets, and then for the load.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
-/// The most shards whose load is requested one by one.
-const EXPLAINED_MAX: usize = 500;
-/// Each of those requests makes the Raft leader visit all shards of the cluster. This limits the visits in all.
-const VISITS_MAX: usize = 500_000;
+/// The most shards whose load is listed one by one, which takes about a megabyte.
+const LISTED_MAX: usize = 10_000;
 
 #[derive(Clone, Copy)]
 pub struct GroupReports<'a> {
@@ -71,8 +69,7 @@ impl GroupReports<'_> {
         }
     }
 
-    /// A summary has only the hottest shards, and none that uses less than a millionth of its broker. So the others are
-    /// requested one by one, if that completes the group.
+    /// A leader of version 0.6.0 tells only the load of the hottest shards, in its summary.
     async fn loads(self, cluster: ClusterId, led: &BTreeMap<ShardId, NodeId>) -> Loads {
         let mut load = self.load;
         load.leader.deadline = load.leader.deadline.no_later_than(LEADER_TIMEOUT);
@@ -85,23 +82,10 @@ impl GroupReports<'_> {
         let is_reported = |id: &ShardId| led.get(id).is_some_and(|node| reporting.contains(node));
         let hottest = summary.hottest.iter().filter(|hot| is_reported(&hot.shard));
         let mut shards = BTreeMap::from_iter(hottest.map(|hot| (hot.shard, hot.load)));
-        let others = led
-            .keys()
-            .filter(|id| is_reported(id) && !shards.contains_key(id));
-        let others = Vec::from_iter(others.copied());
-        let all: usize = self.store.local().read(|state| {
-            let sizes = state
-                .groups_by_name(cluster, "")
-                .map(|group| state.shards(group.id).len());
-            sizes.sum()
-        });
-        if others.len() <= EXPLAINED_MAX.min(VISITS_MAX / all.max(1)) {
-            for id in others {
-                let Some(explanation) = load.explain(id).await else {
-                    break;
-                };
-                shards.insert(id, explanation.load.leader);
-            }
+        let reported = led.keys().copied().filter(is_reported).collect();
+        let request = BrokerRequest::LeaderLoads(cluster, reported);
+        if let Ok(Some(BrokerResponse::LeaderLoads(all))) = load.leader.ask_once(&request).await {
+            shards = all;
         }
         Loads { shards, brokers }
     }
@@ -134,7 +118,7 @@ fn sum_up(shards: usize, extents: &Extents, loads: &Loads) -> GroupData {
         size_bytes: sum(|shard| shard.size_bytes),
         bytes_in_per_second: sum(|shard| shard.bytes_in_per_second),
         bytes_out_per_second: sum(|shard| shard.bytes_out_per_second),
-        loads,
+        loads: loads.into_iter().take(LISTED_MAX).collect(),
     }
 }
 

@@ -170,12 +170,9 @@ impl Load<'_> {
         Ok(summary.await?.flatten())
     }
 
-    /// The cluster's intents as the Raft leader sees them, which knows whether a replica fits anywhere. `None` if there
-    /// is no load to know, or the leader runs version 0.2.0.
+    /// The cluster's intents as the Raft leader sees them, which knows whether a replica fits anywhere, and whether
+    /// balancing is paused. `None` if the leader runs version 0.2.0.
     pub(super) async fn intents(self, cluster: ClusterId) -> Result<Option<Vec<Intent>>> {
-        if !self.has_load_state(cluster) {
-            return Ok(None);
-        }
         let request = LoadRequest::Intents(cluster, self.store.local().revision());
         Ok(
             match self.leader.ask_once(&BrokerRequest::Load(request)).await? {
@@ -238,7 +235,7 @@ impl Load<'_> {
         typed(response).map(Some)
     }
 
-    fn has_load_state(self, cluster: ClusterId) -> bool {
+    pub(super) fn has_load_state(self, cluster: ClusterId) -> bool {
         (self.store.local()).read(|state| state.cluster_load(cluster).is_some())
     }
 }

@@ -1,11 +1,13 @@
-//! Starts the tasks that act only while this member leads: lease expiry, placement and the registry.
+//! Starts the tasks that lead, or follow the leader: lease expiry, placement and the registry.
 
 use super::services::Services;
 use super::tasks::Tasks;
 use control_plane::registry::controller::RegistryController;
 use control_plane::registry::controller::run_registry_controller;
 use data_path::lease::controller::{run_lease_expiry, write_checkpoints};
-use fleet::controller::{run_balancer, run_controller, run_load_balancer, run_proof_renewal};
+use fleet::controller::{
+    follow_copy_limiters, run_balancer, run_controller, run_load_balancer, run_proof_renewal,
+};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
@@ -14,7 +16,11 @@ pub(super) fn spawn_controllers(services: &Services, tasks: &mut Tasks, stop: &C
     let brokers = Arc::clone(&services.placement.controller);
     tasks.spawn(
         "lease expiry",
-        run_lease_expiry(Arc::clone(&leases), stop.clone()),
+        run_lease_expiry(
+            Arc::clone(&leases),
+            services.lease.raft.peers.clone(),
+            stop.clone(),
+        ),
     );
     tasks.spawn("lease checkpoints", write_checkpoints(leases, stop.clone()));
     tasks.spawn(
@@ -40,6 +46,10 @@ pub(super) fn spawn_controllers(services: &Services, tasks: &mut Tasks, stop: &C
     tasks.spawn(
         "brokers",
         run_controller(Arc::clone(&services.placement), stop.clone()),
+    );
+    tasks.spawn(
+        "copy limiters",
+        follow_copy_limiters(Arc::clone(&services.placement), stop.clone()),
     );
     tasks.spawn(
         "registry",

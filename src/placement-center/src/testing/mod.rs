@@ -226,7 +226,11 @@ impl Fixture {
         server.spawn(async move { balancer.await.unwrap() });
         let controller = run_controller(Arc::clone(&services.placement), stop.child_token());
         server.spawn(async move { controller.await.unwrap() });
-        let ending = run_lease_expiry(Arc::clone(&leases), stop.child_token());
+        let ending = run_lease_expiry(
+            Arc::clone(&leases),
+            Requester::default(),
+            stop.child_token(),
+        );
         server.spawn(async move { ending.await.unwrap() });
         let writing = write_checkpoints(Arc::clone(&leases), stop.child_token());
         server.spawn(async move { writing.await.unwrap() });

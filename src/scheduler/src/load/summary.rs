@@ -208,6 +208,11 @@ impl Snapshot {
         hottest.collect()
     }
 
+    /// The load of a shard on its leader; `None` if the snapshot does not have it.
+    pub fn leader_load(&self, id: ShardId) -> Option<Resources> {
+        Some(self.loads[self.layout.position(id)?].leader)
+    }
+
     /// Explains a shard in terms of load; `None` if the snapshot does not have it.
     pub fn explain(&self, id: ShardId) -> Option<LoadExplanation> {
         let at = self.layout.position(id)?;

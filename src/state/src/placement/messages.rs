@@ -6,9 +6,11 @@ use scheduler::controller::Core;
 use scheduler::controller::LogEnd;
 use scheduler::controller::health::{Readiness, ShardReport};
 use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
-use scheduler::controller::{ConsumerActivity, CrashSign, Extents, Lookups, Offsets, TimeQuery};
+use scheduler::controller::{
+    ConsumerActivity, CrashSign, Extents, Lookups, Offsets, TimeQuery, Verdicts,
+};
 use scheduler::entity::{ClusterId, Domain, LoadEffect, ShardId};
-use scheduler::entity::{GroupId, Millis, NodeId};
+use scheduler::entity::{GroupId, Millis, NodeId, Resources};
 use scheduler::load::{LoadExplanation, Report, Summary};
 use scheduler::{Intent, LogReport, NewPlan, PartialUpdate, Rejection, Session, WhatIf};
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,6 +62,12 @@ pub enum BrokerRequest {
     LostShards(ClusterId),
     /// See [`Core::record_crash_sign`]. Version 0.6.0 sends an empty response.
     Crash(CrashSign),
+    /// See [`Core::verdicts`]. Version 0.6.0 sends an empty response.
+    Verdicts(Vec<GroupId>),
+    /// Asks for the registrations that obey the limits on copies. Version 0.6.0 sends an empty response.
+    CopyLimiters,
+    /// Asks for the load of some shards on their leaders. Version 0.6.0 sends an empty response.
+    LeaderLoads(ClusterId, Vec<ShardId>),
     /// Asks whether the leader takes the next request. Version 0.3.0 sends an empty response.
     TakesUpdates,
     /// Proposes a partial update, with the bytes that sign its command.
@@ -85,6 +93,9 @@ pub enum BrokerResponse {
     ScalingVerdict(Option<String>),
     NewerBytes(u64),
     Awaited(String),
+    Verdicts(Verdicts),
+    CopyLimiters(Vec<Session>),
+    LeaderLoads(BTreeMap<ShardId, Resources>),
     TakesUpdates,
     /// See [`crate::machine::encode_reply`].
     Updated(Vec<u8>),

@@ -10,7 +10,8 @@ use scheduler::controller::health::{CopyProgress, Runs};
 use scheduler::controller::health::{Readiness, ShardReport, ShardState, ShardStatus, Unready};
 use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, Load};
 use scheduler::controller::{
-    ConsumerActivity, CrashReport, CrashSign, CrashedPeer, Extent, LogEnd, Offsets, TimeQuery,
+    ConsumerActivity, CrashReport, CrashSign, CrashedPeer, Extent, LogEnd, Offsets, Setback,
+    TimeQuery, Verdict,
 };
 use scheduler::entity::*;
 use scheduler::load::{Freshness, HotShard, LoadExplanation, NodeUsage, Summary};
@@ -241,6 +242,7 @@ structs! {
     Extent { start, end, overrun };
     Offsets { extents, lags, found };
     ConsumerActivity { polls, lags };
+    Verdict { setback, expired_records };
     TimeQuery { group, only, time };
     LogEnd { shard, leader_epoch, last_epoch, end };
     ShardStatus { leader_epoch, state, detail, needs_administrator, stopping_ms } since 4 { 1: restarts };
@@ -261,6 +263,7 @@ structs! {
 
 enums! {
     ShardState { 0 Ready, 1 Starting, 2 Failing }
+    Setback { 0 Stuck, 1 Skipped, 2 Growing }
     Freshness { 0 Fresh, 1 WarmingUp, 2 Stale, 3 Missing }
     IntentKind {
         0 Drain, 1 Maintenance, 2 Repair, 3 ReplicaCount, 4 Rebalance, 5 Move, 6 RollingRestart, 7 Rules, 8 Disk,
@@ -279,6 +282,7 @@ enums! {
         15 @ 5 ReportOffsets(session, offsets), 16 @ 5 Offsets(id), 17 @ 5 Polls(heartbeats, polls),
         18 @ 5 ExtentsOf(shards), 19 @ 5 OffsetsAt(query, waited), 20 @ 5 ConsumerActivity(groups),
         21 @ 5 Awaited(session), 22 @ 5 LostShards(cluster), 23 @ 5 Crash(sign),
+        24 @ 5 Verdicts(groups), 25 @ 5 CopyLimiters, 26 @ 5 LeaderLoads(cluster, shards),
     }
     BrokerResponse {
         0 Heartbeats(acks), 1 Contacts(heartbeats), 2 Reported, 3 LogEnds(reports), 4 ExpiredLeases(leases),
@@ -286,6 +290,7 @@ enums! {
         8 @ 3 TakesUpdates, 9 @ 3 Updated(reply), 10 @ 4 Extents(extents),
         11 @ 4 ScalingVerdict(text), 12 @ 4 NewerBytes(bytes), 13 @ 5 Offsets(offsets), 14 @ 5 Lookups(lookups),
         15 @ 5 OffsetsAt(offsets), 16 @ 5 ConsumerActivity(activity), 17 @ 5 Awaited(text),
+        18 @ 5 Verdicts(verdicts), 19 @ 5 CopyLimiters(sessions), 20 @ 5 LeaderLoads(loads),
     }
     LoadRequest {
         0 Report(session, report), 1 Summary(cluster, limit), 2 Explain(cluster, id), 3 Plan(cluster),

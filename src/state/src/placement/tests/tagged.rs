@@ -139,9 +139,17 @@ fn format_2_gets_no_further_variants() {
 
 #[test]
 fn formats_3_to_5_get_no_further_variants_or_fields() {
-    /// Requests to the leader that are never stored. Their senders do without a response from version 0.6.0.
-    const OPTIONAL_REQUESTS: &str = "22 @ 5 LostShards(cluster), 23 @ 5 Crash(sign)";
-    let layouts = include_str!("../encoding/layouts.rs").replace(OPTIONAL_REQUESTS, "");
+    /// Requests to the leader that are never stored, and their responses. Their senders do without a response from
+    /// version 0.6.0.
+    const OPTIONAL: [&str; 3] = [
+        "22 @ 5 LostShards(cluster), 23 @ 5 Crash(sign)",
+        "24 @ 5 Verdicts(groups), 25 @ 5 CopyLimiters, 26 @ 5 LeaderLoads(cluster, shards)",
+        "18 @ 5 Verdicts(verdicts), 19 @ 5 CopyLimiters(sessions), 20 @ 5 LeaderLoads(loads)",
+    ];
+    let mut layouts = include_str!("../encoding/layouts.rs").to_owned();
+    for optional in OPTIONAL {
+        layouts = layouts.replace(optional, "");
+    }
     for (format, field_count, variant_count) in [(3, 19, 16), (4, 23, 20), (5, 2, 14)] {
         let opening = format!("since {format} {{");
         let lists = layouts.split(&opening).skip(1);
