@@ -125,3 +125,32 @@ fn stopping_a_worker_whose_release_has_failed_does_not_pass_for_scaling_in() -> 
     ensure!(all["restarts"][0]["node"] == first, "{all}");
     Ok(())
 }
+
+#[test]
+fn balancing_that_a_stopped_restart_has_paused_is_shown() -> Result<()> {
+    let fleet = Fleet::with_script(3, WORKER, "[[ -e new ]] && exit 3; exec sleep 600")?;
+    fleet.create_jobs(3, 3)?;
+    fleet.wait_for("health", |health| health["writable"] == 3)?;
+    fleet.touch("new")?;
+    fleet.ctl().until_ok("restart start")?;
+    let all = fleet.wait_for("restarts", |all| {
+        all["restarts"][0]["blocked_by"]
+            .to_string()
+            .contains("has failed")
+    })?;
+    let is_paused = |health: &Value| {
+        health["intents"]
+            .to_string()
+            .contains("balancing is paused")
+    };
+    ensure!(!is_paused(&fleet.wait_for("health", |_| true)?));
+    fleet
+        .ctl()
+        .until_ok(&format!("restart stop {}", all["restarts"][0]["id"]))?;
+    let health = fleet.wait_for("health", is_paused)?;
+    ensure!(!has_problem(&health, "blocked", "balancing"), "{health}");
+    fleet.ctl().until_ok("group delete jobs")?;
+    fleet
+        .wait_for("health", |health| !is_paused(health))
+        .map(drop)
+}

@@ -63,6 +63,9 @@ pub struct RestartView {
     /// What an administrator can do about that.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remedy: Option<String>,
+    /// Names the brokers that are down and have no turn in it. Only in the newest restart.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub left_out: Option<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize, ToSchema)]

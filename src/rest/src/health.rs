@@ -1,7 +1,7 @@
 //! The health of a cluster, and its long-running work.
 
 use crate::Open;
-use scheduler::entity::NodeId;
+use scheduler::entity::{Domain, NodeId};
 use scheduler::planner::FailoverLoad;
 use scheduler::{Intent, IntentKind, IntentState};
 use serde::{Deserialize, Serialize};
@@ -54,6 +54,21 @@ pub struct Report {
     pub intents: Vec<IntentView>,
     /// The worst-case effect of losing one more broker, before any replica is moved.
     pub one_more_lost: WorstLoss,
+    /// The worst effect of losing one rack, zone or host, by each group's `spread`. Absent unless that would stop
+    /// shards that outlast the loss of any one broker.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub one_domain_lost: Option<DomainLoss>,
+}
+
+/// The effect of losing a failure domain.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct DomainLoss {
+    #[schema(value_type = Domain)]
+    pub domain: Open<Domain>,
+    /// Its label.
+    pub name: String,
+    /// The shards that would stop taking writes, besides those that one broker's loss can stop.
+    pub unwritable: u64,
 }
 
 /// The worst-case effect of losing one more broker.

@@ -96,3 +96,34 @@ fn a_transfer_to_a_dead_broker_says_that_it_is_not_serving() -> Result<()> {
     rig.expect("shard transfer orders/0 --to 3", 1, &["is not serving"])
         .map(drop)
 }
+
+#[test]
+fn a_rolling_restart_names_the_broker_that_it_leaves_out() -> Result<()> {
+    let mut rig = Rig::start(1, 3, 1, &[])?;
+    rig.brokers.add(4, "a")?;
+    rig.until("node show 4", &["serving"])?;
+    rig.brokers.kill(4)?;
+    rig.until("node show 4", &["fenced"])?;
+    let caveat = "leaves out broker 4, which is down";
+    rig.expect("restart start --soak 1s", 0, &[caveat])?;
+    rig.until("restart list", &["done", caveat]).map(drop)
+}
+
+#[test]
+fn a_drain_that_empties_a_rack_says_what_the_loss_of_another_would_do() -> Result<()> {
+    let rig = Rig::start(1, 5, 6, &[])?;
+    rig.ctl().run("group update orders --strictness strict")?;
+    ensure!(!rig.ctl().run("cluster health")?.contains("if rack"));
+    rig.expect(
+        "broker drain 3 --wait",
+        0,
+        &["done: this leaves no broker in rack c"],
+    )?;
+    rig.healthy()?;
+    rig.expect(
+        "cluster health --check",
+        0,
+        &["if rack ", "of 6 shards stop taking writes"],
+    )
+    .map(drop)
+}

@@ -109,7 +109,17 @@ fn text(health: &Report) -> String {
         );
     }
     text += &intents::lines(&health.intents);
-    forecast(health).map_or(text.clone(), |line| format!("{text}\n{line}"))
+    let of_domain = health.one_domain_lost.as_ref().map(|loss| {
+        format!(
+            "if {} {} fails, at least {} of {} stop taking writes: too many of their in-sync replicas are there",
+            cell(&loss.domain),
+            cell(&loss.name),
+            loss.unwritable,
+            counted(health.shards, "shard")
+        )
+    });
+    let lines = [Some(text), forecast(health), of_domain];
+    Vec::from_iter(lines.into_iter().flatten()).join("\n")
 }
 
 /// What the next failure would do; `None` if nothing is left to lose.

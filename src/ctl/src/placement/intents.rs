@@ -141,6 +141,7 @@ pub fn status(intent: &IntentView) -> String {
     let text = Vec::from_iter(parts.chain(intent.copy.iter().flat_map(bytes))).join(", ");
     let reason = cell(&intent.reason);
     match intent.state.known() {
+        Some(IntentState::Done) if intent.reason.is_some() => format!("done: {reason}"),
         Some(IntentState::Done) => "done".to_owned(),
         Some(IntentState::Blocked) => {
             format!("{text}: {reason}\n  remedy: {}", cell(&intent.remedy))

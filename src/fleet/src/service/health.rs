@@ -1,5 +1,7 @@
 //! Cluster health: which shards accept writes, which brokers are down, what is under way, and the remedies.
 
+mod caveats;
+mod domains;
 mod intents;
 mod load;
 mod problems;
@@ -144,6 +146,17 @@ impl<'a> Health<'a> {
         intents::of(self.load, cluster, &expired).await
     }
 
+    /// Names the fenced brokers that a rolling restart leaves out, if it is the cluster's newest.
+    pub async fn left_out_of(self, cluster: &ClusterName, id: u64) -> Result<Option<String>> {
+        let cluster = self.store.known_cluster(cluster).await?;
+        let restart =
+            intents::newest_restart(self.store, cluster).filter(|(newest, _)| *newest == id);
+        let local = self.store.local();
+        Ok(restart.and_then(|(_, restart)| {
+            local.read(|state| caveats::left_out(state, cluster, &restart))
+        }))
+    }
+
     pub fn report(self, cluster: &'a ClusterName) -> BoxFuture<'a, Result<Report>> {
         Box::pin(self.scan(cluster))
     }
@@ -157,6 +170,7 @@ impl<'a> Health<'a> {
         let mut scan = Scan::new(cluster, None, None);
         let (mut counts, mut crowded) = (ShardCounts::default(), 0);
         let mut exposure = Exposure::default();
+        let mut domains = domains::DomainForecast::default();
         let mut broken_spreads = BTreeMap::new();
         let placement = self.store.local();
         let (mut forecast, down, outages) = placement.read(|state| {
@@ -172,6 +186,7 @@ impl<'a> Health<'a> {
             scan.step(state, SCAN_BATCH, |id, shard| {
                 forecast.count(state, id, shard);
                 exposure.add(state, &down, id, shard);
+                domains.add(state, &down, id, shard);
                 crowded += u64::from(checker.has(id, shard, ShardProblem::Crowded));
                 if let Some(group) = state.group(id.group) {
                     counts.add(&down, id, shard, &group.policy);
@@ -246,6 +261,7 @@ impl<'a> Health<'a> {
             nodes_frozen: Some(outages.frozen),
             intents: intents.into_iter().map(Into::into).collect(),
             one_more_lost,
+            one_domain_lost: domains.worst(),
         })
     }
 }

@@ -9,9 +9,7 @@ use data_path::members::features::Feature;
 use scheduler::controller::health::{Readiness, ShardReport};
 use scheduler::controller::{CrashReport, CrashSign, CrashedPeer, Offsets};
 use scheduler::entity::{ConfigScope, ShardId};
-use scheduler::{
-    BATCH_MAX, Command, ConfigChange, LAST_OUTAGE, NewAddress, Rejection, Session, State,
-};
+use scheduler::{BATCH_MAX, Command, ConfigChange, LAST_OUTAGE, NewAddress, Rejection, Session};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -30,9 +28,8 @@ impl ShardReports<'_> {
         addresses: Vec<NewAddress>,
     ) -> Result<bool> {
         let session = self.store.session(session).await?;
-        if report.copies.is_some() {
-            self.note_copy_limiter(session);
-        }
+        let limiter = report.copies.is_some().then_some(session);
+        self.leader.controller.note_copy_limiters(limiter);
         report
             .copies
             .take_if(|_| !self.store.gate.is_enabled(Feature::COPY_LIMITS));
@@ -76,25 +73,6 @@ impl ShardReports<'_> {
             .ask_once(&BrokerRequest::Crash(sign))
             .await
             .map(drop)
-    }
-
-    fn note_copy_limiter(self, Session { node, epoch }: Session) {
-        let is_current = |state: &State, node, epoch| {
-            state.node(node).is_some_and(|broker| broker.epoch <= epoch)
-        };
-        self.leader
-            .controller
-            .copy_limiters
-            .send_if_modified(|known| {
-                let is_new = known.get(&node) < Some(&epoch);
-                if is_new {
-                    self.store
-                        .local()
-                        .read(|state| known.retain(|node, epoch| is_current(state, *node, *epoch)));
-                    known.insert(node, epoch);
-                }
-                is_new
-            });
     }
 
     /// Records that a broker replicates asynchronously, as soon as the center has the data format for that.

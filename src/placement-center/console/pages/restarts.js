@@ -41,8 +41,9 @@ export default {
     },
 };
 
-function status({ state, reason, blocked_by: blocker }) {
-    return [blocker ? mark('blocked', 'warn') : mark(state, KINDS[state]), ' ', withNames(blocker ?? reason ?? '')];
+function status({ state, reason, blocked_by: blocker, left_out: leftOut }) {
+    const text = blocker ?? reason ?? leftOut ?? '';
+    return [blocker ? mark('blocked', 'warn') : mark(state, KINDS[state]), ' ', withNames(text)];
 }
 
 function list(restarts, visit) {

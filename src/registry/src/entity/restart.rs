@@ -89,7 +89,8 @@ impl Restart {
         }
     }
 
-    pub(super) fn includes(&self, node: NodeId) -> bool {
+    /// Whether a broker has had its turn, has it now, or waits for it.
+    pub fn includes(&self, node: NodeId) -> bool {
         let current = self.turn().map(|(node, _)| node);
         current == Some(node) || self.done.contains(&node) || self.waiting.contains(&node)
     }

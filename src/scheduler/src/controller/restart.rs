@@ -16,7 +16,7 @@ use super::health::timing::{REPLACEMENT_MS, SOAK_DEADLINE_PERCENT};
 use super::health::{ClusterHealth, Evidence, OutageSummary, Runs};
 use super::{Core, Host};
 use crate::entity::*;
-use crate::{Command, Observations, Session};
+use crate::{Command, Intent, IntentKind, IntentState, Observations, Session};
 use rollout::{Rollout, Trouble, is_broken};
 use std::fmt;
 use turn::{History, PreviousTurn, Stage, TurnProgress, TurnState};
@@ -107,6 +107,8 @@ pub(super) struct Restart {
     rollout: Rollout,
     /// The current turn, or the last turn if the restart has ended.
     turn: TurnProgress,
+    /// Whether the restart is over, and is kept only because of failing jobs; see [`Restart::end`].
+    has_ended: bool,
     /// The result of the last pass. No transition depends on it.
     phase: Phase,
 }
@@ -142,6 +144,7 @@ impl Restart {
             membership: Membership::Fixed,
             rollout: Rollout::new(inputs.health, inputs.evidence),
             turn: TurnProgress::first(inputs.turn.broker),
+            has_ended: false,
             phase: Phase::Stopping,
         }
     }
@@ -322,10 +325,11 @@ impl Restart {
         !self.rollout.is_tested() || !matches!(self.phase, Phase::Soaking(_) | Phase::Passed)
     }
 
-    /// Whether a job that may run the new version still does not work. Ending a restart does not remove a bad version,
-    /// so the controller keeps the restart while this holds.
-    pub fn has_failing_jobs(&self, health: &ClusterHealth, evidence: Evidence<'_>) -> bool {
-        self.rollout.has_failing_jobs(health, evidence)
+    /// What is kept of a restart that has ended. That does not remove a bad version, so the controller keeps the
+    /// restart while a job that may run the new version does not work.
+    pub fn end(mut self, health: &ClusterHealth, evidence: Evidence<'_>) -> Option<Restart> {
+        self.has_ended = true;
+        self.rollout.failing_job(health, evidence).map(|_| self)
     }
 
     /// Adds the restart's failure, and the shards that the restart does not wait for, to a summary.
@@ -345,6 +349,28 @@ impl<H: Host> Core<H> {
             Some(restart) if restart.turn.broker == broker => restart.phase.clone(),
             _ => Phase::default(),
         }
+    }
+
+    /// The status of a balancing of jobs that a stopped restart holds back.
+    pub(super) fn paused_balancing(&self, cluster: ClusterId) -> Option<Intent> {
+        let (id, job) = self.with_health(cluster, |health, evidence| {
+            let restarts = self.restarts.lock();
+            let restart = restarts
+                .get(&cluster)
+                .filter(|restart| restart.has_ended && restart.holds_jobs())?;
+            let ShardId { group, number } = restart.rollout.failing_job(health, evidence)?;
+            let job = format!("{}/{number}", evidence.state.group(group)?.name);
+            Some((restart.id, job))
+        })?;
+        let reason = format!(
+            "balancing is paused since rolling restart {id} has stopped, because a move could start the new version; \
+             it goes on once the jobs that may run that version, such as {job}, have worked for a while"
+        );
+        let remedy = "install a version that works, and restart the workers on which jobs fail";
+        let title = Intent::PAUSED_BALANCING.to_owned();
+        let mut intent = Intent::new(IntentKind::Rebalance, 0, title, 0);
+        intent.state = IntentState::Progressing;
+        Some(intent.blocked_by(Some((reason, remedy.to_owned()))))
     }
 
     /// Describes for people what the turn of a registration is waiting for.

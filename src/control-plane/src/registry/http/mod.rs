@@ -157,12 +157,16 @@ async fn one(
     Ok((tag, Json(view)))
 }
 
-/// Gives a running restart the status of its intent.
+/// Gives a running restart the status of its intent, and the newest one the brokers that it leaves out.
 async fn add_blocker(
     shared: &Shared,
     cluster: &ClusterName,
     view: &mut EntryView,
 ) -> Result<(), ApiError> {
+    if let EntryView::Restart(restart) = view {
+        let health = shared.services().health();
+        restart.left_out = health.left_out_of(cluster, restart.id).await?;
+    }
     if let EntryView::Restart(restart) = view
         && restart.state == "running"
         && !last_known::is_accepted()

@@ -214,5 +214,6 @@ fn restart_view(id: u64, restart: &Restart) -> RestartView {
         node_timeout_ms: restart.timeout,
         blocked_by: None,
         remedy: None,
+        left_out: None,
     }
 }

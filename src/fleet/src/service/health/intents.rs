@@ -1,11 +1,13 @@
 //! The status of long-running work: the scheduler's intents and the registry's rolling restart.
 
+use super::caveats::{drain_caveat, left_out};
 use super::problems::describe;
 use crate::controller::BrokerRequest;
 use crate::service::Result;
 use crate::service::leader::ExpiredLeases;
 use crate::service::load::Load;
 use crate::service::names::shard_name;
+use crate::service::store::Store;
 use registry::entity::{Entry, Key, Restart, RestartState};
 use scheduler::controller::health::{Readiness, ShardState, Unready};
 use scheduler::entity::{ClusterId, Liveness, Millis, NodeId, NodeKey, ShardId};
@@ -18,14 +20,36 @@ use std::ops::Bound;
 const SHUTDOWN_GRACE: Millis = 5_000;
 const RETURN_GRACE: Millis = 60_000;
 
+/// A cluster's intents, each with what it leaves undone or puts at risk.
 pub(super) async fn of(
     load: Load<'_>,
     cluster: ClusterId,
     expired: &ExpiredLeases,
 ) -> Result<Vec<Intent>> {
-    let (store, with_load) = (load.store, load.intents(cluster).await?);
-    let now = store.raft.handle.time_ms();
-    let newest = store.raft.published.registry.read(|registry| {
+    let newest = newest_restart(load.store, cluster);
+    let mut intents = statuses(load, cluster, expired, newest.clone()).await?;
+    load.store.local().read(|state| {
+        for intent in &mut intents {
+            let caveat = match (intent.kind, intent.node, &newest) {
+                (IntentKind::Drain, Some(node), _) => {
+                    drain_caveat(state, NodeKey { cluster, node })
+                }
+                (IntentKind::RollingRestart, _, Some((_, restart))) => {
+                    left_out(state, cluster, restart)
+                }
+                _ => None,
+            };
+            if intent.state != IntentState::Cancelled {
+                let parts = intent.reason.take().into_iter().chain(caveat);
+                intent.reason = parts.reduce(|reason, caveat| format!("{reason}; {caveat}"));
+            }
+        }
+    });
+    Ok(intents)
+}
+
+pub(super) fn newest_restart(store: Store<'_>, cluster: ClusterId) -> Option<(u64, Restart)> {
+    store.raft.published.registry.read(|registry| {
         let restarts = registry.entries_from(cluster, Bound::Included(Key::Restart(0)));
         restarts
             .last()
@@ -33,7 +57,25 @@ pub(super) async fn of(
                 (Key::Restart(id), Entry::Restart(restart)) => Some((*id, restart.clone())),
                 _ => None,
             })
-    });
+    })
+}
+
+async fn statuses(
+    load: Load<'_>,
+    cluster: ClusterId,
+    expired: &ExpiredLeases,
+    newest: Option<(u64, Restart)>,
+) -> Result<Vec<Intent>> {
+    let store = load.store;
+    let is_stopped =
+        |(_, restart): &(u64, Restart)| matches!(restart.state, RestartState::Stopped(_));
+    // Otherwise the leader knows nothing that this member does not.
+    let of_leader = if load.has_load_state(cluster) || newest.as_ref().is_some_and(is_stopped) {
+        load.intents(cluster).await?
+    } else {
+        None
+    };
+    let now = store.raft.handle.time_ms();
     let is_forced = newest
         .as_ref()
         .is_some_and(|(_, restart)| restart.is_forced());
@@ -54,7 +96,7 @@ pub(super) async fn of(
                 now,
             )
         };
-        let mut intents = with_load.unwrap_or_else(by_counts);
+        let mut intents = of_leader.unwrap_or_else(by_counts);
         let restart = newest.map(|(id, restart)| {
             let blocker = restart_blocker(state, cluster, &restart, &intents, now)
                 .or_else(|| next_blocker(state, cluster, &restart, expired));

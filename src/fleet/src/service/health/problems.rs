@@ -363,8 +363,12 @@ pub(super) fn describe(
 }
 
 fn blocked(intent: &Intent) -> Option<Problem> {
-    // A repair is blocked whenever a broker is down, which is a problem of its own.
-    if intent.state != IntentState::Blocked || intent.kind == IntentKind::Repair {
+    // A repair is blocked whenever a broker is down, which is a problem of its own. So are the failing jobs
+    // that pause balancing.
+    if intent.state != IntentState::Blocked
+        || intent.kind == IntentKind::Repair
+        || intent.title == Intent::PAUSED_BALANCING
+    {
         return None;
     }
     let message = format!("{} is blocked: {}", intent.title, intent.reason.as_ref()?);
@@ -426,7 +430,7 @@ pub(super) fn listed(findings: Vec<String>) -> Option<String> {
     }
 }
 
-fn brokers(before: &str, ids: &[NodeId]) -> Option<String> {
+pub(super) fn brokers(before: &str, ids: &[NodeId]) -> Option<String> {
     let named: Vec<String> = ids.iter().take(NAMED_MAX).map(NodeId::to_string).collect();
     let named = named.join(", ");
     Some(match ids.len() {

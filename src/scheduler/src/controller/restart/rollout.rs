@@ -147,8 +147,8 @@ impl Rollout {
             && leader.is_some_and(|node| !self.restarted.contains(&node))
     }
 
-    /// Whether a job that may run the new version has an owner, and does not work or is not trusted again yet.
-    pub fn has_failing_jobs(&self, health: &ClusterHealth, evidence: Evidence<'_>) -> bool {
+    /// A job that may run the new version, has an owner, and does not work or is not trusted again yet.
+    pub fn failing_job(&self, health: &ClusterHealth, evidence: Evidence<'_>) -> Option<ShardId> {
         let is_untrusted = |id| {
             health
                 .shards
@@ -159,7 +159,8 @@ impl Rollout {
         self.exposed
             .difference(&self.already_failing)
             .filter(|id| evidence.is_job(**id) && evidence.leader(**id).is_some())
-            .any(|id| !evidence.works(*id) || is_untrusted(id))
+            .find(|id| !evidence.works(**id) || is_untrusted(*id))
+            .copied()
     }
 
     /// Whether the new version has passed a soak with any shard, or needs no test.
