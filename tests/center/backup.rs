@@ -131,3 +131,21 @@ async fn backup_of_a_newer_format_is_verified_and_rotated() -> Result<()> {
     ensure!(!file.exists(), "the series did not count the backup");
     Ok(())
 }
+
+/// The `placement-ctl` of 0.6.0 refuses a backup of a later data format, and backup jobs outlive upgrades.
+#[test]
+fn backup_of_a_new_center_has_a_format_that_version_0_6_saves() -> Result<()> {
+    const FORMAT_OF_0_6: u32 = 5;
+    let server = Server::center()?;
+    server.ctl().run("kv put color blue")?;
+    let dir = tempfile::TempDir::new_in(binary::scratch()?)?;
+    let file = dir.path().join("backup.snap");
+    ensure_success(&server.ctl().command("snapshot save")?.arg(&file).output()?)?;
+    let bytes = fs::read(&file)?;
+    let header = bytes
+        .strip_prefix(b"placement-center")
+        .context("the magic")?;
+    let format = u32::from_le_bytes(*header.first_chunk().context("the format")?);
+    ensure!((1..=FORMAT_OF_0_6).contains(&format), "format {format}");
+    Ok(())
+}

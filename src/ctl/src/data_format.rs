@@ -16,7 +16,7 @@ use crate::http::response::Response;
 pub const EXAMPLES: &str = "\
 Examples:
   placement-ctl data-format show
-  placement-ctl data-format raise 2";
+  placement-ctl data-format raise 5";
 
 /// Subcommands of `data-format`.
 #[derive(Debug, Subcommand)]
@@ -25,7 +25,7 @@ pub enum DataFormatCommand {
     #[command(after_help = "Example:\n  placement-ctl data-format show")]
     Show,
     /// Raise the format of all members, which shuts older versions out for good
-    #[command(after_help = "Example:\n  placement-ctl data-format raise 2")]
+    #[command(after_help = "Example:\n  placement-ctl data-format raise 5")]
     Raise {
         /// The new format
         #[arg(value_name = "NUMBER", value_parser = clap::value_parser!(u8).range(1..))]
