@@ -243,7 +243,7 @@ test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARG
 	@$(CARGO_TEST) --lib -- --ignored --nocapture $(or $(ARGS),no_record_is_lost keys_keep_their_order states_survive \
 	    answers_stay_linearizable false_signs relayed_writes)
 	@$(if $(ARGS),,SIM_SEEDS=5000 $(CARGO_TEST) --tests -- core::tests::one_leader partitions::failsafe_mode_adds \
-	    slow_consumers::every_shard)
+	    slow_consumers::every_shard consumer_statuses::warnings_ deletions::no_child)
 	@$(if $(ARGS),,$(MAKE) test ARGS="--ignore-default-filter no_offset_goes_back")
 
 corruption-test: test-programs ## flip bytes across the files of a killed member, FLIPS per file (20); takes minutes

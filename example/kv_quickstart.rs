@@ -1,7 +1,8 @@
 //! A first program against the placement center: set and get a key, list a prefix, and write many keys
 //! through one pipelined stream.
 //!
-//! Start a node (`make run`), then `cargo run --release --example kv_quickstart -- http://127.0.0.1:8871`.
+//! Start a node (`make run`), run `make programs`, and then
+//! `target/quick/release/examples/kv_quickstart http://127.0.0.1:8871`.
 
 use std::error::Error;
 

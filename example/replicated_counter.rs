@@ -1,7 +1,7 @@
 //! A custom replicated state machine: three members in one process, each with its own directory and port. Two sub state
 //! machines share one log: the counters and a journal of all changes.
 //!
-//! `cargo run --release --example replicated_counter`
+//! Run `make programs`, and then `target/quick/release/examples/replicated_counter`.
 
 use bytes::Bytes;
 use consensus::{ApplyContext, MachineError, StateMachine};

@@ -333,11 +333,25 @@ tests:
         values: "0x20"
       - series: 'placement_consumer_members{consumer="done"}'
         values: "0x20"
+      - series: 'placement_consumer_lag_records{consumer="busier"}'
+        values: "0+9x20"
+      - series: 'placement_consumer_members{consumer="busier"}'
+        values: "1x20"
+      - series: 'placement_consumer_warning{consumer="busier", warning="none"}'
+        values: "0x20"
+      - series: 'placement_consumer_warning{consumer="late", warning="skipped"}'
+        values: "_x19 1 1"
+      - series: 'placement_consumer_warning{consumer="poisoned", warning="stuck"}'
+        values: "1x20"
     promql_expr_test:
       - expr: count by (alertname, consumer) (ALERTS{alertname=~"PlacementConsumer.*", alertstate="firing"})
         eval_time: 20m
         exp_samples:
           - labels: '{alertname="PlacementConsumerLagGrows", consumer="slow"}'
+            value: 1
+          - labels: '{alertname="PlacementConsumerLosesRecords", consumer="late"}'
+            value: 1
+          - labels: '{alertname="PlacementConsumerStuck", consumer="poisoned"}'
             value: 1
           - labels: '{alertname="PlacementConsumerGroupAbandoned", consumer="gone"}'
             value: 1

@@ -334,12 +334,36 @@ groups:
           min by (job, kind, cluster, group, consumer) (min_over_time(placement_consumer_lag_records[5m]))
             > min by (job, kind, cluster, group, consumer) (min_over_time(placement_consumer_lag_records[5m] offset 5m))
           and on (job, kind, cluster, group, consumer) placement_consumer_members > 0
+          unless max by (job, kind, cluster, group, consumer) (max_over_time(placement_consumer_warning[5m])) == 0
         for: 10m
         labels:
           severity: ticket
         annotations:
           summary: "The lag of consumer group {{ $labels.consumer }} of {{ $labels.group }} grows"
           description: "`placement-ctl consumer show` has each member's lag and last poll."
+
+      - alert: PlacementConsumerLosesRecords
+        expr: |
+          max by (job, kind, cluster, group, consumer) (
+            max_over_time(placement_consumer_warning{warning=~"expired|skipped"}[2m])
+          )
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Records of {{ $labels.group }} were deleted before consumer group {{ $labels.consumer }} read them"
+          description: "Add consumers, or raise the retention. If it stands still, run `placement-ctl consumer reset`."
+
+      - alert: PlacementConsumerStuck
+        expr: |
+          max by (job, kind, cluster, group, consumer) (
+            max_over_time(placement_consumer_warning{warning=~"stuck|stalled|beyond_end"}[2m])
+          )
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Consumer group {{ $labels.consumer }} of {{ $labels.group }} makes no progress"
+          description: "`placement-ctl doctor` names the cause and the remedy."
 
       - alert: PlacementConsumerGroupAbandoned
         expr: |

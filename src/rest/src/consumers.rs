@@ -1,5 +1,6 @@
 //! Consumer groups.
 
+use scheduler::controller::Setback;
 use scheduler::entity::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -16,6 +17,9 @@ pub struct ConsumerGroupView {
     pub lag: Option<u64>,
     #[schema(value_type = Option<LagWarning>)]
     pub warning: Option<crate::Open<LagWarning>>,
+    /// The records that were deleted before it had committed them, as far as the center's current leader has seen.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expired_records: Option<u64>,
     /// A member that does not poll for this long is evicted, if another can take over.
     pub poll_limit_ms: Option<u64>,
     /// It is deleted after this long without members; null means never.
@@ -48,7 +52,7 @@ pub struct ConsumerView {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum LagWarning {
-    /// The lag has grown for a minute.
+    /// It is more than 30 seconds behind, and the lag has grown for a minute.
     Growing,
     /// It has lag and no members.
     Abandoned,
@@ -56,6 +60,37 @@ pub enum LagWarning {
     Stalled,
     /// An offset is beyond the end of its shard, so the next records will be skipped.
     BeyondEnd,
+    /// Retention has deleted the record at an offset, so its consumer stands still or is about to skip records.
+    Expired,
+    /// In the last five minutes, records were deleted before it had committed them.
+    Skipped,
+    /// A shard with unread records has had no commit for a minute or more, although a member holds it.
+    Stuck,
+}
+
+impl LagWarning {
+    /// Its name in JSON and in metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            LagWarning::Growing => "growing",
+            LagWarning::Abandoned => "abandoned",
+            LagWarning::Stalled => "stalled",
+            LagWarning::BeyondEnd => "beyond_end",
+            LagWarning::Expired => "expired",
+            LagWarning::Skipped => "skipped",
+            LagWarning::Stuck => "stuck",
+        }
+    }
+}
+
+impl From<Setback> for LagWarning {
+    fn from(setback: Setback) -> LagWarning {
+        match setback {
+            Setback::Stuck => LagWarning::Stuck,
+            Setback::Skipped => LagWarning::Skipped,
+            Setback::Growing => LagWarning::Growing,
+        }
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -78,6 +113,9 @@ pub struct ConsumedShardView {
     pub next_member: Option<NodeId>,
     /// Of the next record to read; null if nothing is committed.
     pub offset: Option<u64>,
+    /// The offset of its first record; absent unless its leader reports that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start: Option<u64>,
     /// The offset after its last record; null unless its leader reports that.
     pub end: Option<u64>,
     /// Null without `end`, or if `offset` stays beyond it.
@@ -97,6 +135,27 @@ pub struct OffsetReset {
     pub to: ResetTarget,
     /// The number of one shard; by default all are reset.
     pub shard: Option<u32>,
+    /// Only shows where the offsets would move.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct MovedOffsets {
+    /// The revision of the change; in a dry run, that of the old offsets.
+    pub revision: u64,
+    #[serde(default)]
+    #[schema(required)]
+    pub offsets: Vec<MovedOffset>,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct MovedOffset {
+    pub shard: u32,
+    /// As it was just before the reset; null if nothing was committed.
+    pub old: Option<u64>,
+    /// Null for `earliest` while the shard's leader does not report its first offset.
+    pub new: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]

@@ -78,7 +78,7 @@ pub struct GroupData {
     pub bytes_in_per_second: ShardSum,
     /// The leaders' smoothed outbound traffic, with replication.
     pub bytes_out_per_second: ShardSum,
-    /// The shards whose load is known, by number: those among the cluster's 1,000 hottest, and up to 500 others.
+    /// The first 10,000 shards whose load is known, by number.
     pub loads: Vec<ShardData>,
 }
 

@@ -45,8 +45,6 @@ pub use explain::{Explanation, Reason};
 pub use exposure::{Exposure, Loss};
 pub use freeze::Freeze;
 pub use intents::{CopyStatus, Intent, IntentKind, IntentState};
-#[cfg(test)]
-pub use mutation::{Mutation, plant};
 pub use own_settings::{
     COPY_RATE, CrashEvidence, LAST_CRASH, LAST_OUTAGE, MOVES_PAUSED, RESTART_SOAK, UNLIMITED,
     check_setting,
@@ -57,4 +55,8 @@ pub use record::{Counters, Key, Record};
 pub use reply::{Constraint, Missing, Outcome, Rejection, Reply};
 pub use simulate::{Simulator, WhatIf};
 pub use stability::LoadFingerprint;
-pub use state::{ConsumerGroup, NodeLoad, Reading, RestoreError, ShardLeader, State, StrayAction};
+pub use state::{
+    ConsumerGroup, NodeLoad, Preparation, Reading, RestoreError, ShardLeader, State, StrayAction,
+};
+#[cfg(test)]
+pub use tests::mutants::{Mutation, plant};

@@ -3,6 +3,8 @@
 mod anywhere;
 mod batches;
 mod clocks;
+mod consumer_commands;
+mod consumer_warnings;
 mod consumers;
 mod corruption;
 mod crashes;

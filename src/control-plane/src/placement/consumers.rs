@@ -10,13 +10,14 @@ use data_path::server::http::reference::{Api, Parameter, Values, about};
 use data_path::server::http::shared::Changed;
 use fleet::service::names::{ClusterName, ConsumerGroupName};
 use http::Uri;
-use rest::consumers::{ConsumerGroupView, ConsumerGroups, Eviction, OffsetReset};
+use rest::consumers::{ConsumerGroupView, ConsumerGroups, Eviction, MovedOffsets, OffsetReset};
 use scheduler::ConsumptionChange;
 
 const HINT_RESET: &str = "send {\"to\": {\"offset\": 7}, \"shard\": 0}; `to` can also be \"earliest\", \"latest\" or hold time_ms";
 const HINT_EVICT: &str = "send {\"member\": 7}";
 const HINT_SETTINGS: &str = "send {\"poll_limit_ms\": 600000, \"expiry_ms\": 0}";
 const GROUP: Parameter = Parameter::new("group", Values::Text, "Only those that read this group.");
+const NAME: Parameter = Parameter::new("name", Values::Text, "Only those of this name.");
 
 type Names = Named<(String, String, String)>;
 
@@ -30,7 +31,7 @@ pub(super) fn routes() -> Api<Shared> {
                 "list_consumer_groups",
                 "Lists consumer groups with their lag, oldest first.",
             )
-            .query(&[GROUP, LIMIT, AFTER])
+            .query(&[GROUP, NAME, LIMIT, AFTER])
             .returns::<ConsumerGroups>(200),
         )
         .get(
@@ -50,7 +51,7 @@ pub(super) fn routes() -> Api<Shared> {
                 "Moves offsets. Running members go on from there.",
             )
             .takes::<OffsetReset>(HINT_RESET)
-            .returns::<Changed>(200),
+            .returns::<MovedOffsets>(200),
         )
         .post(
             &format!("{path}/evict"),
@@ -97,13 +98,14 @@ async fn list(
     name: Named<String>,
     uri: Uri,
 ) -> Result<Json<ConsumerGroups>, ApiError> {
-    let query = Query::parse(&uri, &[GROUP, LIMIT, AFTER])?;
+    let query = Query::parse(&uri, &[GROUP, NAME, LIMIT, AFTER])?;
     let after = query.number(AFTER)?.unwrap_or(0);
     let groups = shared.services().consumer_groups();
     let page = groups
         .list(
             &cluster(name)?,
             query.text(GROUP).as_deref(),
+            query.text(NAME).as_deref(),
             after,
             query.limit()?,
         )
@@ -128,16 +130,11 @@ async fn reset(
     State(shared): State<Shared>,
     names: Names,
     request: Request,
-) -> Result<Json<Changed>, ApiError> {
+) -> Result<Json<MovedOffsets>, ApiError> {
     let name = consumer_group(names)?;
     let reset = shared.body(request, HINT_RESET).await?;
-    Ok(Changed::at(
-        shared
-            .services()
-            .consumer_groups()
-            .reset(&name, reset)
-            .await?,
-    ))
+    let groups = shared.services().consumer_groups();
+    Ok(Json(groups.reset(&name, reset).await?))
 }
 
 async fn evict(

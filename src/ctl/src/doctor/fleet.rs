@@ -8,7 +8,7 @@ use rest::services::ServiceView;
 use super::{CheckResult, Finding};
 use crate::Error;
 use crate::http::Client;
-use crate::placement::{cluster_names, cluster_path};
+use crate::placement::{cluster_names, cluster_path, only_path};
 
 /// The findings of the cluster that `--cluster` names, or of all.
 pub fn check(client: &Client) -> Vec<Finding> {
@@ -44,6 +44,10 @@ pub fn check(client: &Client) -> Vec<Finding> {
         )]
     };
     names.map_or_else(failed, |names: Vec<String>| {
+        if names.is_empty() && matches!(only_path(client), Err(Error::NoReadableCluster)) {
+            let found = format!("cannot be checked: {}", Error::NoReadableCluster);
+            return vec![Finding::new("brokers", CheckResult::Unknown, found)];
+        }
         let findings = names
             .iter()
             .map(|name| of_cluster(name).unwrap_or_else(failed));
@@ -93,6 +97,21 @@ fn consumers(cluster: &str, all: &[ConsumerGroupView]) -> Vec<Finding> {
             "run `placement-ctl consumer reset` on that shard, or its next records are skipped",
         ),
         (
+            LagWarning::Expired,
+            "an offset whose record retention has deleted",
+            "add consumers or raise the retention; if it stands still, run `placement-ctl consumer reset`",
+        ),
+        (
+            LagWarning::Skipped,
+            "records that were deleted unread in the last five minutes",
+            "add consumers or raise the retention; `placement-ctl consumer show` counts the records",
+        ),
+        (
+            LagWarning::Stuck,
+            "unread records and no commit",
+            "see its members' logs; to skip a record that always fails, run `placement-ctl consumer reset --shard`",
+        ),
+        (
             LagWarning::Stalled,
             "a member that does not poll",
             "restart that member, or start another one",
@@ -118,11 +137,15 @@ fn consumers(cluster: &str, all: &[ConsumerGroupView]) -> Vec<Finding> {
                 .take(NAMED_MAX)
                 .map(|view| format!("{} of {}", view.name, view.group)),
         );
-        let found = format!(
+        let count = affected.count();
+        let mut found = format!(
             "{cluster}: {} with {text}: {}",
-            scheduler::counted(affected.count(), "consumer group"),
+            scheduler::counted(count, "consumer group"),
             names.join(", ")
         );
+        if count > NAMED_MAX {
+            found += ", and more in `placement-ctl consumer list`";
+        }
         (!names.is_empty())
             .then(|| Finding::new("consumers", CheckResult::Warning, found).advise(remedy))
     });

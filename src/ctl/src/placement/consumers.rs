@@ -1,145 +1,54 @@
 //! `placement-ctl consumer`
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+mod arguments;
+mod tables;
 
-use clap::{Args, Subcommand};
-use rest::consumers::{ConsumerGroupView, ConsumerGroups, Eviction, OffsetReset, ResetTarget};
-use scheduler::ConsumptionChange;
+pub use arguments::ConsumerCommand;
+
+use rest::consumers::{
+    ConsumerGroupView, ConsumerGroups, ConsumerView, Eviction, MovedOffsets, OffsetReset,
+};
 use scheduler::entity::NodeId;
+use scheduler::{ConsumptionChange, counted};
+use serde::de::DeserializeOwned;
+use serde_json::json;
 
 use super::{ClusterApi, segment};
-use crate::tables::{cell, listed_with};
-use crate::{Error, times};
+use crate::Error;
+use crate::http::response::Response;
+use crate::output::{notify, printable};
+use arguments::{Name, Scope};
 
-/// Subcommands of `consumer`.
-#[derive(Debug, Subcommand)]
-pub enum ConsumerCommand {
-    /// List consumer groups with their lag
-    #[command(after_help = "Example:\n  placement-ctl consumer list orders")]
-    List {
-        /// Only those that read this group
-        group: Option<String>,
-    },
-    /// Show the members and offsets of a consumer group
-    #[command(after_help = "Example:\n  placement-ctl consumer show orders billing")]
-    Show(Name),
-    /// Move the offsets of a consumer group; running members go on from there
-    #[command(after_help = "Example:\n  placement-ctl consumer reset orders billing --to earliest")]
-    Reset {
-        #[command(flatten)]
-        name: Name,
-        /// `earliest`, `latest`, an offset, a time such as `2027-01-31T08:00:00Z` or `2027-01-31` (UTC), or `-2h`
-        #[arg(long, value_parser = parse_target, allow_hyphen_values = true)]
-        to: ResetTarget,
-        /// Only the shard with this number
-        #[arg(long)]
-        shard: Option<u32>,
-    },
-    /// Give a member's shards to the others; it joins again when it polls
-    #[command(after_help = "Example:\n  placement-ctl consumer evict orders billing 7")]
-    Evict {
-        #[command(flatten)]
-        name: Name,
-        /// Its number in `consumer show`
-        member: u32,
-    },
-    /// Change the poll limit or the expiry of a consumer group
-    #[command(
-        after_help = "Example:\n  placement-ctl consumer update orders billing --poll-limit 30m"
-    )]
-    Update {
-        #[command(flatten)]
-        name: Name,
-        /// Evict a member that does not poll for this long, if another can take over
-        #[arg(long, value_name = "TIME", value_parser = parse_poll_limit, required_unless_present = "expiry")]
-        poll_limit: Option<u64>,
-        /// Delete the consumer group after this long without members, or `never`
-        #[arg(long, value_name = "TIME", value_parser = parse_expiry)]
-        expiry: Option<u64>,
-    },
-    /// Delete a consumer group that has no members, with its offsets
-    #[command(after_help = "Example:\n  placement-ctl consumer delete orders billing")]
-    Delete(Name),
-}
+/// The responses to one request for each topic.
+type ByTopic<T> = Vec<(String, Response<T>)>;
 
-#[derive(Debug, Args)]
-pub struct Name {
-    /// The group that it reads
-    group: String,
-    /// The consumer group
-    name: String,
-}
-
-impl Name {
-    fn path(&self) -> String {
-        format!(
-            "/groups/{}/consumers/{}",
-            segment(&self.group),
-            segment(&self.name)
-        )
-    }
-}
-
-fn parse_ms(text: &str) -> Result<u64, humantime::DurationError> {
-    Ok(times::duration(text)?
-        .as_millis()
-        .try_into()
-        .unwrap_or(u64::MAX))
-}
-
-fn parse_poll_limit(text: &str) -> Result<u64, String> {
-    if text.eq_ignore_ascii_case("never") {
-        return Err("a poll limit cannot be turned off; give a long one, such as 24h".to_owned());
-    }
-    parse_ms(text).map_err(|error| error.to_string())
-}
-
-fn parse_expiry(text: &str) -> Result<u64, humantime::DurationError> {
-    if text.eq_ignore_ascii_case("never") {
-        Ok(0)
-    } else {
-        parse_ms(text)
-    }
-}
-
-fn now() -> SystemTime {
-    UNIX_EPOCH + Duration::from_secs(placement_center::clock::unix_seconds())
-}
-
-fn parse_target(text: &str) -> Result<ResetTarget, &'static str> {
-    let word = text.to_lowercase();
-    match (word.as_str(), text.parse(), times::instant(text, now())) {
-        ("earliest", ..) => Ok(ResetTarget::Earliest),
-        ("latest" | "now", ..) => Ok(ResetTarget::Latest),
-        (_, Ok(offset), _) => Ok(ResetTarget::Offset(offset)),
-        (.., Some(time)) if time > now() + Duration::from_secs(1) => {
-            Err("that is in the future; a time without a zone is in UTC")
-        }
-        (.., Some(time)) => Ok(ResetTarget::TimeMs(
-            time.duration_since(UNIX_EPOCH)
-                .unwrap_or_default()
-                .as_millis() as u64,
-        )),
-        _ => Err(
-            "write earliest, latest, an offset, a time such as 2027-01-31T08:00:00Z, or one such as -2h",
-        ),
-    }
-}
-
-fn seconds(ms: Option<u64>) -> Option<String> {
-    Some(humantime::format_duration(Duration::from_secs(ms? / 1_000)).to_string())
+fn path(group: &str, name: &str) -> String {
+    format!("/groups/{}/consumers/{}", segment(group), segment(name))
 }
 
 impl ConsumerCommand {
     pub(super) fn question(&self) -> Option<String> {
+        let parts = |name: &Name| match name.scope() {
+            Scope::Topic { group, name } => (name.to_owned(), group.to_owned()),
+            Scope::AllTopics { name } => (name.to_owned(), "all its topics".to_owned()),
+        };
         match self {
-            ConsumerCommand::Reset { name, .. } => Some(format!(
-                "Make consumer group {} skip or repeat records of {}?",
-                name.name, name.group
-            )),
-            ConsumerCommand::Delete(Name { group, name }) => Some(format!(
-                "Delete consumer group {name} and its offsets in {group}?"
-            )),
+            ConsumerCommand::Reset {
+                name,
+                dry_run: false,
+                ..
+            } => {
+                let (name, topics) = parts(name);
+                Some(format!(
+                    "Make consumer group {name} skip or repeat records of {topics}?"
+                ))
+            }
+            ConsumerCommand::Delete(name) => {
+                let (name, topics) = parts(name);
+                Some(format!(
+                    "Delete consumer group {name} and its offsets in {topics}?"
+                ))
+            }
             _ => None,
         }
     }
@@ -151,105 +60,208 @@ impl ConsumerCommand {
                     .as_ref()
                     .map_or(String::new(), |group| format!("?group={}", segment(group)));
                 let all = api.pages(&format!("/consumers{query}"), "consumers", 0)?;
-                Ok(api.output.print(&all, |all| overview(all))?)
+                Ok(api.output.print(&all, |all| tables::overview(all))?)
             }
-            ConsumerCommand::Show(name) => api.print(&name.path(), details),
-            ConsumerCommand::Reset { name, to, shard } => {
-                let response = api.post(
-                    &format!("{}/reset", name.path()),
-                    &OffsetReset {
-                        to: *to,
-                        shard: *shard,
-                    },
-                )?;
-                api.done(&response, &format!("consumer group {} reset", name.name))
-            }
-            ConsumerCommand::Evict { name, member } => {
-                let response = api.post(
-                    &format!("{}/evict", name.path()),
-                    &Eviction {
-                        member: NodeId(*member),
-                    },
-                )?;
-                api.done(
-                    &response,
-                    &format!("member {member} evicted; its shards move when its lease has expired"),
-                )
-            }
+            ConsumerCommand::Show(name) => match name.scope() {
+                Scope::Topic { group, name } => api.print(&path(group, name), tables::details),
+                Scope::AllTopics { name } => {
+                    let all = in_all_topics(api, name)?;
+                    Ok(api.output.print(&all, |all| tables::across_topics(all))?)
+                }
+            },
+            &ConsumerCommand::Reset {
+                ref name,
+                to,
+                shard,
+                dry_run,
+            } => reset(api, name.scope(), OffsetReset { to, shard, dry_run }),
+            ConsumerCommand::Evict { name, member } => match name.evicted(*member)? {
+                (Scope::Topic { group, name }, member) => {
+                    let response = evict(api, &path(group, name), member)?;
+                    api.done(&response, &evicted(member, ""))
+                }
+                (Scope::AllTopics { name }, member) => evict_everywhere(api, name, member),
+            },
             ConsumerCommand::Update {
                 name,
                 poll_limit,
                 expiry,
             } => {
-                let change = ConsumptionChange {
+                let settings = ConsumptionChange {
                     poll_limit_ms: *poll_limit,
                     expiry_ms: *expiry,
                 };
-                let response = api
-                    .client
-                    .patch(&format!("{}{}", api.path, name.path()), &change)?;
-                api.done(&response, &format!("consumer group {} updated", name.name))
+                let update =
+                    |path: &str| api.client.patch(&format!("{}{path}", api.path), &settings);
+                change(api, name.scope(), "updated", |_| Ok(()), update)
             }
             ConsumerCommand::Delete(name) => {
-                let response = api.client.delete(&format!("{}{}", api.path, name.path()))?;
-                api.done(&response, &format!("consumer group {} deleted", name.name))
+                let delete = |path: &str| api.client.delete(&format!("{}{path}", api.path));
+                change(api, name.scope(), "deleted", check_no_members, delete)
             }
         }
     }
 }
 
-fn overview(all: &ConsumerGroups) -> String {
-    let mut sorted = Vec::from_iter(&all.consumers);
-    sorted.sort_by_key(|view| (&view.group, &view.name));
-    listed_with(
-        &sorted,
-        &[
-            ("GROUP", |view| cell(&view.group)),
-            ("CONSUMER GROUP", |view| cell(&view.name)),
-            ("MEMBERS", |view| cell(&view.members.len())),
-            ("LAG", |view| cell(&view.lag)),
-        ],
-        &[("WARNING", |view| cell(&view.warning))],
-    )
+/// The consumer groups of one name, of which there is at least one.
+fn in_all_topics(api: &ClusterApi<'_>, name: &str) -> Result<Response<ConsumerGroups>, Error> {
+    let all: Response<ConsumerGroups> = api.pages(
+        &format!("/consumers?name={}", segment(name)),
+        "consumers",
+        0,
+    )?;
+    if all.consumers.is_empty() {
+        return Err(Error::Missing(format!(
+            "no topic has a consumer group {name}; `placement-ctl consumer list` shows those that exist"
+        )));
+    }
+    Ok(all)
 }
 
-fn details(view: &ConsumerGroupView) -> String {
-    let shards = listed_with(
-        &view.shards,
-        &[
-            ("SHARD", |shard| cell(&shard.number)),
-            ("OFFSET", |shard| cell(&shard.offset)),
-            ("END", |shard| cell(&shard.end)),
-            ("LAG", |shard| match (shard.end, shard.lag) {
-                (Some(_), None) => "beyond the end".to_owned(),
-                _ => cell(&shard.lag),
-            }),
-            ("MEMBER", |shard| cell(&shard.member)),
-        ],
-        &[
-            ("STATE", |shard| cell(&shard.state)),
-            ("MOVING TO", |shard| cell(&shard.next_member)),
-        ],
-    );
-    let expiry = seconds(view.expiry_ms).unwrap_or("never".to_owned());
-    let settings = seconds(view.poll_limit_ms).map_or(String::new(), |limit| {
-        format!("\n\npoll limit: {limit}; expiry: {expiry}")
-    });
-    if view.members.is_empty() {
-        return format!("{shards}\n\nit has no members{settings}");
+/// Makes a request for each consumer group, and stops at the first error. It then says where `outcome` holds already.
+fn for_each_topic<'a, T: DeserializeOwned>(
+    views: impl IntoIterator<Item = &'a ConsumerGroupView>,
+    outcome: &str,
+    request: impl Fn(&ConsumerGroupView) -> Result<Response<T>, Error>,
+) -> Result<ByTopic<T>, Error> {
+    let mut done = ByTopic::new();
+    for view in views {
+        let response = request(view).inspect_err(|_| {
+            let topics = Vec::from_iter(done.iter().map(|(topic, _)| topic.as_str()));
+            let so_far = match topics[..] {
+                [] => "nothing else was changed".to_owned(),
+                _ => format!("{outcome} so far in {}", topics.join(", ")),
+            };
+            notify(&printable(&format!(
+                "stopped at topic {}; {so_far}",
+                view.group
+            )));
+        })?;
+        done.push((view.group.clone(), response));
     }
-    let members = listed_with(
-        &view.members,
-        &[
-            ("MEMBER", |member| cell(&member.id)),
-            ("ALIAS", |member| cell(&member.alias)),
-            ("SHARDS", |member| cell(&member.shards)),
-            ("LAG", |member| cell(&member.lag)),
-            ("LAST POLL", |member| {
-                cell(&seconds(member.last_poll_ms).map(|age| age + " ago"))
-            }),
-        ],
-        &[("STATE", |member| cell(&member.evicted.then_some("evicted")))],
-    );
-    format!("{shards}\n\n{members}{settings}")
+    Ok(done)
+}
+
+fn print_all<T: DeserializeOwned>(
+    api: &ClusterApi<'_>,
+    responses: &ByTopic<T>,
+    text: String,
+) -> Result<(), Error> {
+    let results = responses
+        .iter()
+        .map(|(topic, response)| response.with("group", Some(json!(topic))));
+    let json = json!({ "results": Vec::from_iter(results) });
+    Ok(api.output.print(&json, |_| text)?)
+}
+
+/// Sends `request` to the path of each consumer group in `scope`. With several, all must pass `check` first.
+fn change(
+    api: &ClusterApi<'_>,
+    scope: Scope<'_>,
+    outcome: &str,
+    check: fn(&ConsumerGroupView) -> Result<(), Error>,
+    request: impl Fn(&str) -> Result<Response, Error>,
+) -> Result<(), Error> {
+    let name = match scope {
+        Scope::Topic { group, name } => {
+            let response = request(&path(group, name))?;
+            return api.done(&response, &format!("consumer group {name} {outcome}"));
+        }
+        Scope::AllTopics { name } => name,
+    };
+    let all = in_all_topics(api, name)?;
+    all.consumers.iter().try_for_each(check)?;
+    let responses = for_each_topic(&all.consumers, outcome, |view| {
+        request(&path(&view.group, name))
+    })?;
+    let topics = counted(responses.len(), "topic");
+    let text = printable(&format!("consumer group {name} {outcome} in {topics}"));
+    print_all(api, &responses, text)
+}
+
+fn check_no_members(view: &ConsumerGroupView) -> Result<(), Error> {
+    if view.members.is_empty() {
+        return Ok(());
+    }
+    Err(Error::Unfinished(format!(
+        "consumer group {} has members in topic {}; stop them first. Nothing was deleted",
+        view.name, view.group
+    )))
+}
+
+fn reset(api: &ClusterApi<'_>, scope: Scope<'_>, body: OffsetReset) -> Result<(), Error> {
+    let post = |group: &str, name, body: &OffsetReset| -> Result<Response<MovedOffsets>, Error> {
+        api.post(&format!("{}/reset", path(group, name)), body)
+    };
+    let outcome = if body.dry_run {
+        "would be reset"
+    } else {
+        "reset"
+    };
+    match scope {
+        Scope::Topic { group, name } => {
+            let response = post(group, name, &body)?;
+            let heading = format!("consumer group {name} {outcome}");
+            let text = tables::moves(&heading, [(group, &*response)]);
+            Ok(api.output.print(&response, |_| text)?)
+        }
+        Scope::AllTopics { name } => {
+            let all = in_all_topics(api, name)?;
+            // A topic that refuses the reset must not leave the others changed.
+            let trial = OffsetReset {
+                dry_run: true,
+                ..body
+            };
+            let mut responses = ByTopic::new();
+            for ConsumerGroupView { group, .. } in &all.consumers {
+                responses.push((group.clone(), post(group, name, &trial)?));
+            }
+            if !body.dry_run {
+                responses = for_each_topic(&all.consumers, outcome, |view| {
+                    post(&view.group, name, &body)
+                })?;
+            }
+            let topics = counted(responses.len(), "topic");
+            let moved = responses
+                .iter()
+                .map(|(topic, response)| (topic.as_str(), &**response));
+            let text = tables::moves(
+                &format!("consumer group {name} {outcome} in {topics}"),
+                moved,
+            );
+            print_all(api, &responses, text)
+        }
+    }
+}
+
+fn evict(api: &ClusterApi<'_>, path: &str, member: NodeId) -> Result<Response, Error> {
+    api.post(&format!("{path}/evict"), &Eviction { member })
+}
+
+fn evicted(member: NodeId, place: &str) -> String {
+    format!("member {member} evicted{place}; its shards move when its lease has expired")
+}
+
+/// A program is a member in each of its topics, with a number of its own there and one alias in all.
+fn evict_everywhere(api: &ClusterApi<'_>, name: &str, id: NodeId) -> Result<(), Error> {
+    let all = in_all_topics(api, name)?;
+    let mut members = all.consumers.iter().flat_map(|view| &view.members);
+    let chosen = members
+        .find(|member| member.id == id)
+        .ok_or_else(|| Error::Missing(format!("consumer group {name} has no member {id}")))?;
+    let is_same = |member: &&ConsumerView| member.alias == chosen.alias;
+    let count_in = |view: &ConsumerGroupView| view.members.iter().filter(is_same).count();
+    if chosen.alias.is_empty() || all.consumers.iter().any(|view| count_in(view) > 1) {
+        return Err(Error::Unfinished(format!(
+            "the alias {:?} does not tell member {id} from other programs; evict it topic by topic",
+            chosen.alias
+        )));
+    }
+    let joined = all.consumers.iter().filter(|view| count_in(view) == 1);
+    let responses = for_each_topic(joined, "evicted", |view| {
+        let own = view.members.iter().find(is_same).unwrap_or(chosen);
+        evict(api, &path(&view.group, name), own.id)
+    })?;
+    let place = format!(" from {}", counted(responses.len(), "topic"));
+    print_all(api, &responses, evicted(id, &place))
 }

@@ -210,7 +210,8 @@ async fn restarts(
                 ("DONE", |restart| cell(&restart.done)),
                 ("WAITING", |restart| cell(&restart.waiting)),
                 ("REASON", |restart| {
-                    cell(&restart.reason.as_ref().or(restart.blocked_by.as_ref()))
+                    let reasons = [&restart.reason, &restart.blocked_by, &restart.left_out];
+                    cell(&reasons.into_iter().flatten().next())
                 }),
             ];
             print_entries(&cluster_api, "/restarts", "restarts", columns)

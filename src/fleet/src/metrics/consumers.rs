@@ -1,10 +1,10 @@
-//! The members and the lag of each consumer group.
+//! The members, the lag and the warning of each consumer group.
 
 use super::labels;
 use crate::controller::Controller;
-use crate::service::consumer_groups::views;
+use crate::service::consumer_groups::views::{Observed, views};
 use data_path::metrics::text::{Kind, Page};
-use rest::consumers::ConsumerGroupView;
+use rest::consumers::{ConsumerGroupView, LagWarning};
 use scheduler::entity::Cluster;
 use state::placement::PlacementReader;
 
@@ -14,25 +14,25 @@ pub(super) fn write(
     controller: &Controller,
     clusters: &[Cluster],
 ) {
-    let topics = placement.read(|state| {
+    let (topics, groups): (_, Vec<_>) = placement.read(|state| {
         state
             .consumer_groups()
-            .map(|group| group.topic.id)
-            .collect()
+            .map(|group| (group.topic.id, group.id))
+            .unzip()
     });
-    let extents = controller.core.extents(&topics).unwrap_or_default();
+    let core = &controller.core;
+    let extents = core.extents(&topics).unwrap_or_default();
+    let observed = Observed {
+        activity: core.consumer_activity(&groups).unwrap_or_default(),
+        verdicts: core.verdicts(&groups).unwrap_or_default(),
+    };
     let all = placement.read(|state| {
         let homes = state.consumer_groups().map(|group| {
             clusters
                 .iter()
                 .find(|cluster| cluster.id == group.topic.cluster)
         });
-        Vec::from_iter(homes.zip(views(
-            state,
-            state.consumer_groups(),
-            &extents,
-            &Default::default(),
-        )))
+        Vec::from_iter(homes.zip(views(state, state.consumer_groups(), &extents, &observed)))
     });
     let mut gauge = |name, help, value: fn(&ConsumerGroupView) -> Option<u64>| {
         page.family(Kind::Gauge, name, help);
@@ -53,4 +53,19 @@ pub(super) fn write(
         "Records that a consumer group has yet to read; reported by the leader, and absent while unknown.",
         |view| view.lag,
     );
+    let name = "placement_consumer_warning";
+    let help = "1 if a consumer group has the warning in the label, 0 if it has none; reported by the leader.";
+    page.family(Kind::Gauge, name, help);
+    for (cluster, view) in &all {
+        let warning = view.warning.as_ref().and_then(|warning| warning.known());
+        if let Some(cluster) = cluster.filter(|_| observed.verdicts.contains_key(&view.id)) {
+            let own = [
+                ("group", view.group.as_str()),
+                ("consumer", &view.name),
+                ("warning", warning.map_or("none", LagWarning::name)),
+            ];
+            let labels = [&labels(cluster)[..], &own].concat();
+            page.sample(name, &labels, u64::from(warning.is_some()));
+        }
+    }
 }

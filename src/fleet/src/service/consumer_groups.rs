@@ -1,4 +1,6 @@
-//! What administrators do with consumer groups, and their lag.
+//! What administrators do with consumer groups.
+
+pub(crate) mod views;
 
 use super::leader::Leader;
 use super::names::{ClusterName, ConsumerGroupName, SessionName, find_group, missing};
@@ -7,16 +9,13 @@ use super::{Page, Result};
 use crate::controller::{BrokerRequest, BrokerResponse};
 use data_path::audit::audit_change;
 use data_path::members::features::Feature;
-use rest::consumers::{
-    ConsumedShardView, ConsumerGroupView, ConsumerView, LagWarning, OffsetReset, ResetTarget,
-};
-use scheduler::controller::{
-    ConsumerActivity, Extents, LATEST, Lookups, Offsets, TimeQuery, is_growing,
-};
+use rest::consumers::{ConsumerGroupView, MovedOffset, MovedOffsets, OffsetReset, ResetTarget};
+use scheduler::controller::{Extents, LATEST, Lookups, Offsets, TimeQuery};
 use scheduler::entity::{GroupId, Millis, NodeId, ShardId};
 use scheduler::{Command, ConsumerGroup, ConsumptionChange, Rejection, Session, State};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::{Duration, Instant, sleep};
+use views::{Observed, shards, views};
 
 /// A broker learns of a lookup with its next report. The leader keeps the results for a retry.
 const LOOKUP_TIME: Duration = Duration::from_secs(4);
@@ -28,69 +27,6 @@ const NO_LOOKUP: &str =
 pub struct ConsumerGroups<'a> {
     pub(super) store: Store<'a>,
     pub(super) leader: Leader<'a>,
-}
-
-/// Describes consumer groups, without their shards.
-pub fn views<'a>(
-    state: &'a State,
-    groups: impl IntoIterator<Item = ConsumerGroup<'a>>,
-    extents: &Extents,
-    activity: &ConsumerActivity,
-) -> Vec<ConsumerGroupView> {
-    let views = groups.into_iter().map(|group| {
-        let mut members = Vec::from_iter(state.consumers(group.id).map(|member| ConsumerView {
-            id: member.id,
-            alias: member.alias.clone(),
-            shards: state.node_load(Session::of_consumer(member).node).leaders,
-            last_poll_ms: activity.polls.get(&member.id).copied(),
-            lag: Some(0),
-            evicted: member.is_evicted(),
-        }));
-        let mut lag = Some(0);
-        let mut is_behind = false;
-        let mut is_ahead = false;
-        for shard in shards(state, group, extents) {
-            let add = |sum: Option<u64>| Some(sum?.saturating_add(shard.lag?));
-            lag = add(lag);
-            is_behind |= shard.lag > Some(0);
-            is_ahead |= shard.end.is_some() && shard.lag.is_none();
-            if let Ok(index) = members.binary_search_by_key(&shard.member, |member| Some(member.id))
-            {
-                members[index].lag = add(members[index].lag);
-            }
-        }
-        let history = activity.lags.get(&group.id).map_or(&[][..], Vec::as_slice);
-        let is_stalled = |member: &ConsumerView| {
-            member.last_poll_ms > Some(group.consumption.poll_limit)
-                && member.lag != Some(0)
-                && !member.evicted
-        };
-        let warnings = [
-            // After a burst, a consumer is ahead of the reports for a moment.
-            (
-                LagWarning::BeyondEnd,
-                is_ahead && history.ends_with(&[None, None]),
-            ),
-            (LagWarning::Abandoned, is_behind && members.is_empty()),
-            (LagWarning::Stalled, members.iter().any(is_stalled)),
-            (LagWarning::Growing, is_behind && is_growing(history)),
-        ];
-        ConsumerGroupView {
-            id: group.id,
-            group: group.topic.name.clone(),
-            name: group.name.to_owned(),
-            members,
-            lag,
-            warning: warnings
-                .into_iter()
-                .find_map(|(warning, applies)| applies.then(|| warning.into())),
-            poll_limit_ms: Some(group.consumption.poll_limit),
-            expiry_ms: group.consumption.expiry,
-            lag_history: Vec::new(),
-            shards: Vec::new(),
-        }
-    });
-    views.collect()
 }
 
 /// The offsets of a time in all shards of a topic, or in `only` one, by number.
@@ -135,57 +71,23 @@ pub(super) async fn offsets_at(
     }
 }
 
-fn shards(
-    state: &State,
-    group: ConsumerGroup<'_>,
-    extents: &Extents,
-) -> impl Iterator<Item = ConsumedShardView> {
-    state.numbered(group.id).map(move |(number, shard)| {
-        let id = |group| ShardId { group, number };
-        let offset = state.offset(id(group.id));
-        let extent = extents.get(&id(group.topic.id));
-        let lineage = state.lineage(id(group.topic.id));
-        let reading = state.reading(id(group.id), lineage);
-        let (end, lag) = match (reading, extent) {
-            (scheduler::Reading::Finished, _) => {
-                let end = lineage.and_then(|lineage| lineage.end);
-                // An offset beyond the end may have skipped records.
-                (end, (offset <= end).then_some(0))
-            }
-            (_, Some(extent)) => (Some(extent.end), extent.lag(offset)),
-            (_, None) => (None, None),
-        };
-        ConsumedShardView {
-            number,
-            member: shard.holder().map(|(holder, _)| holder.node),
-            next_member: shard
-                .handover
-                .as_ref()
-                .and(shard.leader)
-                .map(|owner| owner.node),
-            offset,
-            state: lineage.map(|_| reading.into()),
-            end,
-            lag,
-        }
-    })
-}
-
 impl ConsumerGroups<'_> {
-    /// The consumer groups of a cluster or of one `topic`, oldest first.
+    /// The consumer groups of a cluster, oldest first; optionally only those of one `topic`, or of one `name`.
     pub async fn list(
         self,
         cluster: &ClusterName,
         topic: Option<&str>,
+        name: Option<&str>,
         after: u64,
         limit: usize,
     ) -> Result<Page<ConsumerGroupView>> {
         let select = |state: &State, cluster| {
             let mut groups = match topic {
-                Some(name) => state.consumer_groups_of(find_group(state, cluster, name)?.id),
+                Some(topic) => state.consumer_groups_of(find_group(state, cluster, topic)?.id),
                 None => state.consumer_groups().collect(),
             };
             groups.retain(|group| group.topic.cluster == cluster && u64::from(group.id.0) > after);
+            groups.retain(|group| name.is_none_or(|name| name == group.name));
             groups.sort_by_key(|group| group.id);
             Ok(Page::of(
                 groups.iter().map(|group| (group.topic.id, group.id)),
@@ -196,8 +98,8 @@ impl ConsumerGroups<'_> {
         let extents = self
             .extents(items.iter().map(|(topic, _)| *topic).collect())
             .await?;
-        let activity = self
-            .activity(items.iter().map(|(_, id)| *id).collect())
+        let observed = self
+            .observed(items.iter().map(|(_, id)| *id).collect())
             .await?;
         let items = self.store.local().read(|state| {
             views(
@@ -206,7 +108,7 @@ impl ConsumerGroups<'_> {
                     .iter()
                     .filter_map(|(_, id)| state.as_consumer_group(state.group(*id)?)),
                 &extents,
-                &activity,
+                &observed,
             )
         });
         Ok(Page { items, more })
@@ -218,21 +120,21 @@ impl ConsumerGroups<'_> {
             .store
             .local()
             .read(|state| name.find(state).map(|group| group.id))?;
-        let mut activity = self.activity(vec![id]).await?;
+        let mut observed = self.observed(vec![id]).await?;
         self.store.local().read(|state| {
             let group = name.find(state)?;
-            let view = views(state, [group], &extents, &activity)
+            let view = views(state, [group], &extents, &observed)
                 .pop()
                 .ok_or_else(|| missing(name))?;
             Ok(ConsumerGroupView {
                 shards: shards(state, group, &extents).collect(),
-                lag_history: activity.lags.remove(&id).unwrap_or_default(),
+                lag_history: observed.activity.lags.remove(&id).unwrap_or_default(),
                 ..view
             })
         })
     }
 
-    pub async fn reset(self, name: &ConsumerGroupName, reset: OffsetReset) -> Result<u64> {
+    pub async fn reset(self, name: &ConsumerGroupName, reset: OffsetReset) -> Result<MovedOffsets> {
         let resetting = async {
             let extents = self.extents_of(name).await?;
             let topic = self
@@ -245,12 +147,29 @@ impl ConsumerGroups<'_> {
                 }
                 _ => BTreeMap::new(),
             };
-            let command = self
-                .store
-                .local()
-                .read(|state| reset_command(state, name.find(state)?, &reset, &extents, &found))?;
-            self.store.change(command).await
+            let plan = |state: &State| {
+                let group = name.find(state)?;
+                let targets = reset_targets(state, group, &reset, &extents, &found)?;
+                let moves = targets.iter().map(|(&number, target)| {
+                    let id = |group| ShardId { group, number };
+                    let first = extents.get(&id(topic)).map(|extent| extent.start);
+                    MovedOffset {
+                        shard: number,
+                        old: state.offset(id(group.id)),
+                        new: target.or(first),
+                    }
+                });
+                Ok((moves.collect(), Command::ResetOffsets(group.id, targets)))
+            };
+            let ((offsets, command), mut revision) = self.store.read(plan).await?;
+            if !reset.dry_run {
+                revision = self.store.change(command).await?;
+            }
+            Ok(MovedOffsets { revision, offsets })
         };
+        if reset.dry_run {
+            return resetting.await;
+        }
         let shards = reset
             .shard
             .map_or("all shards".to_owned(), |number| format!("shard {number}"));
@@ -334,15 +253,20 @@ impl ConsumerGroups<'_> {
         Ok((is_wanted, Lookups::new()))
     }
 
-    async fn activity(self, groups: Vec<GroupId>) -> Result<ConsumerActivity> {
-        match self
-            .leader
-            .ask_once(&BrokerRequest::ConsumerActivity(groups))
-            .await?
-        {
-            Some(BrokerResponse::ConsumerActivity(activity)) => Ok(activity),
-            _ => Ok(ConsumerActivity::default()),
+    /// What an older leader, or none, cannot tell is left out.
+    async fn observed(self, groups: Vec<GroupId>) -> Result<Observed> {
+        let mut observed = Observed::default();
+        for request in [
+            BrokerRequest::ConsumerActivity(groups.clone()),
+            BrokerRequest::Verdicts(groups),
+        ] {
+            match self.leader.ask_once(&request).await? {
+                Some(BrokerResponse::ConsumerActivity(activity)) => observed.activity = activity,
+                Some(BrokerResponse::Verdicts(verdicts)) => observed.verdicts = verdicts,
+                _ => {}
+            }
         }
+        Ok(observed)
     }
 
     async fn extents_of(self, name: &ConsumerGroupName) -> Result<Extents> {
@@ -362,13 +286,14 @@ impl ConsumerGroups<'_> {
     }
 }
 
-fn reset_command(
+/// The offset to store for each shard; `None` starts at the first record.
+fn reset_targets(
     state: &State,
     group: ConsumerGroup<'_>,
     reset: &OffsetReset,
     extents: &Extents,
     found: &BTreeMap<u32, u64>,
-) -> Result<Command> {
+) -> Result<BTreeMap<u32, Option<u64>>> {
     let topic = &group.topic.name;
 
     let numbers = match reset.shard {
@@ -422,8 +347,5 @@ fn reset_command(
         };
         Ok((number, offset))
     });
-    Ok(Command::ResetOffsets(
-        group.id,
-        offsets.collect::<Result<_>>()?,
-    ))
+    offsets.collect()
 }

@@ -373,7 +373,7 @@ impl Edit<'_> {
             let id = ShardId { group, number };
             self.set_offset(id, offset);
             self.edit_shard(id, |shard| shard.leader_epoch += 1);
-            // See `State::skip_commands`.
+            // See `Preparation::skips`.
             let end = self
                 .state
                 .topic_of(group)

@@ -9,7 +9,7 @@ use super::extents::ExtentReports;
 use super::{Core, Host, NotLeader};
 use crate::entity::*;
 use crate::mutation::mutant;
-use crate::{Command, ConsumerGroup, Session, State};
+use crate::{Command, ConsumerGroup, Reading, Session, State};
 use balance::balance;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -228,12 +228,16 @@ impl Consumers {
 
     /// Records since when each member has kept a shard from its next holder.
     fn update_awaited(&mut self, state: &State, now: Millis) {
-        // A shard without a next holder is awaited too if it is to be deleted, because its children wait for that.
+        // A shard without a next holder is awaited too, unless it was finished: it may stand for a deleted parent.
         let is_awaited = |id: ShardId| {
+            let log = state
+                .topic_of(id.group)
+                .map(|group| ShardId { group, ..id });
             state.shard(id).is_some_and(|shard| shard.leader.is_some())
-                || state
-                    .topic_of(id.group)
-                    .is_some_and(|group| state.is_releasing(id.group, ShardId { group, ..id }))
+                || log.is_some_and(|log| {
+                    state.is_releasing(id.group, log)
+                        || state.reading(id, state.lineage(log)) == Reading::Waiting
+                })
         };
         let awaited = state.deposed_leaders().filter(|(member, _)| {
             member.node.cluster == ClusterId::CONSUMERS
@@ -245,6 +249,11 @@ impl Consumers {
             .collect();
     }
 
+    /// The time since a member's last poll, as of its last heartbeat; `None` unless it reports that.
+    pub(super) fn poll_age(&self, member: NodeId) -> Option<Millis> {
+        Some(self.polls.get(&member)?.age)
+    }
+
     /// The time for which a member is known not to have polled.
     fn time_without_poll(&self, member: NodeId, now: Millis) -> Millis {
         let awaited = || {
@@ -254,11 +263,7 @@ impl Consumers {
                 .next()?;
             Some(now - since)
         };
-        self.polls
-            .get(&member)
-            .map(|poll| poll.age)
-            .or_else(awaited)
-            .unwrap_or(0)
+        self.poll_age(member).or_else(awaited).unwrap_or(0)
     }
 
     /// Drains the members of a group that hold shards and have not polled within their limit, provided that another
@@ -359,12 +364,12 @@ impl<H: Host> Core<H> {
         Ok(self.host.read(|state| {
             let lags = groups
                 .iter()
-                .map(|group| (*group, self.extents.lock().lags(*group)))
+                .map(|group| (*group, self.extents.lock().progress.lags(*group)))
                 .collect();
             let consumers = self.consumers.lock();
             let members = groups.iter().flat_map(|group| state.consumers(*group));
-            let polls = members
-                .filter_map(|member| Some((member.id, consumers.polls.get(&member.id)?.age)));
+            let polls =
+                members.filter_map(|member| Some((member.id, consumers.poll_age(member.id)?)));
             ConsumerActivity {
                 polls: polls.collect(),
                 lags,

@@ -1,8 +1,10 @@
 //! The range of committed offsets of each shard, as the shard's leader reports it. The lag of consumer groups follows
 //! from these ranges. Brokers also look up the offsets of a time for the center, in the same exchange.
 
+use super::progress::{ProgressTracker, ShardSample};
 use super::{Core, Host, NotLeader};
 use crate::entity::*;
+use crate::mutation::mutant;
 use crate::{Reading, Session, State};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,10 +16,6 @@ const OVERRUN_MS: Millis = 4_000;
 const LEAD_MAX: u64 = 100;
 /// The allowance for growth, as a multiple of the records that a shard has gained between its last two reports.
 const LEAD_FACTOR: u64 = 8;
-/// The time between two samples of a consumer group's lag.
-pub const LAG_INTERVAL_MS: Millis = 5_000;
-/// The samples of lag that are kept for each consumer group: a quarter of an hour.
-const LAG_SAMPLES: usize = 180;
 /// The shards that sampling reads before it releases the state's lock.
 const SHARDS_PER_LOCK: usize = 1_000;
 /// The most lookups that are remembered, so that callers cannot exhaust the Raft leader's memory.
@@ -46,17 +44,6 @@ impl TimeQuery {
             .numbered_from(self.group, self.only.unwrap_or(0))
             .take_while(move |(number, _)| self.only.is_none_or(|only| only == *number))
     }
-}
-
-/// Whether a consumer group's lag is growing: its minimum has risen from each third of the last minute to the next.
-pub fn is_growing(lags: &[Option<u64>]) -> bool {
-    /// The samples in a third of a minute.
-    const THIRD: usize = 4;
-    let lows = lags
-        .rchunks_exact(THIRD)
-        .take(3)
-        .filter_map(|third| third.iter().flatten().min());
-    matches!(Vec::from_iter(lows)[..], [newest, middle, oldest] if oldest < middle && middle < newest)
 }
 
 /// The offsets of a shard's committed records.
@@ -88,6 +75,11 @@ pub struct Offsets {
 }
 
 impl Extent {
+    /// Whether retention has deleted the record at a committed offset.
+    pub fn has_expired(self, committed: Option<u64>) -> bool {
+        committed.is_some_and(|offset| offset < self.start) && !mutant!(LossesIgnored)
+    }
+
     /// The records that a consumer has yet to read; `None` if its offset is beyond the shard.
     pub fn lag(self, committed: Option<u64>) -> Option<u64> {
         let offset = committed.unwrap_or(0).max(self.start);
@@ -104,8 +96,7 @@ pub(super) struct ExtentReports {
     brokers: BTreeMap<NodeKey, (Millis, Offsets)>,
     /// The offsets that consumers have committed beyond the reported end of a shard, each with the time since when.
     ahead: BTreeMap<(ShardId, u64), Millis>,
-    /// The samples of each consumer group's lag, oldest first.
-    lags: BTreeMap<GroupId, Vec<Option<u64>>>,
+    pub(super) progress: ProgressTracker,
     lookups: BTreeMap<TimeQuery, Lookup>,
 }
 
@@ -139,15 +130,11 @@ impl ExtentReports {
     pub(super) fn recent(&self, state: &State, id: ShardId, now: Millis) -> Option<Extent> {
         self.of(state, id, now, STALE_AFTER_MS)
     }
-
-    pub(super) fn lags(&self, group: GroupId) -> Vec<Option<u64>> {
-        self.lags.get(&group).cloned().unwrap_or_default()
-    }
 }
 
 impl<H: Host> Core<H> {
-    /// Samples the lag of each consumer group; call it every [`LAG_INTERVAL_MS`]. Sampling locks the state for only a
-    /// few shards at a time, so it delays neither commands nor passes.
+    /// Samples the lag of each consumer group; call it every [`super::LAG_INTERVAL_MS`]. Sampling locks the state for
+    /// only a few shards at a time, so it delays neither commands nor passes.
     pub fn sample_lags(&self) -> Result<(), NotLeader> {
         self.term().ok_or(NotLeader)?;
         let now = self.host.now_ms();
@@ -159,9 +146,7 @@ impl<H: Host> Core<H> {
             reports
                 .lookups
                 .retain(|_, lookup| now < lookup.requested_at + STALE_AFTER_MS);
-            reports
-                .lags
-                .retain(|group, _| state.group(*group).is_some());
+            reports.progress.forget_deleted(state);
             Vec::from_iter(
                 state
                     .consumer_groups()
@@ -170,19 +155,33 @@ impl<H: Host> Core<H> {
         });
         let mut ahead = BTreeMap::new();
         for ids @ [group, _] in groups {
-            let mut sum = Some(0_u64);
+            let mut samples = Vec::new();
             let numbers = self.host.read(|state| state.remaining_shards(group));
             for numbers in numbers.chunks(SHARDS_PER_LOCK) {
                 self.host.read(|state| {
+                    let consumers = self.consumers.lock();
+                    let holder_of = |id| Some(state.shard(id)?.holder()?.0.node);
+                    let poll_ages =
+                        Vec::from_iter(numbers.iter().map(|&number| {
+                            consumers.poll_age(holder_of(ShardId { group, number })?)
+                        }));
+                    drop(consumers);
                     let reports = self.extents.lock();
-                    for &number in numbers {
+                    for (&number, poll_age) in numbers.iter().zip(poll_ages) {
                         let [own, log] = ids.map(|group| ShardId { group, number });
-                        if state.reading(own, state.lineage(log)) == Reading::Finished {
+                        let reading = state.reading(own, state.lineage(log));
+                        if reading == Reading::Finished {
                             continue;
                         }
                         let offset = state.offset(own);
                         let extent = reports.recent(state, log, now);
-                        sum = sum.and_then(|sum| Some(sum.saturating_add(extent?.lag(offset)?)));
+                        samples.push(ShardSample {
+                            number,
+                            offset,
+                            extent,
+                            is_held: reading == Reading::Due && holder_of(own).is_some(),
+                            poll_age,
+                        });
                         if let Some((offset, extent)) = offset.zip(extent)
                             && offset > extent.end
                         {
@@ -198,10 +197,12 @@ impl<H: Host> Core<H> {
                     }
                 });
             }
-            let mut reports = self.extents.lock();
-            let lags = reports.lags.entry(group).or_default();
-            lags.drain(..lags.len().saturating_sub(LAG_SAMPLES - 1));
-            lags.push(sum);
+            let consumption = self
+                .host
+                .read(|state| state.group(group).and_then(|found| found.consumption));
+            let consumption = consumption.unwrap_or_default();
+            let progress = &mut self.extents.lock().progress;
+            progress.sample(group, consumption, &samples, now);
         }
         self.extents.lock().ahead = ahead;
         Ok(())
@@ -220,12 +221,16 @@ impl<H: Host> Core<H> {
         }
         self.host.read(|state| {
             let mut reports = self.extents.lock();
+            let cluster_of = |group| state.group(group).map(|topic| topic.cluster);
+            let is_own = |group| cluster_of(group) == Some(session.node.cluster);
             let earlier = reports.brokers.remove(&session.node).unwrap_or_default().1;
             for (id, extent) in &mut offsets.extents {
-                let growth = earlier
-                    .extents
-                    .get(id)
-                    .map_or(0, |old| extent.end.saturating_sub(old.end));
+                let old = earlier.extents.get(id);
+                if let Some(old) = old.filter(|old| old.start < extent.start && is_own(id.group)) {
+                    let (deleted, now) = (old.start..extent.start, self.host.now_ms());
+                    reports.progress.count_deleted(state, *id, deleted, now);
+                }
+                let growth = old.map_or(0, |old| extent.end.saturating_sub(old.end));
                 extent.overrun = Some(
                     growth
                         .saturating_mul(LEAD_FACTOR)
@@ -235,9 +240,7 @@ impl<H: Host> Core<H> {
             }
             for (query, lookup) in &mut reports.lookups {
                 let TimeQuery { group, time, .. } = *query;
-                let is_own = state
-                    .group(group)
-                    .is_some_and(|topic| topic.cluster == session.node.cluster);
+                let is_own = is_own(group);
                 for (number, _) in query
                     .shards(state)
                     .filter(|(_, shard)| is_own && shard.is_led_by(session.node.node))

@@ -19,19 +19,19 @@ pub mod liveness;
 mod load;
 mod log_ends;
 mod pass;
+pub(crate) mod progress;
 mod rebalance;
 mod restart;
 mod surplus;
 
 pub use consumers::ConsumerActivity;
 pub use crashes::{CrashReport, CrashSign, CrashedPeer};
-pub use extents::{
-    Extent, Extents, FollowerLags, LAG_INTERVAL_MS, LATEST, Lookups, Offsets, TimeQuery, is_growing,
-};
+pub use extents::{Extent, Extents, FollowerLags, LATEST, Lookups, Offsets, TimeQuery};
 pub use failsafe::{FAILSAFE_LABEL, check_cancellation};
 pub use load::Sample;
 pub use log_ends::LogEnd;
 pub use pass::Pass;
+pub use progress::{LAG_INTERVAL_MS, Setback, Verdict, Verdicts};
 pub use restart::{Phase, RestartFailure, Turn};
 
 use crate::entity::{ClusterId, GroupId, Millis, Node, NodeKey, ShardId};
@@ -322,6 +322,7 @@ impl<H: Host> Core<H> {
         };
         let (now, load) = (self.host.log_time_ms(), self.figures(cluster));
         let failed = self.with_health(cluster, |health, _| health.replicas.failed.clone());
+        let paused = self.paused_balancing(cluster);
         Ok(self.host.read(|state| {
             let down = DownNodes::of(state, cluster, is_expired).frozen_by(
                 self.settings.freeze,
@@ -332,6 +333,7 @@ impl<H: Host> Core<H> {
             self.copies
                 .lock()
                 .annotate(state, cluster, &load, &mut intents);
+            intents.extend(paused);
             intents
         }))
     }

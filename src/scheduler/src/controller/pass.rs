@@ -245,7 +245,7 @@ impl<H: Host> Core<H> {
                     findings.transfers.extend(restart.advance(inputs));
                     Some(restart)
                 }
-                None => previous.filter(|restart| restart.has_failing_jobs(health, evidence)),
+                None => previous.and_then(|restart| restart.end(health, evidence)),
             };
             // A failing job must not displace others now, because each of those could start the new version.
             if restart.as_ref().is_some_and(Restart::holds_jobs) {

@@ -94,7 +94,7 @@ pub enum Domain {
 
 impl Domain {
     /// The words before a domain's name in a sentence, such as "in rack".
-    pub(crate) fn place(self) -> &'static str {
+    pub fn place(self) -> &'static str {
         match self {
             Domain::Host => "on host",
             Domain::Rack => "in rack",

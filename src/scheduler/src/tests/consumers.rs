@@ -413,7 +413,7 @@ fn abandoned_group_expires_only_if_asked_and_once_this_leader_has_seen_it_empty(
 #[test]
 fn only_a_lag_whose_lows_rise_is_growing() {
     let grows = |lag: fn(u64) -> Option<u64>| {
-        crate::controller::is_growing(&Vec::from_iter((0..30).map(lag)))
+        crate::controller::progress::is_rising(&Vec::from_iter((0..30).map(lag)))
     };
     assert!(grows(|sample| Some(sample + sample % 3 * 100)));
     assert!(!grows(|sample| Some(sample % 6)));

@@ -9,7 +9,7 @@ use super::closed_loop::seeds;
 use super::fleet::Process;
 use crate::controller::health::ShardState;
 use crate::entity::*;
-use crate::mutation::{Mutation, plant};
+use crate::{Mutation, plant};
 use world::{Fault, World};
 
 const DISTURBANCES: usize = 2;

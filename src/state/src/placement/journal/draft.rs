@@ -1,6 +1,7 @@
 //! Journal entry texts. An entry is drafted before its command is applied (a deleted group's name is gone afterwards)
 //! and completed from the outcome.
 
+mod consumers;
 mod settings;
 
 use super::Entry;
@@ -46,7 +47,7 @@ impl Draft {
             Some(draft(node.cluster, kind, text))
         };
         let is_replaced = |key| state.crash_evidence(key) == Some(CrashEvidence::Restarted);
-        if let Some(draft) = Draft::of_consumers(state, command) {
+        if let Some(draft) = consumers::draft_of(state, command) {
             return Some(draft);
         }
         match command {
@@ -301,37 +302,6 @@ impl Draft {
             }
             _ => None,
         }
-    }
-
-    fn of_consumers(state: &State, command: &Command) -> Option<Draft> {
-        let evicted = |key: &NodeKey, cause| {
-            let member = state.node(*key)?;
-            Some((
-                member.consumes?,
-                "consumer_evicted",
-                format!(
-                    ": member {} ({}) was evicted {cause}",
-                    member.id, member.alias
-                ),
-            ))
-        };
-        let (id, kind, text) = match command {
-            Command::Cordon { node, .. } => evicted(node, "by an administrator")?,
-            Command::Drain { node, .. } => evicted(node, "because it exceeded the poll limit")?,
-            Command::DeleteGroup { group } => {
-                (*group, "consumer_deleted", " was deleted".to_owned())
-            }
-            _ => return None,
-        };
-        let group = state.as_consumer_group(state.group(id)?)?;
-        Some(draft(
-            group.topic.cluster,
-            kind,
-            format!(
-                "consumer group {} of {}{text}",
-                group.name, group.topic.name
-            ),
-        ))
     }
 
     fn with_suffix(self, end: Suffix) -> Draft {

@@ -1,0 +1,178 @@
+//! What operators do to consumers: commands across topics, resets, and the deletion of a shard that is in use.
+
+use anyhow::{Context, Result, ensure};
+use harness::wait;
+use placement_client::Subscription;
+use placement_client::cluster::cluster;
+use serde_json::{Value, json};
+use tokio::time::{Duration, timeout};
+
+use super::DEADLINE;
+use super::subscriptions::Rig;
+
+const TOPICS: [&str; 3] = ["orders", "refunds", "returns"];
+
+fn all_topics() -> Subscription {
+    Subscription::new(cluster("tiny", "main"), TOPICS, "billing")
+}
+
+impl Rig {
+    fn add_topics(&self) -> Result<()> {
+        for topic in &TOPICS[1..] {
+            self.ctl(&format!("group create {topic} --shards 1"))?;
+        }
+        Ok(())
+    }
+
+    /// One field of the consumer group in each topic.
+    fn in_each_topic(&self, pointer: &str) -> Result<Value> {
+        let field = |topic: &&str| {
+            Ok(self
+                .show(topic)?
+                .pointer(pointer)
+                .cloned()
+                .unwrap_or_default())
+        };
+        TOPICS.iter().map(field).collect()
+    }
+
+    fn refusal(&self, command: &str) -> String {
+        format!("{:?}", self.ctl(command).err())
+    }
+}
+
+#[test]
+fn one_command_acts_on_a_consumer_in_all_its_topics() -> Result<()> {
+    Rig::run("--shards 1", async |rig| {
+        rig.add_topics()?;
+        let mut hung = rig.client.subscribe(all_topics()).await?;
+        hung.poll().await?;
+        let shown = rig.ctl("consumer show --all-topics billing")?;
+        ensure!(TOPICS.iter().all(|topic| shown.contains(topic)), "{shown}");
+        rig.ctl("consumer update orders billing --all-topics --poll-limit 30m")?;
+        assert_eq!(
+            rig.in_each_topic("/poll_limit_ms")?,
+            json!(vec![1_800_000; 3])
+        );
+
+        let member = rig.show("refunds")?["members"][0]["id"].clone();
+        let mut other = rig.client.subscribe(all_topics()).await?;
+        rig.ctl(&format!("consumer evict --all-topics billing {member}"))?;
+        while other.poll().await?.len() < TOPICS.len() {
+            wait::back_off().await;
+        }
+        other.leave().await?;
+        hung.leave().await?;
+
+        let last = rig
+            .client
+            .consume(cluster("tiny", "main"), "returns", "billing")
+            .await?;
+        let refusal = rig.refusal("consumer delete --all-topics billing");
+        ensure!(refusal.contains("members in topic returns"), "{refusal}");
+        assert_eq!(rig.in_each_topic("/name")?, json!(vec!["billing"; 3]));
+        last.leave().await?;
+        rig.ctl("consumer delete --all-topics billing")?;
+        let refusal = rig.refusal("consumer show --all-topics billing");
+        ensure!(refusal.contains("no topic has"), "{refusal}");
+        Ok(())
+    })
+}
+
+#[test]
+fn reset_shows_its_offsets_and_changes_no_topic_if_one_refuses() -> Result<()> {
+    Rig::run("--shards 1", async |rig| {
+        rig.add_topics()?;
+        rig.write(7)?;
+        rig.client.subscribe(all_topics()).await?.leave().await?;
+        wait::until("the ends", DEADLINE, || {
+            (rig.in_each_topic("/lag").ok()? == json!([7, 0, 0])).then_some(())
+        })?;
+        let words = |command| -> Result<String> {
+            Ok(Vec::from_iter(rig.ctl(command)?.split_whitespace()).join(" "))
+        };
+        let printed = words("consumer reset orders billing --to 2")?;
+        ensure!(printed.ends_with("orders/0 - 2"), "{printed}");
+        let printed = words("consumer reset --all-topics billing --to latest --dry-run")?;
+        ensure!(printed.contains("orders/0 2 7 refunds/0 - 0"), "{printed}");
+        let refusal = rig.refusal("consumer reset --all-topics billing --to 5");
+        ensure!(
+            refusal.contains("refunds/0 has the offsets 0 to 0"),
+            "{refusal}"
+        );
+        assert_eq!(
+            rig.in_each_topic("/shards/0/offset")?,
+            json!([2, null, null])
+        );
+
+        rig.ctl("consumer reset --all-topics billing --to latest")?;
+        assert_eq!(rig.in_each_topic("/shards/0/offset")?, json!([7, 0, 0]));
+        let events = rig.ctl("events")?;
+        ensure!(
+            events.contains("billing of orders was reset: shard 0 from 2 to 7"),
+            "{events}"
+        );
+        assert_eq!(events.matches("was reset").count(), 4, "{events}");
+        Ok(())
+    })
+}
+
+/// With one plain request, as programs of version 0.5.0 make it.
+#[test]
+fn shard_is_deleted_at_once_and_its_children_wait_for_its_holder() -> Result<()> {
+    Rig::run("--shards 1 --elastic", async |rig| {
+        rig.write(5)?;
+        rig.fleet
+            .center
+            .ctl()
+            .retry("shard split orders/0", DEADLINE)?;
+        let mut slow = rig.join().await?;
+        let parent = slow.poll().await?.pop().context("the parent")?;
+        let mut other = rig.join().await?;
+        let url = format!(
+            "{}/v1/clusters/tiny:main/shards/orders/0",
+            rig.fleet.center.http_url()
+        );
+        ureq::delete(&url).call().context("the deletion")?;
+        ensure!(matches!(
+            ureq::get(&url).call(),
+            Err(ureq::Error::StatusCode(404))
+        ));
+        let early = timeout(Duration::from_secs(3), other.poll()).await;
+        ensure!(early.is_err(), "a child has started beside its parent");
+        ensure!(parent.commit(5).await.is_err());
+        assert_eq!(slow.poll().await?.len(), 1);
+        assert_eq!(other.poll().await?.len(), 1);
+        ensure!(!rig.ctl("events")?.contains("was reset"));
+        Ok(())
+    })
+}
+
+#[test]
+fn deletion_that_has_to_wait_for_another_parent_moves_no_offset() -> Result<()> {
+    Rig::run("--shards 2 --elastic", async |rig| {
+        rig.write(20)?;
+        let mut members = [rig.join().await?, rig.join().await?];
+        while members[0].poll().await?.len() > 1 {
+            wait::back_off().await;
+        }
+        let second = members[1].poll().await?.pop().context("a parent")?;
+        rig.fleet
+            .center
+            .ctl()
+            .retry("shard merge orders/0 orders/1", DEADLINE)?;
+        let delete = |number: u32| {
+            let center = rig.fleet.center.http_url();
+            ureq::delete(format!(
+                "{center}/v1/clusters/tiny:main/shards/orders/{number}"
+            ))
+            .call()
+        };
+        delete(1 - second.number())?;
+        ensure!(delete(second.number()).is_err());
+        assert_eq!(rig.show("orders")?["shards"][0]["offset"], Value::Null);
+        second.commit(0).await?;
+        let _ = timeout(Duration::from_secs(1), members[0].poll()).await;
+        wait::until("the deletion", DEADLINE, || delete(second.number()).ok()).map(drop)
+    })
+}
