@@ -1,5 +1,7 @@
 //! What operators do to consumers: commands across topics, resets, and the deletion of a shard that is in use.
 
+use std::process::Command;
+
 use anyhow::{Context, Result, ensure};
 use harness::wait;
 use placement_client::Subscription;
@@ -113,6 +115,38 @@ fn reset_shows_its_offsets_and_changes_no_topic_if_one_refuses() -> Result<()> {
             "{events}"
         );
         assert_eq!(events.matches("was reset").count(), 4, "{events}");
+        Ok(())
+    })
+}
+
+#[test]
+fn times_are_read_as_people_type_them() -> Result<()> {
+    Rig::run("--shards 1", async |rig| {
+        let today = Command::new("date").args(["--utc", "+%F"]).output()?;
+        let today = String::from_utf8(today.stdout)?;
+        rig.write(7)?;
+        rig.join().await?.leave().await?;
+        wait::until("the end", DEADLINE, || {
+            (rig.show("orders").ok()?["lag"] == 7).then_some(())
+        })?;
+        // Today began yesterday in that zone. As a time of day, it would lie after the records.
+        let midnight = format!("{}+23:59", today.trim());
+        for (time, offset) in [
+            (midnight.as_str(), json!(0)),
+            ("now", json!(7)),
+            ("-7D", json!(0)),
+            ("Latest", json!(7)),
+            ("2020-12-31T08:00Z", json!(0)),
+            ("Earliest", Value::Null),
+        ] {
+            rig.ctl(&format!("consumer reset orders billing --to {time}"))?;
+            assert_eq!(rig.show("orders")?["shards"][0]["offset"], offset, "{time}");
+        }
+        let ctl = rig.fleet.center.ctl();
+        let updated = ctl.output("consumer update orders billing --expiry 30M")?;
+        let warning = String::from_utf8(updated.stderr)?;
+        ensure!(updated.status.success(), "{warning}");
+        ensure!(warning.contains("read as months"), "{warning}");
         Ok(())
     })
 }
