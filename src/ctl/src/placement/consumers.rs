@@ -17,7 +17,7 @@ use super::{ClusterApi, segment};
 use crate::Error;
 use crate::http::response::Response;
 use crate::output::{notify, printable};
-use arguments::{Name, Scope};
+use arguments::{AllTopics, Name, Scope};
 
 /// The responses to one request for each topic.
 type ByTopic<T> = Vec<(String, Response<T>)>;
@@ -30,7 +30,7 @@ impl ConsumerCommand {
     pub(super) fn question(&self) -> Option<String> {
         let parts = |name: &Name| match name.scope() {
             Scope::Topic { group, name } => (name.to_owned(), group.to_owned()),
-            Scope::AllTopics { name } => (name.to_owned(), "all its topics".to_owned()),
+            Scope::AllTopics(topics) => (topics.name.to_owned(), "all its topics".to_owned()),
         };
         match self {
             ConsumerCommand::Reset {
@@ -64,8 +64,8 @@ impl ConsumerCommand {
             }
             ConsumerCommand::Show(name) => match name.scope() {
                 Scope::Topic { group, name } => api.print(&path(group, name), tables::details),
-                Scope::AllTopics { name } => {
-                    let all = in_all_topics(api, name)?;
+                Scope::AllTopics(topics) => {
+                    let all = in_all_topics(api, topics)?;
                     Ok(api.output.print(&all, |all| tables::across_topics(all))?)
                 }
             },
@@ -80,7 +80,7 @@ impl ConsumerCommand {
                     let response = evict(api, &path(group, name), member)?;
                     api.done(&response, &evicted(member, ""))
                 }
-                (Scope::AllTopics { name }, member) => evict_everywhere(api, name, member),
+                (Scope::AllTopics(topics), member) => evict_everywhere(api, topics, member),
             },
             ConsumerCommand::Update {
                 name,
@@ -104,7 +104,11 @@ impl ConsumerCommand {
 }
 
 /// The consumer groups of one name, of which there is at least one.
-fn in_all_topics(api: &ClusterApi<'_>, name: &str) -> Result<Response<ConsumerGroups>, Error> {
+fn in_all_topics(
+    api: &ClusterApi<'_>,
+    topics: AllTopics<'_>,
+) -> Result<Response<ConsumerGroups>, Error> {
+    let name = topics.name;
     let all: Response<ConsumerGroups> = api.pages(
         &format!("/consumers?name={}", segment(name)),
         "consumers",
@@ -113,6 +117,13 @@ fn in_all_topics(api: &ClusterApi<'_>, name: &str) -> Result<Response<ConsumerGr
     if all.consumers.is_empty() {
         return Err(Error::Missing(format!(
             "no topic has a consumer group {name}; `placement-ctl consumer list` shows those that exist"
+        )));
+    }
+    if let Some(topic) = topics.including
+        && all.consumers.iter().all(|view| view.group != topic)
+    {
+        return Err(Error::Missing(format!(
+            "consumer group {name} reads no topic {topic}; --all-topics takes one consumer group"
         )));
     }
     Ok(all)
@@ -162,14 +173,14 @@ fn change(
     check: fn(&ConsumerGroupView) -> Result<(), Error>,
     request: impl Fn(&str) -> Result<Response, Error>,
 ) -> Result<(), Error> {
-    let name = match scope {
+    let topics = match scope {
         Scope::Topic { group, name } => {
             let response = request(&path(group, name))?;
             return api.done(&response, &format!("consumer group {name} {outcome}"));
         }
-        Scope::AllTopics { name } => name,
+        Scope::AllTopics(topics) => topics,
     };
-    let all = in_all_topics(api, name)?;
+    let (name, all) = (topics.name, in_all_topics(api, topics)?);
     all.consumers.iter().try_for_each(check)?;
     let responses = for_each_topic(&all.consumers, outcome, |view| {
         request(&path(&view.group, name))
@@ -205,8 +216,8 @@ fn reset(api: &ClusterApi<'_>, scope: Scope<'_>, body: OffsetReset) -> Result<()
             let text = tables::moves(&heading, [(group, &*response)]);
             Ok(api.output.print(&response, |_| text)?)
         }
-        Scope::AllTopics { name } => {
-            let all = in_all_topics(api, name)?;
+        Scope::AllTopics(topics) => {
+            let (name, all) = (topics.name, in_all_topics(api, topics)?);
             // A topic that refuses the reset must not leave the others changed.
             let trial = OffsetReset {
                 dry_run: true,
@@ -243,8 +254,8 @@ fn evicted(member: NodeId, place: &str) -> String {
 }
 
 /// A program is a member in each of its topics, with a number of its own there and one alias in all.
-fn evict_everywhere(api: &ClusterApi<'_>, name: &str, id: NodeId) -> Result<(), Error> {
-    let all = in_all_topics(api, name)?;
+fn evict_everywhere(api: &ClusterApi<'_>, topics: AllTopics<'_>, id: NodeId) -> Result<(), Error> {
+    let (name, all) = (topics.name, in_all_topics(api, topics)?);
     let mut members = all.consumers.iter().flat_map(|view| &view.members);
     let chosen = members
         .find(|member| member.id == id)

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 use rest::consumers::ResetTarget;
 use scheduler::entity::NodeId;
 
@@ -64,14 +64,15 @@ pub enum ConsumerCommand {
         override_usage = "placement-ctl consumer update [OPTIONS] <GROUP> <NAME>\n       \
                                 placement-ctl consumer update [OPTIONS] --all-topics <NAME>"
     )]
+    #[command(group(ArgGroup::new("change").required(true).multiple(true)))]
     Update {
         #[command(flatten)]
         name: Name,
         /// Evict a member that does not poll for this long, if another can take over
-        #[arg(long, value_name = "TIME", value_parser = parse_poll_limit, required_unless_present = "expiry")]
+        #[arg(long, value_name = "TIME", value_parser = parse_poll_limit, group = "change")]
         poll_limit: Option<u64>,
         /// Delete the consumer group after this long without members, or `never`
-        #[arg(long, value_name = "TIME", value_parser = parse_expiry)]
+        #[arg(long, value_name = "TIME", value_parser = parse_expiry, group = "change")]
         expiry: Option<u64>,
     },
     /// Delete a consumer group that has no members, with its offsets
@@ -85,7 +86,7 @@ pub enum ConsumerCommand {
 
 #[derive(Debug, Args)]
 pub struct Name {
-    /// The group that it reads; with --all-topics, leave it out
+    /// The group that it reads; with --all-topics, any one of them, or none
     group: String,
     /// The consumer group
     #[arg(required_unless_present = "all_topics")]
@@ -99,18 +100,28 @@ pub struct Name {
 #[derive(Clone, Copy)]
 pub(super) enum Scope<'a> {
     Topic { group: &'a str, name: &'a str },
-    AllTopics { name: &'a str },
+    AllTopics(AllTopics<'a>),
+}
+
+/// The consumer groups of one name.
+#[derive(Clone, Copy)]
+pub(super) struct AllTopics<'a> {
+    pub name: &'a str,
+    /// A topic that has to be among theirs. Without that check, the first of two consumer groups would be taken for a
+    /// topic and ignored.
+    pub including: Option<&'a str>,
 }
 
 impl Name {
-    /// With `--all-topics`, a topic before the name is ignored, so that the flag can be added to any command line.
+    /// With `--all-topics`, a topic may stand before the name, so that the flag can be added to any command line.
     pub(super) fn scope(&self) -> Scope<'_> {
         let group = &self.group;
         match &self.name {
             Some(name) if !self.all_topics => Scope::Topic { group, name },
-            name => Scope::AllTopics {
+            name => Scope::AllTopics(AllTopics {
                 name: name.as_ref().unwrap_or(group),
-            },
+                including: name.as_ref().map(|_| group.as_str()),
+            }),
         }
     }
 
@@ -125,7 +136,11 @@ impl Name {
                 "give the member's number in `consumer show` as the last argument".to_owned(),
             )
         })?;
-        Ok((Scope::AllTopics { name: &self.group }, NodeId(member)))
+        let topics = AllTopics {
+            name: &self.group,
+            including: None,
+        };
+        Ok((Scope::AllTopics(topics), NodeId(member)))
     }
 }
 
