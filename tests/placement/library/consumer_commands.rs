@@ -74,6 +74,8 @@ fn one_command_acts_on_a_consumer_in_all_its_topics() -> Result<()> {
         ensure!(refusal.contains("members in topic returns"), "{refusal}");
         assert_eq!(rig.in_each_topic("/name")?, json!(vec!["billing"; 3]));
         last.leave().await?;
+        let refusal = rig.refusal("consumer delete --all-topics audit billing");
+        ensure!(refusal.contains("reads no topic audit"), "{refusal}");
         rig.ctl("consumer delete --all-topics billing")?;
         let refusal = rig.refusal("consumer show --all-topics billing");
         ensure!(refusal.contains("no topic has"), "{refusal}");
@@ -208,5 +210,27 @@ fn deletion_that_has_to_wait_for_another_parent_moves_no_offset() -> Result<()> 
         second.commit(0).await?;
         let _ = timeout(Duration::from_secs(1), members[0].poll()).await;
         wait::until("the deletion", DEADLINE, || delete(second.number()).ok()).map(drop)
+    })
+}
+
+#[test]
+fn both_parents_of_a_merge_are_deleted_while_one_consumer_holds_them() -> Result<()> {
+    Rig::run("--shards 2 --elastic", async |rig| {
+        rig.write(20)?;
+        let mut holder = rig.join().await?;
+        rig.fleet
+            .center
+            .ctl()
+            .retry("shard merge orders/0 orders/1", DEADLINE)?;
+        assert_eq!(holder.poll().await?.len(), 2);
+        let center = rig.fleet.center.http_url();
+        for number in [0, 1] {
+            let url = format!("{center}/v1/clusters/tiny:main/shards/orders/{number}");
+            ureq::delete(&url).call().context(url)?;
+        }
+        while holder.poll().await?.iter().any(|shard| shard.number() != 2) {
+            wait::back_off().await;
+        }
+        Ok(())
     })
 }

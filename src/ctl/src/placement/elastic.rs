@@ -3,6 +3,7 @@
 use super::names::ShardName;
 use super::{ClusterApi, segment, shards};
 use crate::error::Error;
+use crate::output::{notify, printable};
 use clap::{Args, Subcommand};
 use input::quantity::Unit;
 use rest::elastic::{RangeView, Resharded, Resharding, STILL_HELD, ShardPhase};
@@ -136,11 +137,14 @@ async fn delete(api: &ClusterApi<'_>, shard: &ShardName) -> Result<(), Error> {
     let path = format!("{}{}", api.path, shards::path(shard, ""));
     let mut deleted = api.client.delete(&path);
     for attempt in 0..POLLS_MAX {
-        if !matches!(&deleted, Err(Error::Http { message, .. }) if message.contains(STILL_HELD)) {
+        let Err(Error::Http { message, .. }) = &deleted else {
             break;
-        }
+        };
+        let Some((_, cause)) = message.split_once(STILL_HELD) else {
+            break;
+        };
         if attempt == 0 {
-            crate::output::notify(&format!("waiting, because {STILL_HELD}"));
+            notify(&printable(&format!("waiting, because {STILL_HELD}{cause}")));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
         deleted = api.client.delete(&path);
@@ -176,7 +180,7 @@ async fn reshard(api: &ClusterApi<'_>, shards: &[ShardName], children: u32) -> R
     };
     let mut result: Resharded = api.post(&format!("{path}/reshard"), &request)?;
     if result.children.is_empty() {
-        crate::output::notify("sealing has begun, and goes on without this command");
+        notify("sealing has begun, and goes on without this command");
     }
     for _ in 0..POLLS_MAX {
         if !result.children.is_empty() {

@@ -23,7 +23,7 @@ impl State {
     ///
     /// # Errors
     /// The name of a consumer group that has to release a shard first. Either its holder was evicted, or a child still
-    /// waits for the holder of another deleted parent.
+    /// waits for another member, which held another deleted parent.
     pub fn prepare_deletion(&self, log: ShardId) -> Result<Preparation, &str> {
         let mut preparation = Preparation::default();
         let Some(end) = self.lineage(log).and_then(Lineage::sealed_end) else {
@@ -46,7 +46,7 @@ impl State {
             };
             for (number, child) in self.unguarded_children(group.id, log, holder) {
                 let is_evicted = self.consumer(holder.node).is_none_or(Node::is_evicted);
-                if child.holder().is_some() || is_evicted {
+                if is_evicted || child.holder().is_some_and(|(member, _)| member != holder) {
                     return Err(group.name);
                 }
                 preparation
