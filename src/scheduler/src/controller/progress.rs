@@ -15,6 +15,8 @@ use std::ops::Range;
 pub const LAG_INTERVAL_MS: Millis = 5_000;
 /// The samples of lag that are kept for each consumer group: a quarter of an hour.
 const LAG_SAMPLES: usize = 180;
+/// The samples in a third of a minute.
+const THIRD: usize = 4;
 /// A consumer group is behind if it has not read a record this long after that was sampled.
 const BEHIND_MS: Millis = 30_000;
 /// A consumer group is stuck if a shard with unread records has gone this long without a commit.
@@ -45,7 +47,7 @@ pub enum Setback {
 pub struct Verdict {
     /// `None` if it keeps up, as far as is known.
     pub setback: Option<Setback>,
-    /// The records that were seen to be deleted before it had committed them.
+    /// An estimate of the records that were deleted before it had committed them.
     pub expired_records: u64,
 }
 
@@ -74,6 +76,8 @@ struct GroupProgress {
     last_sampled: Millis,
     /// The samples of the lag, oldest first.
     lags: Vec<Option<u64>>,
+    /// The samples of the last minute. Here a shard that its leader does not report counts with its last known lag.
+    trend: [Option<u64>; 3 * THIRD],
     /// The shards that had unread records in the last sample, by number.
     backlogs: BTreeMap<u32, Backlog>,
     /// The longest recent time for which a shard with unread records has waited for a commit.
@@ -103,8 +107,6 @@ struct Backlog {
 
 /// The minimum of the lag in each third of the last minute, newest first.
 fn lows(lags: &[Option<u64>]) -> Option<[u64; 3]> {
-    /// The samples in a third of a minute.
-    const THIRD: usize = 4;
     let lows = lags
         .rchunks_exact(THIRD)
         .take(3)
@@ -178,6 +180,9 @@ impl ProgressTracker {
             .drain(..own.lags.len().saturating_sub(LAG_SAMPLES - 1));
         own.lags.push(lag);
         own.update_backlogs(samples, now);
+        let known = own.backlogs.values().map(|backlog| backlog.lag);
+        own.trend[0] = Some(known.fold(0, u64::saturating_add));
+        own.trend.rotate_left(1);
         own.setback = own.judge(samples, consumption.poll_limit);
     }
 }
@@ -260,8 +265,8 @@ impl GroupProgress {
         });
         // One third that is out of line does not end the warning.
         let goes_on = self.setback == Some(Setback::Growing)
-            && lows(&self.lags).is_some_and(|[newest, _, oldest]| oldest < newest);
-        (is_behind && (goes_on || is_rising(&self.lags))).then_some(Setback::Growing)
+            && lows(&self.trend).is_some_and(|[newest, _, oldest]| oldest < newest);
+        (is_behind && (goes_on || is_rising(&self.trend))).then_some(Setback::Growing)
     }
 
     fn verdict(&self, now: Millis) -> Verdict {
@@ -285,5 +290,38 @@ impl<H: Host> Core<H> {
         let ProgressTracker(known) = &self.extents.lock().progress;
         let verdict = |group: &GroupId| Some((*group, known.get(group)?.verdict(now)));
         Ok(groups.iter().filter_map(verdict).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shard_without_a_leader_does_not_hide_the_growth_of_another() {
+        let group = GroupId(1);
+        let mut tracker = ProgressTracker::default();
+        for round in 0..30 {
+            let slow = ShardSample {
+                number: 0,
+                offset: Some(10 * round),
+                extent: Some(Extent {
+                    start: 0,
+                    end: 100 * round,
+                    overrun: None,
+                }),
+                is_held: true,
+                poll_age: Some(0),
+            };
+            let leaderless = ShardSample {
+                number: 1,
+                extent: None,
+                ..slow
+            };
+            let now = round * LAG_INTERVAL_MS;
+            tracker.sample(group, Consumption::default(), &[slow, leaderless], now);
+        }
+        assert_eq!(tracker.lags(group).last(), Some(&None));
+        assert_eq!(tracker.0[&group].setback, Some(Setback::Growing));
     }
 }
