@@ -43,21 +43,28 @@ pub fn instant(text: &str, now: SystemTime) -> Option<SystemTime> {
     if let Some(ago) = text.strip_prefix('-') {
         return now.checked_sub(duration(ago).ok()?);
     }
+    let text = text.to_ascii_uppercase().replace(" UTC", "Z");
     let (date, rest) = text.split_at_checked(DATE_BYTES)?;
-    let is_zone = rest.starts_with(['+', '-']) && rest.len() == 1 + MINUTES_BYTES;
-    let (clock, zone) = if is_zone || rest.is_empty() || rest.eq_ignore_ascii_case("Z") {
+    let is_zone = rest.starts_with(['+', '-']) && rest.len() <= 1 + MINUTES_BYTES;
+    let (clock, zone) = if is_zone || rest.is_empty() || rest == "Z" {
         ("00:00", rest)
     } else {
         // Any character may stand between the date and the time of day.
         let rest = rest.get(1..)?;
-        rest.split_at(rest.find(['Z', 'z', '+', '-']).unwrap_or(rest.len()))
+        rest.split_at(rest.find(['Z', '+', '-']).unwrap_or(rest.len()))
     };
     let seconds = if clock.len() == MINUTES_BYTES {
         ":00"
     } else {
         ""
     };
-    let zone = if zone.is_empty() { "Z" } else { zone };
+    let zone = match zone.split_at_checked("+08".len()) {
+        Some((hours, minutes)) => {
+            format!("{hours}:{}", minutes.strip_prefix(':').unwrap_or(minutes))
+        }
+        None if zone.is_empty() => "Z".to_owned(),
+        None => zone.to_owned(),
+    };
     let complete = format!("{date}T{clock}{seconds}{zone}");
     Some(OffsetDateTime::parse(&complete, &Rfc3339).ok()?.into())
 }
@@ -104,6 +111,9 @@ mod tests {
             ("2026-12-31 08:00+01:00", "2026-12-31T07:00:00Z"),
             ("2026-12-31-08:00:01", "2026-12-31T08:00:01Z"),
             ("2026-12-31t08:00:01.5z", "2026-12-31T08:00:01.5Z"),
+            ("2026-12-31+0800", "2026-12-30T16:00:00Z"),
+            ("2026-12-31T08:00:00+0800", "2026-12-31T00:00:00Z"),
+            ("2026-12-31 08:00:00 UTC", "2026-12-31T08:00:00Z"),
             ("-7D", "2027-01-01T12:00:00Z"),
         ] {
             assert_eq!(instant(text, now), Some(utc(expected)), "{text}");
@@ -113,6 +123,8 @@ mod tests {
             "-",
             "2026-12-31T",
             "2026-12-31T08",
+            "2026-12-31T08:00+8",
+            "2026-12-31T08:00+01:00 UTC",
             "2026-02-30",
             "2026-12-3é",
         ] {

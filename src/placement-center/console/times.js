@@ -14,7 +14,7 @@ const UNITS = [
     [/^(y|years?)$/, 365.25 * DAY_MS],
 ];
 const AGO = /^-(\s*\d+\s*[a-z]+)+$/i;
-const DATE = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:\d\d(?:\.\d+)?)?)?(Z|[+-]\d\d:\d\d)?$/;
+const DATE = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:\d\d(?:\.\d+)?)?)?(Z| UTC|[+-]\d\d:?\d\d)?$/;
 
 export const TIME_HINT = 'Such as -2h, 2027-01-31 or 2027-01-31T08:00+08:00. Without a zone, it is in UTC.';
 
@@ -53,5 +53,6 @@ function absolute(text) {
     const [, date, clock = '00:00', seconds = ':00', zone = 'Z'] = DATE.exec(text) ?? [];
     // Browsers read 30 February as a day in March, and 24:00 as the next day.
     const exists = new Date(`${date}T${clock}Z`).toJSON()?.startsWith(`${date}T${clock}`);
-    return exists ? Date.parse(`${date}T${clock}${seconds}${zone}`) : NaN;
+    const offset = zone.replace(' UTC', 'Z').replace(/(\d\d)(\d\d)/, '$1:$2');
+    return exists ? Date.parse(`${date}T${clock}${seconds}${offset}`) : NaN;
 }
