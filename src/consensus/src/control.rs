@@ -45,8 +45,9 @@ pub enum TransferError {
     /// No other voter has responded recently.
     #[error("no other voter is reachable")]
     NoSuccessor,
-    /// The target did not become leader within an election timeout; this member remains leader.
-    #[error("node {0} did not take over in time")]
+    /// The target did not become leader within an election timeout. This member leads for now, but the target's
+    /// campaign may only be delayed.
+    #[error("node {0} did not take over in time; if it is only slow, it may still do so")]
     TimedOut(u64),
     /// A member other than the target became leader.
     #[error("node {0} became leader instead")]
