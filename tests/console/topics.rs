@@ -172,7 +172,8 @@ fn texts_of_the_server_get_the_consoles_words_but_keep_names_and_commands() -> R
             same("set placement.max_shards of shard.log"),
         ] {
             let shown = browser.read(&format!(
-                "return import(`${{location.origin}}/console/terms.js`).then(({{ withTerms }}) => withTerms({text:?}));"
+                "return import(`${{location.origin}}/console/terms.js`)
+                    .then(({{ withTerms }}) => withTerms({text:?}));"
             ))?;
             ensure!(shown == expected, "{shown}");
         }

@@ -111,7 +111,8 @@ fn text(health: &Report) -> String {
     text += &intents::lines(&health.intents);
     let of_domain = health.one_domain_lost.as_ref().map(|loss| {
         format!(
-            "if {} {} fails, at least {} of {} stop taking writes: too many of their in-sync replicas are there",
+            "if {} {} fails, at least {} of {} stop taking writes: \
+             too many of their in-sync replicas are there",
             cell(&loss.domain),
             cell(&loss.name),
             loss.unwritable,

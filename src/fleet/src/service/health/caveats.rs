@@ -33,35 +33,33 @@ pub(super) fn drain_caveat(state: &State, key: NodeKey) -> Option<String> {
     let mut groups = state.groups().filter(|group| group.cluster == key.cluster);
     let mut remaining = BTreeMap::new();
     groups.find_map(|group| {
-            let Policy {
-                spread,
-                replicas,
-                min_isr,
-                ..
-            } = group.policy;
-            let own = drained.domain(spread)?;
-            let others = remaining.entry(spread).or_insert_with(|| {
-                let staying = state
-                    .nodes(key.cluster)
-                    .filter(|broker| !broker.draining && broker.liveness != Liveness::Removed);
-                BTreeSet::from_iter(staying.filter_map(|broker| broker.domain(spread)))
-            });
-            let outlasts_one = |domains: usize| {
-                usize::from(replicas).div_ceil(domains) <= usize::from(replicas.saturating_sub(min_isr))
-            };
-            let count = others.len();
-            let is_weakened = count > 0
-                && !others.contains(own)
-                && outlasts_one(count + 1)
-                && !outlasts_one(count);
-            let noun = noun(spread);
-            is_weakened.then(|| {
-                format!(
-                    "this leaves no broker {} {own}, so the loss of one more {noun} can stop the writes to group {}; \
-                 add a broker in a {noun} of its own",
-                    spread.place(),
-                    group.name
-                )
-            })
+        let Policy {
+            spread,
+            replicas,
+            min_isr,
+            ..
+        } = group.policy;
+        let own = drained.domain(spread)?;
+        let others = remaining.entry(spread).or_insert_with(|| {
+            let staying = state
+                .nodes(key.cluster)
+                .filter(|broker| !broker.draining && broker.liveness != Liveness::Removed);
+            BTreeSet::from_iter(staying.filter_map(|broker| broker.domain(spread)))
+        });
+        let outlasts_one = |domains: usize| {
+            usize::from(replicas).div_ceil(domains) <= usize::from(replicas.saturating_sub(min_isr))
+        };
+        let count = others.len();
+        let is_weakened =
+            count > 0 && !others.contains(own) && outlasts_one(count + 1) && !outlasts_one(count);
+        let noun = noun(spread);
+        is_weakened.then(|| {
+            format!(
+                "this leaves no broker {} {own}, so the loss of one more {noun} \
+                 can stop the writes to group {}; add a broker in a {noun} of its own",
+                spread.place(),
+                group.name
+            )
         })
+    })
 }
