@@ -135,7 +135,7 @@ fn every_warning_is_named_with_a_remedy() -> Result<()> {
         browser.sees(&[
             "billing has an expired offset in orders",
             "restart or evict it",
-            "at least 459 records",
+            "about 459 records",
             "at least 70\nknown for 1 of 2 topics",
         ])?;
         browser.screenshot("warnings-subscription")?;
@@ -156,6 +156,8 @@ fn times_are_read_as_by_placement_ctl_or_refused() -> Result<()> {
             ("2026-12-31+08:00", "2026-12-30T16:00:00.000Z"),
             ("2026-12-31T08:00", "2026-12-31T08:00:00.000Z"),
             ("2026-12-31 08:00:01.5-01:00", "2026-12-31T09:00:01.500Z"),
+            ("2026-12-31T08:00+0800", "2026-12-31T00:00:00.000Z"),
+            ("2026-12-31 08:00:00 UTC", "2026-12-31T08:00:00.000Z"),
             ("now", "2027-01-31T00:00:00.000Z"),
             ("-1h 30m", "2027-01-30T22:30:00.000Z"),
             ("-7D", "2027-01-24T00:00:00.000Z"),
@@ -168,7 +170,8 @@ fn times_are_read_as_by_placement_ctl_or_refused() -> Result<()> {
         ] {
             let read = browser.read(&format!(
                 "return import(`${{location.origin}}/console/times.js`)
-                    .then(({{ readTime }}) => new Date(readTime({text:?}, Date.parse('2027-01-31'))).toJSON())
+                    .then(({{ readTime }}) => readTime({text:?}, Date.parse('2027-01-31')))
+                    .then((time) => new Date(time).toJSON())
                     .catch((error) => error.message);"
             ))?;
             ensure!(read.contains(expected), "{text}: {read}");

@@ -17,7 +17,7 @@ pub struct ConsumerGroupView {
     pub lag: Option<u64>,
     #[schema(value_type = Option<LagWarning>)]
     pub warning: Option<crate::Open<LagWarning>>,
-    /// The records that were deleted before it had committed them, as far as the center's current leader has seen.
+    /// An estimate of the records that were deleted before it had committed them, since the center's last election.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expired_records: Option<u64>,
     /// A member that does not poll for this long is evicted, if another can take over.

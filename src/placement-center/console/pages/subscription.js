@@ -85,7 +85,7 @@ export function subscriptionPage({ name, topics, chosen, details }, visit) {
                 ['Lag in records', lagOf(...topics)],
                 ['Topics', count(topics.length)],
                 ['Members', count(programs.length)],
-                lost && ['Lost to retention', mark(`at least ${plural(lost, 'record')}`, 'bad', LOST)],
+                lost && ['Lost to retention', mark(`about ${plural(lost, 'record')}`, 'bad', LOST)],
             ]),
             charted.length > 0 && lagChart(charted, line, visit),
         ),

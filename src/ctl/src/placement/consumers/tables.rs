@@ -53,7 +53,7 @@ pub(super) fn details(view: &ConsumerGroupView) -> String {
         format!("\n\npoll limit: {limit}; expiry: {}", expiry(view))
     });
     if let Some(count @ 1..) = view.expired_records {
-        settings += &format!("\nrecords deleted before they were committed: at least {count}");
+        settings += &format!("\nrecords deleted before they were committed: about {count}");
     }
     if view.warning.is_some() {
         settings += &format!("\nwarning: {}", cell(&view.warning));
