@@ -52,7 +52,7 @@ pub struct ConsumerView {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum LagWarning {
-    /// It is more than 30 seconds behind, and the lag has grown for a minute.
+    /// The consumer group is more than 30 seconds behind, and the lag has grown for a minute.
     Growing,
     /// It has lag and no members.
     Abandoned,
@@ -69,7 +69,7 @@ pub enum LagWarning {
 }
 
 impl LagWarning {
-    /// Its name in JSON and in metrics.
+    /// The warning's name in JSON and in metrics.
     pub fn name(self) -> &'static str {
         match self {
             LagWarning::Growing => "growing",

@@ -65,7 +65,7 @@ pub struct Report {
 pub struct DomainLoss {
     #[schema(value_type = Domain)]
     pub domain: Open<Domain>,
-    /// Its label.
+    /// The failure domain's label.
     pub name: String,
     /// The shards that would stop taking writes, besides those that one broker's loss can stop.
     pub unwritable: u64,

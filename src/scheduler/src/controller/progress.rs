@@ -38,7 +38,7 @@ pub enum Setback {
     Stuck,
     /// Records were lately deleted before it had committed them.
     Skipped,
-    /// It is behind, and its lag has grown for a minute.
+    /// The consumer group is behind, and its lag has grown for a minute.
     Growing,
 }
 

@@ -15,7 +15,7 @@ pub struct Intent {
     pub node: Option<NodeId>,
     /// Names the work, such as `drain broker 3`.
     pub title: String,
-    /// Its progress.
+    /// The operation's progress.
     pub state: IntentState,
     /// What is left to do, counted in `unit`.
     pub remaining: u64,
@@ -80,7 +80,7 @@ pub enum IntentState {
     Blocked,
     /// Nothing is left.
     Done,
-    /// It ended before it was done.
+    /// The operation ended before it was done.
     Cancelled,
 }
 

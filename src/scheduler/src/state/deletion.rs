@@ -11,10 +11,10 @@ use crate::entity::*;
 /// The commands that precede the deletion of a shard, in two steps.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Preparation {
-    /// They give the shard's children to its holders. No consumer notices that, because the children are not due.
+    /// Commands that give the shard's children to its holders. No consumer notices, because the children are not due.
     pub transfers: Vec<Command>,
-    /// They move the offsets beyond the end, which takes the shard from its holders for good. From then on, a holder
-    /// cannot confirm any handover before it has released the shard.
+    /// Commands that move the offsets beyond the end, which takes the shard from its holders for good. From then on, a
+    /// holder cannot confirm any handover before it has released the shard.
     pub skips: Vec<Command>,
 }
 

@@ -28,13 +28,13 @@ type Checked = Result<(), String>;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Habit {
-    /// It reads to the end, and then rests for a time between these two.
+    /// The consumer reads to the end, and then rests for a time between these two.
     ReadsToEnd(Millis, Millis),
-    /// It reads each record this long after it was written.
+    /// The consumer reads each record this long after it was written.
     Delayed(Millis),
-    /// It reads at this percentage of the producer's rate.
+    /// The consumer reads at this percentage of the producer's rate.
     Slow(u64),
-    /// It reads to the end until this time, and then polls without committing.
+    /// The consumer reads to the end until this time, and then polls without committing.
     Poisoned(Millis),
 }
 

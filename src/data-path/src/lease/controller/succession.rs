@@ -31,9 +31,9 @@ impl Leases {
                 };
                 let response = peers.request(predecessor, LEASES, &request.encode_to_vec());
                 let page = LeasesTold::decode(response.await.ok()?.ok()?).ok()?;
-                let remaining = Vec::from_iter(page.deadlines.iter().map(|told| {
-                    let (id, granted) = (told.id, told.granted);
-                    (LeaseRef { id, granted }, told.remaining_ms)
+                let remaining = Vec::from_iter(page.deadlines.iter().map(|deadline| {
+                    let (id, granted) = (deadline.id, deadline.granted);
+                    (LeaseRef { id, granted }, deadline.remaining_ms)
                 }));
                 let now = self.now_ms();
                 self.published.deadlines().inherit(term, &remaining, now);
@@ -64,11 +64,11 @@ impl Leases {
             .deadlines()
             .hand_over(term, from, PAGE_MAX, counted_at);
         self.published.notify();
-        let told = |(LeaseRef { id, granted }, remaining_ms)| Deadline {
+        let encode = |(LeaseRef { id, granted }, remaining_ms)| Deadline {
             id,
             granted,
             remaining_ms,
         };
-        page.into_iter().map(told).collect()
+        page.into_iter().map(encode).collect()
     }
 }
