@@ -59,7 +59,8 @@ impl Config {
                 "join",
                 self.join_text(),
                 "a new node either bootstraps a cluster with others (nodes) or joins one (join): leave one of \
-                 them out",
+                 them out. If this member has lost its data directory, remove the member, leave out nodes, and join \
+                 with a new node_id",
             ));
         }
         let own = self.advertised_as_configured().peer;

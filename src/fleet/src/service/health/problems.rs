@@ -19,8 +19,8 @@ const MORE_SLOTS: &str =
     "start more workers, or raise a cap (--max-replicas, `placement-ctl broker caps`)";
 const REPAIR_FOLLOWERS: &str = "repair the followers that are failing: `placement-ctl shard list --only failing` shows the cause";
 
-const CHECK_NETWORK: &str = "check the network between the center and the brokers, which may be serving without it; \
-                             then start those that are down";
+const CHECK_NETWORK: &str = "check the network between the center and the brokers, which may be serving without it, \
+                             and their logs for refused credentials; then start those that are down";
 
 pub(super) fn find(
     counts: &ShardCounts,
