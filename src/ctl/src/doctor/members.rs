@@ -13,7 +13,7 @@ use super::rotation::RevocationLists;
 use super::{CheckResult, Finding};
 use crate::Error;
 use crate::http::Client;
-use crate::status::all::{Cluster, age, lags};
+use crate::status::all::{Cluster, age, failure, lags};
 use crate::tables::cell;
 use placement_center::clock;
 
@@ -127,7 +127,7 @@ fn reachability(cluster: &Cluster) -> Finding {
     let unreachable: Vec<String> = cluster
         .members
         .iter()
-        .filter_map(|entry| Some(format!("{}: {}", entry.member.alias, entry.error.as_ref()?)))
+        .filter_map(|entry| Some(format!("{}: {}", entry.member.alias, failure(entry)?)))
         .collect();
     if unreachable.is_empty() {
         return Finding::good("members", format!("all {} respond", cluster.members.len()));

@@ -21,6 +21,9 @@ const WATCH_PAUSE: Duration = Duration::from_secs(1);
 /// Maximum lag that counts as caught up: under load some entries are always in flight.
 const LAG_ENTRIES_SMALL: u64 = 1000;
 
+/// The longest that the leader may not have heard from a member that counts as caught up.
+const SILENCE_MS_MAX: u64 = 1000;
+
 /// Characters of a full progress bar.
 const BAR_WIDTH: usize = 30;
 
@@ -50,14 +53,34 @@ impl Cluster {
             .find(|id| votes(*id) * 2 > self.voters().count())
     }
 
-    /// Whether all members respond, are voters and have caught up.
+    /// Whether all members are voters, name the same leader and have caught up with it.
     fn is_settled(&self) -> bool {
+        let Some(leader) = self.leader() else {
+            return false;
+        };
         self.members.iter().all(|report| {
-            report.status.is_some()
-                && report.member.role != MemberRole::Learner
-                && !report.member.progress.as_ref().is_some_and(lags)
+            let (member, status) = (&report.member, report.status.as_ref());
+            member.role != MemberRole::Learner
+                && status.is_some_and(|status| status.leader == Some(leader))
+                && (member.id == leader || member.progress.as_ref().is_some_and(keeps_up))
         })
     }
+}
+
+/// Whether a follower is close behind the leader and answers it. One that has just started lags by little, but has not
+/// answered yet.
+fn keeps_up(progress: &ProgressView) -> bool {
+    let silence = progress.last_contact_ms;
+    !lags(progress) && silence.is_some_and(|silence_ms| silence_ms <= SILENCE_MS_MAX)
+}
+
+/// Why a member gave no status, with the reason why its peer connection failed if that is known.
+pub fn failure(report: &MemberStatus) -> Option<String> {
+    let error = report.error.as_ref()?;
+    Some(match &report.member.unreachable {
+        Some(cause) => format!("{error}: {cause}"),
+        None => error.clone(),
+    })
 }
 
 /// Shows all members; with `--watch`, repeatedly until all have caught up.
@@ -69,11 +92,10 @@ pub async fn run(client: &Client, output: &Output, arguments: &Status) -> Result
             output.begin_frame()?;
         }
         output.print(&cluster, |cluster| text(cluster))?;
-        let has_quorum = cluster.leader().is_some();
-        if !has_quorum {
+        if cluster.leader().is_none() {
             notify(&format!("warning: {}", super::NO_QUORUM));
         }
-        if !arguments.watch || has_quorum && cluster.is_settled() {
+        if !arguments.watch || cluster.is_settled() {
             return Ok(());
         }
         tokio::time::sleep(WATCH_PAUSE).await;
@@ -122,7 +144,7 @@ fn row(report: &MemberStatus) -> Vec<String> {
         of(|status| status.oldest_entry_age_ms.map_or_else(dash, age)),
         of(|status| status.version.clone()),
         of(links),
-        report.error.clone().unwrap_or_default(),
+        failure(report).unwrap_or_default(),
     ]
 }
 
@@ -269,25 +291,61 @@ mod tests {
         assert_eq!(bar(&report(MemberRole::Leader, None, true)), None);
     }
 
+    /// Whether a cluster is settled in which member 1 leads, member 2 keeps up, and `third` is the last member.
+    fn is_settled_with(third: MemberStatus) -> bool {
+        let with_id = |id, mut report: MemberStatus| {
+            report.member.id = id;
+            report.status.as_mut().expect("it responds").node_id = id;
+            report
+        };
+        let leader = with_id(1, report(MemberRole::Leader, None, true));
+        let members = vec![leader, with_id(2, follower()), third];
+        Cluster { members }.is_settled()
+    }
+
+    fn follower() -> MemberStatus {
+        report(MemberRole::Voter, Some(progress(9, 1, None)), true)
+    }
+
     #[test]
     fn cluster_is_settled_when_all_voters_caught_up() {
-        use MemberRole::{Leader, Learner, Voter};
-        let settled = |report| {
-            Cluster {
-                members: vec![report],
-            }
-            .is_settled()
-        };
-        assert!(settled(report(Leader, None, true)));
-        assert!(settled(report(Voter, Some(progress(9, 1, None)), true)));
-        assert!(!settled(report(Leader, None, false)));
-        assert!(!settled(report(Learner, Some(progress(9, 0, None)), true)));
-        assert!(!settled(report(Voter, Some(progress(9, 1001, None)), true)));
-        assert!(!settled(report(
-            Voter,
-            Some(progress(9, 0, Some((1, 2)))),
-            true
-        )));
+        use MemberRole::{Learner, Voter};
+        assert!(is_settled_with(follower()));
+        for third in [
+            report(Voter, Some(progress(9, 1, None)), false),
+            report(Learner, Some(progress(9, 0, None)), true),
+            report(Voter, Some(progress(9, 1001, None)), true),
+            report(Voter, Some(progress(9, 0, Some((1, 2)))), true),
+        ] {
+            let shown = format!("{third:?}");
+            assert!(!is_settled_with(third), "{shown}");
+        }
+    }
+
+    #[test]
+    fn member_that_has_just_started_has_not_caught_up() {
+        let mut without_leader = follower();
+        without_leader.status.as_mut().expect("it responds").leader = None;
+        assert!(!is_settled_with(without_leader), "it knows no leader");
+        for last_contact_ms in [None, Some(5900)] {
+            let mut silent = follower();
+            let progress = silent.member.progress.as_mut().expect("it follows");
+            progress.last_contact_ms = last_contact_ms;
+            assert!(!is_settled_with(silent), "{last_contact_ms:?}");
+        }
+        let unknown = report(MemberRole::Voter, None, true);
+        assert!(!is_settled_with(unknown), "the leader gave no progress");
+    }
+
+    #[test]
+    fn row_says_why_the_peer_connection_failed() {
+        let mut refused = report(MemberRole::Voter, None, false);
+        refused.error = Some("it cannot be reached".to_owned());
+        refused.member.unreachable = Some("cluster token mismatch".to_owned());
+        assert_eq!(
+            row(&refused).last().map(String::as_str),
+            Some("it cannot be reached: cluster token mismatch")
+        );
     }
 
     #[test]
