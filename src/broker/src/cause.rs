@@ -189,7 +189,7 @@ pub(crate) enum LogFault {
 /// Why a replica counts as corrupt.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Corruption {
-    /// A read of the log has failed with the given error.
+    /// The log cannot read some records, for the given reason.
     #[error("the replica is corrupt: {0}")]
     Unreadable(String),
     #[error("its table of producers lacks lost records")]

@@ -19,6 +19,9 @@ impl Replica {
         if context.now_ms < self.rests_until_ms {
             return;
         }
+        if self.is_assigned() {
+            self.log.check_damaged_ranges(context);
+        }
         if self.may_rest() {
             self.rests_until_ms = context.now_ms + SEALED_SCAN_MS;
         }

@@ -7,6 +7,8 @@ use super::center::{CLUSTER, GROUP, session, shard_id};
 use super::pressure::ensure;
 use super::world::{BROKERS, CENTER, LOAD, Machine, SHARDS, World, WrongClock};
 use super::{Checked, MISTAKE, Mistake};
+use crate::core::key;
+use crate::{Log, ShardId};
 
 const DEADLINE_SECONDS: usize = 30;
 
@@ -163,6 +165,33 @@ fn corrupt_every_basic_log() -> Checked {
     world.history.flipped = vec![(0, 1), (0, 2)];
     assert!(!world.serves_all(0));
     world.run(30_000)
+}
+
+#[test]
+fn corruption_is_repaired_although_the_result_of_the_read_that_found_it_is_dropped() {
+    let id = ShardId {
+        group: GROUP.0,
+        number: 0,
+    };
+    // Broker 1 leads, and broker 2 follows.
+    for node in [1, 2] {
+        let mut world = World::new(0);
+        world.begin(2, None).unwrap();
+        world.run(3_000).unwrap();
+        world.load = 0;
+        world.run(2_000).unwrap();
+        // The scrubber does not read the last records, which count as in memory.
+        let last = world.history.end(0) - 1;
+        let disk = &mut world.machine(node).disk;
+        let offset = disk.0.lock().visible[&key(id)].start_of(last);
+        disk.0
+            .lock()
+            .overwrite(key(id), |stored| _ = stored.flipped.insert(offset));
+        disk.read(id, offset, 1).unwrap_err();
+        world.history.flipped = vec![(0, offset)];
+        assert!(!world.is_whole(0));
+        world.await_shards("become whole", World::is_whole).unwrap();
+    }
 }
 
 #[test]

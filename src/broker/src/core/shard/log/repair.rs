@@ -106,6 +106,17 @@ impl ReplicaLog {
         Some(ranges.find(|range| range.contains(&offset))?.end)
     }
 
+    /// Starts the repair of ranges that the storage knows to be corrupt. The read that found them may never report to
+    /// this log: its client has gone, its leader epoch has ended, or the broker has restarted since.
+    pub(crate) fn check_damaged_ranges(&mut self, context: &mut Context) {
+        if !self.is_corrupt()
+            && let Some(offsets) = context.storage.damaged_ranges(self.id).first()
+        {
+            let cause = format!("the records {offsets:?} are unreadable");
+            self.mark_corrupt(Corruption::Unreadable(cause), context);
+        }
+    }
+
     /// Marks the log as corrupt if records that it had lost have expired before a patch could add them to its table of
     /// producers. The check runs once after the log was opened.
     pub(crate) fn check_producer_table(&mut self, context: &mut Context) {
