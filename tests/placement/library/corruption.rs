@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use harness::{binary, wait};
 use rustix::io::Errno;
+use serde_json::Value;
 use tempfile::TempDir;
 
 use super::DEADLINE;
@@ -157,6 +158,33 @@ fn lower_replica_count_keeps_the_last_good_copy() -> Result<()> {
         .run("group update orders --replicas 1 --min-isr 1")?;
     wait::until("the removals", DEADLINE, || {
         ((1..=3).flat_map(|node| segment(&fleet, node)).count() == 1).then_some(())
+    })?;
+    client.check()
+}
+
+#[test]
+fn lower_replica_count_keeps_the_last_good_copy_on_a_broker_that_is_down() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (mut fleet, client) = Fleet::start(data.path())?;
+    write_segments(&mut fleet, &client)?;
+    fleet.kill(3)?;
+    fleet.has_in_sync("orders", 2)?;
+    (1..=2).try_for_each(|node| flip_bit(&fleet, node, 0))?;
+    let replica_count = |fleet: &Fleet, number: u32| {
+        let line = format!("shard show orders/{number} -o json");
+        let shard: Value = serde_json::from_str(&fleet.center.ctl().run(&line).ok()?).ok()?;
+        Some(shard["replicas"].as_array()?.len())
+    };
+    fleet.center.ctl().run("group update orders --replicas 2")?;
+    wait::until("the removal from an intact shard", DEADLINE, || {
+        (replica_count(&fleet, 1)? == 2).then_some(())
+    })?;
+    client.writes_everywhere()?;
+    assert_eq!(replica_count(&fleet, 0), Some(3));
+
+    fleet.spawn(3)?;
+    wait::until("the last removal", DEADLINE, || {
+        (replica_count(&fleet, 0)? == 2).then_some(())
     })?;
     client.check()
 }

@@ -79,7 +79,8 @@ fn disturbs_handover(state: &State, command: &Command, deposed: &[NodeKey]) -> O
     )
 }
 
-/// The operator and the leader, if the command removes an in-sync follower of a library broker without a replacement.
+/// The operator and the leader, if the command removes a follower of a library broker without a replacement. A follower
+/// outside the ISR can supply records too, unless its broker is gone for good.
 fn checked_removal<'a>(state: &'a State, command: &Command) -> Option<(&'a Operator, NodeKey)> {
     let Command::StepOperator { operator, .. } = command else {
         return None;
@@ -92,8 +93,7 @@ fn checked_removal<'a>(state: &'a State, command: &Command) -> Option<(&'a Opera
         cluster: state.group(operator.shard.group)?.cluster,
         node: shard.leader?.node,
     };
-    let removes_follower = shard
-        .isr()
-        .any(|node| Some(node) == operator.from && node != leader.node);
-    (removes_follower && state.node(leader)?.uses_library()).then_some((operator, leader))
+    let node = operator.from.filter(|node| *node != leader.node)?;
+    let may_supply = state.node(NodeKey { node, ..leader })?.liveness != Liveness::Removed;
+    (may_supply && state.node(leader)?.uses_library()).then_some((operator, leader))
 }

@@ -21,6 +21,7 @@ mod relays;
 mod restores;
 mod snapshots;
 mod states;
+mod surplus;
 mod world;
 
 use std::cell::Cell;
