@@ -19,23 +19,23 @@ fn format_5_broker_replicates_large_records_and_refuses_pointers_to_them() -> Re
     let data = TempDir::new_in(binary::scratch()?)?;
     let (mut fleet, client) = start(&data, &[2])?;
     fleet.add_topic(TOPIC)?;
-    let record = |offset: u64| offset.to_string().repeat(RECORD_BYTES);
-    let has_records = |end: u64| {
-        (0..end).try_for_each(|offset| {
+    let record = |number: usize| number.to_string().repeat(RECORD_BYTES);
+    let has_records = |offsets: &[u64]| {
+        offsets.iter().enumerate().try_for_each(|(number, offset)| {
             let page = insist(&client, "GET", &format!("{TOPIC}/0?offset={offset}"), "")?;
-            ensure!(serde_json::from_str::<Value>(&page)?["records"][0] == record(offset));
+            ensure!(serde_json::from_str::<Value>(&page)?["records"][0] == record(number));
             Ok(())
         })
     };
-    for (offset, leader) in (0..).zip([1, 2, 1]) {
+    // A write that is repeated after a lost response is stored twice, so the offsets may have gaps.
+    let mut offsets = Vec::new();
+    for (number, leader) in [1, 2, 1].into_iter().enumerate() {
         fleet.transfer(TOPIC, leader)?;
-        insist(
-            &client,
-            "POST",
-            &format!("{TOPIC}?shard=0"),
-            &record(offset),
-        )?;
-        has_records(offset + 1)?;
+        let path = format!("{TOPIC}?shard=0");
+        let written: Value =
+            serde_json::from_str(&insist(&client, "POST", &path, &record(number))?)?;
+        offsets.push(written["offset"].as_u64().context("an offset")?);
+        has_records(&offsets)?;
     }
 
     fleet.stop(1)?;
@@ -64,7 +64,7 @@ fn format_5_broker_replicates_large_records_and_refuses_pointers_to_them() -> Re
         fleet.spawn(1)?;
         fleet.has_registered(1)?;
         fleet.transfer(TOPIC, 1)?;
-        has_records(3)?;
+        has_records(&offsets)?;
         ensure!(!fleet.processes[&1].printed().contains("corrupt"));
         fleet.stop(1)?;
     }
