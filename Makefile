@@ -238,7 +238,7 @@ stress-test: test-tools ## run what make test leaves out: long waits, packaging,
 
 test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARGS=name runs one of these tests
 	@$(CARGO) test $(FLAGS) --test simulation -- --ignored --nocapture $(ARGS)
-	@$(CARGO) test --release --locked -p scheduler --lib -- --ignored --nocapture \
+	@$(CARGO) test --release --locked -p controller --lib -- --ignored --nocapture \
 	    $(or $(ARGS),closed_loop:: jobs:: outages::)
 	@$(CARGO_TEST) --lib -- --ignored --nocapture $(or $(ARGS),no_record_is_lost keys_keep_their_order states_survive \
 	    answers_stay_linearizable false_signs relayed_writes)

@@ -5,7 +5,7 @@ use crate::masked::Masked;
 use crate::source::is_test_file;
 
 /// Files and directories that must be pure.
-const PURE: [&str; 9] = [
+const PURE: [&str; 10] = [
     "src/broker/src/core",
     "src/agent/src/core",
     "src/state/src/kv/",
@@ -15,6 +15,7 @@ const PURE: [&str; 9] = [
     "src/registry/src",
     "src/planner/src",
     "src/scheduler/src",
+    "src/controller/src",
 ];
 
 /// A name, and why it may not appear there.

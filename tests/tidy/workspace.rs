@@ -9,16 +9,23 @@ use crate::source::is_test_file;
 use crate::tree::Tree;
 
 /// The workspace crates that each crate may depend on. One that may use `data-path` may also use what that does.
-const DIRECTION: [(&str, &[&str]); 23] = [
+const DIRECTION: [(&str, &[&str]); 24] = [
     (
         "placement-broker",
-        // The scheduler is for its simulation.
-        &["input", "network", "placement-client", "scheduler"],
+        // The scheduler and the controller are for its simulation.
+        &[
+            "controller",
+            "input",
+            "network",
+            "placement-client",
+            "scheduler",
+        ],
     ),
     ("storage", &[]),
     ("protocol", &[]),
     ("planner", &[]),
-    ("scheduler", &["input", "planner"]),
+    ("scheduler", &["planner"]),
+    ("controller", &["input", "planner", "scheduler"]),
     ("network", &[]),
     ("input", &[]),
     ("wire", &["protocol"]),
@@ -31,13 +38,21 @@ const DIRECTION: [(&str, &[&str]); 23] = [
     ("replica", &["consensus", "network", "protocol", "storage"]),
     (
         "config",
-        &["input", "replica", "scheduler", "state", "storage"],
+        &[
+            "controller",
+            "input",
+            "replica",
+            "scheduler",
+            "state",
+            "storage",
+        ],
     ),
     (
         "data-path",
         &[
             "config",
             "consensus",
+            "controller",
             "input",
             "network",
             "protocol",
@@ -55,7 +70,14 @@ const DIRECTION: [(&str, &[&str]); 23] = [
     ("placement-center", &["control-plane", "data-path", "fleet"]),
     (
         "state",
-        &["consensus", "protocol", "registry", "scheduler", "storage"],
+        &[
+            "consensus",
+            "controller",
+            "protocol",
+            "registry",
+            "scheduler",
+            "storage",
+        ],
     ),
     (
         "ctl",
@@ -70,10 +92,16 @@ const DIRECTION: [(&str, &[&str]); 23] = [
             "state",
         ],
     ),
-    ("rest", &["scheduler", "state"]),
+    ("rest", &["controller", "scheduler", "state"]),
     (
         "agent",
-        &["input", "network", "placement-client", "scheduler"],
+        &[
+            "controller",
+            "input",
+            "network",
+            "placement-client",
+            "scheduler",
+        ],
     ),
     ("cmd", &["agent", "ctl", "input", "placement-center"]),
     (

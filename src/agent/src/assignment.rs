@@ -1,8 +1,8 @@
 //! What the center wants of this broker for one shard, taken from the layout. Pure.
 
 use crate::records::Record;
+pub use controller::FAILSAFE_LABEL;
 use placement_client::cluster::{IsrMember, Layout, Node, NodeState, Shard, is_assignment_group};
-pub use scheduler::controller::FAILSAFE_LABEL;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;

@@ -6,9 +6,9 @@ mod pool;
 
 use super::controller::Controller;
 use super::service::leader::ExpiredLeases;
+use controller::Host;
 use data_path::metrics::count;
 use data_path::metrics::text::{Kind, Page};
-use scheduler::controller::Host;
 use scheduler::entity::{Cluster, NodeState, Symptom};
 use state::placement::{PlacementReader, Scan, count_shards};
 
@@ -122,7 +122,8 @@ fn availability(
         page.sample(name, &labels(cluster), expired.len());
         let expired = ExpiredLeases::new(controller, cluster.id, expired);
         let down = placement.read(|state| expired.down(state));
-        let down = down.with(&controller.core.readiness(cluster.id).unwrap_or_default());
+        let readiness = controller.core.readiness(cluster.id).unwrap_or_default();
+        let down = down.with(readiness.unready_leaders());
         let counts = count_shards(placement, Scan::new(cluster.id, None, None), &down);
         unavailable += counts.unavailable;
         under_min_isr += counts.under_min_isr;

@@ -3,7 +3,7 @@
 use crate::Open;
 use crate::fields::{known_fields, object, present};
 use crate::health::IntentView;
-use scheduler::controller::liveness::Load;
+use controller::liveness::Load;
 use scheduler::entity::{Caps, Labels, Millis, NodeEpoch, NodeId, NodeState, Symptom};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! Consumer groups.
 
-use scheduler::controller::Setback;
+use controller::Setback;
 use scheduler::entity::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

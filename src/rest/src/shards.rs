@@ -1,7 +1,7 @@
 //! Shards, and the explanation of their placement.
 
 use crate::Open;
-use scheduler::controller::health::ShardState;
+use controller::health::ShardState;
 use scheduler::entity::{InSync, NodeId, OperatorId, Resources, Role, ShardId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,7 +1,6 @@
 //! Whether a shard accepts writes. The replicated state alone does not say: a broker whose lease has expired stays
 //! `Serving` until it is fenced.
 
-use crate::controller::health::Readiness;
 use crate::entity::*;
 use crate::freeze::Freeze;
 use crate::state::State;
@@ -64,9 +63,8 @@ impl DownNodes {
 
     /// Adds the shards whose leader is starting or failing.
     #[must_use]
-    pub fn with(mut self, readiness: &Readiness) -> DownNodes {
-        let leaders = readiness.unready.iter().filter(|it| it.leads);
-        self.unready.extend(leaders.map(|it| it.shard));
+    pub fn with(mut self, unready: impl IntoIterator<Item = ShardId>) -> DownNodes {
+        self.unready.extend(unready);
         self
     }
 

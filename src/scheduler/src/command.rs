@@ -475,7 +475,7 @@ pub struct LogReport {
 
 impl Command {
     /// Gives a shard to a broker, unless the shard changes first.
-    pub(crate) fn transfer(id: ShardId, shard: &Shard, to: NodeId) -> Command {
+    pub fn transfer(id: ShardId, shard: &Shard, to: NodeId) -> Command {
         Command::TransferLeader {
             shard: id,
             to: Some(to),

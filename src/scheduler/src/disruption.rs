@@ -3,7 +3,7 @@
 use crate::availability::DownNodes;
 use crate::constraints::{Candidate, Duty};
 use crate::entity::*;
-use crate::mutation::mutant;
+use crate::mutant;
 use crate::state::State;
 
 impl State {

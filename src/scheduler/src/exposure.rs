@@ -2,7 +2,7 @@
 
 use crate::availability::{Availability, DownNodes};
 use crate::entity::*;
-use crate::mutation::mutant;
+use crate::mutant;
 use crate::simulate::WhatIf;
 use crate::state::State;
 use std::collections::{BTreeMap, BTreeSet};

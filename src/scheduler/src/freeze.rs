@@ -16,7 +16,7 @@ pub struct Freeze {
 
 impl Freeze {
     /// For each broker above the rate that has replicas, how long after its fence its `replace_after` begins.
-    pub(crate) fn delays(self, state: &State, cluster: ClusterId) -> BTreeMap<NodeKey, Millis> {
+    pub fn delays(self, state: &State, cluster: ClusterId) -> BTreeMap<NodeKey, Millis> {
         let brokers = || {
             state.node_entries(cluster).filter(|entry| {
                 !entry.node.stopping && !entry.node.run.hidden && !entry.node.is_ephemeral

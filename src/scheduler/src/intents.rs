@@ -13,7 +13,7 @@ use crate::constraints::{Candidate, Duty};
 use crate::counted;
 use crate::entity::*;
 use crate::load::Figures;
-use crate::mutation::mutant;
+use crate::mutant;
 use crate::state::{NodeEntry, State};
 use blockers::Blocker;
 pub use status::{CopyStatus, Intent, IntentKind, IntentState};

@@ -3,11 +3,7 @@
 //!
 //! Applying a [`Command`] returns an [`Outcome`] with a [`Reply`] and the [`Key`]s of all changed records.
 
-// The simulated fleet of the tests is shared with a benchmark, which knows this crate by its name.
-#[cfg(test)]
-extern crate self as scheduler;
-
-pub mod controller;
+pub mod constraints;
 pub mod entity;
 pub mod load;
 pub mod scaling;
@@ -16,13 +12,15 @@ mod apply;
 mod availability;
 mod checkers;
 mod command;
-mod constraints;
+
 mod disruption;
 mod edit;
 mod explain;
 mod exposure;
 mod freeze;
 mod intents;
+#[cfg(feature = "mutants")]
+mod mutants;
 mod mutation;
 mod own_settings;
 mod owners;
@@ -33,8 +31,6 @@ mod revert;
 mod simulate;
 mod stability;
 mod state;
-#[cfg(test)]
-mod tests;
 
 pub use availability::{Availability, DownNodes, ShardCounts};
 pub use checkers::{Observations, checkers};
@@ -45,6 +41,8 @@ pub use explain::{Explanation, Reason};
 pub use exposure::{Exposure, Loss};
 pub use freeze::Freeze;
 pub use intents::{CopyStatus, Intent, IntentKind, IntentState};
+#[cfg(feature = "mutants")]
+pub use mutants::{Mutation, is_active_mutant, plant};
 pub use own_settings::{
     COPY_RATE, CrashEvidence, LAST_CRASH, LAST_OUTAGE, MOVES_PAUSED, RESTART_SOAK, UNLIMITED,
     check_setting,
@@ -54,9 +52,7 @@ pub use proposal::{PlannerInput, omitted_moves};
 pub use record::{Counters, Key, Record};
 pub use reply::{Constraint, Missing, Outcome, Rejection, Reply};
 pub use simulate::{Simulator, WhatIf};
-pub use stability::LoadFingerprint;
+pub use stability::{LoadFingerprint, OWNERS_WAIT_MAX};
 pub use state::{
     ConsumerGroup, NodeLoad, Preparation, Reading, RestoreError, ShardLeader, State, StrayAction,
 };
-#[cfg(test)]
-pub use tests::mutants::{Mutation, plant};

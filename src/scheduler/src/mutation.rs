@@ -1,20 +1,20 @@
-//! Mutants for mutation testing, each of which disables one guard. Compiled only for tests; in production `mutant!` is
-//! `false`. The mutants are listed in `tests/mutants.rs`.
+//! Mutants for mutation testing, each of which disables one guard of the scheduler or the controller. Compiled only
+//! with the feature `mutants`; in production `mutant!` is `false`. The mutants are listed in `mutants.rs`.
 
 /// Whether the mutant is active.
-#[cfg(test)]
+#[cfg(feature = "mutants")]
+#[macro_export]
 macro_rules! mutant {
     ($name:ident) => {
-        $crate::tests::mutants::is_active_mutant($crate::Mutation::$name)
+        $crate::is_active_mutant($crate::Mutation::$name)
     };
 }
 
 /// Always `false` in production.
-#[cfg(not(test))]
+#[cfg(not(feature = "mutants"))]
+#[macro_export]
 macro_rules! mutant {
     ($name:ident) => {
         false
     };
 }
-
-pub(crate) use mutant;

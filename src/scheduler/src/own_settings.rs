@@ -71,7 +71,7 @@ impl CrashEvidence {
     }
 
     /// The command that records the crash of a run.
-    pub(crate) fn record(self, Session { node: key, epoch }: Session) -> Command {
+    pub fn record(self, Session { node: key, epoch }: Session) -> Command {
         Command::SetConfig(ConfigChange {
             scope: ConfigScope {
                 cluster: key.cluster,
@@ -153,7 +153,7 @@ impl State {
     }
 
     /// See [`RESTART_SOAK`].
-    pub(crate) fn restart_soak_ms(&self, cluster: ClusterId) -> Millis {
+    pub fn restart_soak_ms(&self, cluster: ClusterId) -> Millis {
         let value = self.setting(cluster, None, RESTART_SOAK);
         value
             .and_then(|text| text.parse().ok())

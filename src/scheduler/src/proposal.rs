@@ -122,7 +122,7 @@ impl PlannerInput {
     }
 
     /// Lets a broker that an obstacle has stopped gain no more than it does by the `fitting` moves.
-    pub(crate) fn limit_gains(&mut self, broker: NodeId, fitting: &[Move], lacks_memory: bool) {
+    pub fn limit_gains(&mut self, broker: NodeId, fitting: &[Move], lacks_memory: bool) {
         let Ok(at) = self.nodes.binary_search(&broker) else {
             return;
         };
@@ -151,7 +151,7 @@ impl PlannerInput {
     }
 
     /// Plans as if these jobs took only their slots.
-    pub(crate) fn omit(&mut self, jobs: &BTreeSet<ShardId>) {
+    pub fn omit(&mut self, jobs: &BTreeSet<ShardId>) {
         if self.mode != GroupMode::Assignment || jobs.is_empty() {
             return;
         }
@@ -170,7 +170,7 @@ impl PlannerInput {
     }
 
     /// Gives some brokers no further leaderships, so that the others are balanced without them.
-    pub(crate) fn leave_out(&mut self, brokers: &BTreeSet<NodeId>) {
+    pub fn leave_out(&mut self, brokers: &BTreeSet<NodeId>) {
         let loads = planner::loads(&self.problem);
         let rows = self.problem.nodes.iter_mut().zip(loads).zip(&self.nodes);
         for ((row, load), _) in rows.filter(|(_, id)| brokers.contains(id)) {

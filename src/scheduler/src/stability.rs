@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 /// How long the brokers must be stable before a rebalance.
 const STABLE_PERIOD: Millis = 10_000;
 /// How long unstable brokers can delay the balancing of assignment groups among the others.
-pub(crate) const OWNERS_WAIT_MAX: Millis = 2 * STABLE_PERIOD;
+pub const OWNERS_WAIT_MAX: Millis = 2 * STABLE_PERIOD;
 
 /// Percentage of a broker's replicas that must be in sync before it counts as recovered.
 const RECOVERED_PERCENT: u64 = 99;
@@ -27,7 +27,7 @@ pub struct LoadFingerprint {
     loads: Vec<NodeLoad>,
     left_out: BTreeSet<NodeId>,
     /// The number of jobs that the plan ignores.
-    pub(crate) omitted: usize,
+    pub omitted: usize,
 }
 
 impl State {
@@ -66,7 +66,7 @@ impl State {
     }
 
     /// The brokers that have just arrived or are expected back.
-    pub(crate) fn unstable(&self, id: ClusterId, now: Millis) -> BTreeSet<NodeId> {
+    pub fn unstable(&self, id: ClusterId, now: Millis) -> BTreeSet<NodeId> {
         let is_unstable = |entry: &&NodeEntry| {
             self.cluster(id)
                 .is_some_and(|cluster| !entry.is_stable(cluster, now))
@@ -91,7 +91,7 @@ impl State {
     }
 
     /// The planner's inputs for `only` the groups of one mode.
-    pub(crate) fn planner_inputs_of(
+    pub fn planner_inputs_of(
         &self,
         id: ClusterId,
         only: Option<GroupMode>,

@@ -1,6 +1,7 @@
 //! Searches and sorts the shards of a cluster, which may be too many for a client to fetch.
 
 use super::Shared;
+use controller::health::{Readiness, ShardState};
 use data_path::error::ServiceError;
 use data_path::server::http::ApiError;
 use data_path::server::http::decode::Query;
@@ -9,7 +10,6 @@ use fleet::service::brokers::BrokerInfo;
 use fleet::service::names::ClusterName;
 use fleet::service::shards::Selection;
 use rest::shards::WorstProblem;
-use scheduler::controller::health::{Readiness, ShardState};
 use scheduler::entity::{GroupId, Shard, ShardId};
 use scheduler::{Availability, DownNodes, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,7 +49,12 @@ impl Conditions {
         let readiness = services.readiness().get(cluster).await?;
         let id = services.store().known_cluster(cluster).await?;
         let down = |state: &State| DownNodes::of(state, id, |it| expired.contains(&it.id));
-        let down = shared.raft.published.placement.read(down).with(&readiness);
+        let down = shared
+            .raft
+            .published
+            .placement
+            .read(down)
+            .with(readiness.unready_leaders());
         Ok(Conditions { down, readiness })
     }
 

@@ -9,6 +9,7 @@ use super::{next_of, next_page};
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
+use controller::health::{Readiness, ShardState};
 use data_path::server::http::ApiError;
 use data_path::server::http::condition::{IF_TAG, etag, merge_versions, version_number};
 use data_path::server::http::decode::{AFTER, LIMIT, Query};
@@ -22,7 +23,6 @@ use http::Uri;
 use rest::elastic::{LineageView, Resharded, Resharding};
 use rest::shards::ExplanationView;
 use rest::shards::{ShardView, Shards, Transfer, Transferred};
-use scheduler::controller::health::{Readiness, ShardState};
 use scheduler::entity::{NodeId, Shard, ShardId};
 
 const HINT_TRANSFER: &str = "send {\"to\": 3}, or no body for the preferred leader; \"expected_shard_epoch\" is an optional precondition";

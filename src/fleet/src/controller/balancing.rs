@@ -2,12 +2,12 @@
 //! planning a million shards takes seconds, and shard leader elections must not wait for it.
 
 use super::Controller;
+use controller::{Host, LAG_INTERVAL_MS};
 use data_path::members::features::RETRY_INTERVAL;
 use data_path::members::features::{Feature, Gate};
 use data_path::raft::Deadline;
 use futures::future::{BoxFuture, join};
 use scheduler::Command;
-use scheduler::controller::{Host, LAG_INTERVAL_MS};
 use scheduler::entity::ClusterId;
 use std::collections::BTreeMap;
 use std::convert::Infallible;

@@ -2,9 +2,9 @@
 
 use super::{Controller, Member};
 use bytes::Bytes;
+use controller::{Core, NotLeader, Offsets};
 use futures::future::BoxFuture;
 use scheduler::Rejection;
-use scheduler::controller::{Core, NotLeader, Offsets};
 use scheduler::entity::ShardId;
 use state::machine::encode_reply;
 pub use state::placement::messages::{BrokerRequest, BrokerResponse, LoadRequest, LoadResponse};

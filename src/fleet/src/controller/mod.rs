@@ -1,4 +1,4 @@
-//! Runs the placement controller on the Raft leader. Its decisions are in [`scheduler::controller`].
+//! Runs the placement controller on the Raft leader. Its decisions are in [`controller`].
 //!
 //! From a heartbeat to a failover:
 //!
@@ -36,13 +36,13 @@ pub use reconcile::run_controller;
 
 use config::PlacementConfig;
 use consensus::{Handle, PendingReply, ReadError, Role};
+use controller::Turn;
+use controller::liveness::{Heartbeat, HeartbeatAck, LivenessConfig};
+use controller::{Core, Host, NotLeader, Settings};
 use parking_lot::Mutex;
 use proof::Proof;
 use registry::entity::{RestartMode, RestartState};
 use scheduler::Session;
-use scheduler::controller::Turn;
-use scheduler::controller::liveness::{Heartbeat, HeartbeatAck, LivenessConfig};
-use scheduler::controller::{Core, Host, NotLeader, Settings};
 use scheduler::entity::{Millis, NodeEpoch, NodeKey};
 use scheduler::{Freeze, State};
 use state::machine::Reply;

@@ -1,9 +1,9 @@
 //! TCP probe of a broker that has missed heartbeats. If it accepts a connection, it may have lost only its heartbeat
 //! stream; if it refuses, it is down.
 
+use controller::liveness::ProbeOutcome;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use scheduler::controller::liveness::ProbeOutcome;
 use std::io::ErrorKind;
 use std::time::Duration;
 

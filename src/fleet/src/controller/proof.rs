@@ -6,9 +6,9 @@
 //! lease minus the age of the proof.
 
 use super::{Controller, millis};
+use controller::Host;
+use controller::liveness::STALL_MS;
 use futures::future::BoxFuture;
-use scheduler::controller::Host;
-use scheduler::controller::liveness::STALL_MS;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,9 +1,9 @@
 //! Keeps suspicions out of the log until the feature gate admits them.
 
+use controller::Pass;
 use data_path::members::features::{Feature, Gate, RETRY_INTERVAL};
 use data_path::raft::Deadline;
 use scheduler::Command;
-use scheduler::controller::Pass;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;

@@ -2,8 +2,8 @@
 
 use super::Controller;
 use consensus::ProposeError;
+use controller::Host;
 use scheduler::PartialUpdate;
-use scheduler::controller::Host;
 use state::machine::{self, Reply};
 use state::placement::PlacementReply;
 

@@ -6,9 +6,9 @@ use super::translate::{
 use crate::service::consumers::{Held, Position, Progress};
 use crate::service::names::{ConsumerGroupName, any_broker};
 use crate::service::{Result, Services};
+use controller::{Extent, LATEST, Offsets};
 use data_path::error::ServiceError;
 use futures::future::join_all;
-use scheduler::controller::{Extent, LATEST, Offsets};
 use scheduler::entity;
 use tonic::Code;
 use wire::*;

@@ -3,11 +3,11 @@
 use super::translate;
 use crate::service::{Result, Services};
 use config::check_reachable;
+use controller::CrashedPeer;
+use controller::health::CopyProgress;
+use controller::health::{ShardReport, ShardState, ShardStatus};
 use data_path::error::ServiceError;
 use scheduler::NewAddress;
-use scheduler::controller::CrashedPeer;
-use scheduler::controller::health::CopyProgress;
-use scheduler::controller::health::{ShardReport, ShardState, ShardStatus};
 use scheduler::entity::{NodeId, ShardId};
 
 const DETAIL_BYTES_MAX: usize = 1_024;

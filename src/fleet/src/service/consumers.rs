@@ -7,10 +7,10 @@ use super::lookup::check_listener;
 use super::names::ConsumerGroupName;
 use super::store::Store;
 use crate::controller::{BrokerRequest, BrokerResponse};
+use controller::liveness::Heartbeat;
+use controller::{Extents, Host, LATEST};
 use data_path::error::ServiceError;
 use data_path::members::features::Feature;
-use scheduler::controller::liveness::Heartbeat;
-use scheduler::controller::{Extents, Host, LATEST};
 use scheduler::entity::{GroupId, Millis, NodeId, ShardId};
 use scheduler::{
     Command, ConsumptionChange, NewConsumer, OffsetCommit, Rejection, Session, ShardLeader, State,

@@ -344,7 +344,9 @@ impl Groups<'_> {
         let (cluster, local) = (self.store.cluster(cluster).await?, self.store.local());
         let expired = self.leader.expired_leases(cluster).await?;
         let readiness = self.leader.readiness(cluster, true).await?;
-        let down = local.read(|state| expired.down(state)).with(&readiness);
+        let down = local
+            .read(|state| expired.down(state))
+            .with(readiness.unready_leaders());
         Ok(move |group| count_shards(local, Scan::new(cluster, Some(group), None), &down))
     }
 

@@ -15,12 +15,12 @@ use super::load::Load;
 use super::names::ClusterName;
 use super::shard_problems::{ProblemChecker, ShardProblem};
 use super::store::Store;
+use controller::health::ShardState;
 use data_path::error::ServiceError;
 use data_path::raft::last_known;
 use futures::future::BoxFuture;
 use rest::brokers::BrokerStatus;
 use rest::health::{Report, WorstLoss};
-use scheduler::controller::health::ShardState;
 use scheduler::entity::{ClusterId, GroupId, Node, NodeId, NodeKey, Shard, ShardId};
 use scheduler::planner::FailoverSimulator;
 use scheduler::{Exposure, Intent, IntentState, Loss, ShardCounts};
@@ -177,7 +177,7 @@ impl<'a> Health<'a> {
             let outages = Outages::of(state.nodes(cluster), &expired, &contacts);
             (
                 LossForecast::new(state, cluster),
-                expired.down(state).with(&readiness),
+                expired.down(state).with(readiness.unready_leaders()),
                 outages,
             )
         });

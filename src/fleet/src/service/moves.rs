@@ -4,9 +4,9 @@ use super::load::Load;
 use super::names::{ClusterName, ShardName, is_in_cluster, missing};
 use super::store::Store;
 use super::{Page, Result, Versioned};
+use controller::check_cancellation;
 use data_path::audit::audit_change;
 use data_path::raft::Caller;
-use scheduler::controller::check_cancellation;
 use scheduler::entity::{Kind, Move, NodeId, Operator, OperatorId, Progress};
 use scheduler::{Command, Constraint, Missing, MoveRequest, NewPlan, Rejection, State};
 

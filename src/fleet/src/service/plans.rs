@@ -3,9 +3,9 @@
 use super::names::ClusterName;
 use super::store::Store;
 use super::{Page, Result, Versioned};
+use controller::check_cancellation;
 use data_path::audit::audit_change;
 use data_path::error::ServiceError;
-use scheduler::controller::check_cancellation;
 use scheduler::entity::{ClusterId, Plan, PlanId};
 use scheduler::{Command, Missing, Rejection, State};
 

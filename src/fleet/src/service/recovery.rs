@@ -6,10 +6,10 @@ use super::shards::{Selection, shard_at};
 use super::store::Store;
 use super::{Page, Result, Versioned};
 use crate::controller::BrokerRequest;
+use controller::LogEnd;
 use data_path::audit::{audit_change, wording};
 use data_path::error::ServiceError;
 use futures::{StreamExt, TryStreamExt, stream};
-use scheduler::controller::LogEnd;
 use scheduler::entity::{NodeEpoch, NodeId, NodeKey, Shard, ShardId};
 use scheduler::{Command, LogReport, Rejection, State, StrayAction};
 

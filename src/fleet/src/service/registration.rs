@@ -6,12 +6,12 @@ use super::leader::Leader;
 use super::names::{ClusterName, SessionName, is_in_cluster};
 use super::store::{Dependents, Store};
 use crate::controller::BrokerRequest;
+use controller::CrashSign;
 use data_path::audit::Line;
 use data_path::error::ServiceError;
 use data_path::members::features::Feature;
 use data_path::raft::Caller;
 use registry::entity::Owner;
-use scheduler::controller::CrashSign;
 use scheduler::entity::{
     Caps, ClusterId, IdentityClaim, Liveness, Node, NodeEpoch, NodeId, NodeKey,
 };

@@ -1,6 +1,6 @@
 //! Problems that a single shard can have.
 
-use scheduler::controller::health::{Readiness, ShardState};
+use controller::health::{Readiness, ShardState};
 use scheduler::entity::{Group, GroupId, Shard, ShardId};
 use scheduler::{Availability, DownNodes, Spread};
 

@@ -6,10 +6,10 @@ use super::names::{ClusterName, SessionName, ShardName, find_group};
 use super::shard_problems::{ProblemChecker, ShardProblem};
 use super::store::Store;
 use super::{Page, Result, Versioned};
+use controller::health::Readiness;
 use data_path::audit::audit_change;
 use data_path::error::ServiceError;
 use data_path::members::features::Feature;
-use scheduler::controller::health::Readiness;
 use scheduler::entity::{ClusterId, GroupId, Move, NodeId, NodeKey, Shard, ShardId};
 use scheduler::load::LoadExplanation;
 use scheduler::{Command, Explanation, LogReport, Missing, NewPlan, Rejection, Session, State};
@@ -110,7 +110,7 @@ impl Shards<'_> {
             .store
             .local()
             .read(|state| expired.down(state))
-            .with(&readiness);
+            .with(readiness.unready_leaders());
         let (mut scan, mut shards) = (Scan::new(cluster, group, after), Vec::new());
         let mut step = |state: &State| {
             let mut checker = ProblemChecker::new(state, &down, &readiness);

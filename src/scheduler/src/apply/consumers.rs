@@ -4,7 +4,7 @@
 use super::cluster::check_name;
 use super::{ApplyResult, Edit};
 use crate::entity::*;
-use crate::mutation::mutant;
+use crate::mutant;
 use crate::state::NodeEntry;
 use crate::{
     Command, ConsumerGroup, ConsumptionChange, Key, NewConsumer, NewGroup, NodeLoad, OffsetCommit,

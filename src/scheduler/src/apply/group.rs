@@ -7,7 +7,7 @@ use super::{ApplyResult, Edit};
 use crate::command::{GroupChange, NewGroup, Origin, SHARDS_MAX};
 use crate::constraints::{self, DomainLimit, Duty, FailureDomain};
 use crate::entity::*;
-use crate::mutation::mutant;
+use crate::mutant;
 use crate::record::Key;
 use crate::reply::{Constraint, Rejection, Reply};
 use crate::scaling::Scaling;

@@ -3,7 +3,7 @@
 use super::{ApplyResult, Edit};
 use crate::command::Registration;
 use crate::entity::*;
-use crate::mutation::mutant;
+use crate::mutant;
 use crate::record::Key;
 use crate::reply::Reply;
 

@@ -21,7 +21,7 @@ mod settings;
 
 use crate::command::{Command, Session};
 use crate::entity::*;
-use crate::mutation::mutant;
+use crate::mutant;
 use crate::record::Key;
 use crate::reply::{Missing, Outcome, Rejection, Reply};
 use crate::state::State;

@@ -4,7 +4,7 @@ use super::cluster::check_name;
 use super::{ApplyResult, Edit};
 use crate::command::{Description, Registration, Session};
 use crate::entity::*;
-use crate::mutation::mutant;
+use crate::mutant;
 use crate::record::Key;
 use crate::reply::{Rejection, Reply};
 use crate::state::{NodeEntry, NodeLoad, State, split_port};
@@ -381,7 +381,7 @@ impl Labels {
 
 impl NodeLoad {
     /// Number of shards that must fail over before the broker may serve again.
-    pub(crate) fn pending_failovers(self, unclean: bool) -> u32 {
+    pub fn pending_failovers(self, unclean: bool) -> u32 {
         if mutant!(ServesBeforeElections) {
             return 0;
         }

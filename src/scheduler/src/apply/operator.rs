@@ -6,7 +6,7 @@ use crate::command::MoveRequest;
 use crate::constraints::Usage;
 use crate::counted;
 use crate::entity::*;
-use crate::mutation::mutant;
+use crate::mutant;
 use crate::record::Key;
 use crate::reply::{Constraint, Missing, Rejection};
 use crate::state::State;

@@ -4,7 +4,7 @@
 use super::{ApplyResult, Edit};
 use crate::command::{LogReport, Recovery};
 use crate::entity::*;
-use crate::mutation::mutant;
+use crate::mutant;
 use crate::reply::{Constraint, Missing, Rejection};
 use crate::state::State;
 

@@ -3,7 +3,7 @@
 use super::{ApplyResult, Edit};
 use crate::command::{IsrReport, ReplicaReport, Session};
 use crate::entity::*;
-use crate::mutation::mutant;
+use crate::mutant;
 use crate::reply::{Constraint, Rejection};
 
 impl Edit<'_> {

@@ -6,7 +6,7 @@ use crate::apply::election::SCAN_MAX;
 use crate::command::{BATCH_MAX, Command, Cursor};
 use crate::constraints::{Targets, Urgency};
 use crate::entity::*;
-use crate::mutation::mutant;
+use crate::mutant;
 use crate::state::{Evacuation, EvacuationKind, State};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

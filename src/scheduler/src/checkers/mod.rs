@@ -58,7 +58,8 @@ pub struct Observations {
 }
 
 impl Observations {
-    pub(crate) fn targets<'a>(&'a self, state: &'a State, cluster: ClusterId) -> Targets<'a> {
+    /// The brokers of a cluster as targets of replicas and leaderships, with what was observed of them.
+    pub fn targets<'a>(&'a self, state: &'a State, cluster: ClusterId) -> Targets<'a> {
         let figures = self.figures.get(&cluster).unwrap_or(&Figures::Unmeasured);
         let mut targets = Targets::new(state, cluster, figures);
         targets.refusals.clone_from(&self.refusals);

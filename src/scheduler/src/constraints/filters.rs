@@ -11,8 +11,10 @@ use crate::reply::Constraint;
 
 /// What a broker is asked to be for a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Duty {
+pub enum Duty {
+    /// A holder of its data.
     Replica,
+    /// The leader of a replicated shard.
     Leader,
     /// The leader of a shard of an assignment group.
     Owner,
@@ -66,7 +68,7 @@ static NO_RULES: Rules = Rules {
 
 /// What the filters know about a broker.
 #[derive(Clone, Copy)]
-pub(crate) struct Candidate<'a> {
+pub struct Candidate<'a> {
     pub(crate) broker: &'a Node,
     pub(crate) rules: &'a Rules,
     pub(crate) spare: Spare,
@@ -134,7 +136,7 @@ impl Duty {
 
 impl<'a> Candidate<'a> {
     /// A broker for any shard with these rules, whatever it holds already.
-    pub(crate) fn new(broker: &'a Node, rules: &'a Rules) -> Candidate<'a> {
+    pub fn new(broker: &'a Node, rules: &'a Rules) -> Candidate<'a> {
         Candidate {
             broker,
             rules,
@@ -170,7 +172,7 @@ impl<'a> Candidate<'a> {
     }
 
     /// Applies its caps to these counts.
-    pub(crate) fn holding(self, replicas: u32, leaders: u32) -> Candidate<'a> {
+    pub fn holding(self, replicas: u32, leaders: u32) -> Candidate<'a> {
         let spare = Spare::of(self.broker.caps, replicas, leaders);
         Candidate { spare, ..self }
     }

@@ -11,11 +11,12 @@ mod usage;
 
 pub(crate) use absent::place_with_absent;
 pub(crate) use eligibility::TargetCheck;
-pub(crate) use filters::{Candidate, Duty, Relation, Spare};
+pub use filters::{Candidate, Duty};
+pub(crate) use filters::{Relation, Spare};
 pub use place::{place, place_by_load};
-pub(crate) use rank::Rank;
+pub use rank::Rank;
 pub use spread::Spread;
-pub(crate) use targets::{NoTarget, Obstacle, Targets, Urgency};
+pub use targets::{NoTarget, Obstacle, Targets, Urgency};
 pub(crate) use usage::Usage;
 
 use crate::entity::*;

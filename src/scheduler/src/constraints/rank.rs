@@ -2,12 +2,12 @@
 
 use super::filters::{Candidate, Duty, Force};
 use crate::entity::{Node, Symptom};
-use crate::mutation::mutant;
+use crate::mutant;
 use std::cmp::Ordering;
 
 /// Lower is better, and the first field that differs decides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Rank {
+pub struct Rank {
     /// Why it is suspect.
     pub(crate) symptom: Option<Symptom>,
     /// Only a failover may choose it.
@@ -30,7 +30,7 @@ struct Fill {
 
 impl Rank {
     /// `count` is the broker's number of replicas or of leaderships.
-    pub(crate) fn new(broker: &Node, utilization: u64, count: u32) -> Rank {
+    pub fn new(broker: &Node, utilization: u64, count: u32) -> Rank {
         let weight = broker.weight;
         Rank {
             symptom: broker.symptom(),
@@ -46,7 +46,7 @@ impl Rank {
 impl Candidate<'_> {
     /// Its rank as the next leader or owner, if it has `leaders` now. `None` if not even a failover may choose it.
     #[inline(always)]
-    pub(crate) fn rank(&self, duty: Duty, leaders: u32) -> Option<Rank> {
+    pub fn rank(&self, duty: Duty, leaders: u32) -> Option<Rank> {
         let objection = self.objection(duty);
         let is_possible = objection != Force::Hard || mutant!(SuccessorUnchecked);
         is_possible.then(|| Rank {

@@ -9,7 +9,7 @@ use super::{Duty, Rank, TargetCheck, Usage};
 use crate::command::NewPlan;
 use crate::entity::*;
 use crate::load::{BUSY, Figures, Ledger, PERCENT, Unknown};
-use crate::mutation::mutant;
+use crate::mutant;
 use crate::proposal::copies;
 use crate::reply::Constraint;
 use crate::state::{NodeEntry, State};
@@ -22,20 +22,24 @@ const GAP_MAX: u64 = 10 * PERCENT;
 
 /// Why a broker cannot take a replica or a leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Obstacle {
+pub enum Obstacle {
+    /// A filter rules the broker out.
     #[error("{0}")]
     Constraint(Constraint),
+    /// The broker shares its address with one that has a replica.
     #[error("has the same address as broker {0}, which holds the shard")]
     SameAddress(NodeId),
+    /// The broker lacks room for this resource.
     #[error("has no room below the low {} watermark", .0.name())]
     NoRoom(Resource),
+    /// A figure that the decision needs is missing.
     #[error("{0}")]
     Unknown(Unknown),
 }
 
 /// Whether a change of leader can wait for a broker with room.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Urgency {
+pub enum Urgency {
     /// It goes only to a broker that measures its memory and has room.
     Relief,
     /// It goes to no broker that lacks room.
@@ -55,13 +59,13 @@ impl Obstacle {
     }
 
     /// Whether it ends without an administrator.
-    pub(crate) fn passes(self) -> bool {
+    pub fn passes(self) -> bool {
         matches!(self, Obstacle::Unknown(unknown) if unknown.passes())
     }
 }
 
 /// Why a replica has no target.
-pub(crate) enum NoTarget {
+pub enum NoTarget {
     /// It waits for moves that use up the cluster's limits.
     Busy,
     /// What rules out each broker, or makes the replica wait for it.
@@ -70,13 +74,14 @@ pub(crate) enum NoTarget {
 
 /// The brokers of a cluster, with what the current pass has given them so far.
 #[derive(Clone)]
-pub(crate) struct Targets<'a> {
+pub struct Targets<'a> {
     state: &'a State,
     cluster: ClusterId,
-    pub(crate) ledger: Ledger<'a>,
+    /// The load of each broker.
+    pub ledger: Ledger<'a>,
     pub(crate) usage: Usage,
     /// Brokers that send no heartbeats, although they are not fenced yet.
-    pub(crate) down: BTreeSet<NodeId>,
+    pub down: BTreeSet<NodeId>,
     /// Brokers that are the last choice for a replica of a shard, because they have refused one.
     pub(crate) refusals: BTreeSet<(ShardId, NodeId)>,
     /// Replicas that get no leadership, because their state machine is catching up.
@@ -85,7 +90,8 @@ pub(crate) struct Targets<'a> {
 }
 
 impl<'a> Targets<'a> {
-    pub(crate) fn new(state: &'a State, cluster: ClusterId, figures: &'a Figures) -> Targets<'a> {
+    /// Starts from the placement in `state`, with no broker down.
+    pub fn new(state: &'a State, cluster: ClusterId, figures: &'a Figures) -> Targets<'a> {
         let (ledger, mut usage) = (
             Ledger::new(state, cluster, figures),
             Usage::of(state, cluster),
@@ -285,7 +291,7 @@ impl<'a> Targets<'a> {
 
     /// Like [`Targets::leader`], but also by counts. Brokers with a lower `penalty` come first, and `None` rules one
     /// out.
-    pub(crate) fn leader_by<P: Ord>(
+    pub fn leader_by<P: Ord>(
         &mut self,
         id: ShardId,
         urgency: Urgency,
@@ -348,11 +354,7 @@ impl<'a> Targets<'a> {
 
     /// Drops the moves of a plan that have an [obstacle](Targets::move_obstacle), and the later moves of their shards.
     /// Returns the obstacles. If the plan `may_wait`, those that pass do not count.
-    pub(crate) fn restrict(
-        mut self,
-        plan: &mut NewPlan,
-        may_wait: bool,
-    ) -> Vec<(NodeId, Obstacle)> {
+    pub fn restrict(mut self, plan: &mut NewPlan, may_wait: bool) -> Vec<(NodeId, Obstacle)> {
         let (mut dropped, mut obstacles) = (BTreeSet::new(), Vec::new());
         plan.moves.retain(|step| {
             if dropped.contains(&step.shard()) {

@@ -4,7 +4,7 @@
 use super::{Candidate, Duty};
 use crate::counted;
 use crate::entity::*;
-use crate::mutation::mutant;
+use crate::mutant;
 use crate::state::State;
 use std::collections::BTreeMap;
 

@@ -185,7 +185,7 @@ impl Node {
     }
 
     /// Whether a shard can count on it to stay in sync, and to lead if need be.
-    pub(crate) fn is_reliable(&self) -> bool {
+    pub fn is_reliable(&self) -> bool {
         self.may_follow() && !self.symptom().is_some_and(Symptom::evicts_leaders)
     }
 

@@ -7,7 +7,7 @@ use super::smoothing::{ReportCursors, Smoother};
 use super::snapshot::Snapshot;
 use crate::command::Command;
 use crate::entity::{Millis, NodeId};
-use crate::mutation::mutant;
+use crate::mutant;
 use std::collections::BTreeMap;
 
 /// Consecutive samples in which a cluster must be unbalanced before it gets a plan.

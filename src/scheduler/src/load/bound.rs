@@ -13,7 +13,7 @@ use super::model::{Eligibility, Model};
 use super::scale::Scale;
 use super::{BUSY, FULL, SIZES, percent_of};
 use crate::entity::*;
-use crate::mutation::mutant;
+use crate::mutant;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 

@@ -5,7 +5,7 @@ use super::layout::{Layout, ShardLayout};
 use super::per_shard::PerShard;
 use super::smoothing::{Measured, ReportCursors};
 use crate::entity::*;
-use crate::mutation::mutant;
+use crate::mutant;
 use std::collections::BTreeMap;
 
 /// A shard has the cooldown to grow back, and at least this many report intervals.

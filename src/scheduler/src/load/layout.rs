@@ -38,7 +38,7 @@ pub struct Layout {
     /// See [`Cluster::enforces_caps`].
     pub(super) enforces_caps: bool,
     /// The shards that are down, or are not trusted yet after a failure.
-    pub(crate) restarted: BTreeSet<ShardId>,
+    pub restarted: BTreeSet<ShardId>,
 }
 
 /// What the groups with the same placement constraints have in common.
@@ -147,7 +147,7 @@ impl Layout {
     }
 
     /// Gives some brokers no further leaderships, so that the others are balanced without them.
-    pub(crate) fn leave_out(&mut self, brokers: &BTreeSet<NodeId>) {
+    pub fn leave_out(&mut self, brokers: &BTreeSet<NodeId>) {
         for broker in self
             .nodes
             .iter_mut()

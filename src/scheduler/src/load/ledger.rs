@@ -41,7 +41,7 @@ pub(crate) struct Tally {
 }
 
 #[derive(Clone)]
-pub(crate) struct Ledger<'a> {
+pub struct Ledger<'a> {
     state: &'a State,
     cluster: ClusterId,
     figures: &'a Figures,
@@ -94,7 +94,7 @@ impl<'a> Ledger<'a> {
     }
 
     /// The size of a replica, in bytes.
-    pub(crate) fn size(&self, shard: ShardId) -> Option<u64> {
+    pub fn size(&self, shard: ShardId) -> Option<u64> {
         let snapshot = self.snapshot()?;
         snapshot.measured[snapshot.layout.position(shard)?].size
     }

@@ -96,12 +96,7 @@ pub(super) struct Reading {
 
 impl Reports {
     /// What the leader of a shard has lately reported about it.
-    pub(crate) fn of_leader(
-        &self,
-        state: &crate::State,
-        id: ShardId,
-        now: Millis,
-    ) -> Option<Resources> {
+    pub fn of_leader(&self, state: &crate::State, id: ShardId, now: Millis) -> Option<Resources> {
         let cluster = state.group(id.group)?.cluster;
         let node = state.shard(id)?.acting_leader()?.node;
         let interval = state.load_settings(cluster).report_interval_ms;

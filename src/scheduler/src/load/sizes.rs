@@ -7,7 +7,7 @@ use super::smoothing::ReportCursors;
 use super::snapshot::{BrokerLoad, START_INTERVALS, Snapshot};
 use crate::command::Command;
 use crate::entity::*;
-use crate::mutation::mutant;
+use crate::mutant;
 use std::collections::BTreeMap;
 
 /// A cluster that is balanced by counts may have stopped reporting for good. A watermark of such a cluster is forgotten
@@ -52,7 +52,7 @@ pub(super) enum Room {
 
 /// Why it is not known whether a replica fits on a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Unknown {
+pub enum Unknown {
     /// The broker, the shard or the center's leader is new.
     #[error("waits for the first load reports")]
     Awaited,

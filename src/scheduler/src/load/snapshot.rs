@@ -44,7 +44,7 @@ pub(super) struct BrokerLoad {
 
 impl Snapshot {
     /// The snapshot in which these jobs take only their slots and their room.
-    pub(crate) fn without(&self, jobs: &BTreeSet<ShardId>) -> Cow<'_, Snapshot> {
+    pub fn without(&self, jobs: &BTreeSet<ShardId>) -> Cow<'_, Snapshot> {
         let mut snapshot = Cow::Borrowed(self);
         for at in jobs.iter().filter_map(|id| self.layout.position(*id)) {
             let layout = &mut snapshot.to_mut().layout;

@@ -91,18 +91,21 @@ impl State {
         })
     }
 
-    pub(crate) fn topic_of(&self, group: GroupId) -> Option<GroupId> {
+    /// The topic that a consumer group reads.
+    pub fn topic_of(&self, group: GroupId) -> Option<GroupId> {
         Some(self.as_consumer_group(self.group(group)?)?.topic.id)
     }
 
-    pub(crate) fn readers_of(&self, topic: GroupId) -> Vec<GroupId> {
+    /// The consumer groups of a topic.
+    pub fn readers_of(&self, topic: GroupId) -> Vec<GroupId> {
         self.consumer_groups_of(topic)
             .iter()
             .map(|group| group.id)
             .collect()
     }
 
-    pub(crate) fn reader_count(&self, topic: GroupId) -> usize {
+    /// The number of consumer groups of a topic.
+    pub fn reader_count(&self, topic: GroupId) -> usize {
         self.groups.get(&topic).map_or(0, |entry| entry.readers)
     }
 

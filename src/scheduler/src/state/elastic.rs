@@ -127,7 +127,7 @@ impl State {
     }
 
     /// Refuses a change that would pause its keys for nothing.
-    pub(crate) fn check_reshard(&self, id: GroupId, change: &Reshard) -> Result<(), Rejection> {
+    pub fn check_reshard(&self, id: GroupId, change: &Reshard) -> Result<(), Rejection> {
         let Reshard {
             parents, children, ..
         } = change;
@@ -222,7 +222,7 @@ impl State {
     }
 
     /// Gives up the changes whose parents were not sealed in time.
-    pub(crate) fn overdue_seals(&self, now: Millis) -> impl Iterator<Item = Command> {
+    pub fn overdue_seals(&self, now: Millis) -> impl Iterator<Item = Command> {
         self.unhealthy
             .sealing
             .iter()

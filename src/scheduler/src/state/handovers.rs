@@ -59,7 +59,7 @@ impl State {
     }
 
     /// Whether any shard waits for this deposed leader. Its broker record must be kept until none does.
-    pub(crate) fn has_pending_handover(&self, leader: Session) -> bool {
+    pub fn has_pending_handover(&self, leader: Session) -> bool {
         self.handovers_from(leader, u64::MAX).next().is_some()
     }
 

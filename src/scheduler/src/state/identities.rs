@@ -82,7 +82,8 @@ impl State {
         self.counters.clusters > 0
     }
 
-    pub(crate) fn was_deleted(&self, cluster: ClusterId, group: GroupId) -> bool {
+    /// Whether the cluster has a tombstone of the group.
+    pub fn was_deleted(&self, cluster: ClusterId, group: GroupId) -> bool {
         let deleted = self.identities.deleted.get(&cluster);
         deleted.is_some_and(|groups| groups.contains(&group))
     }

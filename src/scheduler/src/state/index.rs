@@ -82,7 +82,7 @@ impl State {
     }
 
     /// Adds or replaces a shard.
-    pub(crate) fn replace_shard(&mut self, id: ShardId, shard: Shard) {
+    pub fn replace_shard(&mut self, id: ShardId, shard: Shard) {
         self.set_shard(id, Some(shard));
     }
 

@@ -126,6 +126,11 @@ impl State {
         self.node_entries(cluster).map(|entry| &entry.node)
     }
 
+    /// The brokers of all clusters and the members of all consumer groups, sorted by key.
+    pub fn all_nodes(&self) -> impl Iterator<Item = (NodeKey, &Node)> {
+        self.nodes.iter().map(|(key, entry)| (*key, &entry.node))
+    }
+
     /// A broker.
     pub fn node(&self, key: NodeKey) -> Option<&Node> {
         self.nodes.get(&key).map(|entry| &entry.node)
@@ -149,7 +154,7 @@ impl State {
     }
 
     /// The cluster of a shard's group.
-    pub(crate) fn cluster_of(&self, id: ShardId) -> Option<ClusterId> {
+    pub fn cluster_of(&self, id: ShardId) -> Option<ClusterId> {
         Some(self.group(id.group)?.cluster)
     }
 

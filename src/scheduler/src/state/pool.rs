@@ -62,7 +62,7 @@ impl State {
     }
 
     /// Whether the shards of a group wait rather than exceed a cap.
-    pub(crate) fn waits_for_room(&self, group: &Group) -> bool {
+    pub fn waits_for_room(&self, group: &Group) -> bool {
         group.options.is_assignment() && self.enforces_caps(group.cluster)
     }
 

@@ -100,12 +100,12 @@ impl State {
     }
 
     /// The numbers of the shards that are [due](Reading::Due), ascending.
-    pub(crate) fn due_shards(&self, group: GroupId) -> Vec<u32> {
+    pub fn due_shards(&self, group: GroupId) -> Vec<u32> {
         self.select_readings(group, |readings| &readings.due)
     }
 
     /// The numbers of the unfinished shards, and of their descendants.
-    pub(crate) fn remaining_shards(&self, group: GroupId) -> Vec<u32> {
+    pub fn remaining_shards(&self, group: GroupId) -> Vec<u32> {
         self.select_readings(group, |readings| &readings.blocking)
     }
 
@@ -121,7 +121,7 @@ impl State {
     }
 
     /// The shards that a member holds, is releasing or waits for.
-    pub(crate) fn claimed_shards(
+    pub fn claimed_shards(
         &self,
         group: GroupId,
         member: NodeId,

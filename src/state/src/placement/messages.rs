@@ -2,13 +2,11 @@
 #![expect(missing_docs, reason = "the requests describe the responses")]
 
 #[cfg(doc)]
-use scheduler::controller::Core;
-use scheduler::controller::LogEnd;
-use scheduler::controller::health::{Readiness, ShardReport};
-use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
-use scheduler::controller::{
-    ConsumerActivity, CrashSign, Extents, Lookups, Offsets, TimeQuery, Verdicts,
-};
+use controller::Core;
+use controller::LogEnd;
+use controller::health::{Readiness, ShardReport};
+use controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
+use controller::{ConsumerActivity, CrashSign, Extents, Lookups, Offsets, TimeQuery, Verdicts};
 use scheduler::entity::{ClusterId, Domain, LoadEffect, ShardId};
 use scheduler::entity::{GroupId, Millis, NodeId, Resources};
 use scheduler::load::{LoadExplanation, Report, Summary};

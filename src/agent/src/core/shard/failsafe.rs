@@ -4,7 +4,7 @@
 //!   have, the leader goes on until [`FAILSAFE_LEASE`] after that time.
 //! * A follower does not lead until that long after it last heard from a leader, unless that one is known to have
 //!   stopped.
-//! * The center compares the logs of the ISR before it elects a successor (`scheduler::controller`). So the mode needs
+//! * The center compares the logs of the ISR before it elects a successor (`controller`). So the mode needs
 //!   all replicas to be there, and none about to leave. No policy lets the center elect any other broker.
 //!
 //! The position of an idle leader must keep moving, as it does in Redis.

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use controller::health::{ShardReport, ShardState, ShardStatus};
+use controller::liveness::Heartbeat;
+use controller::{Core as Controller, Host, LogEnd, Pass, Settings};
 use placement_client::cluster::{self as view, IsrMember, Layout};
-use scheduler::controller::health::{ShardReport, ShardState, ShardStatus};
-use scheduler::controller::liveness::Heartbeat;
-use scheduler::controller::{Core as Controller, Host, LogEnd, Pass, Settings};
 use scheduler::entity::*;
 use scheduler::{
     Command, IsrReport, Registration, ReplicaReport, Reply, Session, State, StrayAction,
@@ -168,7 +168,7 @@ impl Center {
         let copies = status.copies.iter().map(|copy| {
             (
                 shard_id(copy.shard.number),
-                scheduler::controller::health::CopyProgress {
+                controller::health::CopyProgress {
                     copied_bytes: copy.copied_bytes,
                     total_bytes: copy.total_bytes,
                     write_rate: copy.write_bytes_per_second,

@@ -3,7 +3,7 @@
 use super::Checked;
 use super::center::{GROUP, shard_id};
 use super::world::World;
-use scheduler::controller::liveness::Heartbeat;
+use controller::liveness::Heartbeat;
 use scheduler::entity::{ClusterId, GroupId, NodeKey, ShardId};
 use scheduler::{Command, NewConsumer, OffsetCommit, Session};
 use std::collections::BTreeMap;

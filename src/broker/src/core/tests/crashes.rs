@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use controller::{CrashReport, CrashSign, CrashedPeer};
 use placement_client::cluster::IsrMember;
 use scheduler::Session;
-use scheduler::controller::{CrashReport, CrashSign, CrashedPeer};
 use scheduler::entity::NodeId;
 
 use super::Checked;

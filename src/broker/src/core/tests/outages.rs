@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use controller::Pass;
+use controller::liveness::ProbeOutcome;
 use input::labels::SERVES_WITHOUT_CENTER;
 use placement_client::cluster::IsrMember;
-use scheduler::controller::Pass;
-use scheduler::controller::liveness::ProbeOutcome;
 use scheduler::entity::{Labels, NodeId};
 use scheduler::{Command, Recovery};
 

@@ -1,11 +1,11 @@
 //! Advances rolling restarts.
 
 use super::RegistryController;
+use controller::Phase;
 use fleet::service::leader::ExpiredLeases;
 use registry::Command;
 use registry::entity::{ClusterId, Restart, RestartState};
 use scheduler::Session;
-use scheduler::controller::Phase;
 use scheduler::entity::{Liveness, NodeKey};
 
 /// A restart that has failed is stopped this long before its timeout, which would not record the cause.

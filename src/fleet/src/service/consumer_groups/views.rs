@@ -1,7 +1,7 @@
 //! Describes consumer groups, with their lag and their worst warning.
 
+use controller::{ConsumerActivity, Extents, Verdicts};
 use rest::consumers::{ConsumedShardView, ConsumerGroupView, ConsumerView, LagWarning};
-use scheduler::controller::{ConsumerActivity, Extents, Verdicts};
 use scheduler::entity::ShardId;
 use scheduler::{ConsumerGroup, Session, State};
 

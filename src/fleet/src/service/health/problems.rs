@@ -2,10 +2,10 @@
 
 use super::Outages;
 use crate::service::names::shard_name;
+use controller::FAILSAFE_LABEL;
+use controller::health::{Readiness, ShardState, Unready};
 use input::labels::SERVES_WITHOUT_CENTER;
 use rest::health::{Problem, Severity};
-use scheduler::controller::FAILSAFE_LABEL;
-use scheduler::controller::health::{Readiness, ShardState, Unready};
 use scheduler::counted;
 use scheduler::entity::{ClusterId, GroupId, Liveness, Node, NodeId, NodeKey, ShardId};
 use scheduler::{Intent, IntentKind, IntentState, ShardCounts, State};

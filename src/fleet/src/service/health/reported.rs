@@ -2,10 +2,10 @@
 
 use super::problems::{NAMED_MAX, warning};
 use crate::service::lost_groups;
+use controller::health::Readiness;
 use input::detail::{Direction, Warning};
 use rest::health::Problem;
 use scheduler::State;
-use scheduler::controller::health::Readiness;
 use scheduler::entity::{ClusterId, NodeId, NodeKey};
 
 const BROKER_WARNING: &str = "broker_warning";

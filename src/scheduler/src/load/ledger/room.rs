@@ -6,7 +6,7 @@ use crate::constraints::Obstacle;
 use crate::entity::*;
 use crate::load::sizes::{Room, SIZES, Unknown};
 use crate::load::snapshot::{BrokerLoad, Snapshot};
-use crate::mutation::mutant;
+use crate::mutant;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Ledger<'_> {

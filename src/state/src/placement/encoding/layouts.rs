@@ -5,14 +5,14 @@
 
 use super::macros::{enums, structs};
 use crate::placement::messages::*;
-use scheduler::CopyStatus;
-use scheduler::controller::health::{CopyProgress, Runs};
-use scheduler::controller::health::{Readiness, ShardReport, ShardState, ShardStatus, Unready};
-use scheduler::controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, Load};
-use scheduler::controller::{
+use controller::health::{CopyProgress, Runs};
+use controller::health::{Readiness, ShardReport, ShardState, ShardStatus, Unready};
+use controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, Load};
+use controller::{
     ConsumerActivity, CrashReport, CrashSign, CrashedPeer, Extent, LogEnd, Offsets, Setback,
     TimeQuery, Verdict,
 };
+use scheduler::CopyStatus;
 use scheduler::entity::*;
 use scheduler::load::{Freshness, HotShard, LoadExplanation, NodeUsage, Summary};
 use scheduler::*;

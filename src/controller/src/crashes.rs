@@ -1,0 +1,418 @@
+//! Acts on the crash of a broker of the library before its lease has expired.
+//!
+//! The signs of a crash decide only when to act, because a firewall or a proxy gives the same ones. The broker keeps
+//! its lease, and each step is safe if it is in fact running:
+//!
+//! * Its leaderships are taken with an ordinary handover. That handover ends early only for a broker that commits and
+//!   answers nothing without its ISR, once a member of that ISR reports that it has left the old leader epoch.
+//! * A broker that has been restarted is marked as stopping, so that its new process can register as after an orderly
+//!   stop. The handovers that do not end early wait for the lease of the old one.
+
+use super::health::timing::RECENT_MS;
+use super::liveness::Disconnection;
+use super::{Core, Host, NotLeader};
+use input::labels::REPLICATION_LISTENER;
+use scheduler::constraints::Urgency;
+use scheduler::entity::*;
+use scheduler::{BATCH_MAX, Command, CrashEvidence, LeaderChoice, Observations, Session, State};
+use std::collections::BTreeMap;
+
+/// How long a report counts. Brokers repeat it twice a second.
+const REPORT_VALID_MS: Millis = 2_000;
+/// How often a broker is probed while another reports it as crashed.
+const PROBE_INTERVAL_MS: Millis = 200;
+/// How long a restart waits for the first report, which says whether the old leaderships can move early.
+const REPORT_WAIT_MS: Millis = 300;
+/// How long a restart waits for those leaderships to move. The evacuation of the old run would void their handovers.
+const FAILOVER_WAIT_MS: Millis = 1_500;
+/// If more than one in this many brokers of a cluster have closed their streams, the network is the likely cause.
+const WIDESPREAD_DIVISOR: usize = 3;
+
+/// A sign that a broker's process has ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CrashSign {
+    /// These brokers have closed their heartbeat streams.
+    Disconnected(Vec<Session>),
+    /// A new process has the directory of this run; see [`Disconnection::is_restarted`].
+    Restarted(Session),
+    /// A broker has lost its peers.
+    Reported(CrashReport),
+}
+
+/// A broker's report on the peers whose streams have closed, and whose ports refuse it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CrashReport {
+    /// The broker that reports.
+    pub reporter: Session,
+    /// The reporter neither acknowledges nor confirms a leadership that those peers have lost up to this revision.
+    pub revision: u64,
+    /// The peers.
+    pub crashed: Vec<CrashedPeer>,
+}
+
+/// A broker in a [`CrashReport`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CrashedPeer {
+    /// The broker's id in the reporter's cluster.
+    pub node: NodeId,
+    /// The epoch of its registration.
+    pub epoch: NodeEpoch,
+    /// It commits and answers nothing without the reporter, in the shards whose ISR has the reporter.
+    pub always_confirms: bool,
+}
+
+/// The signs of crashes in this term.
+#[derive(Debug, Default)]
+pub(super) struct Crashes {
+    /// The brokers of the library that have closed their heartbeat streams.
+    cases: BTreeMap<NodeKey, Case>,
+    /// The latest report of each broker, with the time of its arrival.
+    reports: BTreeMap<NodeKey, (CrashReport, Millis)>,
+    /// Until when refusals are ignored for each broker that was taken for crashed, and has then sent a heartbeat.
+    ignored_until: BTreeMap<NodeKey, Millis>,
+    /// The brokers of which that has yet to be recorded.
+    refuted: Vec<Session>,
+}
+
+/// One registration that may have crashed.
+#[derive(Debug, Default)]
+struct Case {
+    epoch: NodeEpoch,
+    probed_at: Option<Millis>,
+    is_refused: bool,
+    /// Set while the signs suffice.
+    evidence: Option<CrashEvidence>,
+    /// When the signs first sufficed.
+    decided_at: Option<Millis>,
+    /// The shards that the broker has led since then, as they last were under it.
+    led: BTreeMap<ShardId, Led>,
+}
+
+/// A state of a shard in which the crashed broker was its acting leader.
+#[derive(Debug)]
+struct Led {
+    shard_epoch: u64,
+    /// The followers in that state's ISR. The leader depends on each of them until it learns of a later state.
+    witnesses: Vec<Session>,
+}
+
+/// The brokers that report one registration as crashed, each with what it says.
+type Reporters<'a> = Vec<(&'a CrashReport, &'a CrashedPeer)>;
+
+fn reporters(
+    reports: &BTreeMap<NodeKey, (CrashReport, Millis)>,
+    Session { node: key, epoch }: Session,
+) -> Reporters<'_> {
+    let of_cluster = reports
+        .values()
+        .filter(|(report, _)| report.reporter.node.cluster == key.cluster);
+    let reporters = of_cluster.filter_map(|(report, _)| {
+        let mut crashed = report.crashed.iter();
+        Some((
+            report,
+            crashed.find(|peer| (peer.node, peer.epoch) == (key.node, epoch))?,
+        ))
+    });
+    reporters.collect()
+}
+
+impl Crashes {
+    /// Weighs the signs, and adds the crashed brokers to `observed`. Returns the probes that are due. `is_connected`
+    /// says whether a registration has sent a heartbeat since its stream closed.
+    pub(super) fn evaluate(
+        &mut self,
+        state: &State,
+        mut disconnected: Vec<Disconnection>,
+        is_connected: impl Fn(Session) -> bool,
+        observed: &mut Observations,
+        now: Millis,
+    ) -> Vec<(Session, Vec<String>)> {
+        self.reports
+            .retain(|_, (_, received)| now < *received + REPORT_VALID_MS);
+        self.ignored_until.retain(|_, until| now < *until);
+        disconnected.retain(|Disconnection { session, .. }| {
+            state.node(session.node).is_some_and(|broker| {
+                broker.uses_library() && (!broker.stopping || state.is_being_replaced(session.node))
+            })
+        });
+        let mut before = std::mem::take(&mut self.cases);
+        let mut probes = Vec::new();
+        for &Disconnection {
+            session,
+            is_restarted,
+        } in &disconnected
+        {
+            let Session { node: key, epoch } = session;
+            let known = before.remove(&key).filter(|case| case.epoch == epoch);
+            let mut case = known.unwrap_or(Case {
+                epoch,
+                ..Case::default()
+            });
+            let is_reported = !reporters(&self.reports, session).is_empty()
+                && !self.ignored_until.contains_key(&key);
+            // Only this evidence ends the session of a broker that was marked as stopping, so it outlasts the term.
+            let evidence = if is_restarted || state.is_being_replaced(key) {
+                Some(CrashEvidence::Restarted)
+            } else {
+                (is_reported && case.is_refused).then_some(CrashEvidence::Refused)
+            };
+            case.evidence = evidence.filter(|_| !is_widespread(state, key.cluster, &disconnected));
+            if case.evidence.is_some() {
+                case.decided_at.get_or_insert(now);
+                observed.crashed.push(session);
+                observed.silent.extend(
+                    state
+                        .node(key)
+                        .filter(|broker| broker.may_follow())
+                        .map(|_| key),
+                );
+            } else if is_reported
+                && !case.is_refused
+                && case
+                    .probed_at
+                    .is_none_or(|time| now >= time + PROBE_INTERVAL_MS)
+            {
+                case.probed_at = Some(now);
+                probes.extend(
+                    state
+                        .node(key)
+                        .into_iter()
+                        .flat_map(probed_addresses)
+                        .map(|addresses| (session, addresses)),
+                );
+            }
+            self.cases.insert(key, case);
+        }
+        for (node, case) in before {
+            if case.decided_at.is_some()
+                && is_connected(Session {
+                    node,
+                    epoch: case.epoch,
+                })
+            {
+                self.ignored_until.insert(node, now + RECENT_MS);
+                self.refuted.push(Session {
+                    node,
+                    epoch: case.epoch,
+                });
+            }
+        }
+        probes
+    }
+
+    /// The brokers of a cluster that were taken for crashed, and had sent no heartbeat by the last pass.
+    pub(super) fn crashed(&self, cluster: ClusterId) -> impl Iterator<Item = Session> {
+        let cases = self
+            .cases
+            .iter()
+            .filter(move |(key, case)| key.cluster == cluster && case.decided_at.is_some());
+        cases.map(|(&node, case)| Session {
+            node,
+            epoch: case.epoch,
+        })
+    }
+
+    /// The commands for the brokers that [`Crashes::evaluate`] has found to have crashed.
+    pub(super) fn decide(
+        &mut self,
+        state: &State,
+        observed: &Observations,
+        now: Millis,
+    ) -> Vec<Command> {
+        let refuted = self
+            .refuted
+            .drain(..)
+            .filter(|broker| !state.is_being_replaced(broker.node));
+        let mut commands =
+            Vec::from_iter(refuted.map(|broker| CrashEvidence::Refuted.record(broker)));
+        for (&node, case) in &mut self.cases {
+            let (Some(evidence), Some(decided_at)) = (case.evidence, case.decided_at) else {
+                continue;
+            };
+            let session = Session {
+                node,
+                epoch: case.epoch,
+            };
+            if state.crash_evidence(node) != Some(evidence) {
+                commands.push(evidence.record(session));
+            }
+            let mut reporters = reporters(&self.reports, session);
+            let awaits_report = reporters.is_empty() && state.node_load(node).leaders > 0;
+            reporters.retain(|(_, peer)| peer.always_confirms);
+            let mut choices = case.finish_handovers(state, session, &reporters);
+            choices.extend(case.depose(state, observed, session, &reporters));
+            commands.extend(
+                choices
+                    .chunks(BATCH_MAX)
+                    .map(|batch| Command::ChooseLeaders(batch.to_vec())),
+            );
+
+            let is_waiting = awaits_report && now < decided_at + REPORT_WAIT_MS
+                || !case.led.is_empty() && now < decided_at + FAILOVER_WAIT_MS;
+            let is_stopping = state.node(node).is_some_and(|broker| broker.stopping);
+            if evidence == CrashEvidence::Restarted && !is_waiting && !is_stopping {
+                commands.push(Command::RequestShutdown(session));
+            }
+        }
+        commands
+    }
+}
+
+impl Case {
+    /// Chooses successors for the shards of the crashed `leader` that have one of the `reporters` in their ISR.
+    fn depose(
+        &mut self,
+        state: &State,
+        observed: &Observations,
+        leader: Session,
+        reporters: &Reporters<'_>,
+    ) -> Vec<LeaderChoice> {
+        let NodeKey { cluster, node } = leader.node;
+        if reporters.is_empty() || state.node_load(leader.node).leaders == 0 {
+            return Vec::new();
+        }
+        let mut targets = observed.targets(state, cluster);
+        let acting = Some(Leader {
+            node,
+            epoch: leader.epoch,
+        });
+        let led = state
+            .walk(cluster, None)
+            .filter(|(_, shard)| shard.acting_leader() == acting && !shard.recovering);
+        let choices = led.filter_map(|(cursor, shard)| {
+            let followers =
+                shard
+                    .isr()
+                    .filter(|follower| *follower != node)
+                    .filter_map(|follower| {
+                        let key = NodeKey {
+                            cluster,
+                            node: follower,
+                        };
+                        // A broker that has just registered again is still listed in the ISRs of its last run.
+                        let epoch = state.node(key).filter(|broker| broker.may_follow())?.epoch;
+                        Some(Session { node: key, epoch })
+                    });
+            let witnesses = Vec::from_iter(followers);
+            reporters
+                .iter()
+                .find(|(report, _)| witnesses.contains(&report.reporter))?;
+            let to = targets.leader_by(cursor.shard, Urgency::Rescue, |other| {
+                (other != node).then_some(())
+            })?;
+            let shard_epoch = shard.shard_epoch;
+            self.led.insert(
+                cursor.shard,
+                Led {
+                    shard_epoch,
+                    witnesses,
+                },
+            );
+            Some(LeaderChoice {
+                shard: cursor.shard,
+                expected: shard_epoch,
+                to,
+                ends_handover: false,
+            })
+        });
+        choices.collect()
+    }
+
+    /// Ends the handovers from the crashed `leader` in which a witness has left it. That holds only if the handover is
+    /// the one change since a known state: after any other, the old leader may know an ISR without that witness.
+    fn finish_handovers(
+        &mut self,
+        state: &State,
+        leader: Session,
+        reporters: &Reporters<'_>,
+    ) -> Vec<LeaderChoice> {
+        let from = Leader {
+            node: leader.node.node,
+            epoch: leader.epoch,
+        };
+        let mut choices = Vec::new();
+        self.led.retain(|id, led| {
+            let shard = state
+                .shard(*id)
+                .filter(|shard| shard.shard_epoch == led.shard_epoch + 1);
+            let pending = shard.and_then(|shard| shard.handover.as_deref().zip(shard.leader));
+            let Some((handover, next)) =
+                pending.filter(|(handover, _)| handover.from == from && !handover.compares_logs)
+            else {
+                return false;
+            };
+            let has_left = |report: &CrashReport| {
+                report.revision >= handover.revision && led.witnesses.contains(&report.reporter)
+            };
+            if reporters.iter().any(|(report, _)| has_left(report)) {
+                choices.push(LeaderChoice {
+                    shard: *id,
+                    expected: led.shard_epoch + 1,
+                    to: next.node,
+                    ends_handover: true,
+                });
+            }
+            true
+        });
+        choices
+    }
+}
+
+/// Whether so many brokers of a cluster have closed their streams that they have probably not all crashed.
+fn is_widespread(state: &State, cluster: ClusterId, disconnected: &[Disconnection]) -> bool {
+    let count = disconnected
+        .iter()
+        .filter(|other| other.session.node.cluster == cluster)
+        .count();
+    let running = state
+        .nodes(cluster)
+        .filter(|broker| matches!(broker.liveness, Liveness::Serving | Liveness::Registered));
+    count > 1 && count * WIDESPREAD_DIVISOR > running.count()
+}
+
+/// The sets of addresses of which one must refuse a probe. The center may reach only one of a broker's networks.
+fn probed_addresses(broker: &Node) -> impl Iterator<Item = Vec<String>> {
+    let replication = broker
+        .listeners
+        .get(REPLICATION_LISTENER)
+        .map(|address| vec![address.clone()]);
+    replication.into_iter().chain([broker.addresses.clone()])
+}
+
+impl<H: Host> Core<H> {
+    /// Records a sign of a crash. The next pass weighs it.
+    pub fn record_crash_sign(&self, sign: &CrashSign) -> Result<(), NotLeader> {
+        match sign {
+            CrashSign::Disconnected(brokers) => {
+                let mut sessions = self.leading()?;
+                brokers
+                    .iter()
+                    .for_each(|broker| sessions.record_disconnection(*broker));
+            }
+            CrashSign::Restarted(broker) => self.leading()?.record_restart(*broker),
+            CrashSign::Reported(report) => {
+                self.term().ok_or(NotLeader)?;
+                if self.check_session(report.reporter).is_ok() {
+                    let received = (report.clone(), self.host.now_ms());
+                    self.crashes
+                        .lock()
+                        .reports
+                        .insert(report.reporter.node, received);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Records that a broker has refused one of the [probes for a crash](super::Pass::crash_probes).
+    pub fn record_refusal(&self, broker: Session) {
+        let mut crashes = self.crashes.lock();
+        if let Some(case) = crashes
+            .cases
+            .get_mut(&broker.node)
+            .filter(|case| case.epoch == broker.epoch)
+        {
+            case.is_refused = true;
+        }
+    }
+}

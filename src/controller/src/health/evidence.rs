@@ -1,0 +1,105 @@
+//! What is known about one cluster at this moment: the replicated state and the brokers' reports.
+
+use super::reports::{Reported, Reports, ShardState};
+use super::timing::EVIDENCE_VALID_MS;
+use super::timing::FIRST_REPORTS_MS;
+use scheduler::State;
+use scheduler::entity::*;
+
+/// A read-only view of one cluster, from which its health is judged.
+#[derive(Clone, Copy)]
+pub struct Evidence<'a> {
+    pub state: &'a State,
+    pub cluster: ClusterId,
+    pub reports: &'a Reports,
+    pub now: Millis,
+}
+
+impl Reports {
+    /// The time until every broker has had the chance to report in this term. Until then, a missing report means
+    /// nothing.
+    pub fn due_in(&self, now: Millis) -> Millis {
+        (self.since + FIRST_REPORTS_MS).saturating_sub(now)
+    }
+}
+
+impl<'a> Evidence<'a> {
+    pub fn key(self, node: NodeId) -> NodeKey {
+        let cluster = self.cluster;
+        NodeKey { cluster, node }
+    }
+
+    pub fn broker(self, node: NodeId) -> Option<&'a Node> {
+        self.state.node(self.key(node))
+    }
+
+    /// Whether the shard belongs to this cluster.
+    pub fn contains(self, id: ShardId) -> bool {
+        self.state.cluster_of(id) == Some(self.cluster)
+    }
+
+    /// Whether the shard is a job: a shard of an assignment group, which has an owner and no replicated data.
+    pub fn is_job(self, id: ShardId) -> bool {
+        self.state.options(id.group).is_assignment()
+    }
+
+    pub fn leader(self, id: ShardId) -> Option<NodeId> {
+        Some(self.state.shard(id)?.leader?.node)
+    }
+
+    /// The brokers that report, each with its latest report.
+    pub fn reporters(self) -> impl Iterator<Item = (NodeId, &'a Reported)> {
+        let keys = self.key(NodeId(0))..=self.key(NodeId(u32::MAX));
+        let reports = self.reports.brokers.range(keys);
+        reports.map(|(key, reported)| (key.node, reported))
+    }
+
+    /// The state that a broker has reported for a shard; see [`Reports::state`].
+    pub fn reported(self, id: ShardId, node: NodeId) -> Option<ShardState> {
+        self.reports.state(self.state, self.key(node), id)
+    }
+
+    pub fn is_failing(self, id: ShardId, node: NodeId) -> bool {
+        self.reported(id, node) == Some(ShardState::Failing)
+    }
+
+    pub fn is_starting(self, id: ShardId, node: NodeId) -> bool {
+        self.reported(id, node) == Some(ShardState::Starting)
+    }
+
+    /// The cause or progress that a broker has last reported for a shard.
+    pub fn detail(self, id: ShardId, node: NodeId) -> &'a str {
+        let status = self.reports.status(self.key(node), id);
+        status.map_or("", |status| &status.detail)
+    }
+
+    /// Whether a shard has a leader that is ready, or that sends no reports.
+    pub fn works(self, id: ShardId) -> bool {
+        self.leader(id)
+            .is_some_and(|leader| self.reported(id, leader) <= Some(ShardState::Ready))
+    }
+
+    /// The replicas that are failing, and might work on another broker.
+    pub fn failing_replicas(self) -> impl Iterator<Item = (ShardId, NodeId)> {
+        let reporters = self.reporters();
+        reporters.flat_map(|(node, reported)| reported.failing.iter().map(move |id| (*id, node)))
+    }
+
+    /// The [rebuilding](Reported::rebuilding) replicas of the brokers whose reports are recent.
+    pub fn rebuilding_replicas(self) -> impl Iterator<Item = (ShardId, NodeId)> {
+        let recent = self
+            .reporters()
+            .filter(move |(_, reported)| self.now <= reported.received + EVIDENCE_VALID_MS);
+        let all = recent
+            .flat_map(|(node, reported)| reported.rebuilding.iter().map(move |id| (*id, node)));
+        all.filter(move |(id, _)| self.contains(*id))
+    }
+
+    /// The shards that are failing on their leader and might work on another broker, each with that leader.
+    pub fn failing_leaders(self) -> impl Iterator<Item = (ShardId, &'a Shard, &'a Node)> {
+        self.failing_replicas()
+            .filter(move |(id, node)| self.leader(*id) == Some(*node))
+            .filter(move |(id, node)| self.is_failing(*id, *node))
+            .filter_map(move |(id, node)| Some((id, self.state.shard(id)?, self.broker(node)?)))
+    }
+}

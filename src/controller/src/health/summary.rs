@@ -1,0 +1,305 @@
+//! Summarizes the brokers' reports and the history of failures for health and status responses. [`Readiness`] is sent
+//! between members, so this is where the controller's causes become text.
+
+use super::evidence::Evidence;
+use super::timing::{DETAILS_MAX, EVIDENCE_VALID_MS, PATTERN_COUNT};
+use super::{ClusterHealth, ShardState};
+use input::detail::{Detail, Warning};
+use scheduler::State;
+use scheduler::entity::{Millis, Node, NodeId, NodeKey, Shard, ShardId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+/// The state of a cluster's shards, as far as it is reported.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Readiness {
+    /// The live brokers that report. The shards that they lead are ready, unless they are listed.
+    pub reporting: BTreeSet<NodeId>,
+    /// The replicas that do not work or that have a warning, sorted by shard.
+    pub unready: Vec<Unready>,
+    /// The brokers that have handed each shard over since it last worked.
+    pub taken_from: BTreeMap<ShardId, BTreeSet<NodeId>>,
+    /// The history of the shards, which their current states do not show.
+    pub runs: Runs,
+}
+
+/// A shard that does not work on one broker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unready {
+    /// The shard.
+    pub shard: ShardId,
+    /// The broker.
+    pub node: NodeId,
+    /// Whether the broker is the shard's leader.
+    pub leads: bool,
+    /// The replica's state, usually starting or failing. A ready replica is listed only for its
+    /// [warning](Unready::warning), and not as leading.
+    pub state: ShardState,
+    /// The cause or the progress, for people: the broker's [detail](super::ShardStatus::detail), or what the center
+    /// knows better.
+    pub detail: String,
+}
+
+/// What has happened to a cluster's shards under this leader of the center.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Runs {
+    /// How often each shard was restarted after a crash or a failure.
+    pub restarts: BTreeMap<ShardId, u32>,
+    /// The shards that keep failing after a while, each with a description.
+    pub unstable: BTreeMap<ShardId, String>,
+    /// The brokers on which shards have failed that work elsewhere.
+    pub blamed: BTreeSet<NodeId>,
+    /// Why a rolling restart does not trust the broker that it has restarted.
+    pub failed_restart: Option<String>,
+    /// The shards that were already failing before the rolling restart began. The restart does not wait for them.
+    pub already_failing: BTreeSet<ShardId>,
+}
+
+/// Where and why a shard last stopped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OutageSummary {
+    /// The name of the shard's group.
+    pub(super) group: String,
+    pub(super) number: u32,
+    /// How often the shard has stopped in a row.
+    pub(super) stops: usize,
+    pub(super) broker: NodeId,
+    /// The cause, in the broker's words. Empty if the broker gave none.
+    pub(super) cause: String,
+}
+
+impl fmt::Display for OutageSummary {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "shard {}/{} has failed", self.group, self.number)?;
+        if self.stops > 1 {
+            write!(formatter, " {} times in a row, last", self.stops)?;
+        }
+        write!(formatter, " on broker {}", self.broker)?;
+        if !self.cause.is_empty() {
+            write!(formatter, ": {}", self.cause)?;
+        }
+        Ok(())
+    }
+}
+
+/// Why a replica is listed as [`Unready`].
+#[derive(Clone, Copy, Debug)]
+pub(super) enum UnreadyCause<'a> {
+    /// The broker has reported this detail.
+    Reported(&'a str),
+    /// The shard's leader has stopped reporting, so its last status no longer counts.
+    NoReport { age_ms: Millis },
+    /// The shard's leader gets no layouts, so it may wait for a follower that has left the ISR.
+    StaleLayout { age_ms: Millis },
+    /// The shard's new leader may not start before this deposed leader has stepped down.
+    AwaitsHandover(NodeId),
+    /// The shard is starting, and has not worked since it failed on a broker.
+    StartingAfterFailure {
+        progress: &'a str,
+        failed_on: NodeId,
+    },
+}
+
+impl fmt::Display for UnreadyCause<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            UnreadyCause::Reported(detail) => formatter.write_str(detail),
+            UnreadyCause::NoReport { age_ms } => {
+                write!(formatter, "no report for {} s", age_ms / 1_000)
+            }
+            UnreadyCause::StaleLayout { age_ms } => {
+                write!(formatter, "its layout is {} s behind", age_ms / 1_000)
+            }
+            UnreadyCause::AwaitsHandover(deposed) => {
+                write!(formatter, "waits for broker {deposed} to stop")
+            }
+            UnreadyCause::StartingAfterFailure {
+                progress,
+                failed_on,
+            } => {
+                let progress = if progress.is_empty() {
+                    "starting"
+                } else {
+                    progress
+                };
+                write!(
+                    formatter,
+                    "{progress}, after it has failed on broker {failed_on}"
+                )
+            }
+        }
+    }
+}
+
+impl Unready {
+    /// A fault that the broker has found in itself although the replica works, such as a wrong clock.
+    pub fn warning(&self) -> Option<Warning<'_>> {
+        match (self.state, Detail::parse(&self.detail)) {
+            (ShardState::Ready, Detail::Warning(warning)) => Some(warning),
+            _ => None,
+        }
+    }
+
+    /// Describes the replica on `node`; `None` if the replica is not reported, or works without a warning.
+    fn of(evidence: Evidence<'_>, id: ShardId, shard: &Shard, node: NodeId) -> Option<Unready> {
+        let report = evidence.reports.brokers.get(&evidence.key(node))?;
+        let age_ms = evidence.now.saturating_sub(report.received);
+        let reported = evidence.reported(id, node)?;
+        let is_leader = shard.is_led_by(node);
+        let (state, cause) = match &shard.handover {
+            _ if is_leader && age_ms > EVIDENCE_VALID_MS => {
+                (ShardState::Failing, UnreadyCause::NoReport { age_ms })
+            }
+            Some(handover) if is_leader => {
+                (reported, UnreadyCause::AwaitsHandover(handover.from.node))
+            }
+            // Only the library is known to report each revision that it sees.
+            _ if is_leader
+                && reported == ShardState::Ready
+                && report.behind_ms() > EVIDENCE_VALID_MS
+                && evidence.broker(node).is_some_and(Node::uses_library) =>
+            {
+                (
+                    ShardState::Starting,
+                    UnreadyCause::StaleLayout {
+                        age_ms: report.behind_ms(),
+                    },
+                )
+            }
+            _ => (reported, UnreadyCause::Reported(evidence.detail(id, node))),
+        };
+        let unready = Unready {
+            shard: id,
+            node,
+            leads: is_leader && state != ShardState::Ready,
+            state,
+            detail: cause.to_string(),
+        };
+        (state != ShardState::Ready || unready.warning().is_some()).then_some(unready)
+    }
+}
+
+impl Readiness {
+    /// The shards whose leader is starting or failing.
+    pub fn unready_leaders(&self) -> impl Iterator<Item = ShardId> {
+        let leaders = self.unready.iter().filter(|replica| replica.leads);
+        leaders.map(|leader| leader.shard)
+    }
+
+    /// The worst report on a shard that is not ready. Among equally bad reports, the leader's wins.
+    pub fn worst(&self, id: ShardId) -> Option<&Unready> {
+        let rest = &self.unready[self.unready.partition_point(|report| report.shard < id)..];
+        let own = rest.iter().take_while(|report| report.shard == id);
+        own.filter(|report| report.state != ShardState::Ready)
+            .max_by_key(|report| (report.state, report.leads))
+    }
+
+    /// A shard that a broker has handed over or leads, and that does not work on its leader. A rolling restart waits
+    /// for it, so that a program that cannot start is not rolled out to every broker.
+    pub fn unready_after_restart(&self, broker: NodeId) -> Option<&Unready> {
+        let was_taken_from_broker = |id| {
+            self.taken_from
+                .get(id)
+                .is_some_and(|from| from.contains(&broker))
+        };
+        self.unready
+            .iter()
+            .filter(|unready| {
+                unready.leads && (unready.node == broker || was_taken_from_broker(&unready.shard))
+            })
+            .filter(|unready| !self.runs.already_failing.contains(&unready.shard))
+            .max_by_key(|unready| unready.state)
+    }
+
+    /// Whether a broker of the library is still rebuilding the state of an in-sync replica, and so could not take over.
+    pub fn has_rebuilding(&self, state: &State) -> bool {
+        self.unready.iter().any(
+            |&Unready {
+                 shard: id,
+                 node,
+                 state: reported,
+                 ..
+             }| {
+                let broker = state
+                    .cluster_of(id)
+                    .and_then(|cluster| state.node(NodeKey { cluster, node }));
+                reported == ShardState::Starting
+                    && broker.is_some_and(Node::uses_library)
+                    && state
+                        .shard(id)
+                        .is_some_and(|shard| shard.is_complete_on(node))
+            },
+        )
+    }
+
+    /// The [worst](Readiness::worst) report of each shard that is in this state.
+    pub fn shards(&self, state: ShardState) -> impl Iterator<Item = &Unready> {
+        let shards = self.unready.chunk_by(|one, next| one.shard == next.shard);
+        let worst = shards.filter_map(|reports| self.worst(reports[0].shard));
+        worst.filter(move |report| report.state == state)
+    }
+}
+
+impl ClusterHealth {
+    /// Summarizes the cluster's shards, as far as they are on the `reporting` brokers.
+    pub(super) fn summary(&self, evidence: Evidence<'_>, reporting: BTreeSet<NodeId>) -> Readiness {
+        let mut summary = Readiness::default();
+        let mut details: BTreeMap<ShardState, usize> = BTreeMap::new();
+        let shards = evidence.state.walk(evidence.cluster, None);
+        for (cursor, shard) in shards.take_while(|_| !reporting.is_empty()) {
+            let deposed = shard.handover.as_ref().map(|handover| handover.from.node);
+            let nodes = shard
+                .slots()
+                .iter()
+                .map(|slot| slot.node)
+                .chain(deposed.filter(|node| shard.slot(*node).is_none()))
+                .filter(|node| reporting.contains(node));
+            for mut found in
+                nodes.filter_map(|node| Unready::of(evidence, cursor.shard, shard, node))
+            {
+                self.add_last_failure(evidence, &mut found);
+                let count = details.entry(found.state).or_default();
+                *count += 1;
+                if *count > DETAILS_MAX {
+                    found.detail = String::new();
+                }
+                summary.unready.push(found);
+            }
+        }
+        summary.unready.extend(super::lost::lost_shards(evidence));
+        summary.unready.sort_by_key(|unready| unready.shard);
+        summary.reporting = reporting;
+        summary.taken_from = self.taken_from.clone();
+        summary.taken_from.retain(|id, _| !evidence.works(*id));
+        let shards = &self.shards;
+        summary.runs.unstable = shards
+            .select(|shard| !shard.is_trusted() && shard.outage.stops >= PATTERN_COUNT)
+            .into_iter()
+            .take(DETAILS_MAX)
+            .filter_map(|id| Some((id, shards.outage_summary(evidence, id)?.to_string())))
+            .collect();
+        summary.runs.restarts = shards.restarts.clone();
+        summary.runs.blamed = shards.blame.keys().copied().collect();
+        summary
+    }
+
+    /// Lists a shard as failing while it starts after a failure, because it has not worked yet.
+    fn add_last_failure(&self, evidence: Evidence<'_>, unready: &mut Unready) {
+        if unready.leads
+            && unready.state == ShardState::Starting
+            && let Some(node) = self
+                .shards
+                .records
+                .get(&unready.shard)
+                .and_then(|shard| shard.failing_on())
+            && (node == unready.node || !evidence.is_failing(unready.shard, node))
+        {
+            unready.state = ShardState::Failing;
+            let cause = UnreadyCause::StartingAfterFailure {
+                progress: &unready.detail,
+                failed_on: node,
+            };
+            unready.detail = cause.to_string();
+        }
+    }
+}

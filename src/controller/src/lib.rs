@@ -1,0 +1,347 @@
+//! The decisions of the placement controller on the Raft leader, without I/O. Heartbeats, reports, time and the applied
+//! state go in, and commands come out. The server drives the controller with tasks and proposals, and so can a
+//! simulation.
+//!
+//! Every pass starts from the current state, so a new leader continues where the old one stopped. The parts have
+//! separate locks, so that a heartbeat waits neither for a pass nor for a plan.
+
+// The simulated fleet of the tests is shared with a benchmark, which knows this crate by its name.
+#[cfg(test)]
+extern crate self as controller;
+
+mod churn;
+mod consumers;
+mod copies;
+mod crashes;
+mod elastic;
+mod elections;
+mod extents;
+mod failover;
+mod failsafe;
+pub mod health;
+pub mod liveness;
+mod load;
+mod log_ends;
+mod pass;
+mod progress;
+mod rebalance;
+mod restart;
+mod scaling;
+mod surplus;
+#[cfg(test)]
+mod tests;
+
+pub use consumers::ConsumerActivity;
+pub use crashes::{CrashReport, CrashSign, CrashedPeer};
+pub use extents::{Extent, Extents, FollowerLags, LATEST, Lookups, Offsets, TimeQuery};
+pub use failsafe::{FAILSAFE_LABEL, check_cancellation};
+pub use load::Sample;
+pub use log_ends::LogEnd;
+pub use pass::Pass;
+pub use progress::{LAG_INTERVAL_MS, Setback, Verdict, Verdicts};
+pub use restart::{Phase, RestartFailure, Turn};
+
+use liveness::{
+    ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, LivenessConfig, ProbeOutcome, Sessions,
+};
+use log_ends::LogEnds;
+use parking_lot::{Mutex, MutexGuard};
+use restart::Restart;
+use scheduler::entity::{ClusterId, GroupId, Millis, Node, NodeKey, ShardId};
+use scheduler::{
+    DownNodes, Freeze, Intent, LoadFingerprint, LogReport, Missing, Rejection, Session, State,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The state and the clocks of the member on which the controller runs.
+pub trait Host {
+    /// Runs `read` on the applied state. No command is applied meanwhile.
+    fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T;
+    /// Monotonic time, in milliseconds.
+    fn now_ms(&self) -> u64;
+    /// The time that a command would get in the log.
+    fn log_time_ms(&self) -> Millis;
+    /// The brokers for which a new process has tried to register and was rejected, since the last call.
+    fn take_restarted(&self) -> BTreeSet<NodeKey>;
+    /// The brokers that were uncordoned since the last call, whether or not they were cordoned.
+    fn take_uncordoned(&self) -> BTreeSet<NodeKey> {
+        BTreeSet::new()
+    }
+    /// The running turns of rolling restarts.
+    fn turns(&self) -> Vec<Turn> {
+        Vec::new()
+    }
+}
+
+/// This member is not the Raft leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NotLeader;
+
+/// The result of [`Core::record_heartbeats`].
+#[derive(Debug)]
+pub struct Renewal {
+    /// The term in which the leases were granted.
+    pub term: u64,
+    /// The response to each heartbeat, in order; `None` for an unknown broker or epoch.
+    pub acks: Vec<Option<HeartbeatAck>>,
+    /// A deposed shard leader has stepped down, so a pass would start its successor.
+    pub completes_handover: bool,
+}
+
+/// The controller's timeouts and limits. The default is what the server ships with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// The timeouts of failure detection.
+    pub liveness: LivenessConfig,
+    /// The limit on repairs after many brokers have failed at once.
+    pub freeze: Freeze,
+    /// How long an unclean election waits for missing log ends.
+    pub unclean_wait_ms: Millis,
+    /// How long a change of leader waits for asynchronous replicas to report or catch up.
+    pub position_wait_ms: Millis,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            liveness: LivenessConfig {
+                lease_ms: 4_000,
+                drift_ms: 200,
+                probe_ms: 500,
+            },
+            freeze: Freeze {
+                percent: 40,
+                window_ms: 60_000,
+            },
+            unclean_wait_ms: 30_000,
+            position_wait_ms: 3_000,
+        }
+    }
+}
+
+/// The placement controller: what the Raft leader knows about the brokers of all clusters. None of that knowledge
+/// outlives the leader's term.
+pub struct Core<H> {
+    /// The member on which the controller runs.
+    pub host: H,
+    sessions: Mutex<Sessions>,
+    log_ends: Mutex<LogEnds>,
+    /// The history of failures. Lock it after the state, and before `log_ends` and `restarts`.
+    health: Mutex<health::Health>,
+    restarts: Mutex<BTreeMap<ClusterId, Restart>>,
+    extents: Mutex<extents::ExtentReports>,
+    consumers: Mutex<consumers::Consumers>,
+    copies: Mutex<copies::Copies>,
+    /// Lock it after the state, and before `sessions`.
+    crashes: Mutex<crashes::Crashes>,
+    scalers: Mutex<BTreeMap<GroupId, crate::scaling::Scaler>>,
+    loads: Mutex<BTreeMap<ClusterId, load::ClusterReports>>,
+    /// Each cluster's fingerprint when its counts were last planned. The cluster is planned again only when that
+    /// changes.
+    fingerprints: Mutex<BTreeMap<ClusterId, LoadFingerprint>>,
+    churn: Mutex<BTreeMap<ClusterId, churn::Churn>>,
+    /// Since when each cluster has had an unstable broker.
+    unstable_since: Mutex<BTreeMap<ClusterId, u64>>,
+    elections: Mutex<elections::Elections>,
+    failsafe: Mutex<failsafe::Failsafe>,
+    removals: Mutex<surplus::Removals>,
+    /// The controller's timeouts and limits.
+    pub settings: Settings,
+}
+
+impl<H: Host> Core<H> {
+    /// Creates a controller that is inactive until it is promoted.
+    pub fn new(host: H, settings: Settings) -> Core<H> {
+        Core {
+            host,
+            sessions: Mutex::new(Sessions::new(settings.liveness.clone())),
+            log_ends: Mutex::default(),
+            health: Mutex::default(),
+            consumers: Mutex::default(),
+            copies: Mutex::default(),
+            crashes: Mutex::default(),
+            scalers: Mutex::default(),
+            extents: Mutex::default(),
+            restarts: Mutex::default(),
+            loads: Mutex::default(),
+            fingerprints: Mutex::default(),
+            churn: Mutex::default(),
+            unstable_since: Mutex::default(),
+            elections: Mutex::default(),
+            failsafe: Mutex::default(),
+            removals: Mutex::default(),
+            settings,
+        }
+    }
+
+    /// The term in which this member leads.
+    pub fn term(&self) -> Option<u64> {
+        self.sessions.lock().term()
+    }
+
+    /// The term in which this member leads, but `None` while there are no brokers to track.
+    pub fn tracking_term(&self) -> Option<u64> {
+        let sessions = self.sessions.lock();
+        sessions.term().filter(|_| !sessions.is_empty())
+    }
+
+    /// Starts tracking the brokers, after this member has become the Raft leader. The caller must first have applied
+    /// the entries of earlier terms.
+    pub fn promote(&self, term: u64) {
+        self.demote();
+        // Registrations rejected before this term say nothing about the processes that run now.
+        self.host.take_restarted();
+        self.host.read(|state| {
+            let mut sessions = self.sessions.lock();
+            sessions.promote(term, state, self.host.now_ms(), self.host.log_time_ms());
+        });
+    }
+
+    /// Drops what the controller has learned, after this member has lost the leadership.
+    pub fn demote(&self) {
+        self.sessions.lock().demote();
+        *self.log_ends.lock() = LogEnds::default();
+        let mut health = health::Health::default();
+        health.reports.since = self.host.now_ms();
+        *self.health.lock() = health;
+        *self.elections.lock() = elections::Elections::default();
+        *self.failsafe.lock() = failsafe::Failsafe::default();
+        *self.copies.lock() = copies::Copies::default();
+        *self.crashes.lock() = crashes::Crashes::default();
+        self.restarts.lock().clear();
+        self.loads.lock().clear();
+        self.scalers.lock().clear();
+        *self.extents.lock() = extents::ExtentReports::default();
+        *self.consumers.lock() = consumers::Consumers::default();
+        self.fingerprints.lock().clear();
+        self.churn.lock().clear();
+        self.unstable_since.lock().clear();
+    }
+
+    /// Lets the controller notice stalls of this member; see [`Sessions::tick`].
+    pub fn tick(&self) {
+        self.sessions.lock().tick(self.host.now_ms());
+    }
+
+    /// Locks the sessions, if this member is the Raft leader.
+    fn leading(&self) -> Result<MutexGuard<'_, Sessions>, NotLeader> {
+        let sessions = self.sessions.lock();
+        sessions.term().map(|_| sessions).ok_or(NotLeader)
+    }
+
+    /// Rejects a report that is not from a broker's current registration.
+    fn check_session(&self, Session { node: key, epoch }: Session) -> Result<(), Rejection> {
+        let node = key.node;
+        match self.host.read(|state| Some(state.node(key)?.epoch)) {
+            None => Err(Rejection::Unknown(Missing::Node(node))),
+            Some(current) if current != epoch => Err(Rejection::StaleNodeEpoch { node, current }),
+            Some(_) => Ok(()),
+        }
+    }
+
+    /// Renews the leases of the brokers that sent `heartbeats`. Known brokers need no access to the state.
+    pub fn record_heartbeats(&self, heartbeats: &[Heartbeat]) -> Result<Renewal, NotLeader> {
+        let mut sessions = self.sessions.lock();
+        let (term, now) = (sessions.term().ok_or(NotLeader)?, self.host.now_ms());
+        let completes_handover = heartbeats
+            .iter()
+            .any(|heartbeat| sessions.completes_handover(heartbeat));
+        let record = |heartbeat: &Heartbeat| sessions.record_heartbeat(*heartbeat, now);
+        let mut acks: Vec<_> = heartbeats.iter().map(record).collect();
+        drop(sessions);
+        if acks.contains(&None) {
+            // The broker may have registered since the last pass.
+            self.host.read(|state| {
+                let mut sessions = self.sessions.lock();
+                let now = self.host.now_ms();
+                for (ack, heartbeat) in acks.iter_mut().zip(heartbeats) {
+                    if ack.is_none() && sessions.term() == Some(term) {
+                        sessions.update_broker(state, heartbeat.session.node, now);
+                        *ack = sessions.record_heartbeat(*heartbeat, now);
+                    }
+                }
+            });
+        }
+        Ok(Renewal {
+            term,
+            acks,
+            completes_handover,
+        })
+    }
+
+    /// Records whether a probed broker accepted a connection, for failure detection and for the broker's health.
+    pub fn probed(&self, session: Session, outcome: ProbeOutcome) {
+        self.sessions.lock().probed(session, outcome);
+        let NodeKey { cluster, node } = session.node;
+        if let Some(health) = self.health.lock().clusters.get_mut(&cluster)
+            && let Some(broker) = health.brokers.records.get_mut(&node)
+        {
+            broker.probe = Some(health::ProbeResult {
+                ended_at: self.host.now_ms(),
+                accepts: outcome == ProbeOutcome::Accepted,
+            });
+        }
+    }
+
+    /// The last heartbeat of each broker of a cluster that has sent a heartbeat in this term.
+    pub fn contacts(&self, cluster: ClusterId) -> Result<Vec<LastHeartbeat>, NotLeader> {
+        Ok(self.leading()?.contacts(cluster, self.host.now_ms()))
+    }
+
+    /// The brokers of a cluster that are not fenced yet, although their lease has expired or they have crashed.
+    /// Statuses count them as down.
+    pub fn expired_leases(&self, cluster: ClusterId) -> Result<Vec<ExpiredLease>, NotLeader> {
+        let mut down = self.leading()?.expired_leases(cluster, self.host.now_ms());
+        for session in self.crashes.lock().crashed(cluster) {
+            if down.iter().all(|lease| lease.session != session) {
+                down.push(ExpiredLease {
+                    session,
+                    frozen: false,
+                });
+            }
+        }
+        Ok(down)
+    }
+
+    /// Records the log ends that a broker reports for its replicas of leaderless shards.
+    pub fn record_log_ends(&self, session: Session, logs: &[LogEnd]) -> Result<(), NotLeader> {
+        self.term().ok_or(NotLeader)?;
+        let now = self.host.now_ms();
+        self.host
+            .read(|state| self.log_ends.lock().record(state, session, logs, now));
+        Ok(())
+    }
+
+    /// The log ends reported for a leaderless shard.
+    pub fn log_ends(&self, shard: ShardId) -> Result<Vec<LogReport>, NotLeader> {
+        self.term().ok_or(NotLeader)?;
+        Ok(self
+            .host
+            .read(|state| self.log_ends.lock().of(state, shard)))
+    }
+
+    /// The status of the work in a cluster, with what this member knows about the load.
+    pub fn intents(&self, cluster: ClusterId) -> Result<Vec<Intent>, NotLeader> {
+        let expired = self.expired_leases(cluster)?;
+        let is_expired = |broker: &Node| {
+            let mut sessions = expired.iter().map(|lease| lease.session);
+            sessions.any(|session| (session.node.node, session.epoch) == (broker.id, broker.epoch))
+        };
+        let (now, load) = (self.host.log_time_ms(), self.figures(cluster));
+        let failed = self.with_health(cluster, |health, _| health.replicas.failed.clone());
+        let paused = self.paused_balancing(cluster);
+        Ok(self.host.read(|state| {
+            let down = DownNodes::of(state, cluster, is_expired).frozen_by(
+                self.settings.freeze,
+                state,
+                cluster,
+            );
+            let mut intents = state.intents(cluster, &down, &load, &failed, now);
+            self.copies
+                .lock()
+                .annotate(state, cluster, &load, &mut intents);
+            intents.extend(paused);
+            intents
+        }))
+    }
+}

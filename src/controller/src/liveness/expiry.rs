@@ -1,0 +1,40 @@
+//! Brokers whose lease has expired and that are not fenced yet.
+
+use super::Sessions;
+use scheduler::Session;
+use scheduler::entity::{ClusterId, Liveness, NodeKey};
+
+/// A broker that serves according to the replicated state, and has stopped leading because its lease has expired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ExpiredLease {
+    /// The broker.
+    pub session: Session,
+    /// Whether `fence_percent` is holding back the broker's fence. Only Raft leaders of version 0.3.0 or older do that.
+    pub frozen: bool,
+}
+
+impl Sessions {
+    /// The expired leases of a cluster.
+    pub fn expired_leases(&self, cluster: ClusterId, now: u64) -> Vec<ExpiredLease> {
+        let expired = self.brokers.iter().filter(|(key, broker)| {
+            let is_over = broker.pending_fence || now + self.config.drift_ms >= broker.leased_until;
+            key.cluster == cluster && broker.info.liveness == Liveness::Serving && is_over
+        });
+        let expired_leases = expired.map(|(key, broker)| ExpiredLease {
+            session: Session {
+                node: *key,
+                epoch: broker.info.epoch,
+            },
+            frozen: false,
+        });
+        expired_leases.collect()
+    }
+
+    /// Records that a new process of this broker tried to register. The old process is then fenced as soon as its lease
+    /// expires, without a grace period.
+    pub fn restarted(&mut self, key: NodeKey) {
+        if let Some(broker) = self.brokers.get_mut(&key) {
+            broker.restarted = true;
+        }
+    }
+}

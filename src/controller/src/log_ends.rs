@@ -1,0 +1,190 @@
+//! Log ends that brokers report for shards without an acting leader, held in memory on the Raft leader as input for
+//! unclean elections and for `elections`. Brokers repeat their reports, so a new Raft leader receives them again.
+//!
+//! A log does not shrink without a leader, so a report stays valid until the leader epoch changes.
+
+use scheduler::entity::{Node, NodeId, NodeKey, ShardId};
+use scheduler::{LogReport, Recovery, Session, State};
+use std::collections::BTreeMap;
+
+/// The longest time between two scans. Below this limit, the time is a millisecond for each shard with reports.
+const SCAN_INTERVAL_MAX_MS: u64 = 1_000;
+/// The most unclean elections per scan, because each takes a command and delays other commands.
+const DECISIONS_MAX: usize = 256;
+/// How long a shard waits after a restore for brokers that received its replicas after the backup.
+const CLAIM_WAIT_MS: u64 = 5_000;
+
+/// The end of a replica's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogEnd {
+    /// The shard.
+    pub shard: ShardId,
+    /// Leader epoch in which the shard is leaderless.
+    pub leader_epoch: u64,
+    /// Leader epoch of the last record.
+    pub last_epoch: u64,
+    /// Offset after the last record.
+    pub end: u64,
+}
+
+/// The end of a log. A later epoch beats any number of older records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Position {
+    pub(super) last_epoch: u64,
+    /// The offset after the last record; 0 if the log is empty or its end is unknown.
+    pub(super) end: u64,
+}
+
+/// The log ends that brokers have reported, by shard.
+#[derive(Debug, Default)]
+pub struct LogEnds {
+    shards: BTreeMap<ShardId, ReportedEnds>,
+    last_scan: u64,
+}
+
+/// The log ends reported for one shard in one leader epoch.
+#[derive(Debug, Default)]
+struct ReportedEnds {
+    /// When the first report arrived.
+    first_report_at: u64,
+    leader_epoch: u64,
+    reports: Vec<LogReport>,
+    /// When each broker's report arrived.
+    received: BTreeMap<NodeId, u64>,
+}
+
+impl LogEnds {
+    /// Records a broker's reports, ignoring those that do not match the placement state. At most one report is kept per
+    /// replica of a leaderless shard.
+    pub fn record(&mut self, state: &State, session: Session, logs: &[LogEnd], now: u64) {
+        let Session { node, epoch } = session;
+        if state.node(node).is_none_or(|known| known.epoch != epoch) {
+            return;
+        }
+        for log in logs {
+            if !is_leaderless_in_epoch(state, log.shard, log.leader_epoch)
+                || !has_replica(state, session, log.shard)
+            {
+                continue;
+            }
+            let reported = self.shards.entry(log.shard).or_default();
+            if reported.leader_epoch != log.leader_epoch {
+                *reported = ReportedEnds {
+                    first_report_at: now,
+                    leader_epoch: log.leader_epoch,
+                    ..ReportedEnds::default()
+                };
+            }
+            reported.received.insert(node.node, now);
+            reported.reports.retain(|report| report.node != node.node);
+            reported.reports.push(LogReport {
+                node: node.node,
+                node_epoch: epoch,
+                last_epoch: log.last_epoch,
+                end: log.end,
+            });
+        }
+    }
+
+    /// The log end that a broker has reported for a shard and leader epoch, at `since` or later.
+    pub(super) fn position(
+        &self,
+        (shard, leader_epoch): (ShardId, u64),
+        broker: &Node,
+        since: u64,
+    ) -> Option<Position> {
+        let reported = self
+            .shards
+            .get(&shard)
+            .filter(|reported| reported.leader_epoch == leader_epoch)?;
+        let is_own =
+            |report: &&LogReport| report.node == broker.id && report.node_epoch == broker.epoch;
+        let LogReport {
+            last_epoch, end, ..
+        } = *reported.reports.iter().find(is_own)?;
+        (*reported.received.get(&broker.id)? >= since).then_some(Position { last_epoch, end })
+    }
+
+    /// The reports of a leaderless shard's replicas that could lead now.
+    pub fn of(&self, state: &State, shard: ShardId) -> Vec<LogReport> {
+        let reported = self
+            .shards
+            .get(&shard)
+            .filter(|reported| is_leaderless_in_epoch(state, shard, reported.leader_epoch));
+        reported.map_or(Vec::new(), |reported| {
+            state.valid_reports(shard, &reported.reports)
+        })
+    }
+
+    /// Returns the unclean elections that are due and allowed by group policy: every live or last in-sync replica has
+    /// reported, or `wait` milliseconds have passed since the first report.
+    pub fn decide(&mut self, state: &State, now: u64, wait: u64) -> Vec<Recovery> {
+        let interval = SCAN_INTERVAL_MAX_MS.min(self.shards.len() as u64);
+        if self.shards.is_empty() || now < self.last_scan + interval {
+            return Vec::new();
+        }
+        self.last_scan = now;
+        self.shards
+            .retain(|shard, reported| is_leaderless_in_epoch(state, *shard, reported.leader_epoch));
+        let due = self.shards.iter().filter_map(|(shard, reported)| {
+            let elapsed = now.saturating_sub(reported.first_report_at);
+            let waited = elapsed >= wait;
+            // After a restore, empty logs may mean that all replicas have moved, so they get the whole wait.
+            let has_records = reported.reports.iter().any(|report| report.end > 0);
+            let is_settled = waited || has_records && elapsed >= CLAIM_WAIT_MS;
+            if !is_settled && state.shard(*shard)?.is_unverified() {
+                return None;
+            }
+            let is_empty = reported
+                .reports
+                .iter()
+                .all(|report| (report.last_epoch, report.end) == (0, 0));
+            if is_empty && awaits_asynchronous(state, *shard) {
+                return None;
+            }
+            state.recovery(*shard, &reported.reports, waited)
+        });
+        let due: Vec<Recovery> = due.take(DECISIONS_MAX).collect();
+        if due.len() == DECISIONS_MAX {
+            // More elections may be due, so do not delay the next scan.
+            self.last_scan = 0;
+        }
+        due
+    }
+}
+
+/// Whether a shard is in `leader_epoch`, and has no leader or is in a handover that compares logs.
+fn is_leaderless_in_epoch(state: &State, shard: ShardId, leader_epoch: u64) -> bool {
+    let known = state.shard(shard);
+    known.is_some_and(|known| {
+        (known.leader.is_none() || known.compares_logs()) && known.leader_epoch == leader_epoch
+    })
+}
+
+/// Whether an eligible replica of an asynchronous program is away. Such programs often restart empty, and an empty
+/// leader would wipe that replica when it returns.
+fn awaits_asynchronous(state: &State, id: ShardId) -> bool {
+    state
+        .group(id.group)
+        .zip(state.shard(id))
+        .is_some_and(|(group, shard)| {
+            let mut eligible = shard.elr().filter_map(|node| {
+                state.node(NodeKey {
+                    cluster: group.cluster,
+                    node,
+                })
+            });
+            eligible.any(|broker| broker.is_asynchronous)
+        })
+}
+
+fn has_replica(state: &State, session: Session, shard: ShardId) -> bool {
+    let group = state.group(shard.group);
+    group.is_some_and(|group| group.cluster == session.node.cluster)
+        && state
+            .shard(shard)
+            .is_some_and(|known| known.slot(session.node.node).is_some())
+}
+
+#[cfg(test)]
+mod tests;

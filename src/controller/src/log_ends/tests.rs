@@ -1,0 +1,262 @@
+//! Unclean election from reported log ends, after all in-sync replicas of a shard are lost.
+
+use super::*;
+use scheduler::entity::{Caps, ClusterId, GroupId, Labels, NodeId, NodeKey, Policy, Unclean};
+use scheduler::{Command, NewGroup, Observations, Registration, Reply};
+
+const CLUSTER: ClusterId = ClusterId(1);
+const SHARD: ShardId = ShardId {
+    group: GroupId(1),
+    number: 0,
+};
+const WAIT: u64 = 30_000;
+
+fn apply(state: &mut State, command: Command) {
+    let reply = state.apply(0, 0, command).reply;
+    assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
+}
+
+fn session(state: &State, node: u32) -> Session {
+    let node = NodeKey {
+        cluster: CLUSTER,
+        node: NodeId(node),
+    };
+    let epoch = state.node(node).expect("registered").epoch;
+    Session { node, epoch }
+}
+
+/// Starts a broker after an unclean shutdown; `run` is its incarnation.
+fn start(state: &mut State, node: u32, run: u128) {
+    let registration = Registration {
+        node: NodeKey {
+            cluster: CLUSTER,
+            node: NodeId(node),
+        },
+        incarnation: run,
+        alias: String::new(),
+        addresses: Vec::new(),
+        labels: Labels::default(),
+        weight: 100,
+        caps: Caps::default(),
+        clean_shutdown_of: None,
+        run: Default::default(),
+        ..Registration::default()
+    };
+    apply(state, Command::RegisterNode(registration));
+    let session = session(state, node);
+    settle(state);
+    apply(state, Command::ServeNode(session));
+}
+
+/// Applies the checkers' commands until the state stops changing.
+fn settle(state: &mut State) {
+    let mut last = 0;
+    while last < state.revision() {
+        last = state.revision();
+        for command in scheduler::checkers(state, &Observations::default(), 0) {
+            state.apply(0, 0, command);
+        }
+    }
+}
+
+fn create(state: &mut State, policy: Policy, replicas: Vec<Vec<NodeId>>) {
+    let group = NewGroup {
+        cluster: CLUSTER,
+        name: "orders".to_owned(),
+        policy,
+        shards: u32::try_from(replicas.len()).expect("a few"),
+        assignment: Some(replicas),
+        ..NewGroup::default()
+    };
+    apply(state, Command::CreateGroup(group));
+}
+
+/// Fences brokers and runs the resulting elections.
+fn fence(state: &mut State, nodes: &[u32]) {
+    for node in nodes {
+        let fenced = session(state, *node);
+        apply(state, Command::FenceNode(fenced));
+    }
+    settle(state);
+}
+
+fn brokers(count: u32) -> State {
+    let mut state = State::default();
+    let (kind, name) = ("log".to_owned(), "main".to_owned());
+    apply(&mut state, Command::CreateCluster { name, kind });
+    (1..=count).for_each(|node| start(&mut state, node, 1));
+    state
+}
+
+/// A cluster with `shards` shards whose three brokers have all crashed. Brokers 1 and 2 have restarted.
+fn lost(unclean: Unclean, shards: usize) -> State {
+    let mut state = brokers(3);
+    let policy = Policy {
+        unclean,
+        ..Policy::default()
+    };
+    create(
+        &mut state,
+        policy,
+        vec![vec![NodeId(1), NodeId(2), NodeId(3)]; shards],
+    );
+    fence(&mut state, &[1, 2, 3]);
+    (1..=2).for_each(|node| start(&mut state, node, 2));
+    assert_eq!(state.shard(SHARD).expect("a shard").leader, None);
+    state
+}
+
+fn log(state: &State, end: u64) -> LogEnd {
+    LogEnd {
+        shard: SHARD,
+        leader_epoch: state.shard(SHARD).expect("a shard").leader_epoch,
+        last_epoch: 1,
+        end,
+    }
+}
+
+fn ends(reported: &LogEnds, state: &State) -> Vec<(u32, u64)> {
+    let logs = reported.of(state, SHARD).into_iter();
+    logs.map(|log| (log.node.0, log.end)).collect()
+}
+
+#[test]
+fn longest_log_leads_after_the_wait() {
+    let mut state = lost(Unclean::Allow, 1);
+    let mut reported = LogEnds::default();
+    reported.record(&state, session(&state, 1), &[log(&state, 7)], 1_000);
+    reported.record(&state, session(&state, 2), &[log(&state, 9)], 2_000);
+    assert_eq!(
+        reported.decide(&state, 30_900, WAIT),
+        [],
+        "node 3 may return"
+    );
+    let due = reported
+        .decide(&state, 31_000, WAIT)
+        .pop()
+        .expect("it is time");
+    apply(&mut state, Command::ApproveUnclean(due));
+    let shard = state.shard(SHARD).expect("a shard");
+    assert!(shard.is_led_by(NodeId(2)) && shard.recovering);
+    assert_eq!(reported.decide(&state, 40_000, WAIT), []);
+    assert_eq!(ends(&reported, &state), []);
+}
+
+#[test]
+fn empty_log_does_not_lead_by_reporting_first() {
+    let mut state = brokers(2);
+    let policy = Policy {
+        replicas: 2,
+        min_isr: 1,
+        unclean: Unclean::Allow,
+        ..Policy::default()
+    };
+    create(&mut state, policy, vec![vec![NodeId(1), NodeId(2)]]);
+    // Broker 2 falls behind; then broker 1, the only in-sync replica, loses its disk.
+    for node in [2, 1] {
+        fence(&mut state, &[node]);
+        start(&mut state, node, 2);
+    }
+    let mut reported = LogEnds::default();
+    reported.record(&state, session(&state, 1), &[log(&state, 0)], 0);
+    assert_eq!(reported.decide(&state, 1_000, WAIT), []);
+    reported.record(&state, session(&state, 2), &[log(&state, 900)], 1_500);
+    let due = reported
+        .decide(&state, 2_000, WAIT)
+        .pop()
+        .expect("all have answered");
+    apply(&mut state, Command::ApproveUnclean(due));
+    assert!(state.shard(SHARD).expect("a shard").is_led_by(NodeId(2)));
+}
+
+#[test]
+fn full_batch_of_recoveries_skips_the_scan_interval() {
+    let shards = DECISIONS_MAX + 44;
+    let mut state = lost(Unclean::Allow, shards);
+    let mut reported = LogEnds::default();
+    let logs = (0..shards).map(|number| LogEnd {
+        shard: ShardId {
+            number: u32::try_from(number).expect("a few"),
+            ..SHARD
+        },
+        ..log(&state, 7)
+    });
+    let logs: Vec<LogEnd> = logs.collect();
+    reported.record(&state, session(&state, 1), &logs, 0);
+    for (now, expected) in [(WAIT, DECISIONS_MAX), (WAIT + 1, 44)] {
+        let due = reported.decide(&state, now, WAIT);
+        assert_eq!(due.len(), expected);
+        due.into_iter()
+            .for_each(|due| apply(&mut state, Command::ApproveUnclean(due)));
+    }
+}
+
+#[test]
+fn recovery_starts_once_all_replicas_have_reported() {
+    let mut state = lost(Unclean::Allow, 1);
+    start(&mut state, 3, 2);
+    let mut reported = LogEnds::default();
+    for (node, end) in [(1, 7), (2, 9)] {
+        reported.record(&state, session(&state, node), &[log(&state, end)], 0);
+    }
+    assert_eq!(reported.decide(&state, 1_000, WAIT), []);
+    reported.record(&state, session(&state, 3), &[log(&state, 8)], 1_500);
+    assert_eq!(reported.decide(&state, 2_000, WAIT).len(), 1);
+}
+
+#[test]
+fn ask_policy_collects_reports_without_electing() {
+    let state = lost(Unclean::Ask, 1);
+    let mut reported = LogEnds::default();
+    reported.record(&state, session(&state, 1), &[log(&state, 7)], 0);
+    reported.record(&state, session(&state, 1), &[log(&state, 8)], 1);
+    assert_eq!(reported.decide(&state, 100_000, WAIT), []);
+    assert_eq!(ends(&reported, &state), [(1, 8)]);
+}
+
+#[test]
+fn stale_and_unknown_reports_are_ignored() {
+    let state = lost(Unclean::Allow, 1);
+    let mut reported = LogEnds::default();
+    let honest = log(&state, 7);
+    let earlier = LogEnd {
+        leader_epoch: honest.leader_epoch - 1,
+        ..honest
+    };
+    let unknown = LogEnd {
+        shard: ShardId { number: 9, ..SHARD },
+        ..honest
+    };
+    let old_run = Session {
+        epoch: session(&state, 1).epoch - 1,
+        ..session(&state, 1)
+    };
+    reported.record(&state, session(&state, 1), &[earlier, unknown], 0);
+    reported.record(&state, old_run, &[honest], 0);
+    assert!(reported.shards.is_empty());
+    // Broker 3 has a replica but is fenced, so its report does not count.
+    reported.record(&state, session(&state, 3), &[honest], 0);
+    assert_eq!(ends(&reported, &state), []);
+    assert_eq!(reported.decide(&state, 100_000, WAIT), []);
+}
+
+#[test]
+fn empty_replicas_wait_for_an_eligible_asynchronous_one() {
+    let mut state = lost(Unclean::Allow, 1);
+    let mut reported = LogEnds::default();
+    for node in 1..=2 {
+        reported.record(
+            &state,
+            session(&state, node),
+            &[LogEnd {
+                last_epoch: 0,
+                ..log(&state, 0)
+            }],
+            0,
+        );
+    }
+    assert_eq!(reported.decide(&state, WAIT, WAIT).len(), 1);
+    let away = session(&state, 3);
+    apply(&mut state, Command::MarkAsynchronous(away));
+    assert_eq!(reported.decide(&state, 2 * WAIT, WAIT), []);
+}

@@ -1,0 +1,277 @@
+//! One reconcile pass of the controller: from what the Raft leader has observed to the commands that are due.
+
+use super::health::Health;
+use super::liveness::{BrokerSnapshot, LivenessReport};
+use super::restart::{self, Restart, Turn};
+use super::{Core, Host, elections, failover, failsafe};
+use scheduler::entity::{Liveness, Millis, NodeKey};
+use scheduler::load::Figures;
+use scheduler::mutant;
+use scheduler::{BATCH_MAX, Command, LeaderChoice, Observations, Session, State};
+use std::collections::BTreeSet;
+
+/// The result of [`Core::pass`].
+#[derive(Debug)]
+pub struct Pass {
+    /// Commands to propose, in order. [`Command::SetSuspicion`] needs data format 3, and may be left out.
+    pub commands: Vec<Command>,
+    /// The age of the fault behind the newest [`Command::SetSuspicion`]; `None` if there is no such command, or the
+    /// fault may be older than this term.
+    pub fault_age_ms: Option<Millis>,
+    /// Brokers to probe, each with its addresses. [`Core::probed`] takes the results.
+    pub probes: Vec<(Session, Vec<String>)>,
+    /// Brokers that may have crashed, each with addresses to probe. [`Core::record_refusal`] takes it if all refuse.
+    pub crash_probes: Vec<(Session, Vec<String>)>,
+}
+
+/// The commands and probes that follow from the health of all clusters.
+#[derive(Default)]
+struct Findings {
+    /// The changes of the brokers' replicated suspicions.
+    suspicions: Vec<Command>,
+    /// When the evidence for the newest suspicion began; `None` if the faults may be older than this term.
+    fault_since: Option<Millis>,
+    /// New leaders for the shards that cannot commit under a suspect leader.
+    stuck_elections: Vec<LeaderChoice>,
+    /// The leadership transfers of failing or rebuilding shards, and of canaries.
+    transfers: Vec<Command>,
+    /// The brokers that the center should try to connect to, to find unreachable leaders.
+    probes: Vec<NodeKey>,
+}
+
+impl<H: Host> Core<H> {
+    /// Checks liveness and derives the pending commands. `None` if this member no longer leads in `term`.
+    pub fn pass(&self, term: u64) -> Option<Pass> {
+        let mut figures = self.sampled_figures();
+        let turns = self.host.turns();
+        self.host.read(|state| {
+            let report = self.check_liveness(term, state)?;
+            for cluster in state
+                .clusters()
+                .filter(|cluster| state.cluster_load(cluster.id).is_some())
+            {
+                figures.entry(cluster.id).or_insert(Figures::Awaited);
+            }
+            let delays = state
+                .clusters()
+                .flat_map(|cluster| self.settings.freeze.delays(state, cluster.id));
+            let mut observed = Observations {
+                expired: report.expired,
+                silent: report.silent,
+                delays: delays.collect(),
+                caught_up: report.caught_up,
+                stepped_down: report.stepped_down,
+                away: report.away,
+                figures,
+                ..Observations::default()
+            };
+            if mutant!(FreezeDelaysFences) {
+                let recent = observed
+                    .away
+                    .values()
+                    .filter(|away| **away < self.settings.freeze.window_ms);
+                let fences_max = (state.all_nodes().count()
+                    * self.settings.freeze.percent as usize)
+                    .div_ceil(100);
+                observed
+                    .expired
+                    .truncate(fences_max.saturating_sub(recent.count()));
+            }
+            let crash_probes = self.crashes.lock().evaluate(
+                state,
+                report.disconnected,
+                |session| self.sessions.lock().is_connected(session),
+                &mut observed,
+                self.host.now_ms(),
+            );
+            let mut pass = self.decide(state, observed, &turns);
+            pass.crash_probes = crash_probes;
+            pass.probes.extend(report.probes.into_iter().map(|session| {
+                let serving = state
+                    .node(session.node)
+                    .filter(|broker| broker.liveness == Liveness::Serving);
+                (
+                    session,
+                    serving
+                        .map(|broker| broker.addresses.clone())
+                        .unwrap_or_default(),
+                )
+            }));
+            Some(pass)
+        })
+    }
+
+    /// Runs each part of the controller, and puts their commands into the order in which they must be proposed.
+    fn decide(&self, state: &State, mut observed: Observations, turns: &[Turn]) -> Pass {
+        let now = self.host.now_ms();
+        let mut health = self.health.lock();
+        health.prune(state, self.host.take_uncordoned());
+        let mut isr_shrinks = Vec::new();
+        for cluster in state.clusters() {
+            let (health, evidence) = health.of(state, cluster.id, now);
+            for (id, deposed) in health.update_shards(evidence, &mut observed) {
+                isr_shrinks.extend(failover::drop_deposed_from_isr(evidence, id, deposed));
+            }
+        }
+        let log_time = self.host.log_time_ms();
+        let mut log_ends = self.log_ends.lock();
+        self.copies.lock().update(state, &observed, now);
+        let wait_ms = self.settings.position_wait_ms;
+        let mut failsafe = self.failsafe.lock();
+        let inputs = elections::Inputs {
+            vacant: &failsafe.find_vacancies(state, now),
+            state,
+            observed: &observed,
+            log_ends: &log_ends,
+            reports: &health.reports,
+            now,
+            wait_ms,
+            log_time,
+        };
+        let elections = self.elections.lock().decide(&inputs);
+        observed.compared = elections.compared;
+        let findings =
+            self.evaluate_clusters(state, &mut health, &mut observed, &elections.slow, turns);
+        // The suspicions come first, so that no election repeats a choice that has just failed.
+        let mut commands = findings.suspicions;
+        commands.extend(self.crashes.lock().decide(state, &observed, now));
+        let choices = [elections.choices, findings.stuck_elections].concat();
+        commands.extend(
+            choices
+                .chunks(BATCH_MAX)
+                .map(|batch| Command::ChooseLeaders(batch.to_vec())),
+        );
+        let checked = scheduler::checkers(state, &observed, log_time);
+        commands.extend(
+            checked
+                .into_iter()
+                .filter(|command| !elections::deposes(state, command, &elections.backed_off)),
+        );
+        commands.extend(isr_shrinks);
+        commands.extend(findings.transfers);
+        let unclean = log_ends.decide(state, now, self.settings.unclean_wait_ms);
+        commands.extend(unclean.into_iter().map(Command::ApproveUnclean));
+        let inputs = failsafe::Inputs {
+            state,
+            log_ends: &log_ends,
+            unresponsive: &observed.silent,
+            applied_revision: &|key| self.sessions.lock().applied_revision(key),
+            now,
+        };
+        failsafe.filter_commands(&inputs, &mut commands);
+        self.removals
+            .lock()
+            .filter_commands(state, &health.reports, now, &mut commands);
+        commands.extend(self.consumers.lock().decide(
+            state,
+            &self.extents.lock(),
+            &observed.silent,
+            self.settings.liveness.lease_ms,
+            now,
+            log_time,
+        ));
+        let probes = findings.probes.into_iter().filter_map(|node| {
+            let broker = state
+                .node(node)
+                .filter(|broker| !broker.addresses.is_empty())?;
+            Some((
+                Session {
+                    node,
+                    epoch: broker.epoch,
+                },
+                broker.addresses.clone(),
+            ))
+        });
+        Pass {
+            commands,
+            crash_probes: Vec::new(),
+            fault_age_ms: findings
+                .fault_since
+                .map(|fault_since| now.saturating_sub(fault_since)),
+            probes: probes
+                .filter(|_| self.settings.liveness.probe_ms > 0)
+                .collect(),
+        }
+    }
+
+    /// Updates the states of each cluster's brokers, fails shards over, and advances the rolling restarts.
+    fn evaluate_clusters(
+        &self,
+        state: &State,
+        health: &mut Health,
+        observed: &mut Observations,
+        slow: &BTreeSet<NodeKey>,
+        turns: &[Turn],
+    ) -> Findings {
+        let mut findings = Findings::default();
+        let mut restarts = self.restarts.lock();
+        restarts.retain(|cluster, _| state.cluster(*cluster).is_some());
+        for cluster in state.clusters().map(|cluster| cluster.id) {
+            let (health, evidence) = health.of(state, cluster, self.host.now_ms());
+            let found = health.update_brokers(evidence, observed, slow);
+            let stuck_elections =
+                failover::elect_for_stuck_shards(evidence, &mut health.brokers, &found.stuck);
+            findings.stuck_elections.extend(stuck_elections);
+            let probes = found.probes.into_iter().map(|node| evidence.key(node));
+            findings.probes.extend(probes);
+            let states = health.broker_states(evidence.now);
+            let fault_since =
+                health
+                    .brokers
+                    .propose_suspicions(evidence, &states, &mut findings.suspicions);
+            findings.fault_since = findings.fault_since.max(fault_since);
+            let failovers =
+                failover::move_failing_shards(evidence, &health.shards, &states, observed);
+            findings.transfers.extend(failovers);
+            findings
+                .transfers
+                .extend(failover::move_rebuilding_shards(evidence, observed));
+            let previous = restarts.remove(&cluster);
+            let restart = match turns
+                .iter()
+                .find(|turn| turn.broker.node.cluster == cluster)
+            {
+                Some(turn) => {
+                    let inputs = restart::Inputs {
+                        turn,
+                        health,
+                        evidence,
+                        observed,
+                        log_time: self.host.log_time_ms(),
+                    };
+                    let mut restart = previous
+                        .filter(|restart| restart.id == turn.restart)
+                        .unwrap_or_else(|| Restart::new(inputs));
+                    findings.transfers.extend(restart.advance(inputs));
+                    Some(restart)
+                }
+                None => previous.and_then(|restart| restart.end(health, evidence)),
+            };
+            // A failing job must not displace others now, because each of those could start the new version.
+            if restart.as_ref().is_some_and(Restart::holds_jobs) {
+                observed.stranded.retain(|id, _| !evidence.contains(*id));
+            }
+            restarts.extend(restart.map(|restart| (cluster, restart)));
+        }
+        findings
+    }
+
+    /// Checks broker liveness against the current `state`. With an older state, the sessions would not know that a
+    /// broker that was just removed may still act as a shard leader.
+    fn check_liveness(&self, term: u64, state: &State) -> Option<LivenessReport> {
+        let is_current = self.sessions.lock().is_current(state);
+        let snapshot = (!is_current).then(|| BrokerSnapshot::take(state));
+        let mut sessions = self.sessions.lock();
+        if sessions.term() != Some(term) {
+            return None;
+        }
+        let now = self.host.now_ms();
+        if let Some(snapshot) = snapshot {
+            sessions.update(snapshot, now);
+        }
+        for key in self.host.take_restarted() {
+            sessions.restarted(key);
+        }
+        Some(sessions.check(now))
+    }
+}
