@@ -5,6 +5,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 
+use crate::core::{floor_id, staged_id};
 use crate::storage::{end_of, numbered};
 use crate::{
     Appended, Directory, Log, NewBatch, ProducerTable, Record, Retention, Sequence, ShardId,
@@ -25,12 +26,17 @@ const SHARDS: [ShardId; 3] = [
         number: 1,
     },
 ];
+/// The auxiliary logs of one of the [`SHARDS`].
+const AUXILIARY: [ShardId; 2] = [staged_id(SHARDS[1]), floor_id(SHARDS[1])];
 /// Added to epochs and times, because real ones need more than 32 bits.
 const LARGE: u64 = 1 << 40;
 const STEPS_PER_EPOCH: u64 = 10;
 
 /// Runs random appends, truncations, resets, commits, expiries, syncs and restarts on a log in a new `directory`, and
 /// compares the log with a model. `value` makes a record's value from a number, in a form that the log accepts.
+///
+/// Shard numbers with the highest bit are tested if the log [keeps auxiliary logs](Log::keeps_auxiliary_logs), which
+/// state machines and deletions need.
 ///
 /// A restart in this test only drops and reopens the log, which finds a missing write, but not a missing `fsync`.
 ///
@@ -60,19 +66,15 @@ pub fn check<L: Log>(
             "the log has found no files, and has not called `Directory::report_loss`".to_owned(),
         );
     }
-    let mut models = SHARDS.map(|id| Model {
-        id,
-        states: vec![Content::default()],
-        committed: 0,
-        committed_max: 0,
-    });
+    let mut models = Model::all_for(&log);
     for step in 0..STEPS {
         let draw = |salt: u64, bound: u64| {
             let mut hasher = std::hash::DefaultHasher::new();
             std::hash::Hash::hash(&(step, salt), &mut hasher);
             std::hash::Hasher::finish(&hasher) % bound
         };
-        let model = &mut models[draw(0, SHARDS.len() as u64) as usize];
+        let chosen = draw(0, models.len() as u64) as usize;
+        let model = &mut models[chosen];
         let offset = model.committed + draw(1, model.content().end() - model.committed + 1);
         let uncommitted = model.content().start_of(offset);
         let record = |index| {
@@ -237,6 +239,18 @@ fn ensure(holds: bool, otherwise: impl std::fmt::Display) -> io::Result<()> {
 }
 
 impl Model {
+    /// The empty models of the shards with which `log` is tested.
+    fn all_for(log: &impl Log) -> Vec<Model> {
+        let auxiliary = log.keeps_auxiliary_logs().then_some(AUXILIARY);
+        let ids = SHARDS.into_iter().chain(auxiliary.into_iter().flatten());
+        Vec::from_iter(ids.map(|id| Model {
+            id,
+            states: vec![Content::default()],
+            committed: 0,
+            committed_max: 0,
+        }))
+    }
+
     fn content(&self) -> &Content {
         &self.states[self.states.len() - 1]
     }

@@ -164,8 +164,7 @@ pub type ReadJob = Box<dyn FnOnce() -> io::Result<Vec<Record>> + Send>;
 /// * A change that fails has no effect. Its replica is reported as failing until an `append` without records succeeds.
 /// * A read of corrupt data fails with [`ErrorKind::InvalidData`]. The replica is then [repaired](Log::repair), or
 ///   else copied anew from another broker.
-/// * A shard number with the highest bit set names a log that the library keeps beside a shard's own: a temporary copy
-///   for a state machine, or an empty log whose start marks a deletion. Store it like any other.
+/// * A shard number with the highest bit set names an [auxiliary log](Log::keeps_auxiliary_logs).
 pub trait Log: Send + 'static {
     /// The shards that the log has.
     fn shards(&self) -> Vec<ShardId>;
@@ -286,6 +285,17 @@ pub trait Log: Send + 'static {
     /// of offsets, reads a record at any of them, and implements [`Log::stored_commit`], [`Log::expire`],
     /// [`Log::producers`] and [`Log::reset_with`]. On any other log, batches and state machines are rejected.
     fn keeps_batches(&self) -> bool {
+        false
+    }
+
+    /// Whether the log stores all 32 bits of a shard's number. With the highest bit set, the number names an *auxiliary
+    /// log* that the library keeps beside a shard's own: a temporary copy for a state machine, or an empty log whose
+    /// start marks a deletion. Store and [list](Log::shards) it like any other.
+    ///
+    /// Return `true` if you use state machines or [`delete_before`](crate::Broker::delete_before), so that
+    /// [`conformance::check`](crate::conformance::check) tests such numbers. Any other log sees one only if it lists
+    /// that number, if the shard has a state machine, or after a `delete_before` for the shard on any broker.
+    fn keeps_auxiliary_logs(&self) -> bool {
         false
     }
 

@@ -19,6 +19,7 @@ mod partitions;
 mod pressure;
 mod relayed_faults;
 mod restore;
+mod shard_numbers;
 mod sick_parts;
 mod state_machines;
 mod subscriptions;

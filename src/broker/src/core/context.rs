@@ -1,6 +1,6 @@
 //! What all replicas of a broker share: its identity, clock and storage, and the parts in [`node`](super::node).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use input::labels::SERVES_WITHOUT_CENTER;
 use placement_client::cluster::{IsrMember, Node, NodeState};
@@ -27,6 +27,8 @@ pub(crate) struct Context {
     pub(crate) me: IsrMember,
     /// The stored logs of all replicas.
     pub(crate) storage: Box<dyn Log>,
+    /// The shards whose floor the storage has listed at the start, or has been given since.
+    pub(crate) floored: BTreeSet<Key>,
     /// The driver's monotonic time.
     pub(crate) now_ms: u64,
     /// The lag limit: a follower that is behind for longer leaves the ISR.
@@ -109,6 +111,7 @@ impl Context {
         Context {
             me,
             storage,
+            floored: BTreeSet::new(),
             now_ms: 0,
             lag_ms,
             lag_policy: LagPolicy::Fixed,

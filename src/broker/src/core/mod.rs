@@ -77,6 +77,7 @@ pub(crate) use node::settings::Settings;
 pub(crate) use payload::{AppenderSlot, Payload};
 pub(crate) use replica::Feed;
 pub use report::{Report, Verdict};
+pub(crate) use shard::log::{floor_id, staged_id};
 pub use status::Status;
 
 use crate::Log;
@@ -114,6 +115,12 @@ impl Core {
     pub fn new(me: IsrMember, log: Box<dyn Log>, lag_ms: u64) -> Core {
         let stored = log.shards();
         let mut context = Context::new(me, log, lag_ms);
+        context.floored = stored
+            .iter()
+            .copied()
+            .filter_map(floor_for)
+            .map(key)
+            .collect();
         let mut replicas = BTreeMap::new();
         for id in stored {
             let floored = floor_for(id);

@@ -342,6 +342,10 @@ impl Log for FileLog {
         true
     }
 
+    fn keeps_auxiliary_logs(&self) -> bool {
+        true
+    }
+
     fn producers(&self, shard: ShardId) -> Option<Arc<ProducerTable>> {
         self.shards.get(&shard)?.producers.clone()
     }

@@ -171,7 +171,7 @@ impl Following<'_> {
     }
 
     /// Replaces the log with the leader's from `start` on. A log with a state stays until the new one has a state too,
-    /// unless the disk has no room for both. `committed` is the leader's commit offset.
+    /// unless the storage cannot hold both. `committed` is the leader's commit offset.
     fn start_over(
         &mut self,
         start: u64,
@@ -183,7 +183,12 @@ impl Following<'_> {
             && log.committed > log.start
             && !self.machine.lacks_snapshot(log);
         let has_room = !self.follower.lacks_room && !self.refuses_writes();
-        if has_state && has_room && committed > start && !mistake!(DiscardsStateFirst) {
+        if has_state
+            && has_room
+            && committed > start
+            && self.log.can_stage(self.context)
+            && !mistake!(DiscardsStateFirst)
+        {
             return self
                 .log
                 .begin_staging(start, producers, committed, self.context);

@@ -4,26 +4,10 @@
 //! records begin. The storage keeps the floor as the start of a second, empty log, which needs no new format.
 
 use super::ReplicaLog;
+use super::auxiliary::{floor_id, is_aliased};
 use crate::core::context::Context;
+use crate::core::key::key;
 use crate::{Error, ShardId};
-
-/// The bits in a shard's number that name the log with its floor.
-const FLOOR_BITS: u32 = 0b11 << 30;
-
-/// The shard whose floor has the name `id` in the storage, if it is one.
-pub(crate) fn floor_for(id: ShardId) -> Option<ShardId> {
-    (id.number & FLOOR_BITS == FLOOR_BITS).then_some(ShardId {
-        number: id.number ^ FLOOR_BITS,
-        ..id
-    })
-}
-
-pub(crate) fn floor_id(id: ShardId) -> ShardId {
-    ShardId {
-        number: id.number | FLOOR_BITS,
-        ..id
-    }
-}
 
 #[derive(Default)]
 pub(super) struct Floor {
@@ -36,6 +20,9 @@ pub(super) struct Floor {
 
 impl Floor {
     pub(super) fn open(id: ShardId, context: &Context) -> Floor {
+        if !context.storage.keeps_auxiliary_logs() && !context.floored.contains(&key(id)) {
+            return Floor::default();
+        }
         Floor {
             offset: context.storage.extent(floor_id(id)).offsets.end,
             ..Floor::default()
@@ -69,6 +56,11 @@ impl ReplicaLog {
     pub(crate) fn raise_floor(&mut self, offset: u64, context: &mut Context) -> Result<(), Error> {
         let offset = offset.min(self.committed);
         if offset > self.floor.offset {
+            if is_aliased(&*context.storage, floor_id(self.id)) {
+                return Err(Error::Invalid(
+                    "a deletion needs a log that stores all 32 bits of a shard's number".to_owned(),
+                ));
+            }
             self.store_floor(offset, context)?;
             self.floor.offset = offset;
         }
@@ -90,6 +82,7 @@ impl ReplicaLog {
     }
 
     fn store_floor(&mut self, offset: u64, context: &mut Context) -> Result<(), Error> {
+        context.floored.insert(key(self.id));
         context.syncs.request(self.id);
         self.call(context, |storage, id| storage.reset(floor_id(id), offset))
     }

@@ -6,6 +6,7 @@
 //!
 //! A failing call of the storage is only recorded here. The replica's role reacts to the failure afterwards.
 
+mod auxiliary;
 mod floor;
 mod reads;
 mod repair;
@@ -15,15 +16,12 @@ mod staging;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
+pub(crate) use self::auxiliary::{floor_for, floor_id, staged_for, staged_id};
 use self::floor::Floor;
-pub(crate) use self::floor::floor_for;
-#[cfg(test)]
-pub(crate) use self::floor::floor_id;
 use self::repair::Repair;
 pub(crate) use self::repair::RepairStep;
 use self::retention::Expiry;
 use self::staging::Staged;
-pub(crate) use self::staging::staged_for;
 use super::Bounds;
 use super::machine::MachineSlot;
 use super::pending::PendingAppends;

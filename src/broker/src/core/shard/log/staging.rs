@@ -4,6 +4,7 @@
 //! whole snapshot and is synced, it is *installed*: the replica's own log is discarded, and gets the staged records.
 //! A crash before that leaves the old log, and after it the installation begins again.
 
+use super::auxiliary::{is_aliased, staged_id};
 use super::{ReplicaLog, Tip, producers_at, reset};
 use crate::core::context::Context;
 use crate::core::node::outbox::Lane;
@@ -14,18 +15,8 @@ use crate::state_machine::Assembly;
 use crate::storage::{bytes_of, end_of, numbered};
 use crate::{Error, ProducerTable, Record, ShardId};
 
-/// The bit in a shard's number that names its staged log in the storage.
-const STAGED_BIT: u32 = 1 << 31;
 /// An installation copies about this many bytes at a time.
 const INSTALL_BYTES: usize = 1 << 20;
-
-/// The shard whose staged log has the name `id` in the storage, if it is one.
-pub(crate) fn staged_for(id: ShardId) -> Option<ShardId> {
-    (id.number & STAGED_BIT != 0).then_some(ShardId {
-        number: id.number ^ STAGED_BIT,
-        ..id
-    })
-}
 
 /// A log that is to replace the replica's own.
 pub(super) struct Staged {
@@ -72,10 +63,12 @@ impl Staged {
 
 impl ReplicaLog {
     fn staged_id(&self) -> ShardId {
-        ShardId {
-            number: self.id.number | STAGED_BIT,
-            ..self.id
-        }
+        staged_id(self.id)
+    }
+
+    /// Whether the storage can hold a staged log beside this one.
+    pub(crate) fn can_stage(&self, context: &Context) -> bool {
+        !is_aliased(&*context.storage, self.staged_id())
     }
 
     fn receiving(&self) -> Option<&Staged> {
