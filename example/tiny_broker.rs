@@ -152,8 +152,8 @@ async fn produce(
 ) -> Response {
     let result = async {
         let shard = match request.shard {
-            Some(number) => broker.shard(&topic, number)?,
-            None => broker.shard_of(&topic, &request.key)?,
+            Some(number) => broker.confirmed_shard(&topic, number).await?,
+            None => broker.confirmed_shard_of(&topic, &request.key).await?,
         };
         let offset = match (request.producer, request.sequence) {
             (None, None) => broker.append(shard, vec![Bytes::from(value)]).await?,
@@ -205,7 +205,7 @@ async fn consume(
     uri: Uri,
 ) -> Response {
     let result = async {
-        let shard = broker.shard(&topic, number)?;
+        let shard = broker.confirmed_shard(&topic, number).await?;
         let start = async || match (request.offset, request.time_ms) {
             (Some(offset), None) => Ok(offset),
             (None, Some(time_ms)) => broker.offset_at(shard, time_ms).await,

@@ -169,7 +169,7 @@ type Target = Path<(String, String)>;
 
 async fn read(State(broker): State<Broker>, Path((table, key)): Target, uri: Uri) -> Response {
     let result = async {
-        let shard = broker.shard_of(&table, &key)?;
+        let shard = broker.confirmed_shard_of(&table, &key).await?;
         let value = look_up(&broker, shard, key.into()).await?;
         value.ok_or_else(|| Error::NotFound("such key".into()))
     };

@@ -125,7 +125,7 @@ pub async fn describe(
                 }
                 ResponseError::LeaderNotAvailable
             } else {
-                ResponseError::UnknownTopicOrPartition
+                server.unknown_topic(ResponseError::LeaderNotAvailable)
             };
             wanted.insert(name, error);
         }

@@ -44,7 +44,17 @@ impl Server {
     pub fn partition(&self, topic: &str, index: i32) -> Result<ShardId, ResponseError> {
         self.broker
             .shard(topic, index as u32)
-            .map_err(|_| ResponseError::UnknownTopicOrPartition)
+            .map_err(|_| self.unknown_topic(ResponseError::NotLeaderOrFollower))
+    }
+
+    /// The error for a topic or partition that the view lacks. Without a lease, that may exist all the same, and the
+    /// error is the one for a `stale` view.
+    pub fn unknown_topic(&self, stale: ResponseError) -> ResponseError {
+        if self.broker.has_lease() {
+            ResponseError::UnknownTopicOrPartition
+        } else {
+            stale
+        }
     }
 
     /// The shard of a partition that clients may change.

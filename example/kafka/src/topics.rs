@@ -73,8 +73,8 @@ pub fn existing(server: &Server, name: &str) -> Result<Group, Refusal> {
     match server.broker.view().layout().group(name) {
         Some(group) => Ok(group.clone()),
         None => refuse(
-            ResponseError::UnknownTopicOrPartition,
-            "there is no such topic",
+            server.unknown_topic(ResponseError::RequestTimedOut),
+            "this broker knows no such topic",
         ),
     }
 }

@@ -75,6 +75,9 @@ pub(crate) enum Unavailable {
     BrokerStopped,
     #[error("the center has not sent its state in time")]
     LayoutTimedOut,
+    /// A view that may be stale lacks the given group, shard or broker.
+    #[error("no {0} is known here, and the center cannot be asked whether there is one")]
+    MayExist(String),
     #[error("the shard has no leader with an address")]
     NoLeaderAddress,
     #[error("the record's time has passed behind a batch that failed")]

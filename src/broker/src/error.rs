@@ -15,7 +15,8 @@ pub enum Error {
     /// The shard cannot serve the request now, but may soon.
     #[error("not applied: {0}")]
     Unavailable(String),
-    /// The broker knows no such group or shard. A newly created one reaches the broker within milliseconds.
+    /// The broker knows no such group or shard. A newly created one reaches the broker within milliseconds. A broker
+    /// that knows its view to be out of touch with the center returns [`Error::Unavailable`] instead.
     #[error("not applied: there is no {0}")]
     NotFound(String),
     /// The shard of an elastic group is being replaced, or has been. Look up the shard of the key again.

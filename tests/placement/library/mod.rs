@@ -21,6 +21,7 @@ mod relayed_faults;
 mod restore;
 mod shard_numbers;
 mod sick_parts;
+mod stale_views;
 mod state_machines;
 mod subscriptions;
 pub(crate) mod tiny;

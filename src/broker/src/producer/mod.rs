@@ -17,7 +17,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::cause::Unknown;
+use crate::cause::{Unavailable, Unknown};
 use crate::{Error, Sequence};
 use queue::Queue;
 use sender::Sender;
@@ -147,7 +147,8 @@ impl Producer {
     /// producer ends all sending, and leaves the outcome of its records unknown.
     ///
     /// # Errors
-    /// [`Error::NotFound`] at once if the table of leaders lacks the group. [`Error::OutcomeUnknown`] if an attempt
+    /// [`Error::NotFound`] at once if the table of leaders lacks the group, or [`Error::Unavailable`] if that table
+    /// is also out of touch with the center. [`Error::OutcomeUnknown`] if an attempt
     /// may have been committed, so that sending the record again can duplicate it. Otherwise the last attempt's
     /// error: at once if a retry cannot help, or else when the record's time is up.
     pub async fn send(
@@ -212,8 +213,8 @@ impl Producer {
             ranges,
             tasks,
         } = &mut *self.queues.lock();
-        let (shard, range) = find(&self.route.leaders)
-            .ok_or_else(|| Error::NotFound("such group or open shard".to_owned()))?;
+        let (shard, range) =
+            find(&self.route.leaders).ok_or_else(|| missing(&self.route.leaders))?;
         if let Some((_, queue)) = by_shard.get(&shard).filter(|(known, _)| *known == range) {
             return Ok(queue.clone());
         }
@@ -243,5 +244,16 @@ impl Producer {
 
         by_shard.insert(shard, (range, queue.clone()));
         Ok(queue)
+    }
+}
+
+/// The error for a group or shard that the table of `leaders` lacks.
+fn missing(leaders: &Leaders) -> Error {
+    let what = "such group or open shard".to_owned();
+    match leaders.trouble() {
+        Some(error) if error.code() != Some(tonic::Code::NotFound) => {
+            Unavailable::MayExist(what).error()
+        }
+        _ => Error::NotFound(what),
     }
 }

@@ -11,7 +11,7 @@ use placement_client::broker::{Broker as Session, FleetCommand};
 use tokio::net::{TcpListener, TcpSocket, lookup_host};
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::calls::Calls;
 use super::connections::{PEEKS_MAX, accept_peers, raise_descriptor_limit};
@@ -158,6 +158,7 @@ impl Broker {
             view: view.clone(),
             session: Arc::downgrade(&session),
             member: me,
+            started: Instant::now(),
             tenure,
             lease_signals: lease_signals.subscribe(),
             first_offsets: driver.with(|state| Arc::clone(&state.first_offsets)),

@@ -13,6 +13,7 @@ mod duties;
 mod forwarding;
 mod journal;
 mod lifecycle;
+mod lookup;
 mod lost_groups;
 mod machines;
 mod membership;
@@ -39,11 +40,9 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use placement_client::Client;
 use placement_client::broker::{Broker as Session, ShardWriter};
-use placement_client::cluster::{
-    ClusterName, ClusterView, IsrMember, Layout, LeaderTables, Leaders, is_assignment_group,
-};
+use placement_client::cluster::{ClusterName, ClusterView, IsrMember, LeaderTables, Leaders};
 use tokio::sync::{Semaphore, mpsc, watch};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 pub use appends::Appender;
 pub use options::Options;
@@ -77,6 +76,8 @@ struct Handle {
     /// The broker's registration. The reference is weak, so that the heartbeats end with [`Running`].
     session: Weak<Session>,
     member: IsrMember,
+    /// When the view began to follow the center.
+    started: Instant,
     tenure: outage::Tenure,
     lease_signals: membership::LeaseSignals<watch::Receiver<()>>,
     first_offsets: Arc<RwLock<HashMap<ShardId, u64>>>,
@@ -92,46 +93,6 @@ struct Handle {
 }
 
 impl Broker {
-    /// The shard of `group` with this `number`, from this broker's view. The call does not wait for the center.
-    ///
-    /// # Errors
-    /// [`Error::NotFound`] if the view lacks the group or the number, and [`Error::Invalid`] for an assignment group.
-    /// The number of an elastic shard is checked only when it is used. [`Error::Unavailable`], with the remedy, if a
-    /// restore of the center has lost the group.
-    pub fn shard(&self, group: &str, number: u32) -> Result<ShardId, Error> {
-        self.find(group, |_| number)
-    }
-
-    /// The shard of `group` that has `key`. The errors are those of [`Broker::shard`]. The result changes when the
-    /// group gains shards, or when an elastic shard is replaced.
-    pub fn shard_of(&self, group: &str, key: impl AsRef<[u8]>) -> Result<ShardId, Error> {
-        self.find(group, |layout| {
-            layout
-                .shard_id(group, key.as_ref())
-                .map_or(0, |id| id.number)
-        })
-    }
-
-    fn find(&self, name: &str, choose: impl FnOnce(&Layout) -> u32) -> Result<ShardId, Error> {
-        self.0.lost_groups.check(name, &self.0.view)?;
-        let layout = self.0.view.layout();
-        let group = layout
-            .group(name)
-            .ok_or_else(|| Error::NotFound(format!("group {name:?}")))?;
-        match choose(&layout) {
-            _ if is_assignment_group(group) => Err(Error::Invalid(format!(
-                "{name:?} is an assignment group, which has no logs"
-            ))),
-            number if number < group.shards || layout.ranges.contains_key(&group.id) => {
-                Ok(ShardId {
-                    group: group.id,
-                    number,
-                })
-            }
-            number => Err(Error::NotFound(format!("shard {name}/{number}"))),
-        }
-    }
-
     /// The offsets of the committed records. They include every record that was acknowledged before the call, and
     /// [`Log::commit`](crate::Log::commit) has seen them, so a state of your own can be read linearizably afterwards.
     ///

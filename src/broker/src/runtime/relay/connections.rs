@@ -104,7 +104,7 @@ impl Connections {
     fn peer(&self, broker: &Broker, node: u32) -> Result<Arc<Peer>, Error> {
         let layout = broker.0.view.layout();
         let upstream = Upstream::of(&layout, node, broker.0.member.node)
-            .ok_or_else(|| Error::NotFound(format!("broker {node}")))?;
+            .ok_or_else(|| broker.missing(format!("broker {node}")))?;
         let mut peers = self.peers.lock();
         if let Some(known) = peers.get(&node).filter(|known| known.upstream == upstream) {
             return Ok(Arc::clone(known));
