@@ -18,6 +18,10 @@ const PATH: &str = "/v1/access";
 const UNRESTRICTED: &str =
     "warning: this has no effect until `placement-ctl access restrict` enables authentication";
 
+/// The step that locks a broker out after a change that the center cannot connect with that broker.
+pub const LOCK_OUT_BROKER: &str = "a broker that runs with the old credentials keeps its access to other brokers; to end that, \
+    delete its user, or run `placement-ctl broker remove ID --force`";
+
 /// The grants that allow heartbeats.
 const BROKER_GRANTS: [&str; 2] = ["broker", "admin"];
 
@@ -81,6 +85,24 @@ pub fn warn_unless_closed(client: &Client, cluster: &str) {
     {
         notify(UNRESTRICTED);
     }
+}
+
+/// Whether a broker has registered as `user`, or that cannot be found out.
+pub fn may_have_brokers(client: &Client, user: &str) -> bool {
+    let has_brokers = || -> Result<bool, Error> {
+        for cluster in client.get::<Clusters>("/v1/clusters")?.clusters {
+            let all: Brokers = client.get(&format!("{}/nodes", cluster_path(&cluster.cluster)))?;
+            let mut logins = all
+                .nodes
+                .into_iter()
+                .filter_map(|broker| broker.user.flatten());
+            if logins.any(|login| login == user) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    };
+    has_brokers().unwrap_or(true)
 }
 
 /// Runs a change and, if it `removes_rights`, names the running brokers that are locked out afterwards. They do not

@@ -53,7 +53,12 @@ pub fn users(client: &Client, output: &Output, command: &UserCommand) -> Result<
                 password: read_new_password(user, new_password)?,
             };
             let path = format!("/v1/users/{}/password", segment(user));
+            // Checked first, because the change can end this client's own login.
+            let may_have_brokers = crate::access::may_have_brokers(client, user);
             let set = client.put(&path, &body)?;
+            if may_have_brokers {
+                crate::output::notify(crate::access::LOCK_OUT_BROKER);
+            }
             done(output, &set, format!("password of user {user} set"))
         }
         UserCommand::Delete { user } => {

@@ -1,6 +1,9 @@
-//! The labels and listeners by which a broker tells the center how it behaves.
+//! The labels, listeners and keys whose meaning the center and the brokers share.
 
 /// The broker goes on leading without a lease, as long as the replicas of its shards confirm its leadership.
 pub const SERVES_WITHOUT_CENTER: &str = "serves-without-center";
 /// The name of the listener at which the brokers of the library replicate. Without it, they use the default address.
 pub const REPLICATION_LISTENER: &str = "replication";
+/// What the center publishes in place of the peer key of a broker that has lost its access. No certificate has this
+/// hash, so brokers of every version refuse that broker.
+pub const REVOKED_PEER_KEY: &str = "revoked";

@@ -1,5 +1,6 @@
 //! The crate `placement-broker` with real processes and default settings, mostly as `tiny_broker`.
 
+mod access;
 mod anywhere;
 mod batches;
 mod clocks;

@@ -20,6 +20,7 @@ mod membership;
 mod metrics;
 pub(crate) mod options;
 mod outage;
+mod peer_access;
 mod peers;
 mod proposals;
 mod relay;

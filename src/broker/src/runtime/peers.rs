@@ -7,13 +7,12 @@ use std::sync::{Arc, Weak};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::{FutureExt, Stream, StreamExt, future, stream};
 use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use input::labels::REPLICATION_LISTENER;
-use placement_client::cluster::{IsrMember, Layout, NodeState};
+use placement_client::cluster::{ClusterView, IsrMember, Layout};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, mpsc};
@@ -25,14 +24,13 @@ use tonic_prost::ProstCodec;
 
 use super::crashes::StreamGuard;
 use super::driver::Driver;
+use super::peer_access::{authenticate, is_admitted};
 use super::{Handle, relay};
 use crate::APPEND_BYTES_MAX;
 use crate::core::{Envelope, Lane, Link, Message};
 
 pub(super) const METHOD: &str = "/placement.broker.v1.Replication/Follow";
 pub(super) const BULK_METHOD: &str = "/placement.broker.v1.Replication/FollowBulk";
-/// The key of the gRPC metadata with the follower's public incarnation, which no broker of another cluster has.
-pub(super) const FOLLOWER_METADATA: &str = "follower-bin";
 pub(super) const MESSAGE_BYTES_MAX: usize = 2 * APPEND_BYTES_MAX;
 pub(super) const WINDOW_BYTES: u32 = 4 << 20;
 /// The largest window that HTTP/2 allows for a connection. The senders' limits bound the memory.
@@ -117,7 +115,7 @@ async fn accept(
     connection.set_nodelay(true)?;
     let Some(identity) = &driver.identity else {
         timeout(CONNECT_TIME, connection.readable()).await??;
-        return serve_http2(driver, broker, connection, None).await;
+        return serve_admitted(driver, broker, connection, None).await;
     };
     let (connection, key) = timeout(CONNECT_TIME, identity.accept(connection)).await??;
     if !driver
@@ -129,25 +127,65 @@ async fn accept(
     {
         return Ok(());
     }
-    serve_http2(driver, broker, connection, Some(key)).await
+    serve_admitted(driver, broker, connection, Some(key)).await
+}
+
+/// Serves a connection until it ends, or the broker that it comes from is no longer admitted.
+async fn serve_admitted(
+    driver: Arc<Driver>,
+    broker: Weak<Handle>,
+    connection: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    key: Option<String>,
+) -> Result<(), Failure> {
+    let (callers, callers_rx) = mpsc::channel(1);
+    let refused = await_refusal(driver.view.clone(), callers_rx, key.clone());
+    let view = driver.view.clone();
+    let admit = move |metadata: &MetadataMap| {
+        let caller = authenticate(&view.layout(), metadata, key.as_ref())?;
+        // Only the first one is taken, because all requests of a connection come from one registration.
+        let _ = callers.try_send(caller);
+        Ok(caller)
+    };
+    tokio::select! {
+        biased;
+        () = refused => Ok(()),
+        result = serve_http2(driver, broker, connection, admit) => result,
+    }
+}
+
+/// Waits for the first of the `callers` on a connection with this `key`, and then until that is no longer admitted.
+async fn await_refusal(
+    mut view: ClusterView,
+    mut callers: mpsc::Receiver<IsrMember>,
+    key: Option<String>,
+) {
+    let Some(caller) = callers.recv().await else {
+        return;
+    };
+    let is_refused = |layout: &Layout| !is_admitted(layout, caller, key.as_ref());
+    // A view that has ended changes no more.
+    if view.wait_for(is_refused).await.is_err() {
+        future::pending::<()>().await;
+    }
 }
 
 async fn serve_http2(
     driver: Arc<Driver>,
     broker: Weak<Handle>,
     connection: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    key: Option<String>,
+    admit: impl Fn(&MetadataMap) -> Result<IsrMember, Status> + Send + 'static,
 ) -> Result<(), Failure> {
     let is_relay = Arc::new(Notify::new());
     // The reference is weak, because a connection that has left this thread must not keep the log open.
     let (weak, relayed) = (Arc::downgrade(&driver), Arc::clone(&is_relay));
     let service = hyper::service::service_fn(move |request: hyper::Request<Incoming>| {
+        let caller = admit(&MetadataMap::from_headers(request.headers().clone()));
         if request.uri().path() == relay::METHOD {
             relayed.notify_one();
-            let responding = relay::respond(broker.clone(), key.clone(), request);
+            let responding = relay::respond(broker.clone(), caller, request);
             return responding.map(Ok).left_future();
         }
-        respond(weak.clone(), key.clone(), request).right_future()
+        respond(weak.clone(), caller, request).right_future()
     });
     let mut server = http2::Builder::new(TokioExecutor::new());
     server
@@ -173,7 +211,7 @@ async fn serve_http2(
 
 async fn respond(
     driver: Weak<Driver>,
-    key: Option<String>,
+    caller: Result<IsrMember, Status>,
     request: hyper::Request<Incoming>,
 ) -> Result<hyper::Response<tonic::body::Body>, Infallible> {
     let Some(driver) = driver.upgrade() else {
@@ -188,22 +226,25 @@ async fn respond(
             );
         }
     };
+    let follower = match caller {
+        Ok(follower) => follower,
+        Err(status) => return Ok(status.into_http()),
+    };
     let follow = tower::service_fn(move |request| {
-        future::ready(lead(Arc::clone(&driver), key.as_ref(), lane, request))
+        future::ready(Ok(lead(Arc::clone(&driver), follower, lane, request)))
     });
     let mut grpc = tonic::server::Grpc::new(ProstCodec::<Envelope, Envelope>::default())
         .max_decoding_message_size(MESSAGE_BYTES_MAX);
     Ok(grpc.streaming(follow, request).await)
 }
 
-/// Authenticates a follower's stream, passes its positions to the core, and responds with the messages of `lane`.
+/// Passes a follower's positions to the core, and responds with the messages of `lane`.
 fn lead(
     driver: Arc<Driver>,
-    key: Option<&String>,
+    follower: IsrMember,
     lane: Lane,
     request: Request<Streaming<Envelope>>,
-) -> Result<Response<impl Stream<Item = Result<Envelope, Status>> + Send + use<>>, Status> {
-    let follower = authenticate(&driver.view.layout(), request.metadata(), key)?;
+) -> Response<impl Stream<Item = Result<Envelope, Status>> + Send + use<>> {
     let mut positions = request.into_inner();
     let mut updates = outgoing(Arc::clone(&driver), Link::ToFollower(follower.node), lane);
     // The positions are received in a task of their own, because the response is not polled while the link is full.
@@ -217,7 +258,7 @@ fn lead(
         }
         Ok(())
     }]);
-    Ok(Response::new(stream::poll_fn(move |context| {
+    Response::new(stream::poll_fn(move |context| {
         if lane == Lane::Main
             && let Poll::Ready(ended) = receiving.poll_join_next(context)
         {
@@ -227,34 +268,7 @@ fn lead(
         updates
             .poll_next_unpin(context)
             .map(|envelope| envelope.map(Ok))
-    })))
-}
-
-/// The broker that has sent a request with this `metadata`, on a connection with this `key`.
-pub(super) fn authenticate(
-    layout: &Layout,
-    metadata: &MetadataMap,
-    key: Option<&String>,
-) -> Result<IsrMember, Status> {
-    let incarnation = metadata
-        .get_bin(FOLLOWER_METADATA)
-        .and_then(|value| value.to_bytes().ok());
-    member(layout, incarnation.as_ref(), key)
-        .ok_or_else(|| Status::permission_denied("the caller is not a broker of this cluster"))
-}
-
-/// The broker that a caller claims to be, if it has registered the caller's key.
-fn member(layout: &Layout, incarnation: Option<&Bytes>, key: Option<&String>) -> Option<IsrMember> {
-    let node = layout
-        .nodes
-        .values()
-        .find(|node| Some(&node.incarnation) == incarnation)?;
-    (layout.peer_keys.get(&node.id) == key && node.state() != NodeState::Removed).then_some(
-        IsrMember {
-            node: node.id,
-            epoch: node.epoch,
-        },
-    )
+    }))
 }
 
 /// Where the other brokers reach broker `node`.
@@ -264,40 +278,4 @@ pub(super) fn replication_address(layout: &Layout, node: u32) -> Option<String> 
     listener
         .or(layout.nodes.get(&node)?.addresses.first())
         .cloned()
-}
-
-#[cfg(test)]
-mod tests {
-    use placement_client::cluster::Node;
-
-    use super::*;
-
-    #[test]
-    fn caller_needs_the_key_of_the_broker_that_it_names() {
-        let mut layout = Layout::default();
-        for id in [1, 2] {
-            layout.nodes.insert(
-                id,
-                Node {
-                    id,
-                    incarnation: format!("run {id}").into(),
-                    ..Node::default()
-                },
-            );
-            layout.peer_keys.insert(id, format!("key {id}"));
-        }
-        let admitted = |run: &'static str, key: Option<&str>| {
-            member(&layout, Some(&run.into()), key.map(str::to_owned).as_ref())
-                .map(|member| member.node)
-        };
-        assert_eq!(admitted("run 2", Some("key 2")), Some(2));
-        for (run, key) in [
-            ("run 2", Some("key 1")),
-            ("run 2", Some("foreign")),
-            ("run 2", None),
-            ("foreign", Some("key 2")),
-        ] {
-            assert_eq!(admitted(run, key), None);
-        }
-    }
 }

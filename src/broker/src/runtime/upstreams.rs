@@ -17,9 +17,10 @@ use tonic::{Code, Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 use super::driver::Driver;
+use super::peer_access::{FOLLOWER_METADATA, exclusion};
 use super::peers::{
-    BULK_METHOD, CONNECT_TIME, FOLLOWER_METADATA, Failure, MESSAGE_BYTES_MAX, METHOD,
-    PING_INTERVAL, WINDOW_BYTES, outgoing, replication_address,
+    BULK_METHOD, CONNECT_TIME, Failure, MESSAGE_BYTES_MAX, METHOD, PING_INTERVAL, WINDOW_BYTES,
+    outgoing, replication_address,
 };
 use super::tls::Identity;
 use crate::core::{Envelope, Lane, Link, Message, serves_without_center};
@@ -74,7 +75,7 @@ impl Upstream {
         Ok(endpoint.connect_with_connector(connector).await?)
     }
 
-    /// A request that [names](super::peers::authenticate) this broker.
+    /// A request that [names](super::peer_access::authenticate) this broker.
     pub(super) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         let incarnation = MetadataValue::from_bytes(&self.own_incarnation);
@@ -114,7 +115,7 @@ impl Upstreams {
         let may_serve_on = |leader: &u32| {
             layout.nodes.get(leader).is_some_and(|node| {
                 serves_without_center(node) && !(node.stopping && node.state() == NodeState::Fenced)
-            })
+            }) && exclusion(layout, *leader).is_none()
         };
         self.0.retain(|leader, known| {
             let was_former = std::mem::replace(&mut known.is_former, !leaders.contains(leader));

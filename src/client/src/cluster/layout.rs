@@ -34,7 +34,8 @@ pub struct Layout {
     pub settings: HashMap<u32, GroupSettings>,
     /// The named addresses of each broker, by broker id.
     pub listeners: HashMap<u32, HashMap<String, String>>,
-    /// The [keys](crate::broker::Registration::peer_key) of the brokers that have one, by broker id.
+    /// The [keys](crate::broker::Registration::peer_key) of the brokers that have one, by broker id. The key
+    /// of a broker that does not serve, and whose user has lost its access, is the word `revoked`.
     pub peer_keys: HashMap<u32, String>,
     /// The key ranges of the elastic groups, by group id. The shard count of such a group is 0.
     pub ranges: HashMap<u32, KeyRanges>,

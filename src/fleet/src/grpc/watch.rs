@@ -8,17 +8,19 @@ mod response;
 
 use super::translate;
 use crate::controller::Freshness;
+use crate::service::ownership::{has_revocable_key, is_key_revoked};
 use crate::service::{Placement, Result};
 use data_path::error::ServiceError;
 use data_path::raft::Caller;
 use data_path::server::grpc::call::Call;
 use data_path::server::grpc::feed::{Source, feed};
 use data_path::server::grpc::streaming::Streamed;
+use input::labels::REVOKED_PEER_KEY;
 use protocol::Encoded;
 use response::ResponseBuilder;
 use scheduler::entity::{ClusterId, ConfigScope, GroupId, NodeEpoch, NodeId, NodeKey, Shard};
 use scheduler::{COPY_RATE, LAST_CRASH, LAST_OUTAGE, MOVES_PAUSED, RESTART_SOAK, State};
-use state::auth::ClusterAccess;
+use state::auth::{self, AuthReader, ClusterAccess};
 use state::placement::{Delta, Interest, PlacementReader, Scan, Subject};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -69,6 +71,9 @@ struct Watcher {
     placement: Arc<PlacementReader>,
     revisions: watch::Receiver<u64>,
     copy_limiters: watch::Receiver<BTreeMap<NodeKey, NodeEpoch>>,
+    auth: Arc<AuthReader>,
+    /// The users by which the peer keys were sent. `None` at first, when a client that resumes has keys by unknown ones.
+    users: Option<Arc<auth::State>>,
     options: WatchOptions,
     stage: Stage,
     /// The pause before the next message.
@@ -130,6 +135,8 @@ pub(super) fn watch(
         placement,
         revisions,
         copy_limiters: service.controller.copy_limiters.subscribe(),
+        auth: Arc::clone(&service.raft.published.auth),
+        users: None,
         options,
         stage: Stage::Following,
         pause: Duration::ZERO,
@@ -177,7 +184,11 @@ impl Watcher {
                 self.start_snapshot();
             }
             if matches!(self.stage, Stage::Snapshot { .. }) {
-                if let Some(response) = self.snapshot_part() {
+                let users = match &self.users {
+                    Some(users) => Arc::clone(users),
+                    None => Arc::clone(self.users.insert(self.auth.known().await)),
+                };
+                if let Some(response) = self.snapshot_part(&users) {
                     return Some(response);
                 }
                 tokio::task::yield_now().await;
@@ -187,9 +198,10 @@ impl Watcher {
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;
             }
+            let users = self.auth.known().await;
             self.revisions.mark_unchanged();
             let before = self.options.after;
-            match self.changes() {
+            match self.changes(&users) {
                 Some(response) if response.completes.is_none() => return Some(response),
                 Some(response) if !response.is_empty() => {
                     self.pause =
@@ -198,13 +210,14 @@ impl Watcher {
                 }
                 Some(response) if self.options.after > before => {
                     tokio::time::sleep(PROGRESS_PAUSE).await;
-                    return Some(self.changes().unwrap_or(response));
+                    return Some(self.changes(&users).unwrap_or(response));
                 }
                 // The watcher has been sent the removals. It reconnects, and gets NOT_FOUND.
                 Some(_) if self.is_deleted() => return None,
                 Some(_) => tokio::select! {
                     changed = self.revisions.changed() => changed.ok()?,
                     changed = self.copy_limiters.changed(), if !self.options.includes_own_settings => changed.ok()?,
+                    () = self.auth.changed(&users) => {}
                 },
                 None => self.start_snapshot(),
             }
@@ -245,7 +258,7 @@ impl Watcher {
     }
 
     /// Returns the next part of the snapshot; `None` if no shard scanned in this step concerns the watcher.
-    fn snapshot_part(&mut self) -> Option<ResponseBuilder> {
+    fn snapshot_part(&mut self, users: &auth::State) -> Option<ResponseBuilder> {
         let Stage::Snapshot {
             revision,
             is_first,
@@ -262,22 +275,23 @@ impl Watcher {
         response.reset = std::mem::take(is_first);
         self.placement.read(|state| {
             if response.reset {
-                options.add_subject(state, settings(None), &mut response);
+                options.add_subject(state, users, settings(None), &mut response);
             }
             while response.room() > 0
                 && let Some(node) = nodes.pop_front()
             {
                 options.add_subject(
                     state,
+                    users,
                     Subject::Node(NodeKey { cluster, node }),
                     &mut response,
                 );
-                options.add_subject(state, settings(Some(node)), &mut response);
+                options.add_subject(state, users, settings(Some(node)), &mut response);
             }
             while response.room() > 0
                 && let Some(group) = groups.pop_front()
             {
-                options.add_subject(state, Subject::Group(group), &mut response);
+                options.add_subject(state, users, Subject::Group(group), &mut response);
             }
             let room = response.room();
             if let Some(mut walk) = scan.take_if(|_| room > 0) {
@@ -300,7 +314,7 @@ impl Watcher {
     }
 
     /// Returns the changes since the last message, as many as fit. `None` if their history is no longer available.
-    fn changes(&mut self) -> Option<ResponseBuilder> {
+    fn changes(&mut self, users: &Arc<auth::State>) -> Option<ResponseBuilder> {
         let placement = &self.placement;
         if self.unsent.subjects.is_empty() {
             let WatchOptions {
@@ -312,11 +326,17 @@ impl Watcher {
             self.unsent = placement.since(after, Interest { cluster, only }, CHANGES_MAX)?;
         }
         let mut response = ResponseBuilder::with_room(MESSAGE_CHANGES_MAX);
+        let earlier = self.users.replace(Arc::clone(users));
         placement.read(|state| {
+            let rekeyed = self.options.rekeyed(state, earlier.as_deref(), users);
+            self.unsent
+                .subjects
+                .extend(rekeyed.into_iter().map(Subject::Node));
             while response.room() > 0
                 && let Some(subject) = self.unsent.subjects.pop_front()
             {
-                self.options.add_subject(state, subject, &mut response);
+                self.options
+                    .add_subject(state, users, subject, &mut response);
             }
         });
         // The revision advances only with the last part, so a client that resumes earlier gets all parts again.
@@ -334,9 +354,41 @@ impl WatchOptions {
             && (self.includes_elastic || shard.lineage.is_none())
     }
 
+    /// The brokers whose peer key is, or may be, another one by these `users` than by the `earlier` ones. Such a change
+    /// has no revision.
+    fn rekeyed(
+        &self,
+        state: &State,
+        earlier: Option<&auth::State>,
+        users: &auth::State,
+    ) -> Vec<NodeKey> {
+        if earlier.is_some_and(|earlier| std::ptr::eq(earlier, users)) {
+            return Vec::new();
+        }
+        let cluster = self.cluster;
+        let revocable = state
+            .nodes(cluster)
+            .filter(|broker| has_revocable_key(broker));
+        let keys = revocable.map(|broker| NodeKey {
+            cluster,
+            node: broker.id,
+        });
+        let differs = |key: &NodeKey| {
+            earlier.map(|earlier| is_key_revoked(state, earlier, *key))
+                != Some(is_key_revoked(state, users, *key))
+        };
+        keys.filter(differs).collect()
+    }
+
     /// Adds the current state of `subject`, if it concerns the watcher. A shard must be one that concerns it or used
     /// to.
-    fn add_subject(&self, state: &State, subject: Subject, response: &mut ResponseBuilder) {
+    fn add_subject(
+        &self,
+        state: &State,
+        users: &auth::State,
+        subject: Subject,
+        response: &mut ResponseBuilder,
+    ) {
         match subject {
             Subject::Group(group) | Subject::Shard(scheduler::entity::ShardId { group, .. })
                 if !self.includes_elastic && state.options(group).is_elastic => {}
@@ -356,6 +408,10 @@ impl WatchOptions {
                 }
             }
             Subject::Node(key) => response.add(match state.node(key) {
+                Some(node) if is_key_revoked(state, users, key) => Change::Node(wire::Node {
+                    peer_key: REVOKED_PEER_KEY.to_owned(),
+                    ..translate::node(node)
+                }),
                 Some(node) => Change::Node(translate::node(node)),
                 None => Change::RemovedNode(key.node.0),
             }),

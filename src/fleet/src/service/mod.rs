@@ -20,7 +20,7 @@ pub mod lookup;
 mod lost_groups;
 pub mod moves;
 pub mod names;
-mod ownership;
+pub(crate) mod ownership;
 pub mod planning;
 pub mod plans;
 pub mod readiness;

@@ -1,13 +1,36 @@
-//! A broker belongs to the user that registered it. Only that user and the cluster's administrators act in its name.
+//! A broker belongs to the user that registered it. Only that user and the cluster's administrators act in its name,
+//! and the other brokers trust it only while that user may run brokers.
 
 use super::Result;
 use super::names::full_name;
 use super::store::Store;
 use data_path::error::ServiceError;
 use data_path::raft::Caller;
-use scheduler::entity::{ClusterId, Liveness, NodeKey};
+use scheduler::entity::{ClusterId, Liveness, Node, NodeKey};
 use scheduler::{Session, State};
-use state::auth::ClusterAccess;
+use state::auth::{self, ClusterAccess};
+
+/// Whether the user with this `name` exists, and may run brokers in `cluster`.
+fn may_run_brokers(users: &auth::State, name: &str, cluster: &str) -> bool {
+    let user = users.user(name);
+    user.is_some_and(|user| users.access(user, cluster) >= ClusterAccess::Broker)
+}
+
+/// Whether a broker's peer key depends on its user's access. That of a serving broker does not: its heartbeats are
+/// accepted, perhaps under another user, or else it is fenced when its lease ends.
+pub fn has_revocable_key(broker: &Node) -> bool {
+    !broker.peer_key.is_empty() && broker.liveness != Liveness::Serving
+}
+
+/// Whether the other brokers are to refuse a broker's peer key, because its user has lost the access to the cluster.
+pub fn is_key_revoked(state: &State, users: &auth::State, key: NodeKey) -> bool {
+    let owner = state.node_identity(key).map(|identity| &identity.user);
+    let owner = owner.filter(|name| users.is_enabled() && !name.is_empty());
+    state.node(key).is_some_and(has_revocable_key)
+        && owner
+            .zip(state.cluster(key.cluster))
+            .is_some_and(|(name, cluster)| !may_run_brokers(users, name, &full_name(cluster)))
+}
 
 impl Store<'_> {
     /// Checks that the caller may act for a registration.
@@ -77,9 +100,7 @@ impl Store<'_> {
         let cluster = full_name(cluster);
         let users = self.raft.users()?;
         // The brokers of a user that was deleted or has lost its access are free to be taken over.
-        let is_owned = users
-            .user(&identity.user)
-            .is_some_and(|owner| users.access(owner, &cluster) >= ClusterAccess::Broker);
+        let is_owned = may_run_brokers(&users, &identity.user, &cluster);
         if is_owned && Caller::current_access(&cluster)? < ClusterAccess::Admin {
             return Err(ServiceError::Denied(format!(
                 "broker {} of cluster {cluster:?} belongs to user {:?}",

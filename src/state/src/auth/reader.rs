@@ -98,6 +98,20 @@ impl AuthReader {
         }
     }
 
+    /// Waits until another state than the `known` one is available. Cancel-safe.
+    pub async fn changed(&self, known: &Arc<State>) {
+        loop {
+            let notified = self.known.notified();
+            if self
+                .state()
+                .is_some_and(|state| !Arc::ptr_eq(&state, known))
+            {
+                return;
+            }
+            notified.await;
+        }
+    }
+
     /// This member's token table.
     pub fn tokens(&self) -> &Tokens {
         &self.tokens

@@ -15,6 +15,7 @@ use super::METHOD;
 use crate::cause::{Unavailable, Unknown};
 use crate::relay::{Operation, Request, Response};
 use crate::runtime::Broker;
+use crate::runtime::peer_access::exclusion;
 use crate::runtime::peers::MESSAGE_BYTES_MAX;
 use crate::runtime::tls::Identity;
 use crate::runtime::upstreams::{Upstream, root_cause};
@@ -105,6 +106,9 @@ impl Connections {
         let layout = broker.0.view.layout();
         let upstream = Upstream::of(&layout, node, broker.0.member.node)
             .ok_or_else(|| broker.missing(format!("broker {node}")))?;
+        if let Some(cause) = exclusion(&layout, node).map(str::to_owned) {
+            return Err(Unavailable::Unreachable { node, cause }.error());
+        }
         let mut peers = self.peers.lock();
         if let Some(known) = peers.get(&node).filter(|known| known.upstream == upstream) {
             return Ok(Arc::clone(known));

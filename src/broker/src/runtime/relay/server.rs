@@ -6,9 +6,9 @@ use std::sync::Weak;
 
 use futures::FutureExt;
 use hyper::body::Incoming;
+use placement_client::cluster::IsrMember;
 use prost::Message;
 use tonic::Status;
-use tonic::metadata::MetadataMap;
 use tonic_prost::ProstCodec;
 
 use crate::batch::Content;
@@ -16,23 +16,21 @@ use crate::cause::{Unavailable, Unknown};
 use crate::core::{Lease, Payload};
 use crate::relay::{Operation, Request, Response, is_relay_producer};
 use crate::runtime::driver::State;
-use crate::runtime::peers::{MESSAGE_BYTES_MAX, authenticate};
+use crate::runtime::peers::MESSAGE_BYTES_MAX;
 use crate::runtime::{Broker, Handle};
 use crate::{Error, NewBatch, ShardId};
 
 pub(in crate::runtime) const METHOD: &str = "/placement.broker.v1.Relay/Call";
 
-/// Serves one request of the broker with this `key`. Only a request that has had no effect is denied.
+/// Serves one request, if its `caller` is admitted. Only a request that has had no effect is denied.
 pub(in crate::runtime) async fn respond(
     handle: Weak<Handle>,
-    key: Option<String>,
+    caller: Result<IsrMember, Status>,
     request: hyper::Request<Incoming>,
 ) -> hyper::Response<tonic::body::Body> {
     let Some(broker) = handle.upgrade().map(Broker) else {
         return Status::permission_denied("the broker has stopped").into_http();
     };
-    let metadata = MetadataMap::from_headers(request.headers().clone());
-    let caller = authenticate(&broker.0.view.layout(), &metadata, key.as_ref());
     let caller = match caller {
         Ok(caller) => caller.node,
         Err(status) => return status.into_http(),
