@@ -40,7 +40,8 @@ start_broker() {
         return 1
     fi
     nohup "$broker" serve --node "$node" --rack "$rack" --listen "127.0.0.1:$((9200 + node))" \
-        --data "$demo/broker$node" "${capacities[@]}" >>"$demo/broker$node.out" 2>&1 </dev/null &
+        --data "$demo/broker$node" --always-confirm --serve-without-center "${capacities[@]}" \
+        >>"$demo/broker$node.out" 2>&1 </dev/null &
     echo $! >"$(pid_file "$node")"
     echo "broker $node in rack $rack: pid $!, output in $demo/broker$node.out"
 }
@@ -80,7 +81,7 @@ track acknowledgements until Ctrl-C:
 Meanwhile, in another terminal:
   $ctl broker list
   $ctl load show                # uneven at first, and even within a minute
-  bin/demo.sh kill 3                       # its shards fail over after about 4 seconds
+  bin/demo.sh kill 3                       # its shards fail over at once
   $ctl shard explain $group/0
   bin/demo.sh broker 3 c                   # it restarts, catches up and rejoins the ISR
   bin/demo.sh broker 7 a; bin/demo.sh broker 8 b    # new brokers get shards within a minute

@@ -65,6 +65,8 @@ fn tests_wait_for_conditions() {
         "src/replica/src/peer/tests.rs",
         // Waits until the server is idle, which no event signals.
         "src/placement-center/src/tests/kv/pipeline.rs",
+        // Has a guide's function verbatim, with its backoff.
+        "tests/placement/library/guides.rs",
     ];
     none_except(&exempt, each_source(source::sleeps));
 }

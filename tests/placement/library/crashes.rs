@@ -26,7 +26,7 @@ fn number(variable: &str, default: u64) -> Result<u64> {
 }
 
 /// One member whose leases outlast every deadline, so that no test passes by waiting for one.
-fn center_with_long_leases() -> Result<Cluster> {
+pub(super) fn center_with_long_leases() -> Result<Cluster> {
     let config = format!("[placement]\nlease_ms = {}", 5 * DEADLINE.as_millis());
     Cluster::start(Plan {
         size: 1,

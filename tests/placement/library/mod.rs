@@ -12,6 +12,7 @@ mod crashes;
 mod disks;
 mod exactly_once;
 mod faults;
+mod guides;
 mod in_process;
 mod orderly;
 mod outages;
