@@ -9,7 +9,7 @@ image:
 imagePullSecrets: []
 
 # Name of the StatefulSet and the client Service. Default: the release's name, followed by the chart's unless it
-# contains that. It cannot change after the installation, and neither can clusterDomain.
+# contains that. It is cut to 45 characters. It cannot change after the installation, and neither can clusterDomain.
 fullnameOverride: ""
 clusterDomain: cluster.local
 

@@ -4,6 +4,14 @@
 {{- .Values.fullnameOverride | default $name | trunc 45 | trimSuffix "-" -}}
 {{- end -}}
 
+{{/* A warning if the name has lost a part that tells this release from others, or nothing. */}}
+{{- define "placement-center.truncation" -}}
+{{- $chosen := .Values.fullnameOverride | default .Release.Name -}}
+{{- if gt (len $chosen) 45 -}}
+WARNING: the name {{ $chosen }} is cut to 45 characters, {{ include "placement-center.name" . }}. Releases in one namespace whose names begin alike would share a StatefulSet and its volumes. Install each with a fullnameOverride of at most 45 characters.
+{{- end -}}
+{{- end -}}
+
 {{/* The DNS name of the client Service. */}}
 {{- define "placement-center.host" -}}
 {{ include "placement-center.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}

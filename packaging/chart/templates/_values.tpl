@@ -46,7 +46,25 @@
 {{- fail (printf "extraEnv cannot set %s: the chart decides it" .name) -}}
 {{- end -}}
 {{- end -}}
+{{- include "placement-center.validateOwner" . -}}
 {{- include "placement-center.validateChange" . -}}
+{{- end -}}
+
+{{/* Rejects an installation on the StatefulSet or the volumes of another release, unless fullnameOverride names them exactly. */}}
+{{- define "placement-center.validateOwner" -}}
+{{- $name := include "placement-center.name" . -}}
+{{- if and .Release.IsInstall (ne $name (.Values.fullnameOverride | default "")) -}}
+{{- $objects := list (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) -}}
+{{- range until 5 -}}
+{{- $objects = append $objects (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name .)) -}}
+{{- end -}}
+{{- range $objects -}}
+{{- $owner := dig "metadata" "labels" "app.kubernetes.io/instance" $.Release.Name . -}}
+{{- if ne $owner $.Release.Name -}}
+{{- fail (printf "the %s %s belongs to the release %s, because both releases get the name %s, of at most 45 characters. Set fullnameOverride to another name, or to exactly that one to take over the volumes of an uninstalled release" .kind .metadata.name $owner $name) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
 {{- end -}}
 
 {{/* Rejects values that do not fit what is installed. `helm template` sees none of that. */}}

@@ -3,6 +3,10 @@
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
+  {{- /* `helm template` prints no notes. */}}
+  {{- with include "placement-center.truncation" . }}
+  # {{ . }}
+  {{- end }}
   name: {{ $name }}
   namespace: {{ .Release.Namespace | quote }}
   labels:

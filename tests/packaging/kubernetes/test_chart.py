@@ -125,6 +125,26 @@ class Rendering(unittest.TestCase):
             with self.subTest(values), self.assertRaisesRegex(CommandError, f"(?s)Error: .*{message}"):
                 run("helm", "template", NAME, CHART, PLAIN, f"--set={values}")
 
+    def test_long_names_do_not_share_volumes_unnoticed(self) -> None:
+        Release(kubelet, "long-names")
+        name = "a" * 45
+        blue, green = f"{name}-blue", f"{name}-green"
+        # Without its account no pod is admitted, but the StatefulSet creates the claims first.
+        install = ["helm", "install", PLAIN, "--no-hooks", "--set=serviceAccount.name=absent"]
+        installed = run(*install, blue, CHART)
+        until("the claim", lambda: run("kubectl", "get", f"pvc/data-{name}-0"))
+        run("helm", "upgrade", blue, CHART, "--reuse-values", "--no-hooks")
+        run("kubectl", "get", f"statefulset/{name}")
+        run("helm", "uninstall", blue)
+        for other, values in (green, ""), ("short", green):
+            with self.subTest(other), self.assertRaisesRegex(CommandError, f"belongs to the release {blue}"):
+                run(*install, "--dry-run=server", other, CHART, f"--set=fullnameOverride={values}")
+        for other, values in (blue, ""), (green, "green"), (green, name):
+            run(*install, "--dry-run=server", other, CHART, f"--set=fullnameOverride={values}")
+        self.assertIn("is cut to 45 characters", installed)
+        self.assertIn("is cut to 45 characters", run("helm", "template", green, CHART, PLAIN))
+        self.assertNotIn("WARNING", run("helm", "template", name, CHART, PLAIN))
+
 
 class Trial(unittest.TestCase):
     def test_one_member_with_a_password_grows_but_does_not_shrink(self) -> None:
