@@ -10,7 +10,7 @@ use protocol::placement::internal::v1::Fence;
 use state::auth::{AuthReader, Author, ClusterAccess, Rejection, Rule, access_name};
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// The remote end of a connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,6 +35,8 @@ pub struct Caller {
     auth: Arc<AuthReader>,
     /// The cluster that the request was admitted to. A stream ends when its user loses access to it.
     pub(super) cluster: Mutex<Option<String>>,
+    /// See [`Caller::on_acting_as_broker`].
+    broker_observer: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
 tokio::task_local! {
@@ -51,6 +53,7 @@ impl Caller {
             client,
             auth,
             cluster: Mutex::default(),
+            broker_observer: OnceLock::new(),
         }
     }
 
@@ -81,8 +84,41 @@ impl Caller {
         Some(Caller::current()?.author.as_ref()?.user.clone())
     }
 
+    /// Whether the caller may have `broker` access to the cluster that its request is going to name.
+    pub(crate) fn may_be_broker(&self) -> bool {
+        let state = self.auth.state().filter(|state| state.is_enabled());
+        state.is_none_or(|state| {
+            let user = state.identify(self.author.as_ref());
+            user.is_ok_and(|user| Rule::Cluster(ClusterAccess::Broker).admits(user))
+        })
+    }
+
+    /// Calls `observer` when the request turns out to be a broker's, with `broker` access to its cluster.
+    pub(crate) fn on_acting_as_broker(&self, observer: impl Fn() + Send + Sync + 'static) {
+        self.broker_observer.get_or_init(|| Box::new(observer));
+    }
+
+    /// Reports that the current request is a broker's, and that its `broker` access has been checked.
+    pub fn acts_as_broker() {
+        if let Some(caller) = Caller::current()
+            && let Some(observer) = caller.broker_observer.get()
+        {
+            observer();
+        }
+    }
+
     /// Checks the rule of the current request against the cluster that it names.
     pub fn admit_to(kind: &str, name: &str) -> Result<(), ServiceError> {
+        Caller::check_access_to(kind, name)?;
+        if Caller::current()
+            .is_some_and(|caller| caller.rule == Rule::Cluster(ClusterAccess::Broker))
+        {
+            Caller::acts_as_broker();
+        }
+        Ok(())
+    }
+
+    fn check_access_to(kind: &str, name: &str) -> Result<(), ServiceError> {
         let Some(caller) = Caller::current().filter(|caller| caller.auth.is_enforced()) else {
             return Ok(());
         };

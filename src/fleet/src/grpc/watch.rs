@@ -112,9 +112,10 @@ pub(super) async fn admit(
         let access = caller.access(&cluster.to_string());
         access.is_ok_and(|access| access >= ClusterAccess::Broker)
     };
-    // A broker must learn of a failover although other clients have used up the memory.
+    // A broker must learn of a failover although other clients have used up the memory or the connections.
     if request.only_node != 0 && Caller::current().is_none_or(is_broker) {
         call.exempt_from_budget();
+        Caller::acts_as_broker();
     }
     service
         .services(call.deadline())

@@ -121,13 +121,13 @@ pub fn grpc_listener(page: &mut Page, metrics: &Metrics) {
     let help = "Operations of Pipeline streams that failed.";
     page.counter(name, help, count(&metrics.pipeline_errors));
     let name = "placement_grpc_connections";
-    let help = "Open gRPC connections.";
+    let help = "Open gRPC connections, without those that wait beyond the limits.";
     page.gauge(name, help, count(&metrics.connections));
     let name = "placement_grpc_connections_accepted_total";
     let help = "gRPC connections accepted.";
     page.counter(name, help, count(&metrics.connections_accepted));
     let name = "placement_grpc_connections_refused_total";
-    let help = "Connections rejected by the per-address limit.";
+    let help = "Connections closed for being beyond the limits.";
     page.counter(name, help, count(&metrics.connections_refused));
     let name = "placement_grpc_handshakes_timed_out_total";
     let help = "Connections closed because the HTTP/2 handshake timed out.";

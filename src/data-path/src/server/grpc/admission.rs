@@ -1,31 +1,35 @@
 //! Admits the connections of the gRPC listener, so that no other client can keep a broker from its lease.
 //!
 //! Only its requests show who has opened a connection. So one beyond the limits is accepted into a reserve, in which it
-//! serves only what a broker needs. Once it has carried a broker's request, it stays. Otherwise it waits for a regular
-//! permit, and is closed if the reserve runs out first.
+//! serves only what a broker needs. Once it has carried a request with `broker` access, it stays. Otherwise it waits for
+//! a regular permit, and is closed if the reserve runs short first.
 
-use super::rpc::Rpc;
+use super::standby::{Standby, Standing};
 use config::LimitsConfig;
 use replica::guests::{ConnectionLimiter, ConnectionPermit};
-use state::auth::{ClusterAccess, Rule};
 use std::collections::VecDeque;
+use std::future::pending;
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
-use tokio::time::{sleep, timeout};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
-/// How long another client's request waits for its connection to get a regular permit.
-const PERMIT_WAIT: Duration = Duration::from_secs(1);
-/// The time in which a connection beyond the limit of its address must carry a broker's request.
+/// The time in which a connection that cannot wait must carry a request with `broker` access.
 const PROOF_TIME: Duration = Duration::from_secs(2);
+/// The reserve runs short when at most this fraction of it is free. The rest covers evicted connections until they close.
+const SHORTAGE_DIVISOR: usize = 4;
 
 /// The limits of the listener, and the connections in its reserve.
 pub(super) struct Admission {
     permits: Permits,
     addresses: Arc<ConnectionLimiter>,
-    /// The connections of the reserve that may still be waiting, oldest first.
-    waiting: VecDeque<Weak<Standby>>,
+    /// The free places at which the reserve runs short.
+    shortage: usize,
+    /// The connections of the reserve that may still be undecided, oldest first.
+    undecided: VecDeque<Weak<Standby>>,
+    draining: CancellationToken,
 }
 
 /// The permits for connections; cheap to clone.
@@ -43,40 +47,35 @@ pub(super) struct Seat {
     address: Option<ConnectionPermit>,
     /// Set for a connection that was accepted into the reserve.
     pub(super) standby: Option<Arc<Standby>>,
-}
-
-/// The state of a connection that was accepted into the reserve.
-pub(super) struct Standby(watch::Sender<Standing>);
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Standing {
-    Waiting,
-    /// The connection has carried a broker's request, or has got a regular permit.
-    Admitted,
-    Evicted,
+    /// The connection has taken the last place of the reserve, and no other makes room.
+    blocks_reserve: bool,
 }
 
 impl Permits {
-    /// Waits for a regular permit or one of the reserve. Cancel-safe.
+    /// Waits for a permit of the reserve or a regular one. Cancel-safe.
+    ///
+    /// The listener keeps it until the next client arrives, so a regular one could be withheld from a waiting connection.
     pub(super) async fn acquire(self) -> OwnedSemaphorePermit {
         let permit = tokio::select! {
             biased;
-            permit = self.regular.acquire_owned() => permit,
             permit = self.reserve.acquire_owned() => permit,
+            permit = self.regular.acquire_owned() => permit,
         };
         permit.expect("the semaphores are never closed")
     }
 }
 
 impl Admission {
-    pub(super) fn new(limits: &LimitsConfig) -> Admission {
+    pub(super) fn new(limits: &LimitsConfig, draining: CancellationToken) -> Admission {
         Admission {
             permits: Permits {
                 regular: Arc::new(Semaphore::new(limits.connections_max)),
                 reserve: Arc::new(Semaphore::new(limits.connections_reserved)),
             },
             addresses: ConnectionLimiter::new(usize::MAX, limits.connections_per_address_max),
-            waiting: VecDeque::new(),
+            shortage: limits.connections_reserved / SHORTAGE_DIVISOR,
+            undecided: VecDeque::new(),
+            draining,
         }
     }
 
@@ -99,92 +98,83 @@ impl Admission {
             let exchanged = Arc::clone(wanted).try_acquire_owned().ok();
             exchanged.or(address.is_some().then_some(permit))?
         };
-        let standby = Arc::ptr_eq(permit.semaphore(), &reserve).then(|| self.enqueue());
+        let is_reserved = Arc::ptr_eq(permit.semaphore(), &reserve);
+        let blocks_reserve = is_reserved && !self.make_room();
         Some(Seat {
             permit,
             regular,
             address,
-            standby,
+            standby: is_reserved.then(|| self.enqueue()),
+            blocks_reserve,
         })
     }
 
-    /// Adds a connection to the reserve, and makes room for the next one.
-    fn enqueue(&mut self) -> Arc<Standby> {
-        let is_waiting = |standby: &Standby| *standby.0.borrow() == Standing::Waiting;
-        self.waiting
-            .retain(|known| known.upgrade().is_some_and(|standby| is_waiting(&standby)));
-        if self.permits.reserve.available_permits() == 0
-            && let Some(oldest) = self.waiting.pop_front().and_then(|oldest| oldest.upgrade())
-        {
-            oldest.leave_waiting(Standing::Evicted);
+    /// Evicts a connection if the reserve runs short, and returns whether the next one will find a place. A connection
+    /// that may be a broker's in the middle of its login is evicted last.
+    fn make_room(&mut self) -> bool {
+        let free = self.permits.reserve.available_permits();
+        self.undecided.retain(|known| {
+            known
+                .upgrade()
+                .is_some_and(|standby| !standby.standing().is_decided())
+        });
+        if free > self.shortage {
+            return true;
         }
-        let standby = Arc::new(Standby(watch::Sender::new(Standing::Waiting)));
-        self.waiting.push_back(Arc::downgrade(&standby));
+        let oldest_first = || self.undecided.iter().filter_map(Weak::upgrade);
+        let evicted = oldest_first()
+            .find(|standby| standby.standing() == Standing::Waiting)
+            .or_else(|| oldest_first().next().filter(|_| free == 0));
+        if let Some(standby) = &evicted {
+            standby.advance(Standing::Evicted);
+        }
+        free > 0 || evicted.is_some()
+    }
+
+    fn enqueue(&mut self) -> Arc<Standby> {
+        let standby = Arc::new(Standby::new(self.draining.clone()));
+        self.undecided.push_back(Arc::downgrade(&standby));
         standby
     }
 }
 
 impl Seat {
+    pub(super) fn is_evicted(&self) -> bool {
+        let standby = self.standby.as_ref();
+        standby.is_some_and(|standby| standby.standing() == Standing::Evicted)
+    }
+
     /// Exchanges a permit of the reserve for a regular one when that is free. Returns only if the connection is to be
     /// closed.
     pub(super) async fn evicted(&mut self) {
-        if let Some(standby) = self.standby.clone() {
-            let promoted = async {
-                if self.address.is_none() {
-                    sleep(PROOF_TIME).await;
-                    standby.leave_waiting(Standing::Evicted);
-                } else if let Ok(permit) = Arc::clone(&self.regular).acquire_owned().await {
-                    self.permit = permit;
-                    standby.leave_waiting(Standing::Admitted);
-                }
-                std::future::pending().await
-            };
-            tokio::select! {
-                () = promoted => {}
-                () = standby.reaches(Standing::Evicted) => {}
+        let Some(standby) = self.standby.clone() else {
+            return pending().await;
+        };
+        let (has_address, blocks_reserve) = (self.address.is_some(), self.blocks_reserve);
+        let promotion = async {
+            if has_address && let Ok(permit) = Arc::clone(&self.regular).acquire_owned().await {
+                self.permit = permit;
+                standby.advance(Standing::Admitted);
             }
-            return;
-        }
-        std::future::pending().await
-    }
-}
-
-impl Standby {
-    fn leave_waiting(&self, next: Standing) {
-        self.0.send_if_modified(|standing| {
-            let is_waiting = *standing == Standing::Waiting;
-            if is_waiting {
-                *standing = next;
+            pending().await
+        };
+        let expiry = async {
+            if !has_address || blocks_reserve {
+                sleep(PROOF_TIME).await;
+                standby.advance(Standing::Evicted);
             }
-            is_waiting
-        });
-    }
-
-    async fn reaches(&self, wanted: Standing) {
-        let _ = self
-            .0
-            .subscribe()
-            .wait_for(|standing| *standing == wanted)
-            .await;
-    }
-
-    /// Whether a request for `path` is served at once. That of a broker admits the connection.
-    pub(super) fn serves(&self, path: &str) -> bool {
-        let rpc = Rpc::from_path(path);
-        if rpc.is_some_and(|rpc| {
-            rpc == Rpc::WatchCluster || rpc.rule() == Rule::Cluster(ClusterAccess::Broker)
-        }) {
-            self.leave_waiting(Standing::Admitted);
+            pending().await
+        };
+        let eviction = async {
+            if standby.decision().await == Standing::Admitted {
+                pending::<()>().await;
+            }
+        };
+        tokio::select! {
+            () = promotion => {}
+            () = expiry => {}
+            () = eviction => {}
         }
-        // A broker begins with these.
-        matches!(rpc, Some(Rpc::Authenticate | Rpc::GetApiLevel))
-            || *self.0.borrow() == Standing::Admitted
-    }
-
-    /// Waits briefly for the connection to be admitted, and returns whether it is.
-    pub(super) async fn is_soon_admitted(&self) -> bool {
-        timeout(PERMIT_WAIT, self.reaches(Standing::Admitted))
-            .await
-            .is_ok()
+        standby.refusals_sent().await;
     }
 }

@@ -8,12 +8,12 @@ pub mod panics;
 mod reflection;
 mod status_text;
 
-use super::admission::Standby;
 use super::connection::{Slot, Slots, Streams, own_task};
 use super::health::HealthService;
 use super::metrics::Metrics;
 use super::rpc::Rpc;
 use super::rpc::{self, Kind};
+use super::standby::{Standby, Treatment};
 use super::streaming;
 use super::unary::has_fast_path;
 use crate::error::ServiceError;
@@ -195,22 +195,19 @@ impl Dispatch {
 
     /// Handles a request once its connection is within the limits, or refuses it.
     async fn held(self, standby: Arc<Standby>, request: Request<Body>) -> Response<Body> {
-        let is_admitted = standby.is_soon_admitted().await;
-        if !is_grpc(&request) && is_admitted {
-            self.plain(request).await
-        } else if is_admitted {
-            self.grpc(request).await
-        } else if is_grpc(&request) {
-            reject(
-                &self.frontend,
-                request.uri().path(),
-                Instant::now(),
-                ServiceError::TooManyConnections,
-            )
-        } else {
-            let mut refusal = Response::new(Body::empty());
-            *refusal.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-            refusal
+        let started = Instant::now();
+        let admission = standby.hold(request.headers()).await;
+        let path = request.uri().path();
+        match (admission, is_grpc(&request)) {
+            (Ok(()), false) => self.plain(request).await,
+            (Ok(()), true) if Slots::are_needed_by(rpc::kind(path)) => self.queued(request).await,
+            (Ok(()), true) => self.grpc(request).await,
+            (Err(failure), true) => reject(&self.frontend, path, started, failure),
+            (Err(_), false) => {
+                let mut refusal = Response::new(Body::empty());
+                *refusal.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+                refusal
+            }
         }
     }
 
@@ -245,15 +242,18 @@ impl hyper::service::Service<Request<Incoming>> for Dispatch {
         self.streams.mark_used();
         let account = Account::open(&self.streams.memory);
         let kind = is_grpc(&request).then(|| rpc::kind(request.uri().path()));
-        let request = request.map(|body| match kind {
+        let mut request = request.map(|body| match kind {
             // Its messages are not held until the response begins.
             Some(Kind::BidiStream) => Body::new(body),
             _ => Body::new(RequestBody::new(body, &account)),
         });
-        let standby = self
-            .standby
-            .as_ref()
-            .filter(|standby| !standby.serves(request.uri().path()));
+        let standby = self.standby.as_ref().filter(|standby| {
+            let treatment = standby.receive(request.uri().path());
+            if treatment == Treatment::Examined {
+                request.extensions_mut().insert(Arc::clone(standby));
+            }
+            treatment == Treatment::Held
+        });
         let (handler, slot) = if let Some(standby) = standby {
             (
                 in_own_task(Box::pin(self.clone().held(Arc::clone(standby), request))),
@@ -324,6 +324,11 @@ where
         .authenticate(rule, what, request.headers(), &client);
     match admission.await {
         Ok(caller) => {
+            if let Some(standby) = request.extensions().get::<Arc<Standby>>().cloned()
+                && let Err(failure) = Box::pin(standby.examine(&caller, request.headers())).await
+            {
+                return reject(&frontend, path, started, failure);
+            }
             let handler = Arc::clone(&caller).serve(call_service(frontend, service, request));
             CallerBody::wrap(caller, handler.await)
         }

@@ -9,6 +9,7 @@ mod health;
 pub mod metrics;
 pub mod native;
 pub mod rpc;
+mod standby;
 pub mod streaming;
 pub mod unary;
 
@@ -23,6 +24,7 @@ use dispatch::Dispatch;
 use dispatch::GrpcServices;
 use futures::future::BoxFuture;
 use replica::{accept_failed, prepare};
+use standby::{Standby, Standing};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -56,7 +58,7 @@ pub fn serve(
         dispatch: Dispatch::new(Arc::clone(&frontend), services, pages),
         requests: TaskTracker::new(),
         running: JoinSet::new(),
-        admission: Admission::new(&frontend.raft.limits),
+        admission: Admission::new(&frontend.raft.limits, frontend.raft.draining.clone()),
         frontend,
     };
     Box::pin(run(listener, connections, stop))
@@ -151,14 +153,13 @@ impl Connections {
         };
         let standby = seat.standby.clone();
         frontend.metrics.connections_accepted.fetch_add(1, Relaxed);
-        frontend.metrics.connections.fetch_add(1, Relaxed);
+        let counting = count_as_open(Arc::clone(&frontend), standby.clone());
         frontend.raft.memory.limit_send_buffer(&stream);
         let streams = Streams::new(&frontend.raft.limits, &frontend.raft.memory);
         let (executor, inline) = RequestExecutor::new(self.requests.clone(), streams);
         let builder = connection::builder(&frontend, &executor);
         let (acceptor, dispatch) = (self.acceptor.clone(), self.dispatch.clone());
         let serving = async move {
-            let _open = OpenConnectionGuard(Arc::clone(&frontend));
             let entered = tokio::select! {
                 entered = acceptor.enter(stream) => entered,
                 () = frontend.raft.draining.cancelled() => return Ended::Closed,
@@ -199,14 +200,17 @@ impl Connections {
         };
         let frontend = Arc::clone(&self.frontend);
         self.running.spawn(async move {
-            tokio::select! {
+            let ended = tokio::select! {
                 biased;
+                never = counting => match never {},
                 ended = Box::pin(serving) => ended,
-                () = seat.evicted() => {
-                    refuse(&frontend, address);
-                    Ended::Closed
-                }
+                () = seat.evicted() => Ended::Closed,
+            };
+            // The client may have closed the connection first, when its requests were refused.
+            if seat.is_evicted() {
+                refuse(&frontend, address);
             }
+            ended
         });
     }
 
@@ -240,6 +244,19 @@ fn refuse(frontend: &Frontend, address: SocketAddr) {
     log::debug!(target: LOG_TARGET, "rejected a connection from {address}: too many connections");
 }
 
+/// Keeps a connection in the gauge until it is dropped. One in the reserve counts once it is admitted.
+async fn count_as_open(frontend: Arc<Frontend>, standby: Option<Arc<Standby>>) -> Infallible {
+    let is_admitted = match standby {
+        Some(standby) => standby.decision().await == Standing::Admitted,
+        None => true,
+    };
+    let _open = is_admitted.then(|| {
+        frontend.metrics.connections.fetch_add(1, Relaxed);
+        OpenConnectionGuard(frontend)
+    });
+    std::future::pending().await
+}
+
 /// Decrements the connection gauge on drop.
 struct OpenConnectionGuard(Arc<Frontend>);
 
@@ -260,7 +277,7 @@ mod tests {
         let _client = TcpStream::connect(address).await.expect("connect");
         let ((accepted, _), _) = accept(
             &listener,
-            Admission::new(&config::LimitsConfig::default()).permits(),
+            Admission::new(&config::LimitsConfig::default(), CancellationToken::new()).permits(),
         )
         .await;
         let socket = socket2::SockRef::from(&accepted);

@@ -4,6 +4,7 @@ mod advisories;
 mod brokers;
 mod late;
 mod owners;
+mod reserve;
 mod tenants;
 
 use crate::testing::*;

@@ -159,21 +159,17 @@ async fn connections_beyond_the_limit_wait() {
     let mut first = node.kv().await;
     first.range(range("a", "")).await.unwrap();
     let mut second = node.kv().await;
-    let mut waiting = Box::pin(second.range(range("a", "")));
+    let waiting = second.range(range("a", ""));
+    let mut waiting = std::pin::pin!(waiting);
     assert!(
         tokio::time::timeout(Duration::from_millis(300), waiting.as_mut())
             .await
             .is_err(),
         "the limit is reached"
     );
-    let refusal = bounded(waiting).await.unwrap_err();
-    assert_eq!(refusal.code(), Code::Unavailable);
-    assert!(
-        refusal.message().contains("limits.connections_max"),
-        "{refusal}"
-    );
+    assert_eq!(node.services.frontend.metrics.connections.load(Relaxed), 1);
     drop(first);
-    bounded(async { while second.range(range("a", "")).await.is_err() {} }).await;
+    bounded(waiting).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
