@@ -81,7 +81,7 @@ pub fn several<const N: usize>() -> Result<[u16; N]> {
 }
 
 /// Free ports for one server.
-pub(crate) fn free(kind: Kind) -> Result<Ports> {
+pub fn free(kind: Kind) -> Result<Ports> {
     let [grpc, http, peer] = several()?;
     Ok(Ports {
         grpc,

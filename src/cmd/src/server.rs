@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use placement_center::config::Config;
-use placement_center::node::{Listeners, Node, NotReady, Readiness, preflight};
+use placement_center::node::{Listeners, Node, NotReady, Readiness, StartError, preflight};
 use placement_center::set::{Pod, SetMember};
 use placement_center::tls::Renewal;
 use tokio::runtime::{Builder, Runtime};
@@ -289,15 +289,7 @@ async fn member(
     let hangups = encrypted.then(Hangups::watch).transpose();
     let mut hangups = hangups.context("watch signals")?;
     let Some(member) = SetMember::open(&config, pod)? else {
-        return Box::pin(node(
-            config,
-            listeners,
-            logging,
-            hangups.as_mut(),
-            &stop,
-            None,
-        ))
-        .await;
+        return Box::pin(listed_member(config, listeners, logging, hangups, &stop)).await;
     };
     // During the wait, clients must be refused so that they try another member.
     drop(listeners);
@@ -328,6 +320,47 @@ async fn member(
         next = stop.requested.run_until_cancelled(restarting).await;
     }
     Ok(())
+}
+
+/// Runs a node that is not part of a set. While `nodes` lists a member of another center, it waits with its ports closed,
+/// so that clients try another address.
+async fn listed_member(
+    config: Config,
+    mut listeners: Listeners,
+    logging: Arc<Logging>,
+    mut hangups: Option<Hangups>,
+    stop: &Stop,
+) -> anyhow::Result<()> {
+    loop {
+        let logging = Arc::clone(&logging);
+        let ended = node(
+            config.clone(),
+            listeners,
+            logging,
+            hangups.as_mut(),
+            stop,
+            None,
+        )
+        .await;
+        let failure = ended.as_ref().err();
+        let Some(StartError::OtherCenter(other)) = failure.and_then(anyhow::Error::downcast_ref)
+        else {
+            return ended;
+        };
+        log::warn!("waiting: {other}");
+        let status = "waiting: `nodes` lists a member of another center, see the log";
+        output::notify_systemd(&format!("STATUS={status}"));
+        output::print(format!("{status}\n")).await;
+        if stop
+            .due
+            .run_until_cancelled(other.wait_until_gone())
+            .await
+            .is_none()
+        {
+            return Ok(());
+        }
+        listeners = Listeners::bind(&config).map_err(|error| preflight::explain_bind(&error))?;
+    }
 }
 
 /// Starts the node, announces when it serves, and runs it until a stop is requested.

@@ -15,6 +15,7 @@ use serde::Serialize;
 use super::Error;
 use super::center::Center;
 use super::output::{Output, printable, table};
+use super::status::centers;
 
 pub const EXAMPLES: &str = "\
 Examples:
@@ -88,7 +89,14 @@ pub async fn run(center: &Center, output: &Output, doctor: &Doctor) -> Result<()
         // In parallel, because a hung member uses up the timeout of every check behind it.
         let own = client.clone();
         let fleet = tokio::task::spawn_blocking(move || fleet::check(&own));
-        findings.extend(members::check(&client).await);
+        let own = client.clone();
+        let split = tokio::task::spawn_blocking(move || centers::split_of_endpoints(&own));
+        let members = members::check(&client).await;
+        let split = split.await.map_err(|error| Error::Runtime(error.into()))?;
+        findings.extend(split.map(|found| {
+            Finding::new("endpoints", CheckResult::Bad, found).advise(centers::REMEDY)
+        }));
+        findings.extend(members);
         findings.extend(fleet.await.map_err(|error| Error::Runtime(error.into()))?);
     }
     output.print(&findings, |findings| text(findings))?;

@@ -1,6 +1,7 @@
 //! `placement-ctl status`
 
 pub mod all;
+pub mod centers;
 
 use protocol::etcdserverpb::{Member, MemberListRequest, StatusRequest, StatusResponse};
 use serde::Serialize;

@@ -26,3 +26,4 @@ mod record;
 mod rejection;
 mod rolling;
 mod sick_members;
+mod two_centers;

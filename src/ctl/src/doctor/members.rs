@@ -14,6 +14,7 @@ use super::{CheckResult, Finding};
 use crate::Error;
 use crate::http::Client;
 use crate::status::all::{Cluster, age, failure, lags};
+use crate::status::centers;
 use crate::tables::cell;
 use placement_center::clock;
 
@@ -131,6 +132,10 @@ fn reachability(cluster: &Cluster) -> Finding {
         .collect();
     if unreachable.is_empty() {
         return Finding::good("members", format!("all {} respond", cluster.members.len()));
+    }
+    if let Some(split) = centers::split_of_members(cluster) {
+        let found = format!("{split}; {}", unreachable.join("; "));
+        return Finding::new("members", CheckResult::Bad, found).advise(centers::REMEDY);
     }
     Finding::new("members", CheckResult::Bad, unreachable.join("; ")).advise(
         "start each member that is down, and check that its peer port is reachable; to replace a \

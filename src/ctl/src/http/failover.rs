@@ -7,7 +7,7 @@ use ureq::http::{Method, Response};
 
 use super::Client;
 use crate::Error;
-use crate::endpoint::Endpoint;
+use crate::endpoint::{Endpoint, Endpoints};
 
 /// Succeeds on a member that has a leader and sound data.
 const HEALTH_PATH: &str = "/health?exclude=NOSPACE";
@@ -30,6 +30,21 @@ impl Client {
     pub(super) fn endpoint(&self, position: usize) -> &Endpoint {
         let endpoint = self.endpoints.iter().nth(position);
         endpoint.expect("there is a base URL for each endpoint")
+    }
+
+    /// Each endpoint, with a client that asks only that one and does not wait long.
+    pub fn probes(&self) -> Vec<(String, Client)> {
+        let probe = |(endpoint, base): (&Endpoint, &String)| {
+            let client = Client {
+                endpoints: Endpoints::one(endpoint),
+                bases: vec![base.clone()],
+                preferred: Default::default(),
+                time: self.time / PROBE_TIME_DIVISOR,
+                ..self.clone()
+            };
+            (endpoint.to_string(), client)
+        };
+        self.endpoints.iter().zip(&self.bases).map(probe).collect()
     }
 
     /// The endpoint to try first: the first healthy one, or else the first that responds. They are probed because a

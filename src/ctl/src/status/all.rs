@@ -7,6 +7,7 @@ use rest::members::{MemberRole, NodeStatus, ProgressView};
 use rest::status::MemberStatus;
 use serde::{Deserialize, Serialize};
 
+use super::centers;
 use crate::Error;
 use crate::arguments::Status;
 use crate::http::Client;
@@ -83,7 +84,7 @@ pub fn failure(report: &MemberStatus) -> Option<String> {
     })
 }
 
-/// Shows all members; with `--watch`, repeatedly until all have caught up.
+/// Shows all members; with `--watch`, repeatedly until all have caught up. Fails if there are two centers.
 pub async fn run(client: &Client, output: &Output, arguments: &Status) -> Result<(), Error> {
     loop {
         let cluster: Response<Cluster> = client.get("/v1/status?all=true")?;
@@ -94,6 +95,10 @@ pub async fn run(client: &Client, output: &Output, arguments: &Status) -> Result
         output.print(&cluster, |cluster| text(cluster))?;
         if cluster.leader().is_none() {
             notify(&format!("warning: {}", super::NO_QUORUM));
+        }
+        let split = centers::split_of_endpoints(client);
+        if let Some(split) = split.or_else(|| centers::split_of_members(&cluster)) {
+            return Err(Error::Unfinished(format!("{split}; {}", centers::REMEDY)));
         }
         if !arguments.watch || cluster.is_settled() {
             return Ok(());

@@ -2,10 +2,10 @@
 //! member.
 
 use super::error::{NotAMember, StartError};
-
+use super::other_center::{CONTACT_TIME, OtherCenter};
 use config::Config;
 use protocol::placement::internal::v1::{JoinRequest, MemberRecord};
-use replica::peer::{self, Settings};
+use replica::peer::{self, Reaction, Settings};
 use replica::{Encryption, cluster_id};
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -61,25 +61,33 @@ pub(super) async fn find(
     join(config, identity, peer_address, tls).await
 }
 
-/// Asks the other initial members whether they know a different server under this id. If so, this server's disk was
-/// wiped, and it must not bootstrap the cluster again.
+/// Asks the other initial members whether this server may bootstrap the cluster. It must not if they know a different
+/// server under its id, because its disk was wiped then, or if one of them belongs to another center.
 ///
 /// # Errors
-/// If one of them does, or the listener is unusable. Unreachable members are ignored.
+/// In those cases, or if the listener is unusable. Unreachable members are ignored.
 pub(super) async fn introduce(
     config: &Config,
     origin: &ClusterOrigin,
+    identity: Option<&Identity>,
     tls: Option<Arc<dyn Encryption>>,
     listener: &TcpListener,
 ) -> Result<(), StartError> {
     let settings = peer_settings(config, origin.cluster_id, tls);
-    let rejection = peer::introduce(&settings, &origin.addresses, listener).await;
-    let rejection = rejection.map_err(|source| StartError::Listener {
+    let reactions =
+        peer::introduce_to_all(&settings, &origin.addresses, listener, CONTACT_TIME).await;
+    let reactions = reactions.map_err(|source| StartError::Listener {
         listener: "peer",
         source,
     })?;
-    match rejection {
-        Some(dismissal) => Err(NotAMember::from_peer(config.node_id, dismissal).into()),
+    // The introduction does not present the data directory, so a dismissal says nothing about an existing one.
+    for reaction in reactions.values().filter(|_| identity.is_none()) {
+        if let Reaction::Dismissed(dismissal) = reaction {
+            return Err(NotAMember::from_peer(config.node_id, *dismissal).into());
+        }
+    }
+    match OtherCenter::among(settings, &origin.addresses, &reactions) {
+        Some(other) => Err(StartError::OtherCenter(Box::new(other))),
         None => Ok(()),
     }
 }

@@ -1,5 +1,6 @@
 //! Errors of starting, awaiting and running a server.
 
+use super::other_center::OtherCenter;
 use config::Invalid;
 use consensus::core::OpenError;
 use data_path::auth::jwt::KeyError;
@@ -26,6 +27,9 @@ pub enum StartError {
     /// Another initial member knows a different server under this id.
     #[error("bootstrap the cluster")]
     NotAMember(#[from] NotAMember),
+    /// An initial member belongs to another center. Start again after [`OtherCenter::wait_until_gone`].
+    #[error("bootstrap the cluster")]
+    OtherCenter(#[source] Box<OtherCenter>),
     /// The system's random number generator failed.
     #[error("generate a random number")]
     Random(#[source] std::io::Error),

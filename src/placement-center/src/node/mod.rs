@@ -10,6 +10,7 @@ mod error;
 pub(crate) mod inquiry;
 mod listeners;
 mod open;
+mod other_center;
 pub(crate) mod peer_probes;
 mod peers;
 pub mod preflight;
@@ -22,6 +23,8 @@ mod tasks;
 pub(crate) use bootstrap::peer_settings;
 pub use error::{NotAMember, NotReady, RunError, StartError, is_corruption};
 pub use listeners::{BindError, Listeners};
+pub use other_center::OtherCenter;
+pub use replica::peer::OTHER_CLUSTER;
 
 use config::Addresses;
 use config::Config;

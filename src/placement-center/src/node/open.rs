@@ -58,8 +58,10 @@ pub(super) async fn open(
         tls.peers(),
     )
     .await?;
-    if directory.identity().is_none() && !origin.joining {
-        bootstrap::introduce(config, &origin, tls.peers(), listener).await?;
+    // A server that has never had a leader has formed no cluster yet, however often it was started.
+    let is_new = directory.identity().is_none() || is_blank && stores.state.is_directory_new();
+    if is_new && !origin.joining {
+        bootstrap::introduce(config, &origin, directory.identity(), tls.peers(), listener).await?;
     }
     let group_config = group_config(config, &origin)?;
     let runtime = tokio::runtime::Handle::current();

@@ -20,6 +20,11 @@ pub(super) const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
 /// Maximum message size before authentication, and of a join request.
 pub(super) const HANDSHAKE_BYTES_MAX: usize = 4 << 10;
 
+/// How the reason begins with which a member refuses one of another cluster. The text is released.
+pub const OTHER_CLUSTER: &str = "this is cluster ";
+/// The reason with which a member refuses a peer that has another cluster token. The text is released.
+pub(super) const OTHER_TOKEN: &str = "cluster token mismatch";
+
 /// An authenticated peer's identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
@@ -215,7 +220,7 @@ pub(super) fn accept(
         check(settings, protocol, &message).map_err(HandshakeRejection::from)
     } else {
         // An unauthenticated peer learns nothing else.
-        Err("cluster token mismatch".to_owned().into())
+        Err(OTHER_TOKEN.to_owned().into())
     };
     let admitted = checked.and_then(|(hello, purpose)| {
         admit(&message, &hello)?;
@@ -281,7 +286,7 @@ pub(super) fn check(
         }
         if message.cluster_id != settings.cluster_id {
             return Err(format!(
-                "this is cluster {:016x}, not {:016x}",
+                "{OTHER_CLUSTER}{:016x}, not {:016x}",
                 settings.cluster_id, message.cluster_id
             ));
         }

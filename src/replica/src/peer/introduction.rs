@@ -1,10 +1,10 @@
 //! Checks with the other initial members before bootstrapping. This server's disk may have been wiped, and with it its
-//! votes.
+//! votes, or one of the others may already belong to another cluster.
 
 use super::connection::Local;
 use super::dial::Call;
 use super::dismissal::Dismissal;
-use super::handshake::Refused;
+use super::handshake::{OTHER_CLUSTER, OTHER_TOKEN, Refused};
 use super::settings::Settings;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -13,17 +13,31 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::TcpListener;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-/// Timeout per member, excluding name resolution. A running member needs a few round trips; one that is down must not
-/// delay startup.
+/// Timeout per member in [`introduce`], excluding name resolution. A running member needs a few round trips.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The pause before a member that does not listen is tried again.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// How an initial member has reacted to this server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Reaction {
+    /// It belongs to the cluster that this server would bootstrap.
+    Accepted,
+    /// It belongs to that cluster, and rejects this server for good.
+    Dismissed(Dismissal),
+    /// It runs with another cluster id, as the reason of its refusal says.
+    OtherCluster(String),
+    /// It runs with another cluster token, and so does not reveal its cluster.
+    OtherToken,
+    /// It has not responded, or not said which cluster it belongs to.
+    Unknown,
+}
 
 /// Contacts all initial members concurrently and returns the first dismissal. Members that accept this server or do not
 /// respond are ignored.
-///
-/// Initial members that start together contact each other, so connections to `listener` are closed immediately
-/// meanwhile rather than left waiting.
 ///
 /// # Errors
 /// If the listener cannot be used.
@@ -32,40 +46,78 @@ pub async fn introduce(
     founders: &BTreeMap<u64, String>,
     listener: &TcpListener,
 ) -> io::Result<Option<Dismissal>> {
+    let reactions = introduce_to_all(settings, founders, listener, RESPONSE_TIMEOUT).await?;
+    Ok(reactions.values().find_map(|reaction| match reaction {
+        Reaction::Dismissed(dismissal) => Some(*dismissal),
+        _ => None,
+    }))
+}
+
+/// [Contacts](contact) the other initial members concurrently, each for at most `time`, until one dismisses this server.
+///
+/// Initial members that start together contact each other, so connections to `listener` are closed immediately
+/// meanwhile rather than left waiting.
+///
+/// # Errors
+/// If the listener cannot be used.
+pub async fn introduce_to_all(
+    settings: &Settings,
+    founders: &BTreeMap<u64, String>,
+    listener: &TcpListener,
+    time: Duration,
+) -> io::Result<BTreeMap<u64, Reaction>> {
     let listener = listener.try_clone()?;
     listener.set_nonblocking(true)?;
     let listener = tokio::net::TcpListener::from_std(listener)?;
-    let local = Local::new(settings.clone());
     let others = founders.iter().filter(|(id, _)| **id != settings.node_id);
-    let mut responses: FuturesUnordered<_> = others
-        .map(|(id, address)| contact(&local, *id, address))
-        .collect();
+    let mut contacts = FuturesUnordered::new();
+    for (&id, address) in others {
+        contacts.push(async move { (id, contact(settings, id, address, time).await) });
+    }
     let contacting = async {
-        while let Some(response) = responses.next().await {
-            if response.is_some() {
-                return response;
+        let mut reactions = BTreeMap::new();
+        while let Some((id, reaction)) = contacts.next().await {
+            let is_final = matches!(reaction, Reaction::Dismissed(_));
+            reactions.insert(id, reaction);
+            if is_final {
+                break;
             }
         }
-        None
+        reactions
     };
     let rejecting = async {
         while listener.accept().await.is_ok() {}
         std::future::pending().await
     };
     tokio::select! {
-        response = contacting => Ok(response),
+        reactions = contacting => Ok(reactions),
         never = rejecting => never,
     }
 }
 
-async fn contact(local: &Local, to: u64, address: &str) -> Option<Dismissal> {
-    let sockets = network::lookup(address).await.ok()?;
-    let call = Call::new(local, to, Purpose::Messages);
-    match timeout(RESPONSE_TIMEOUT, call.connect(&sockets))
-        .await
-        .ok()?
-    {
-        Err(Refused::Dismissed { dismissal, .. }) => Some(dismissal),
-        Ok(_) | Err(_) => None,
+/// Greets the initial member `to`. One that does not listen is tried again for `time`, excluding name resolution,
+/// because it may be restarting.
+pub async fn contact(settings: &Settings, to: u64, address: &str, time: Duration) -> Reaction {
+    let Ok(sockets) = network::lookup(address).await else {
+        return Reaction::Unknown;
+    };
+    let local = Local::new(settings.clone());
+    let call = Call::new(&local, to, Purpose::Messages);
+    let greeting = async {
+        loop {
+            match call.open(&sockets).await {
+                Ok(stream) => return call.handshake(stream).await,
+                Err(_) => sleep(RETRY_PAUSE).await,
+            }
+        }
+    };
+    match timeout(time, greeting).await {
+        Ok(Ok(_)) => Reaction::Accepted,
+        Ok(Err(Refused::Dismissed { dismissal, .. })) => Reaction::Dismissed(dismissal),
+        Ok(Err(Refused::ByPeer(refusal))) if refusal.reason.starts_with(OTHER_CLUSTER) => {
+            Reaction::OtherCluster(refusal.reason)
+        }
+        Ok(Err(Refused::ByPeer(refusal))) if refusal.reason == OTHER_TOKEN => Reaction::OtherToken,
+        Ok(Err(_)) | Err(_) => Reaction::Unknown,
     }
 }

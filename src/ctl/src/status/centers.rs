@@ -1,0 +1,110 @@
+//! Finds out whether the endpoints, or the members' peer addresses, lead to more than one center.
+
+use std::thread;
+
+use placement_center::node::OTHER_CLUSTER;
+use rest::status::Status;
+
+use super::all::Cluster;
+use crate::http::Client;
+
+/// What to do about two centers.
+pub const REMEDY: &str = "wipe and remove nothing yet, because each may have the only copy of its data; see \
+                          \"Two centers\" in docs/guides/troubleshooting.md";
+
+/// An endpoint and what it says about itself.
+struct Responder {
+    endpoint: String,
+    client: Client,
+    status: Status,
+}
+
+/// Describes two endpoints that belong to different centers, if there are any. Those that do not respond are ignored.
+pub fn split_of_endpoints(client: &Client) -> Option<String> {
+    let probes = client.probes();
+    if probes.len() < 2 {
+        return None;
+    }
+    let ask = |(endpoint, client): (String, Client)| {
+        let status = client.get("/v1/status").ok()?;
+        Some(Responder {
+            endpoint,
+            client,
+            status,
+        })
+    };
+    let responders: Vec<Responder> = thread::scope(|scope| {
+        let requests = Vec::from_iter(
+            probes
+                .into_iter()
+                .map(|probe| scope.spawn(move || ask(probe))),
+        );
+        let responses = requests.into_iter().map(|request| request.join().ok()?);
+        responses.flatten().collect()
+    });
+    let mut pairs = responders
+        .iter()
+        .flat_map(|one| responders.iter().map(move |other| (one, other)));
+    let (one, other) = pairs.find(|(one, other)| are_apart(one, other))?;
+    Some(format!(
+        "the addresses lead to two centers: {}, and {}",
+        one.describe(),
+        other.describe()
+    ))
+}
+
+/// Describes a member at whose peer address another center responds, if there is one.
+pub fn split_of_members(cluster: &Cluster) -> Option<String> {
+    cluster.members.iter().find_map(|report| {
+        let member = &report.member;
+        let refusal = member.unreachable.as_ref().filter(|cause| cause.contains(OTHER_CLUSTER))?;
+        Some(format!(
+            "the addresses lead to two centers: another one responds at {}, the address of member {} ({refusal})",
+            member.peer_address, member.id
+        ))
+    })
+}
+
+/// Centers with the same configuration have the same cluster id, and so has one that was forced out of another.
+fn are_apart(one: &Responder, other: &Responder) -> bool {
+    let (own, others) = (&one.status, &other.status);
+    if own.cluster_id != others.cluster_id {
+        return true;
+    }
+    if let (Some(leader), Some(other_leader)) = (own.leader, others.leader)
+        && leader != other_leader
+    {
+        let mut members = others
+            .voters
+            .iter()
+            .chain(&others.outgoing_voters)
+            .chain(&others.learners);
+        return !members.any(|member| *member == leader);
+    }
+    own.node_id == others.node_id
+        && one.endpoint < other.endpoint
+        && one
+            .instance()
+            .zip(other.instance())
+            .is_some_and(|(own, others)| own != others)
+}
+
+impl Responder {
+    /// The id of the member's data directory.
+    fn instance(&self) -> Option<String> {
+        let cluster: Cluster = self.client.get("/v1/status?all=true").ok()?;
+        let mut members = cluster.members.into_iter().map(|report| report.member);
+        let own = members.find(|member| member.id == self.status.node_id)?;
+        Some(own.instance).filter(|instance| !instance.is_empty())
+    }
+
+    fn describe(&self) -> String {
+        let Responder {
+            endpoint, status, ..
+        } = self;
+        format!(
+            "{endpoint} is member {} of cluster {} with the voters {:?} at revision {}",
+            status.node_id, status.cluster_id, status.voters, status.kv.revision
+        )
+    }
+}
