@@ -17,6 +17,9 @@ pub struct Report {
     /// Most severe first.
     #[schema(value_type = Vec<Problem>, required)]
     pub problems: Option<Vec<Problem>>,
+    /// What is worth knowing but is no problem, such as the kept data of a lost group that was created anew.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
     /// Total shards: the sum of `writable`, `unavailable`, `under_min_isr` and `stalled`.
     pub shards: u64,
     /// Shards that accept writes.

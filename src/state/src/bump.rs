@@ -10,7 +10,7 @@ use storage::{ApplyBatch, Result};
 /// advances that far after a backup, and even the last possible attempt stays exact as a JSON number.
 const CONTROL_REVISIONS: u64 = 1 << 40;
 /// Per-attempt bump of the 32-bit cluster and group ids, and of the auth revision.
-const IDS: u32 = 1_000_000;
+pub const IDS: u32 = 1_000_000;
 
 /// How far the key revision moves: `--bump-revision` and `--mark-compacted`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

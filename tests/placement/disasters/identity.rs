@@ -114,6 +114,51 @@ fn a_center_from_an_older_backup_loses_no_record() -> Result<()> {
 }
 
 #[test]
+fn a_lost_group_that_was_created_anew_fails_no_health_check() -> Result<()> {
+    let mut rig = Rig::start(1, 3, 1, &[])?;
+    rig.back_up()?;
+    for group in ["renewed", "missing"] {
+        rig.brokers.create_group(group, 1)?;
+        rig.load(group)?.stop()?;
+    }
+    let missing = rig.get("/groups/missing")?["id"].clone();
+    // The brokers that know the lost groups are away while one of them is created anew.
+    (1..=3).try_for_each(|node| rig.brokers.stop(node, DEADLINE).map(drop))?;
+    rig.restore_center()?;
+    for (node, rack) in (4..).zip(["a", "b", "c"]) {
+        rig.brokers.add(node, rack)?;
+    }
+    rig.ctl().until_ok("group create renewed --shards 1")?;
+    (1..=3).try_for_each(|node| rig.brokers.start(node))?;
+    let has_lost = |rig: &Rig, groups: &[&str]| {
+        rig.health(&format!("only the loss of {groups:?}"), |health| {
+            let problems = health["problems"].as_array().map_or(&[][..], Vec::as_slice);
+            let mut named = problems.iter().zip(groups);
+            problems.len() == groups.len()
+                && named.all(|(problem, group)| problem["message"].to_string().contains(group))
+        })
+    };
+    has_lost(&rig, &["group missing"])?;
+    let note = "note: a restore of the center has lost shards of group renewed";
+    rig.expect("cluster health --check", 1, &[note])?;
+    rig.ctl().until_ok("group update renewed --shards 2")?;
+
+    // Version 0.6.0 stored no names. One new group cannot have replaced two.
+    (1..=3).try_for_each(|node| rig.brokers.stop(node, DEADLINE).map(drop))?;
+    for node in 1..=3 {
+        fs::remove_file(rig.brokers.data(node).join("placement-identity-retention"))?;
+        rig.brokers.start(node)?;
+    }
+    has_lost(&rig, &["group id", "group id"])?;
+    rig.ctl().run(&format!(
+        "group create missing --shards 1 --recover-id {missing}"
+    ))?;
+    let printed = rig.ctl().until_ok("cluster health --check")?;
+    ensure!(printed.contains("Its name is unknown"), "{printed}");
+    rig.brokers.check("missing").map(drop)
+}
+
+#[test]
 fn a_group_that_was_deleted_while_a_broker_was_down_is_deleted_there() -> Result<()> {
     let mut rig = Rig::start(1, 3, 6, &[])?;
     rig.load(GROUP)?.stop()?;

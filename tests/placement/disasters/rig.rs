@@ -129,10 +129,17 @@ impl Rig {
 
     /// Restores that backup, and restarts so many brokers.
     pub fn restore(&mut self, brokers: u32) -> Result<()> {
-        let data = self.center.member(1)?.data();
-        let peer = self.center.member(1)?.peer_port();
         let before = self.get("/nodes")?;
         (1..=brokers).try_for_each(|node| self.brokers.kill(node))?;
+        self.restore_center()?;
+        (1..=brokers).try_for_each(|node| self.brokers.start(node))?;
+        self.registered_again(&before)
+    }
+
+    /// Restores that backup, and leaves the brokers alone.
+    pub fn restore_center(&mut self) -> Result<()> {
+        let data = self.center.member(1)?.data();
+        let peer = self.center.member(1)?.peer_port();
         self.center.kill(1)?;
         std::fs::remove_dir_all(&data)?;
         let data = data.display();
@@ -140,9 +147,7 @@ impl Rig {
             "snapshot restore {data}.backup --data-path {data} --cluster-name test --nodes \
              1=127.0.0.1:{peer}"
         ))?;
-        self.center.restart(1)?;
-        (1..=brokers).try_for_each(|node| self.brokers.start(node))?;
-        self.registered_again(&before)
+        self.center.restart(1).map(drop)
     }
 
     /// Starts a load on a group, and returns once some thousand records are acknowledged.

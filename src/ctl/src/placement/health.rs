@@ -108,6 +108,9 @@ fn text(health: &Report) -> String {
             cell(&problem.remedy)
         );
     }
+    for note in &health.notes {
+        text += &format!("\nnote: {}", cell(note));
+    }
     text += &intents::lines(&health.intents);
     let of_domain = health.one_domain_lost.as_ref().map(|loss| {
         format!(

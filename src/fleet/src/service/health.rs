@@ -247,6 +247,7 @@ impl<'a> Health<'a> {
         Ok(Report {
             healthy: Some(problems.is_empty()),
             problems: Some(problems),
+            notes: placement.read(|state| reported::notes(state, cluster, &readiness)),
             shards: counts.total(),
             writable: Some(counts.writable),
             unavailable: counts.unavailable,

@@ -1,4 +1,5 @@
-//! Keeps empty shards from taking the place of those that a restore of the center has lost.
+//! Keeps empty shards from taking the place of those that a restore of the center has lost, and tells those groups from
+//! the ones that an administrator has already created anew.
 
 use super::Result;
 use super::leader::Leader;
@@ -7,7 +8,7 @@ use crate::controller::BrokerRequest;
 use controller::Host;
 use controller::health::Readiness;
 use input::detail::LostGroup;
-use scheduler::entity::{ClusterId, Liveness, Millis, Node};
+use scheduler::entity::{ClusterId, Group, GroupId, Liveness, Millis, Node};
 use scheduler::{Rejection, State};
 use tokio::time::{Duration, Instant, sleep};
 
@@ -16,6 +17,53 @@ const REPORT_WAIT: Duration = Duration::from_secs(1);
 const REPORT_POLL: Duration = Duration::from_millis(50);
 /// For how long the first report of a broker is awaited. A broker that sends none must not keep groups from being made.
 const FIRST_REPORT_MS: Millis = 10_000;
+
+/// A restore skips [`state::bump::IDS`] ids. So a group whose id is this far above that of a lost one was created after the
+/// restore, and is not another lost one that was recovered.
+const RESTORE_GAP_MIN: u32 = state::bump::IDS / 2;
+
+/// The groups that brokers report as lost, by what has become of them.
+pub(super) struct LostGroups {
+    /// Those that have yet to be recovered.
+    pub(super) missing: Vec<LostGroup>,
+    /// Those whose place a later group has taken, which was an administrator's choice.
+    pub(super) replaced: Vec<LostGroup>,
+}
+
+impl LostGroups {
+    pub(super) fn of(state: &State, cluster: ClusterId, readiness: &Readiness) -> LostGroups {
+        let (mut replaced, others): (Vec<_>, Vec<_>) = readiness
+            .lost_groups()
+            .into_iter()
+            .partition(|lost| has_later_namesake(state, cluster, lost));
+        let (nameless, mut missing): (Vec<_>, Vec<_>) = others
+            .into_iter()
+            .partition(|lost| lost.name.is_empty() && state.group(GroupId(lost.id)).is_none());
+        // Brokers of version 0.6.0 stored no names, so any group that was created since the restore may be the successor.
+        let is_candidate = |group: &&Group| {
+            !group.options.is_assignment() && replaced.iter().all(|lost| lost.name != group.name)
+        };
+        let have_successors = nameless.iter().rev().enumerate().all(|(taken, lost)| {
+            let first = GroupId(lost.id.saturating_add(RESTORE_GAP_MIN));
+            let later = state.groups_between(first, GroupId(u32::MAX));
+            let mut candidates = later
+                .filter(|group| group.cluster == cluster)
+                .filter(is_candidate);
+            candidates.nth(taken).is_some()
+        });
+        if have_successors {
+            replaced.extend(nameless);
+        } else {
+            missing.extend(nameless);
+        }
+        LostGroups { missing, replaced }
+    }
+}
+
+fn has_later_namesake(state: &State, cluster: ClusterId, lost: &LostGroup) -> bool {
+    let namesake = state.group_named(cluster, &lost.name);
+    namesake.is_some_and(|group| group.id.0 > lost.id)
+}
 
 /// What an administrator has to do about a lost group.
 pub(super) fn remedy(state: &State, cluster: ClusterId, lost: &LostGroup) -> String {
@@ -49,7 +97,10 @@ pub(super) async fn check_not_lost(
         let Some(reported) = reported else {
             return Ok(());
         };
-        if let Some(lost) = reported.lost_groups().iter().find(|lost| lost.name == name) {
+        let is_hidden = |lost: &&LostGroup| {
+            lost.name == name && !local.read(|state| has_later_namesake(state, cluster, lost))
+        };
+        if let Some(lost) = reported.lost_groups().iter().find(is_hidden) {
             let remedy = local.read(|state| remedy(state, cluster, lost));
             return Err(Rejection::Waiting(format!("{lost}: {remedy}")).into());
         }

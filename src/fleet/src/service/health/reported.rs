@@ -1,7 +1,7 @@
 //! The problems that brokers report although their replicas work: their own warnings, and lost groups.
 
 use super::problems::{NAMED_MAX, warning};
-use crate::service::lost_groups;
+use crate::service::lost_groups::{self, LostGroups};
 use controller::health::Readiness;
 use input::detail::{Direction, Warning};
 use rest::health::Problem;
@@ -33,8 +33,8 @@ pub(super) fn problems(state: &State, cluster: ClusterId, readiness: &Readiness)
                 reported.remedy.unwrap_or("see the broker's log"),
             )
         });
-    let lost = readiness.lost_groups().into_iter().take(NAMED_MAX);
-    let lost = lost.map(|group| {
+    let lost = LostGroups::of(state, cluster, readiness).missing;
+    let lost = lost.into_iter().take(NAMED_MAX).map(|group| {
         warning(
             "group_lost",
             group.to_string(),
@@ -42,6 +42,21 @@ pub(super) fn problems(state: &State, cluster: ClusterId, readiness: &Readiness)
         )
     });
     lost.chain(outvoted).chain(warnings).collect()
+}
+
+/// Says that the brokers keep the data of lost groups that were created anew.
+pub(super) fn notes(state: &State, cluster: ClusterId, readiness: &Readiness) -> Vec<String> {
+    let replaced = LostGroups::of(state, cluster, readiness).replaced;
+    let notes = replaced.into_iter().take(NAMED_MAX).map(|lost| {
+        let successor = if lost.name.is_empty() {
+            "Its name is unknown, and a group that was created since may have taken its place"
+        } else {
+            "The group has been created anew"
+        };
+        let remedy = lost_groups::remedy(state, cluster, &lost);
+        format!("{lost}. {successor}. To read the old data, or to delete it afterwards, {remedy}")
+    });
+    notes.collect()
 }
 
 /// Blames the center's clock if most brokers, and at least two, differ from it in the same `direction`. Their warnings
