@@ -88,4 +88,7 @@ pub struct SettingsChange {
 pub struct ChangedSettings {
     pub version: u64,
     pub revision: u64,
+    /// The names that were not set, because only the center records them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub skipped: Vec<String>,
 }

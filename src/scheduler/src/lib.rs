@@ -45,7 +45,7 @@ pub use intents::{CopyStatus, Intent, IntentKind, IntentState};
 pub use mutants::{Mutation, is_active_mutant, plant};
 pub use own_settings::{
     COPY_RATE, CrashEvidence, LAST_CRASH, LAST_OUTAGE, MOVES_PAUSED, RESTART_SOAK, UNLIMITED,
-    check_setting,
+    check_setting, is_recorded_by_center,
 };
 pub use planner::{self, counted, counted_as};
 pub use proposal::{PlannerInput, omitted_moves};

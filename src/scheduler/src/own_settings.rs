@@ -102,6 +102,12 @@ impl CrashEvidence {
     }
 }
 
+/// Whether the center records in a setting what has happened to a broker. A value from anywhere else would be a false
+/// record, so a change skips it. Removing one is harmless.
+pub fn is_recorded_by_center(name: &str) -> bool {
+    [LAST_CRASH, LAST_OUTAGE].contains(&name)
+}
+
 /// Returns whether a setting limits copies.
 ///
 /// # Errors

@@ -6,5 +6,6 @@ mod identity;
 mod intents;
 mod kept_roles;
 mod power;
+mod recorded_settings;
 mod rig;
 mod suspects;

@@ -97,6 +97,7 @@ async fn change(
     }
     let expected = merge_versions(condition, expected_version)?;
     let setting = (shared.services().clusters()).set_config(&cluster, broker, values, expected);
-    let (version, revision) = setting.await.map_err(ApiError::conditional(condition))?;
-    Ok(Json(ChangedSettings { version, revision }))
+    Ok(Json(
+        setting.await.map_err(ApiError::conditional(condition))?,
+    ))
 }

@@ -333,7 +333,16 @@ impl Config {
             .transpose()?;
         let path = format!("{}/config?node={}", api.path, broker.unwrap_or(0));
         let mut config: Response<Settings> = api.client.get(&path)?;
-        let patch = self.edits.patch(&config.values)?;
+        let mut patch = self.edits.patch(&config.values)?;
+        // A center before version 0.8.0 would store these, and leave a false event.
+        let is_record = |name: &String, value: &mut Option<String>| {
+            value.is_some() && scheduler::is_recorded_by_center(name)
+        };
+        for (name, _) in patch.extract_if(.., is_record) {
+            notify(&format!(
+                "warning: skipped {name}, in which only the center records what has happened to a broker"
+            ));
+        }
         if !patch.is_empty() {
             let change = SettingsChange {
                 values: patch,

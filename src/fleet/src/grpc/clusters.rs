@@ -108,6 +108,9 @@ pub(super) async fn set_config(
     }
     let setting =
         (services.clusters()).set_config(&cluster, broker, values, request.expected_version);
-    let (version, revision) = setting.await?;
-    Ok(SetConfigResponse { version, revision })
+    let changed = setting.await?;
+    Ok(SetConfigResponse {
+        version: changed.version,
+        revision: changed.revision,
+    })
 }

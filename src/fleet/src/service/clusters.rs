@@ -9,6 +9,7 @@ use data_path::error::ServiceError;
 use data_path::members::features::Feature;
 use data_path::raft::Caller;
 use data_path::server::cluster_name::check_cluster;
+use rest::clusters::ChangedSettings;
 use scheduler::entity::*;
 use scheduler::{
     Command, ConfigChange, LimitsChange, PartialUpdate, Rejection, ShardCounts, State,
@@ -197,9 +198,14 @@ impl Clusters<'_> {
         self,
         name: &ClusterName,
         node: Option<NodeId>,
-        values: BTreeMap<String, Option<String>>,
+        mut values: BTreeMap<String, Option<String>>,
         expected: Option<u64>,
-    ) -> Result<Versioned<u64>> {
+    ) -> Result<ChangedSettings> {
+        let is_record = |name: &String, value: &mut Option<String>| {
+            value.is_some() && scheduler::is_recorded_by_center(name)
+        };
+        let skipped = Vec::from_iter(values.extract_if(.., is_record).map(|(name, _)| name));
+        let is_all_skipped = values.is_empty() && !skipped.is_empty();
         // Values may be secret, so only names are audited.
         let names = wording::value(&values.keys().collect::<Vec<_>>());
         let brokers = wording::nodes(node.map(|broker| broker.0).as_slice());
@@ -217,6 +223,11 @@ impl Clusters<'_> {
                 expected,
                 values: values.into_iter().collect(),
             });
+            let version = |state: &State| state.config(scope).map_or(0, |config| config.version);
+            if is_all_skipped {
+                self.store.dry_run(command)?;
+                return self.store.read(|state| Ok(version(state))).await;
+            }
             // An older leader would store a pause, and go on starting moves.
             if limits_copies && !self.store.gate.is_enabled(Feature::COPY_LIMITS) {
                 self.store.require(Feature::COPY_LIMITS).await?;
@@ -227,7 +238,6 @@ impl Clusters<'_> {
                     .await?;
             }
             let revision = self.store.change(command).await?;
-            let version = |state: &State| state.config(scope).map_or(0, |config| config.version);
             // A later change by another client must not be reported as this one's version.
             Ok((
                 self.store.read_at(revision, version).await?.min(revision),
@@ -235,7 +245,17 @@ impl Clusters<'_> {
             ))
         };
         let what = format!("change settings {names} for {brokers} of {name}");
-        audit_change(&what, changing).await
+        let (version, revision) = audit_change(&what, changing).await?;
+        for setting in &skipped {
+            log::warn!(
+                "skipped the setting {setting} for {brokers} of {name}: only the center records it"
+            );
+        }
+        Ok(ChangedSettings {
+            version,
+            revision,
+            skipped,
+        })
     }
 }
 

@@ -51,7 +51,8 @@ export function groupSettings({ settings: values = {}, settings_version: version
     return section('Settings', acting(visit)('New setting', setting(config), told), settingTable(config, visit));
 }
 
-function told({ version }) {
+function told({ version, skipped }) {
+    if (skipped) return `Skipped ${skipped.join(', ')}: only the center records it.`;
     return version ? `Saved as version ${count(version)}.` : 'Saved.';
 }
 
