@@ -121,6 +121,16 @@ impl Browser {
         Ok(())
     }
 
+    /// Moves the browser to a time zone, such as `Asia/Shanghai`, and reloads the console.
+    pub fn set_zone(&self, zone: &str) -> Result<()> {
+        self.driver.cdp(
+            "Emulation.setTimezoneOverride",
+            &json!({ "timezoneId": zone }),
+        )?;
+        self.driver.go("about:blank")?;
+        self.driver.go(&self.base)
+    }
+
     /// Goes to a page of the console, such as `shards?only=crowded`.
     pub fn go(&self, page: &str) -> Result<()> {
         self.driver.go(&format!("{}/#/{page}", self.base))

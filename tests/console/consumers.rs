@@ -151,6 +151,7 @@ fn every_warning_is_named_with_a_remedy() -> Result<()> {
 #[ignore = "needs Chromium: make console-test"]
 fn times_are_read_as_by_placement_ctl_or_refused() -> Result<()> {
     with_one_member(|browser, _| {
+        browser.set_zone("UTC")?;
         for (text, expected) in [
             ("2026-12-31", "2026-12-31T00:00:00.000Z"),
             ("2026-12-31+08:00", "2026-12-30T16:00:00.000Z"),
@@ -168,14 +169,99 @@ fn times_are_read_as_by_placement_ctl_or_refused() -> Result<()> {
             ("12/31/2026", "is not a time"),
             ("-99y", "before 1970"),
         ] {
-            let read = browser.read(&format!(
-                "return import(`${{location.origin}}/console/times.js`)
-                    .then(({{ readTime }}) => readTime({text:?}, Date.parse('2027-01-31')))
-                    .then((time) => new Date(time).toJSON())
-                    .catch((error) => error.message);"
-            ))?;
+            let read = read_time(browser, text)?;
             ensure!(read.contains(expected), "{text}: {read}");
         }
         Ok(())
     })
+}
+
+/// What the console makes of a time at the start of 31 January 2027 in UTC.
+fn read_time(browser: &Browser, text: &str) -> Result<String> {
+    browser.read(&format!(
+        "return import(`${{location.origin}}/console/times.js`)
+            .then(({{ readTime }}) => readTime({text:?}, Date.parse('2027-01-31')))
+            .then((time) => new Date(time).toJSON())
+            .catch((error) => error.message);"
+    ))
+}
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn times_are_read_in_the_zone_in_which_they_are_shown() -> Result<()> {
+    with_one_member(|browser, _| {
+        for (zone, text, expected) in [
+            (
+                "Asia/Shanghai",
+                "2027-01-31 07:00:00",
+                "2027-01-30T23:00:00",
+            ),
+            ("Asia/Shanghai", "07:00:00", "2027-01-30T23:00:00"),
+            ("Asia/Shanghai", "2027-01-31", "2027-01-30T16:00:00"),
+            ("Asia/Shanghai", "2027-01-30 07:00Z", "2027-01-30T07:00:00"),
+            ("Asia/Shanghai", "08:01", "is in the future"),
+            ("Asia/Shanghai", "2027-01-31 07:00Z", "is in the future"),
+            ("America/New_York", "18:00", "2027-01-30T23:00:00"),
+            (
+                "America/New_York",
+                "2026-11-01 01:30",
+                "2026-11-01T05:30:00",
+            ),
+            ("America/New_York", "2026-03-08 02:30", "The clocks skipped"),
+        ] {
+            browser.set_zone(zone)?;
+            let read = read_time(browser, text)?;
+            ensure!(read.contains(expected), "{text} in {zone}: {read}");
+            browser.sees(&[&format!("Times in {zone}")])?;
+        }
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn reset_previews_its_offsets_and_refuses_the_future() -> Result<()> {
+    let fixture = Fixture::start()?;
+    let runtime = tokio::runtime::Runtime::new()?;
+    let _consumer = runtime.block_on(async {
+        Client::new(fixture.center.urls())?
+            .consume(cluster("example", "test"), "orders", "billing")
+            .await
+    })?;
+    fixture.brokers.probe("orders")?;
+    let path = format!("{FLEET}/groups/orders/consumers/billing");
+    fixture.until(&path, |shown| shown["shards"][0]["end"].as_u64() > Some(0))?;
+    fixture.post(
+        &format!("{path}/reset"),
+        r#"{"to": {"offset": 0}, "shard": 0}"#,
+    )?;
+    let end = &fixture.get(&path)?["shards"][0]["end"];
+
+    let browser = Browser::open(&fixture.url()?)?;
+    browser.set_zone("Asia/Shanghai")?;
+    browser.go("consumers?topic=orders&consumer=billing")?;
+    browser.click("Reset")?;
+    browser.fill("target", "latest")?;
+    browser.sees(&[&format!("Skips {end} record"), "not counting"])?;
+    browser.fill("target", "time")?;
+    browser.fill("time", "2999-01-01 08:00")?;
+    browser.click("Reset offsets")?;
+    browser.has("dialog .notice")?;
+    browser.sees(&["is in the future"])?;
+    browser.click("Cancel")?;
+
+    browser.click("Reset")?;
+    browser.fill("target", "time")?;
+    browser.fill("time", "2020-01-01 08:00")?;
+    browser.sees(&[
+        "Goes to 2020-01-01 08:00:00 in Asia/Shanghai (UTC+08:00)",
+        "Skips 0 records",
+    ])?;
+    browser.screenshot("reset-preview")?;
+    let shards = &fixture.get(&path)?["shards"];
+    ensure!(
+        shards[0]["offset"] == 0 && shards[1]["offset"].is_null(),
+        "{shards}"
+    );
+    browser.ensure_no_errors(None)
 }

@@ -11,9 +11,10 @@ const SEEN_MS = 6_000;
  * Puts a question, with fields if it has any, and has `run` act on the answers. What `run` is refused is shown where it
  * was asked, so that it can be corrected. Resolves with what `run` returns; undefined: nothing was done. When `signal` is
  * aborted, nobody wants to know any more. While `run` acts, the question stays: it can no longer be taken back, and what
- * comes of it has to be seen. The second argument of `run` has only the fields that were edited.
+ * comes of it has to be seen. The second argument of `run` has only the fields that were edited. `preview` gets the
+ * form, and returns an element that stands below the fields.
  */
-export function ask({ title, text, fields = [], confirm, danger = false, run }, signal) {
+export function ask({ title, text, fields = [], confirm, danger = false, run, preview = null }, signal) {
     return new Promise((resolve) => {
         let done;
         let isRunning = false;
@@ -57,6 +58,7 @@ export function ask({ title, text, fields = [], confirm, danger = false, run }, 
             ),
         );
         const initial = answers(dialog.querySelector('form'));
+        if (preview) answer.before(preview(dialog.querySelector('form')));
         const leave = () => dialog.close();
         signal?.addEventListener('abort', leave);
         dialog.addEventListener('cancel', (event) => isRunning && event.preventDefault());

@@ -3,6 +3,7 @@
 import { h, show } from './dom.js';
 import { mark } from './parts.js';
 import * as pulse from './pulse.js';
+import { zoneName } from './times.js';
 import { to } from './visit.js';
 
 const THEMES = { auto: 'System theme', light: 'Light', dark: 'Dark' };
@@ -98,7 +99,8 @@ export function drawMenu(parts, current, foot) {
         const properties = { name: 'menu', open: heading === opened, 'data-key': `${heading} at ${opened}` };
         return heading ? h('details', properties, h('summary', null, heading), list) : list;
     };
-    show(menu, parts.map(part), h('div', { class: 'foot', 'data-key': 'foot' }, foot, theme()));
+    const zone = h('small', null, `Times in ${zoneName()}`);
+    show(menu, parts.map(part), h('div', { class: 'foot', 'data-key': 'foot' }, foot, zone, theme()));
 }
 
 function theme() {

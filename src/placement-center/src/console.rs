@@ -78,6 +78,7 @@ const FILES: &[(&str, &[u8])] = embed![
     "pages/overview.js",
     "pages/plans.js",
     "pages/policy.js",
+    "pages/preview.js",
     "pages/ranges.js",
     "pages/reshard.js",
     "pages/restarts.js",

@@ -6,6 +6,7 @@ import { acting } from '../dialog.js';
 import { TIME_HINT, readTime } from '../times.js';
 import { count, listed, plural } from '../words.js';
 import { consumerUrl } from './consumer.js';
+import { resetPreview } from './preview.js';
 
 /**
  * @typedef {import('../visit.js').Visit} Visit
@@ -29,6 +30,9 @@ const TARGETS = [
  * @returns {HTMLElement}
  */
 export function resetButton(topics, visit) {
+    const send = /** @type {import('./preview.js').Send} */ (
+        (consumer, body) => post(`${consumerUrl(consumer, visit)}/reset`, body)
+    );
     const question = {
         title: `Reset the offsets of ${topics[0].name}?`,
         text: 'Its members skip or repeat records, and go on from there.',
@@ -41,18 +45,31 @@ export function resetButton(topics, visit) {
         ],
         confirm: 'Reset offsets',
         danger: true,
-        run: async (/** @type {Record<string, string>} */ { topic, target, time, offset, shard }) => {
-            if (Boolean(time) !== (target === 'time') || Boolean(offset) !== (target === 'offset')) {
-                throw new Error('Fill in the time or the offset if you move to it, and only then.');
-            }
-            if (!topic && (offset || shard)) throw new Error('Choose one topic for an offset or a partition.');
-            const exact = time ? { time_ms: readTime(time, Date.now()) } : offset && { offset: Number(offset) };
-            const body = { to: exact || target, shard: shard ? Number(shard) : null };
-            return inTopics(topics, topic, (consumer) => post(`${consumerUrl(consumer, visit)}/reset`, body));
+        preview: (/** @type {HTMLFormElement} */ form) => resetPreview(form, (given) => resetOf(topics, given), send),
+        run: async (/** @type {Record<string, string>} */ given) => {
+            const { body } = resetOf(topics, given);
+            return inTopics(topics, given.topic, (consumer) => send(consumer, body));
         },
     };
     const done = (/** @type {number} */ number) => `The offsets are reset in ${plural(number, 'topic')}.`;
     return acting(visit)('Reset', question, done, {});
+}
+
+/**
+ * The reset that the fields ask for. Throws an error that says what to correct.
+ * @param {Consumer[]} topics
+ * @param {Record<string, string>} given
+ * @returns {import('./preview.js').Reset}
+ */
+function resetOf(topics, { topic, target, time, offset, shard }) {
+    if (Boolean(time) !== (target === 'time') || Boolean(offset) !== (target === 'offset')) {
+        throw new Error('Fill in the time or the offset if you move to it, and only then.');
+    }
+    if (!topic && (offset || shard)) throw new Error('Choose one topic for an offset or a partition.');
+    const timeMs = time ? readTime(time, Date.now()) : undefined;
+    const exact = time ? { time_ms: timeMs } : offset && { offset: Number(offset) };
+    const body = { to: exact || target, shard: shard ? Number(shard) : null };
+    return { topics: topics.filter(({ group }) => !topic || group === topic), body, timeMs };
 }
 
 /**
