@@ -168,4 +168,6 @@ pub enum ResetTarget {
     Offset(u64),
     /// The first record at or after this Unix time, if the brokers can look that up.
     TimeMs(u64),
+    /// Skips this many unread records, or all if there are fewer.
+    Skip(u64),
 }

@@ -122,6 +122,39 @@ fn reset_shows_its_offsets_and_changes_no_topic_if_one_refuses() -> Result<()> {
 }
 
 #[test]
+fn offset_with_a_plus_gets_a_warning_and_skip_moves_forward() -> Result<()> {
+    Rig::run("--shards 1", async |rig| {
+        rig.write(7)?;
+        rig.join().await?.leave().await?;
+        wait::until("the end", DEADLINE, || {
+            (rig.show("orders").ok()?["lag"] == 7).then_some(())
+        })?;
+        for (flags, offset) in [
+            ("--to +1", json!(1)),
+            ("--skip 1 --shard 0", json!(2)),
+            ("--skip 3 --dry-run", json!(2)),
+            ("--skip 18446744073709551615", json!(7)),
+            ("--to earliest", Value::Null),
+            ("--skip 3 --all-topics", json!(3)),
+        ] {
+            let printed = rig.ctl(&format!("consumer reset orders billing {flags}"))?;
+            let is_warned = printed.contains("was read as the offset 1");
+            ensure!(is_warned == flags.contains('+'), "{flags}: {printed}");
+            assert_eq!(
+                rig.show("orders")?["shards"][0]["offset"],
+                offset,
+                "{flags}"
+            );
+        }
+        for flags in ["", "--skip 0", "--skip 1 --to 1"] {
+            let line = format!("consumer reset orders billing {flags}");
+            assert_eq!(rig.fleet.center.ctl().outcome(&line)?.0, 2, "{flags}");
+        }
+        Ok(())
+    })
+}
+
+#[test]
 fn times_are_read_as_people_type_them() -> Result<()> {
     Rig::run("--shards 1", async |rig| {
         let today = Command::new("date").args(["--utc", "+%F"]).output()?;

@@ -13,7 +13,7 @@ use http::Uri;
 use rest::consumers::{ConsumerGroupView, ConsumerGroups, Eviction, MovedOffsets, OffsetReset};
 use scheduler::ConsumptionChange;
 
-const HINT_RESET: &str = "send {\"to\": {\"offset\": 7}, \"shard\": 0}; `to` can also be \"earliest\", \"latest\" or hold time_ms";
+const HINT_RESET: &str = "send {\"to\": {\"offset\": 7}, \"shard\": 0}; `to` can also be \"earliest\", \"latest\" or hold time_ms or skip";
 const HINT_EVICT: &str = "send {\"member\": 7}";
 const HINT_SETTINGS: &str = "send {\"poll_limit_ms\": 600000, \"expiry_ms\": 0}";
 const GROUP: Parameter = Parameter::new("group", Values::Text, "Only those that read this group.");

@@ -109,7 +109,7 @@ fn consumers(cluster: &str, all: &[ConsumerGroupView]) -> Vec<Finding> {
         (
             LagWarning::Stuck,
             "unread records and no commit",
-            "see its members' logs; to skip a record that always fails, run `placement-ctl consumer reset --shard`",
+            "see its members' logs; to skip a record that always fails, run `placement-ctl consumer reset --shard N --skip 1`",
         ),
         (
             LagWarning::Stalled,

@@ -72,9 +72,13 @@ impl ConsumerCommand {
             &ConsumerCommand::Reset {
                 ref name,
                 to,
+                skip,
                 shard,
                 dry_run,
-            } => reset(api, name.scope(), OffsetReset { to, shard, dry_run }),
+            } => {
+                let to = to.or(skip).expect("the parser requires one of them");
+                reset(api, name.scope(), OffsetReset { to, shard, dry_run })
+            }
             ConsumerCommand::Evict { name, member } => match name.evicted(*member)? {
                 (Scope::Topic { group, name }, member) => {
                     let response = evict(api, &path(group, name), member)?;

@@ -316,19 +316,27 @@ fn reset_targets(
             number,
         };
         let sealed_end = state.lineage(log).and_then(|lineage| lineage.sealed_end());
+        let committed = state.offset(ShardId {
+            group: group.id,
+            number,
+        });
         let offset = match (reset.to, extents.get(&log)) {
             (ResetTarget::Earliest, _) => None,
             (ResetTarget::TimeMs(_), _) => found.get(&number).copied(),
             (ResetTarget::Latest, _) if sealed_end.is_some() => sealed_end,
             (ResetTarget::Latest, Some(extent)) => {
                 // The report may be older than a commit.
-                let committed = state.offset(ShardId {
-                    group: group.id,
-                    number,
-                });
                 Some(extent.end).max(extent.lag(committed).and(committed))
             }
-            (ResetTarget::Latest, None) => {
+            (ResetTarget::Skip(records), Some(extent)) => {
+                let next = committed.unwrap_or(0).max(extent.start);
+                let end = sealed_end.unwrap_or(extent.end);
+                Some(next + records.min(end.saturating_sub(next)))
+            }
+            (ResetTarget::Skip(_), None) if sealed_end.is_some() && committed >= sealed_end => {
+                committed
+            }
+            (ResetTarget::Latest | ResetTarget::Skip(_), None) => {
                 return Err(Rejection::Waiting(format!(
                     "no leader has reported the end of shard {topic}/{number}"
                 ))

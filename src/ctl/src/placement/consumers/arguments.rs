@@ -6,6 +6,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use rest::consumers::ResetTarget;
 use scheduler::entity::NodeId;
 
+use crate::output::notify;
 use crate::{Error, times};
 
 /// Subcommands of `consumer`.
@@ -25,17 +26,24 @@ pub enum ConsumerCommand {
     )]
     Show(Name),
     /// Move the offsets of a consumer group; running members go on from there
-    #[command(after_help = "Example:\n  placement-ctl consumer reset orders billing --to earliest")]
+    #[command(
+        after_help = "Examples:\n  placement-ctl consumer reset orders billing --to earliest\n  \
+                            placement-ctl consumer reset orders billing --shard 3 --skip 1"
+    )]
     #[command(
         override_usage = "placement-ctl consumer reset [OPTIONS] --to <TO> <GROUP> <NAME>\n       \
-                                placement-ctl consumer reset [OPTIONS] --to <TO> --all-topics <NAME>"
+                                placement-ctl consumer reset [OPTIONS] --to <TO> --all-topics <NAME>\n       \
+                                placement-ctl consumer reset [OPTIONS] --skip <N> <GROUP> <NAME>"
     )]
     Reset {
         #[command(flatten)]
         name: Name,
         /// `earliest`, `latest`, an offset, a time such as `2027-01-31T08:00:00Z` or `2027-01-31` (UTC), or `-2h`
-        #[arg(long, value_parser = parse_target, allow_hyphen_values = true)]
-        to: ResetTarget,
+        #[arg(long, value_parser = parse_target, allow_hyphen_values = true, required_unless_present = "skip")]
+        to: Option<ResetTarget>,
+        /// Skip this many unread records in each shard, or all if there are fewer
+        #[arg(long, value_name = "N", value_parser = parse_skip, conflicts_with = "to")]
+        skip: Option<ResetTarget>,
         /// Only the shard with this number
         #[arg(long, conflicts_with = "all_topics")]
         shard: Option<u32>,
@@ -170,12 +178,27 @@ fn now() -> SystemTime {
     UNIX_EPOCH + Duration::from_secs(placement_center::clock::unix_seconds())
 }
 
+fn parse_skip(text: &str) -> Result<ResetTarget, &'static str> {
+    let records = text.parse().ok().filter(|records| *records > 0);
+    records
+        .map(ResetTarget::Skip)
+        .ok_or("expected a number of records above 0")
+}
+
 fn parse_target(text: &str) -> Result<ResetTarget, &'static str> {
     let word = text.to_lowercase();
     match (word.as_str(), text.parse(), times::instant(text, now())) {
         ("earliest", ..) => Ok(ResetTarget::Earliest),
         ("latest" | "now", ..) => Ok(ResetTarget::Latest),
-        (_, Ok(offset), _) => Ok(ResetTarget::Offset(offset)),
+        (_, Ok(offset), _) => {
+            // Scripts may rely on this meaning.
+            if text.starts_with('+') {
+                notify(&format!(
+                    "warning: {text} was read as the offset {offset}, not as a step forward; to skip records, write `--skip {offset}`"
+                ));
+            }
+            Ok(ResetTarget::Offset(offset))
+        }
         (.., Some(time)) if time > now() + Duration::from_secs(1) => {
             Err("that is in the future; a time without a zone is in UTC")
         }
@@ -185,7 +208,7 @@ fn parse_target(text: &str) -> Result<ResetTarget, &'static str> {
                 .as_millis() as u64,
         )),
         _ => Err(
-            "write earliest, latest, an offset, a time such as 2027-01-31T08:00:00Z, or one such as -2h",
+            "write earliest, latest, an offset, a time such as 2027-01-31T08:00:00Z, or one such as -2h; --skip N skips records",
         ),
     }
 }
