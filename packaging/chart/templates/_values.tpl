@@ -50,7 +50,7 @@
 {{- include "placement-center.validateChange" . -}}
 {{- end -}}
 
-{{/* Rejects an installation on the StatefulSet or the volumes of another release, unless fullnameOverride names them exactly. */}}
+{{/* Rejects an installation on another release's StatefulSet or volumes, unless fullnameOverride names them. */}}
 {{- define "placement-center.validateOwner" -}}
 {{- $name := include "placement-center.name" . -}}
 {{- if and .Release.IsInstall (ne $name (.Values.fullnameOverride | default "")) -}}

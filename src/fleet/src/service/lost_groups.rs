@@ -39,7 +39,7 @@ impl LostGroups {
         let (nameless, mut missing): (Vec<_>, Vec<_>) = others
             .into_iter()
             .partition(|lost| lost.name.is_empty() && state.group(GroupId(lost.id)).is_none());
-        // Brokers of version 0.6.0 stored no names, so any group that was created since the restore may be the successor.
+        // Brokers of version 0.6.0 stored no names, so any group created since the restore may be the successor.
         let is_candidate = |group: &&Group| {
             !group.options.is_assignment() && replaced.iter().all(|lost| lost.name != group.name)
         };

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 /// The time in which a connection that cannot wait must carry a request with `broker` access.
 const PROOF_TIME: Duration = Duration::from_secs(2);
-/// The reserve runs short when at most this fraction of it is free. The rest covers evicted connections until they close.
+/// The reserve runs short when at most this fraction of it is free. Evicted connections take a moment to close.
 const SHORTAGE_DIVISOR: usize = 4;
 
 /// The limits of the listener, and the connections in its reserve.
@@ -54,7 +54,7 @@ pub(super) struct Seat {
 impl Permits {
     /// Waits for a permit of the reserve or a regular one. Cancel-safe.
     ///
-    /// The listener keeps it until the next client arrives, so a regular one could be withheld from a waiting connection.
+    /// The listener keeps it until the next client arrives, which would withhold a regular one from those that wait.
     pub(super) async fn acquire(self) -> OwnedSemaphorePermit {
         let permit = tokio::select! {
             biased;
