@@ -50,6 +50,14 @@ impl Numbered {
         };
         ShardId { number, ..shard }
     }
+
+    /// Like [`Numbered::stored`], for a reset. Only `conformance` may erase a shard under another's number.
+    fn erased(&self, shard: ShardId) -> ShardId {
+        let stored = self.stored(shard);
+        let is_tested = self.2 == Claim::KeepsAuxiliaryLogs;
+        assert!(is_tested || stored == shard, "{shard:?} erases {stored:?}");
+        stored
+    }
 }
 
 impl Log for Numbered {
@@ -74,7 +82,7 @@ impl Log for Numbered {
     }
 
     fn reset(&mut self, shard: ShardId, start: u64) -> io::Result<()> {
-        self.0.reset(self.stored(shard), start)
+        self.0.reset(self.erased(shard), start)
     }
 
     fn sync(&mut self) -> io::Result<()> {
@@ -102,7 +110,7 @@ impl Log for Numbered {
     }
 
     fn reset_with(&mut self, shard: ShardId, start: u64, table: ProducerTable) -> io::Result<()> {
-        self.0.reset_with(self.stored(shard), start, table)
+        self.0.reset_with(self.erased(shard), start, table)
     }
 
     fn keeps_auxiliary_logs(&self) -> bool {
