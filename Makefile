@@ -30,7 +30,7 @@ RUN_FLAGS := $(QUICK) --features consensus/mutants,state/mutants --target-dir "$
 BINARIES := $(TARGET_DIR)/quick/release
 endif
 # The commits of the releases, oldest first.
-RELEASES := 3e66a85 c568056 2cd13bd 754ee18 ccab9fd 45a35ea2
+RELEASES := 3e66a85 c568056 2cd13bd 754ee18 ccab9fd 45a35ea2 2d078ddf
 PUBLIC_CRATES := placement-client placement-broker protocol consensus storage replica
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/placement-center
 TOOLS := $(CACHE)/tools
@@ -75,7 +75,7 @@ KAFKA_TESTS = KAFKA="$(TARGET_DIR)/kafka/release/kafka-example" KAFKA_CLIENTS="$
 	advisories clean agent-test postgres-test demo-mqtt demo-mqtt-stop lookup-test install uninstall needs-conda \
 	demo-workers demo-workers-stop bench-agent dns-test systemd-test manual reference release redis-tools \
 	python-stubs test-tools stress-test bench-broker bench-elastic programs kafka kafka-tools kafka-test demo-kafka \
-	demo-kafka-stop bench-kafka kafka-check
+	demo-kafka-stop bench-kafka kafka-check old-tests
 
 ##@ First steps
 
@@ -241,7 +241,7 @@ test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARG
 	@$(CARGO) test --release --locked -p controller --lib -- --ignored --nocapture \
 	    $(or $(ARGS),closed_loop:: jobs:: outages::)
 	@$(CARGO_TEST) --lib -- --ignored --nocapture $(or $(ARGS),no_record_is_lost keys_keep_their_order states_survive \
-	    answers_stay_linearizable false_signs relayed_writes)
+	    answers_stay_linearizable false_signs relayed_writes racks_and_sites)
 	@$(if $(ARGS),,SIM_SEEDS=5000 $(CARGO_TEST) --tests -- core::tests::one_leader partitions::failsafe_mode_adds \
 	    slow_consumers::every_shard consumer_statuses::warnings_ deletions::no_child)
 	@$(if $(ARGS),,$(MAKE) test ARGS="--ignore-default-filter no_offset_goes_back")
@@ -249,11 +249,16 @@ test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARG
 corruption-test: test-programs ## flip bytes across the files of a killed member, FLIPS per file (20); takes minutes
 	@CORRUPTION_FLIPS=$(or $(FLIPS),20) $(CARGO_TEST) --test system -- --nocapture corruption::sweep::
 
-upgrade-test: ## upgrade from each release, roll back, and run its samples; OLD="path ..." names its binaries
+upgrade-test: ## upgrade from each release, roll back, run its samples, and then old-tests; OLD="path ..." names its binaries
 upgrade-test: $(if $(ARGS),,needs-redis needs-mqtt) test-programs
 	@tests/release/upgrade.sh "$(CACHE)/releases" "$(BINARIES)" $(or $(OLD),$(RELEASES)) \
 	    -- $(or $(QUICK),$(FLAGS)) -- $(RUN_FLAGS) -- $(ARGS)
 	@$(if $(ARGS),,tests/release/all-samples.sh "$(BINARIES)" $(SAMPLE_JOBS) $(RELEASES) -- $(RUN_FLAGS))
+	@$(if $(ARGS),,$(MAKE) old-tests)
+
+old-tests: RELEASE ?= $(lastword $(RELEASES))
+old-tests: test-tools ## run the system tests of the last release, or of RELEASE=commit, against this build's programs
+	@CARGO="$(CARGO)" python3 tests/release/old_tests.py $(RELEASE) "$(TARGET_DIR)" "$(BINARIES)" $(ARGS)
 
 semver-test: setup ## compare the Rust API of the public crates with the last release
 	@bin/cargo-tool.sh "$(TOOLS)" semver-checks

@@ -1,4 +1,4 @@
-"""The Kafka example starts on the data directories of version 0.6.0, and kcat gets the released responses."""
+"""The Kafka example starts on the data directories of each release, and gives the released responses."""
 
 import json
 import os
@@ -8,18 +8,20 @@ from pathlib import Path
 from typing import Any
 
 from kafka_fleet import enter_namespace
+from kafka_pinned import respond
 from rig import BINARIES, DEADLINE_S, NODES, ROOT, run, until
 
-PINNED = ROOT / "tests/release/45a35ea2"
+# The number of pinned requests of each release, by its commit.
+REQUEST_COUNTS = {"45a35ea2": 8, "2d078ddf": 37}
 # The pinned configuration and data name these addresses.
 CENTER = "127.0.0.1:18871"
-LISTENERS = {node: f"127.0.0.1:{19500 + node}" for node in NODES}
+PORTS = {node: 19500 + node for node in NODES}
+LISTENERS = {node: f"127.0.0.1:{port}" for node, port in PORTS.items()}
 REPLICATION = {node: f"127.0.0.1:{19510 + node}" for node in NODES}
 # Ends the leases of the killed brokers soon.
 SHORT_LEASES = ["--placement-lease-ms=5000", "--placement-fence-percent=100"]
 # Marks the commands that change the data. They run once, at the end.
 CHANGE_PREFIX = "then "
-COMMAND_COUNT = 8
 
 
 def ctl(line: str) -> str:
@@ -58,10 +60,14 @@ def leads_all(node: int) -> bool:
     return all(shard["leader"] == node and len(shard["isr"]) == len(NODES) for shard in shards)
 
 
-def check(line: str) -> None:
-    """Runs the command of a pinned line, and compares its exit code and its sorted output."""
+def check(leader: int, line: str) -> None:
+    """Sends the request of a pinned line, or runs its command, and compares the response."""
     command, expected = line.split("\t")
     program, *arguments = command.split()
+    if program == "kafka":
+        response = until(f"broker {leader} to be ready", lambda: respond(PORTS[leader], *arguments))
+        assert response == json.loads(expected), f"{command}\nreleased: {expected}\nnow: {response}"
+        return
     record = arguments.pop() + "\n" if "-P" in arguments else ""
     result = subprocess.run(
         [program, "-q", "-b", ",".join(LISTENERS.values()), *arguments],
@@ -75,26 +81,27 @@ def check(line: str) -> None:
     assert actual == json.loads(expected), f"{command}\nreleased: {expected}\nnow: {actual}\n{result.stderr}"
 
 
-def released_directories_keep_their_records_and_commits(directory: Path) -> None:
+def released_directories_keep_their_records_and_commits(release: str, directory: Path) -> None:
+    pinned = ROOT / "tests/release" / release
     enter_namespace()
     os.chdir(directory)
     for archive in ("killed", "brokers"):
-        run("tar", "--no-same-owner", "-xzf", str(PINNED / f"{archive}.tar.gz"))
-    files = [f"--conf={PINNED}/configuration.toml", f"--log-config={ROOT}/config/log4rs.yaml"]
+        run("tar", "--no-same-owner", "-xzf", str(pinned / f"{archive}.tar.gz"))
+    files = [f"--conf={pinned}/configuration.toml", f"--log-config={ROOT}/config/log4rs.yaml"]
     spawn("center", [str(BINARIES / "placement-center"), *files, *SHORT_LEASES])
     for node in NODES:
         resume(node)
     ctl("cluster balance manual")
     lines = Path("kafka.txt").read_text().splitlines()
-    assert len(lines) == COMMAND_COUNT
+    assert len(lines) == REQUEST_COUNTS[release]
     for node in NODES:
         until(f"broker {node} to lead", partial(leads_all, node))
         for line in lines:
             if not line.startswith(CHANGE_PREFIX):
-                check(line)
+                check(node, line)
     for line in lines:
         if line.startswith(CHANGE_PREFIX):
-            check(line.removeprefix(CHANGE_PREFIX))
+            check(NODES[-1], line.removeprefix(CHANGE_PREFIX))
     # A replica that cannot read its files could copy the records from the others.
     for node in NODES:
         assert "corrupt" not in Path(f"broker{node}.out").read_text(), f"broker {node} has found corruption"

@@ -20,7 +20,7 @@ import kafka_faults
 import kafka_protocol
 from kafka_fleet import BROKERS, CONFIG, Fleet, enter_namespace, read, refusal, write
 from kafka_outage import clients_go_on
-from kafka_released import released_directories_keep_their_records_and_commits
+from kafka_released import REQUEST_COUNTS, released_directories_keep_their_records_and_commits
 from kafka_restarts import consumers_go_on, upgrade_keeps_producers_and_offsets
 from rig import BINARIES, DEADLINE_S, ROOT, run, run_tests, until
 
@@ -246,6 +246,10 @@ TESTS: dict[str, Callable[[Path], None]] = {
     # kafkajs rejoins when a fetch finds another leader, and drops the commits that are in flight then.
     "restart_kafkajs": partial(consumers_go_on, client_command("kafkajs", "consume"), may_repeat=True),
     "restart_quix": partial(consumers_go_on, [*QUIX, "consume", BROKERS, TOPIC]),
+    **{
+        f"released_directories_{release}": partial(released_directories_keep_their_records_and_commits, release)
+        for release in REQUEST_COUNTS
+    },
     "sarama_times": partial(kafka_protocol.sarama_writes_are_found_by_time, client_command("sarama", "batch")),
     **{
         test.__name__: test
@@ -259,7 +263,6 @@ TESTS: dict[str, Callable[[Path], None]] = {
             old_versions_of_the_protocol_work,
             bad_requests_close_only_their_connections,
             full_disk_and_lost_replicas_fail_writes_early,
-            released_directories_keep_their_records_and_commits,
             demo_works_as_printed,
         )
     },

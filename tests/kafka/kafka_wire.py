@@ -8,7 +8,7 @@ from typing import Any
 from rig import DEADLINE_S
 
 PRODUCE, LIST_OFFSETS, OFFSET_COMMIT, FIND_COORDINATOR, JOIN, HEARTBEAT, SYNC = 0, 2, 8, 10, 11, 12, 14
-CREATE_TOPICS, DESCRIBE_CONFIGS = 19, 32
+FETCH, OFFSET_FETCH, DESCRIBE_GROUPS, CREATE_TOPICS, DELETE_RECORDS, DESCRIBE_CONFIGS = 1, 9, 15, 19, 21, 32
 GZIP = 1
 CASTAGNOLI = 0x82F63B78
 
@@ -23,6 +23,11 @@ def sized(data: bytes) -> bytes:
 
 def array(*items: bytes) -> bytes:
     return struct.pack(">i", len(items)) + b"".join(items)
+
+
+def of_partition(topic: str, partition: int, fields: bytes = b"") -> bytes:
+    """A list of topics that has one partition, with the `fields` after its index."""
+    return array(string(topic) + array(struct.pack(">i", partition) + fields))
 
 
 def varint(number: int) -> bytes:
@@ -73,6 +78,10 @@ class Reader:
     def string(self) -> str:
         return str(self.take(f"{max(0, self.take('h'))}s").decode())
 
+    def text(self) -> str:
+        """Takes a field of bytes."""
+        return str(self.take(f"{self.take('i')}s").decode())
+
     def first_partition(self) -> "Reader":
         """Skips to the fields after the index of the first topic's first partition."""
         self.take("i")
@@ -82,8 +91,8 @@ class Reader:
 
 
 class Connection:
-    def __init__(self, node: int) -> None:
-        self.socket = socket.create_connection(("127.0.0.1", 9091 + node), DEADLINE_S)
+    def __init__(self, node: int = 1, port: int | None = None) -> None:
+        self.socket = socket.create_connection(("127.0.0.1", port or 9091 + node), DEADLINE_S)
         self.input = self.socket.makefile("rb")
 
     def send(self, key: int, version: int, body: bytes) -> None:
@@ -97,8 +106,8 @@ class Connection:
         self.send(key, version, body)
         return self.receive()
 
-    def produce(self, topic: str, records: bytes) -> tuple[int, int, int]:
+    def produce(self, topic: str, records: bytes, partition: int = 0) -> tuple[int, int, int]:
         """Returns the error, the batch's offset and the partition's first offset."""
-        body = string(None) + struct.pack(">hi", -1, 10_000) + array(string(topic) + array(bytes(4) + sized(records)))
+        body = string(None) + struct.pack(">hi", -1, 10_000) + of_partition(topic, partition, sized(records))
         error, offset, _time, start = self.call(PRODUCE, 7, body).first_partition().take("hqqq")
         return error, offset, start

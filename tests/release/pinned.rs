@@ -21,9 +21,10 @@ pub const V0_3: Release = Release("2cd13bd");
 pub const V0_4: Release = Release("754ee18");
 pub const V0_5: Release = Release("ccab9fd");
 pub const V0_6: Release = Release("45a35ea2");
+pub const V0_7: Release = Release("2d078ddf");
 
 /// All releases, oldest first.
-const RELEASES: &[Release] = &[V0_1, V0_2, V0_3, V0_4, V0_5, V0_6];
+const RELEASES: &[Release] = &[V0_1, V0_2, V0_3, V0_4, V0_5, V0_6, V0_7];
 pub const NEWEST: Release = RELEASES[RELEASES.len() - 1];
 
 /// Runs a check for every release.

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::{center_with, get, resume};
 use crate::fixture::{Fixture, GRPC};
 use crate::format::directory_format;
-use crate::pinned::{DEADLINE, V0_6};
+use crate::pinned::{DEADLINE, Release, V0_6, V0_7};
 use crate::stored::exports_metrics;
 
 const BROKERS: usize = 3;
@@ -33,10 +33,10 @@ struct Fleet {
 }
 
 impl Fleet {
-    fn resume(example: &str, kind: &'static str) -> Result<Fleet> {
+    fn resume(release: Release, example: &str, kind: &'static str) -> Result<Fleet> {
         let mut fleet = Fleet {
             processes: Vec::new(),
-            fixture: center_with(V0_6, "brokers.tar.gz")?,
+            fixture: center_with(release, "brokers.tar.gz")?,
             kind,
             listeners: ports::several()?,
         };
@@ -117,7 +117,10 @@ fn check(url: &str, line: &str) -> Result<()> {
     ];
     let mut last = Ok(Value::Null);
     let waited = wait::until("a response", DEADLINE, || {
-        last = send(url, request);
+        last = match request.strip_prefix("read ") {
+            Some(path) => read_to_end(url, path),
+            None => send(url, request),
+        };
         let response = last.as_ref().ok()?;
         let is_early = |status: &StatusCode| response["status"] == status.as_u16();
         (*response == expected || !not_ready.iter().any(is_early)).then_some(())
@@ -128,6 +131,22 @@ fn check(url: &str, line: &str) -> Result<()> {
         "{request}\nreleased: {expected}\nnow:      {actual}"
     );
     waited
+}
+
+/// The records of a shard from where `path` begins, and the offset after them; or the first response that has none.
+fn read_to_end(url: &str, path: &str) -> Result<Value> {
+    let shard = path.split_once('?').map_or(path, |(shard, _)| shard);
+    let (mut records, mut request) = (Vec::new(), format!("GET {path}"));
+    loop {
+        let response = send(url, &request)?;
+        let next = &response["body"]["next"];
+        match response["body"]["records"].as_array() {
+            None => return Ok(response),
+            Some(page) if page.is_empty() => return Ok(json!({"next": next, "records": records})),
+            Some(page) => records.extend(page.iter().cloned()),
+        }
+        request = format!("GET {shard}?offset={next}");
+    }
 }
 
 /// The response to `METHOD PATH [BODY]`, in the form of the pinned ones: an error or an empty text has no body.
@@ -158,14 +177,22 @@ fn send(url: &str, request: &str) -> Result<Value> {
 
 #[test]
 fn tiny_brokers_keep_their_released_batches_producers_and_metrics() -> Result<()> {
-    const REQUESTS: usize = 30;
-    let fleet = Fleet::resume("tiny_broker", "tiny")?;
-    fleet.gives_released_responses(REQUESTS)?;
-    exports_metrics(&fleet.url(BROKERS), V0_6, "broker-metrics.txt")
+    for (release, requests) in [(V0_6, 30), (V0_7, 21)] {
+        let fleet = Fleet::resume(release, "tiny_broker", "tiny")?;
+        fleet
+            .gives_released_responses(requests)
+            .and_then(|()| exports_metrics(&fleet.url(BROKERS), release, "broker-metrics.txt"))
+            .with_context(|| format!("{release:?}"))?;
+    }
+    Ok(())
 }
 
 #[test]
 fn tiny_stores_restore_their_released_snapshots_and_results() -> Result<()> {
-    const REQUESTS: usize = 22;
-    Fleet::resume("tiny_store", "store")?.gives_released_responses(REQUESTS)
+    for (release, requests) in [(V0_6, 22), (V0_7, 20)] {
+        Fleet::resume(release, "tiny_store", "store")?
+            .gives_released_responses(requests)
+            .with_context(|| format!("{release:?}"))?;
+    }
+    Ok(())
 }
