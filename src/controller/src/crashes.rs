@@ -14,8 +14,9 @@ use super::{Core, Host, NotLeader};
 use input::labels::REPLICATION_LISTENER;
 use scheduler::constraints::Urgency;
 use scheduler::entity::*;
+use scheduler::mutant;
 use scheduler::{BATCH_MAX, Command, CrashEvidence, LeaderChoice, Observations, Session, State};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a report counts. Brokers repeat it twice a second.
 const REPORT_VALID_MS: Millis = 2_000;
@@ -78,6 +79,8 @@ pub(super) struct Crashes {
 #[derive(Debug, Default)]
 struct Case {
     epoch: NodeEpoch,
+    /// When the center noticed that the stream had closed.
+    noticed_at: Millis,
     probed_at: Option<Millis>,
     is_refused: bool,
     /// Set while the signs suffice.
@@ -146,6 +149,7 @@ impl Crashes {
             let known = before.remove(&key).filter(|case| case.epoch == epoch);
             let mut case = known.unwrap_or(Case {
                 epoch,
+                noticed_at: now,
                 ..Case::default()
             });
             let is_reported = !reporters(&self.reports, session).is_empty()
@@ -212,11 +216,13 @@ impl Crashes {
         })
     }
 
-    /// The commands for the brokers that [`Crashes::evaluate`] has found to have crashed.
+    /// The commands for the brokers that [`Crashes::evaluate`] has found to have crashed. `is_heard_after` says
+    /// whether a broker has sent a heartbeat after a time.
     pub(super) fn decide(
         &mut self,
         state: &State,
         observed: &Observations,
+        is_heard_after: &dyn Fn(NodeKey, Millis) -> bool,
         now: Millis,
     ) -> Vec<Command> {
         let refuted = self
@@ -238,6 +244,8 @@ impl Crashes {
             }
             let mut reporters = reporters(&self.reports, session);
             let awaits_report = reporters.is_empty() && state.node_load(node).leaders > 0;
+            let survivors =
+                Vec::from_iter(reporters.iter().map(|(report, _)| report.reporter.node));
             reporters.retain(|(_, peer)| peer.always_confirms);
             let mut choices = case.finish_handovers(state, session, &reporters);
             choices.extend(case.depose(state, observed, session, &reporters));
@@ -250,7 +258,16 @@ impl Crashes {
             let is_waiting = awaits_report && now < decided_at + REPORT_WAIT_MS
                 || !case.led.is_empty() && now < decided_at + FAILOVER_WAIT_MS;
             let is_stopping = state.node(node).is_some_and(|broker| broker.stopping);
-            if evidence == CrashEvidence::Restarted && !is_waiting && !is_stopping {
+            let is_known = |other: NodeKey| {
+                survivors.contains(&other)
+                    || is_heard_after(other, case.noticed_at)
+                    || observed.crashed.iter().any(|crashed| crashed.node == other)
+            };
+            if evidence == CrashEvidence::Restarted
+                && !is_waiting
+                && !is_stopping
+                && !shares_isr_with_unheard(state, node, is_known)
+            {
                 commands.push(Command::RequestShutdown(session));
             }
         }
@@ -356,6 +373,29 @@ impl Case {
         });
         choices
     }
+}
+
+/// Whether a crashed broker is in an ISR with one whose fate is not known yet. Both may have lost power together. The
+/// restarted one would then leave that ISR to the dead, and stop being eligible although it has every record.
+fn shares_isr_with_unheard(
+    state: &State,
+    crashed: NodeKey,
+    is_known: impl Fn(NodeKey) -> bool,
+) -> bool {
+    let unheard = state.nodes(crashed.cluster).filter(|broker| {
+        broker.may_follow()
+            && !is_known(NodeKey {
+                node: broker.id,
+                ..crashed
+            })
+    });
+    let unheard = BTreeSet::from_iter(unheard.map(|broker| broker.id));
+    !unheard.is_empty()
+        && !mutant!(RestartIgnoresUnheard)
+        && state.walk(crashed.cluster, None).any(|(_, shard)| {
+            shard.isr().any(|node| node == crashed.node)
+                && shard.isr().any(|node| unheard.contains(&node))
+        })
 }
 
 /// Whether so many brokers of a cluster have closed their streams that they have probably not all crashed.

@@ -100,7 +100,7 @@ impl Elections {
                 group,
                 shard,
             };
-            if election.awaits_second_log() {
+            if election.awaits_eligible_replica() || election.awaits_old_leader() {
                 decisions.compared.insert(id);
                 continue;
             }
@@ -225,11 +225,15 @@ impl Election<'_> {
             .filter(|broker| broker.epoch == from.epoch)
     }
 
-    /// Whether a replica has returned alone after an outage. Its disk may have been restored from a snapshot, and as
-    /// the leader it would make the other replicas truncate. It could commit nothing alone, so it waits for them until
-    /// they are due for replacement.
-    fn awaits_second_log(&self) -> bool {
+    /// Whether a leaderless shard waits for an eligible replica that is away. The disks of those that have returned may
+    /// have been restored from a snapshot, and as the leader such a replica would make the others truncate. So the wait
+    /// lasts while one has returned alone, and could commit nothing anyway, or while they are behind another replica.
+    /// It ends when the absent brokers are due for replacement.
+    fn awaits_eligible_replica(&self) -> bool {
         let brokers = || self.shard.replicas().filter_map(|node| self.broker(node));
+        let is_silent = |broker: &Node| self.inputs.observed.silent.contains(&self.key(broker.id));
+        let has_returned = |broker: &Node| broker.may_follow() && !is_silent(broker);
+        let returned = || brokers().filter(|broker| has_returned(broker));
         let wait_ms = self
             .inputs
             .state
@@ -237,18 +241,36 @@ impl Election<'_> {
             .map_or(0, |cluster| cluster.limits.replace_after);
         let is_expected = |broker: &Node| {
             self.shard.is_complete_on(broker.id)
-                && matches!(broker.liveness, Liveness::Fenced | Liveness::Registered)
+                && !has_returned(broker)
+                && broker.liveness != Liveness::Removed
                 && !broker.draining
+        };
+        let is_behind = || {
+            let position = |broker: &Node| self.position(broker, 0);
+            let best = self.candidates().filter_map(position).max();
+            best.is_some()
+                && best < brokers().filter_map(position).max()
+                && !mutant!(AnyLogIsSecond)
         };
         self.shard.leader.is_none()
             && self.group.policy.min_isr > 1
-            && brokers().filter(|broker| broker.may_follow()).count() == 1
             && brokers().any(is_expected)
-            && brokers().any(|broker| {
-                broker.may_follow()
-                    && broker.compares_logs
-                    && self.inputs.log_time < broker.since.saturating_add(wait_ms)
+            && returned().any(|broker| {
+                broker.compares_logs && self.inputs.log_time < broker.since.saturating_add(wait_ms)
             })
+            && (returned().count() == 1 || is_behind())
+    }
+
+    /// Whether a leaderless shard has logs to compare once its last leader, which was stopping, is known to have
+    /// stepped down. No successor could start earlier.
+    fn awaits_old_leader(&self) -> bool {
+        let eligible = || self.shard.elr().filter_map(|node| self.broker(node));
+        self.shard.leader.is_none()
+            && self.shard.handover.is_some()
+            && !self.shard.compares_logs()
+            && eligible().count() > 1
+            && eligible().any(|broker| broker.compares_logs)
+            && !mutant!(ElectsDuringHandover)
     }
 
     /// Whether no leader takes writes, and there are logs to compare.
@@ -364,8 +386,19 @@ impl Election<'_> {
             .source()
             .is_some_and(|old| self.position(old, 0).is_none());
         let is_complete = !awaits_source && (expected <= 1 || reported.count() == expected);
+        // A replica that returns during the wait gets the whole time for its report.
+        let has_just_returned = |broker: &Node| {
+            broker.compares_logs
+                && self.shard.leader.is_none()
+                && matches!(broker.liveness, Liveness::Registered | Liveness::Serving)
+                && self.position(broker, 0).is_none()
+                && self.inputs.log_time < broker.since.saturating_add(self.inputs.wait_ms)
+        };
+        let mut eligible = self.shard.elr().filter_map(|node| self.broker(node));
+        let is_overdue =
+            self.inputs.now >= since + self.inputs.wait_ms && !eligible.any(has_just_returned);
         self.best(candidates())
-            .filter(|_| is_complete || self.inputs.now >= since + self.inputs.wait_ms)
+            .filter(|_| is_complete || is_overdue)
     }
 
     /// The best of `brokers`: reachable if possible, and with the newest log. Among equals, the elected successor wins,

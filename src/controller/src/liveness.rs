@@ -109,6 +109,9 @@ pub struct LivenessReport {
     pub probes: Vec<Session>,
     /// Serving brokers that have sent no heartbeat for half a lease, including the expired brokers.
     pub silent: BTreeSet<NodeKey>,
+    /// The silent brokers, and the serving ones that have sent no heartbeat in this term, each with the milliseconds
+    /// since its last heartbeat; `u64::MAX` if that was in an earlier term.
+    pub unheard: BTreeMap<NodeKey, u64>,
     /// Deposed leaders, each with the revision up to which it is known to have stepped down.
     pub stepped_down: Vec<(Session, u64)>,
     /// How long each registered or fenced broker has been out of service, in milliseconds.
@@ -334,8 +337,13 @@ impl Sessions {
                 .disconnected
                 .extend(broker.disconnection(session).filter(|_| !is_stalled));
             let is_unresponsive = broker.pending_fence || elapsed > self.config.lease_ms / 2;
-            if is_unresponsive && liveness == Liveness::Serving && !mutant!(ElectsSilent) {
-                report.silent.insert(*key);
+            if liveness == Liveness::Serving && !mutant!(ElectsSilent) {
+                report.silent.extend(is_unresponsive.then_some(*key));
+                match broker.heartbeat {
+                    None => _ = report.unheard.insert(*key, u64::MAX),
+                    Some(_) if is_unresponsive => _ = report.unheard.insert(*key, elapsed),
+                    Some(_) => {}
+                }
             }
             if broker.pending_fence {
                 report.expired.push(session);
@@ -364,6 +372,12 @@ impl Sessions {
             report.expired.push(session);
         }
         report
+    }
+
+    /// Whether a heartbeat has renewed a broker's session after `time`.
+    pub(super) fn is_heard_after(&self, key: NodeKey, time: u64) -> bool {
+        let broker = self.brokers.get(&key);
+        broker.is_some_and(|broker| broker.heartbeat.is_some() && broker.renewed_at > time)
     }
 
     /// The revision in a broker's last heartbeat; 0 if it has sent none in this term.

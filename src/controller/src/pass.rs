@@ -58,6 +58,7 @@ impl<H: Host> Core<H> {
             let mut observed = Observations {
                 expired: report.expired,
                 silent: report.silent,
+                unheard: report.unheard,
                 delays: delays.collect(),
                 caught_up: report.caught_up,
                 stepped_down: report.stepped_down,
@@ -134,7 +135,12 @@ impl<H: Host> Core<H> {
             self.evaluate_clusters(state, &mut health, &mut observed, &elections.slow, turns);
         // The suspicions come first, so that no election repeats a choice that has just failed.
         let mut commands = findings.suspicions;
-        commands.extend(self.crashes.lock().decide(state, &observed, now));
+        let is_heard_after = |key, time| self.sessions.lock().is_heard_after(key, time);
+        commands.extend(
+            self.crashes
+                .lock()
+                .decide(state, &observed, &is_heard_after, now),
+        );
         let choices = [elections.choices, findings.stuck_elections].concat();
         commands.extend(
             choices

@@ -135,7 +135,9 @@ impl Explainer<'_> {
                 let lead = match cannot_lead {
                     Some(Constraint::LeadsAlready) => self.explain_leader(node.id),
                     Some(Constraint::NotServing) => "is down, so it cannot lead".to_owned(),
-                    Some(constraint) => format!("cannot take over the lead: {constraint}"),
+                    Some(constraint) => self
+                        .explain_wait(slot, node)
+                        .unwrap_or_else(|| format!("cannot take over the lead: {constraint}")),
                     None => "could take over the lead".to_owned(),
                 };
                 format!("{lead}; {}", self.explain_replica(slot, node))
@@ -191,6 +193,24 @@ impl Explainer<'_> {
             }
             (None, _) => "could own the shard".to_owned(),
         }
+    }
+
+    /// Explains why an eligible replica that has returned from an outage is not elected yet, if another is still away.
+    fn explain_wait(&self, slot: Slot, broker: &Node) -> Option<String> {
+        let waits = self.shard.leader.is_none()
+            && slot.sync == InSync::Eligible
+            && broker.compares_logs
+            && broker.may_follow()
+            && self.group.policy.min_isr > 1;
+        let cluster = self.group.cluster;
+        let eligible = self.shard.elr().filter(|_| waits);
+        let absent = eligible
+            .filter_map(|node| self.state.node(NodeKey { cluster, node }))
+            .find(|other| !other.may_follow() && !self.state.must_evacuate(cluster, other.id))?;
+        Some(format!(
+            "waits for broker {}, whose log may be newer: start that broker, or drain it to give its records up",
+            absent.id
+        ))
     }
 
     /// Explains the choice of leader.

@@ -89,6 +89,16 @@ pub enum Mutation {
     RestartUnchecked,
     /// A job that exits counts only while its worker reports it as failing.
     LateCrashesIgnored,
+    /// The failover of a fenced broker waits only three seconds for silent ones.
+    SilenceWaitExpires,
+    /// A restarted broker leaves its ISRs, although their other members have not been heard since its crash.
+    RestartIgnoresUnheard,
+    /// A returning broker serves while it is eligible to succeed a silent leader.
+    ServesBesideSilentLeader,
+    /// An eligible replica is elected although another replica's log is ahead, and an eligible one is still away.
+    AnyLogIsSecond,
+    /// No logs are compared for a shard whose stopping leader has left it without a successor.
+    ElectsDuringHandover,
 }
 
 impl Mutation {

@@ -18,6 +18,7 @@ mod orderly;
 mod outages;
 mod own_log;
 mod partitions;
+mod power_loss;
 mod pressure;
 mod relayed_faults;
 mod restore;

@@ -9,7 +9,7 @@ use crate::entity::*;
 use crate::mutant;
 use crate::state::{Evacuation, EvacuationKind, State};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Most batches per call; the next call proposes the rest.
 const BATCHES_MAX: usize = 256;
@@ -18,8 +18,9 @@ const CHOSEN_MAX: usize = 512;
 /// A choice by load costs a log entry, so it is made for the leaderships that take at least this many parts per million
 /// of an average broker. A broker has at most about 10,000 of them.
 const HEAVY_MIN: u64 = 100;
-/// How long the batches of a fenced broker wait for silent ones to be fenced or heard again.
-const SILENCE_WAIT_MS: Millis = 3_000;
+/// The batches of a fenced broker wait for the brokers that were last heard before its fence, or within this time after
+/// it. Any other has outlived it, and waiting for those too could go on for ever in a large fleet.
+const SAME_OUTAGE_MS: Millis = 3_000;
 
 pub(super) fn propose_failovers(
     state: &State,
@@ -80,18 +81,48 @@ pub(super) fn propose_failovers(
     }
 }
 
-/// Whether the batches of a broker wait for silent ones. They could elect one, or shrink the ISR of a dead leader and
-/// so forget a complete replica.
+/// Whether the batches of a broker wait for silent ones to be heard or fenced. They could elect one, or shrink the ISR
+/// of a dead leader and so forget a complete replica.
 fn awaits_silent(observed: &Observations, key: NodeKey) -> bool {
-    let has_waited = observed
-        .away
-        .get(&key)
-        .is_some_and(|away| *away >= SILENCE_WAIT_MS);
-    !has_waited
-        && observed
-            .silent
-            .iter()
-            .any(|other| *other != key && other.cluster == key.cluster)
+    let is_peer = |other: &NodeKey| *other != key && other.cluster == key.cluster;
+    let away_ms = observed.away.get(&key).copied();
+    let is_recent = away_ms.is_none_or(|away_ms| away_ms < SAME_OUTAGE_MS);
+    if is_recent && observed.silent.iter().any(is_peer) {
+        return true;
+    }
+    let mut unheard = observed.unheard.iter().filter(|(other, _)| is_peer(other));
+    away_ms.is_some_and(|away_ms| {
+        unheard.any(|(_, unheard_ms)| *unheard_ms > away_ms.saturating_sub(SAME_OUTAGE_MS))
+    }) && !mutant!(SilenceWaitExpires)
+}
+
+/// Whether a returning broker waits, because it is eligible in a shard whose leader may be dead. If it served, that
+/// leader's failover would elect it without a comparison of logs, and its disk may have been restored from a snapshot.
+pub(super) fn awaits_leader(state: &State, observed: &Observations, key: NodeKey) -> bool {
+    if state.node_load(key).eligible == 0
+        || !state.node(key).is_some_and(|broker| broker.compares_logs)
+        || mutant!(ServesBesideSilentLeader)
+    {
+        return false;
+    }
+    let doubtful = state.nodes(key.cluster).filter(|broker| {
+        let key = NodeKey {
+            node: broker.id,
+            ..key
+        };
+        let may_be_dead = broker.liveness != Liveness::Serving
+            || observed.unheard.contains_key(&key)
+            || observed.crashed.iter().any(|crashed| crashed.node == key);
+        may_be_dead && state.node_load(key).leaders > 0
+    });
+    let doubtful = BTreeSet::from_iter(doubtful.map(|broker| broker.id));
+    !doubtful.is_empty()
+        && state.walk(key.cluster, None).any(|(_, shard)| {
+            shard
+                .leader
+                .is_some_and(|leader| doubtful.contains(&leader.node))
+                && shard.elr().any(|node| node == key.node)
+        })
 }
 
 /// Chooses the successors of a broker for its heavy shards and those with a rebuilding replica, by priority and then

@@ -28,6 +28,8 @@ pub struct Observations {
     pub crashed: Vec<Session>,
     /// Serving brokers that have sent no heartbeat for half a lease. They are given nothing.
     pub silent: BTreeSet<NodeKey>,
+    /// Serving brokers that are silent, or have sent no heartbeat in this term, each with the time since its last one.
+    pub unheard: BTreeMap<NodeKey, Millis>,
     /// Leaderless shards whose election waits for the log ends of their replicas.
     pub compared: BTreeSet<ShardId>,
     /// How much longer than `replace_after` each broker keeps its replicas; see [`crate::Freeze`].
@@ -98,11 +100,9 @@ pub fn checkers(state: &State, observed: &Observations, now: Millis) -> Vec<Comm
     let mut targets: BTreeMap<ClusterId, Targets<'_>> = clusters.collect();
     elections::propose_failovers(state, observed, &mut targets, &mut commands);
     elections::propose_handovers(state, observed, &mut commands);
-    let served = observed
-        .caught_up
-        .iter()
-        .copied()
-        .filter(|session| may_serve(state, *session));
+    let served = observed.caught_up.iter().copied().filter(|session| {
+        may_serve(state, *session) && !elections::awaits_leader(state, observed, session.node)
+    });
     commands.extend(served.map(Command::ServeNode));
     commands.extend(state.overdue_seals(now));
     routine::propose_due(state, observed, &mut targets, now, &mut commands);

@@ -50,7 +50,13 @@ impl Leading<'_> {
             if self.assignment.is_eligible(progress.node()) {
                 // A broker that has lost data is no longer eligible by the time that it is live again.
                 let matched = progress.matched.filter(|_| progress.is_live(self.context));
-                earlier_commit_max = earlier_commit_max.min(matched.unwrap_or(u64::MAX));
+                // Unless its disk is an old snapshot, a shorter log limits what earlier leaders have committed. That
+                // is relied on only for a follower that cannot catch up, and that has what is known to be committed.
+                let limit = matched.filter(|matched| {
+                    progress.is_failing() && *matched >= self.log.committed()
+                        || mistake!(TrustsShortEligibleLog)
+                });
+                earlier_commit_max = earlier_commit_max.min(limit.unwrap_or(u64::MAX));
                 end = end.min(matched);
             } else if self
                 .leader

@@ -56,7 +56,7 @@ pub(crate) struct Leader {
     epoch: u64,
     /// The end of the log when the epoch began. An earlier leader may have committed all records below it.
     inherited: u64,
-    /// No earlier leader has committed more than this. It is below `inherited` if an eligible replica has less.
+    /// No earlier leader has committed more than this. It is below `inherited` if a failing eligible replica has less.
     earlier_commit_max: u64,
     /// When the epoch began.
     since_ms: u64,

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use controller::health::{ShardReport, ShardState, ShardStatus};
 use controller::liveness::Heartbeat;
 use controller::{Core as Controller, Host, LogEnd, Pass, Settings};
+use parking_lot::Mutex;
 use placement_client::cluster::{self as view, IsrMember, Layout};
 use scheduler::entity::*;
 use scheduler::{
@@ -21,6 +22,8 @@ pub(super) const GROUP: GroupId = GroupId(1);
 pub(super) struct Member {
     pub(super) state: State,
     pub(super) now_ms: u64,
+    /// The brokers whose new process has been refused since the last pass.
+    pub(super) restarted: Mutex<BTreeSet<NodeKey>>,
 }
 
 impl Host for Member {
@@ -37,7 +40,7 @@ impl Host for Member {
     }
 
     fn take_restarted(&self) -> BTreeSet<NodeKey> {
-        BTreeSet::new()
+        std::mem::take(&mut self.restarted.lock())
     }
 }
 
@@ -84,7 +87,7 @@ impl Center {
     }
 
     pub(super) fn apply(&mut self, command: Command) -> Reply {
-        let Member { state, now_ms } = &mut self.0.host;
+        let Member { state, now_ms, .. } = &mut self.0.host;
         let reply = state.apply(state.revision() + 1, *now_ms, command).reply;
         super::elastic::assert_covered(state);
         reply

@@ -155,6 +155,7 @@ impl World {
 
     /// Checks that every replica that the center could elect has synced the last record that a client has seen.
     pub(super) fn check_electable(&self) -> Checked {
+        self.check_restored_leaders()?;
         self.check_last(1)
     }
 
@@ -175,6 +176,7 @@ impl World {
             for node in shard.isr().chain(shard.elr()).filter(|_| !shard.recovering) {
                 let machine = &self.machines[&node.0];
                 if machine.is_wiped
+                    || self.sites.restored.contains(&node.0)
                     || state
                         .node(node_key(node.0))
                         .is_some_and(|broker| broker.unclean)
@@ -193,31 +195,28 @@ impl World {
                         "broker {node} has a torn batch in shard {number}, or one that it cannot keep"
                     ));
                 }
-                for (offset, value) in self
-                    .history
-                    .seen
-                    .get(&number)
-                    .into_iter()
-                    .flatten()
-                    .rev()
-                    .take(records)
-                {
-                    let has_expired =
-                        self.history.expires && stored.is_some_and(|stored| *offset < stored.start);
-                    if !has_expired
-                        && stored
-                            .and_then(|stored| stored.value(*offset))
-                            .map(|value| head(&value))
-                            .as_ref()
-                            != Some(value)
-                    {
-                        return Err(format!(
-                            "broker {node} could be elected, and lacks offset {offset} of shard {number}: {shard:?}"
-                        ));
-                    }
+                drop(platter);
+                if let Some(offset) = self.missing_record(node.0, number, records) {
+                    return Err(format!(
+                        "broker {node} could be elected, and lacks offset {offset} of shard {number}: {shard:?}"
+                    ));
                 }
             }
         }
         Ok(())
+    }
+
+    /// The newest of the last `records` records of a shard that clients have seen, and that a broker has not synced.
+    pub(super) fn missing_record(&self, node: u32, number: u32, records: usize) -> Option<u64> {
+        let platter = self.machines[&node].disk.0.lock();
+        let stored = platter.durable.get(&(GROUP.0, number));
+        let mut seen = self.history.seen.get(&number)?.iter().rev().take(records);
+        let missing = seen.find(|(offset, value)| {
+            let has_expired =
+                self.history.expires && stored.is_some_and(|stored| **offset < stored.start);
+            let own = stored.and_then(|stored| stored.value(**offset));
+            !has_expired && own.map(|own| head(&own)).as_ref() != Some(value)
+        });
+        missing.map(|(offset, _)| *offset)
     }
 }

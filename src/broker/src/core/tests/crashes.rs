@@ -19,7 +19,7 @@ const FAILOVER_MS: u64 = 1_000;
 #[derive(Default)]
 pub(super) struct Crashes {
     /// Whether the crashes of this run leave signs.
-    is_active: bool,
+    pub(super) is_active: bool,
     pub(super) always_confirms: bool,
     /// The processes that have ended, whose connections have yet to close.
     pub(super) ended: Vec<IsrMember>,
@@ -67,7 +67,7 @@ impl World {
         self.recover()
     }
 
-    fn member(&self, node: u32) -> Option<IsrMember> {
+    pub(super) fn member(&self, node: u32) -> Option<IsrMember> {
         let epoch = self.center.state().node(node_key(node))?.epoch;
         Some(IsrMember { node, epoch })
     }
@@ -77,7 +77,7 @@ impl World {
     }
 
     /// Closes the connection between `subject` and `observer`, whose probe is then refused until `until_ms`.
-    fn reject(&mut self, observer: u32, subject: IsrMember, until_ms: u64) {
+    pub(super) fn reject(&mut self, observer: u32, subject: IsrMember, until_ms: u64) {
         if observer == CENTER {
             self.crashes.refuses_until.insert(subject.node, until_ms);
             self.send_sign(CrashSign::Disconnected(vec![session(subject)]));
@@ -150,7 +150,8 @@ impl World {
     pub(super) fn answer_crash_probes(&mut self, probes: &[(Session, Vec<String>)]) {
         for (broker, _) in probes {
             let node = broker.node.node.0;
-            if self.machines[&node].process.is_none()
+            let machine = &self.machines[&node];
+            if machine.process.is_none() && !machine.is_dark
                 || self.crashes.refuses_until.get(&node) > Some(&self.now())
             {
                 self.center.0.record_refusal(*broker);

@@ -95,23 +95,23 @@ impl World {
         let until_ms = self.now() + self.random.below(8_000);
         let name = match self.random.below(28) {
             0..=1 => {
-                self.crash(node, until_ms);
+                self.fail(node, until_ms);
                 "crash"
             }
             2 if self.random.one_in(3) => {
-                (1..=BROKERS).for_each(|node| self.crash(node, 0));
+                (1..=BROKERS).for_each(|node| self.fail(node, 0));
                 "power loss"
             }
             3..=4 => {
-                self.machine(node).resumes_ms = until_ms;
+                self.pause(node, until_ms);
                 "pause"
             }
             5..=7 => {
-                self.cuts.insert((node, other), until_ms);
+                self.cut(node, other, until_ms);
                 "cut"
             }
             8..=9 => {
-                self.cuts.insert((node, CENTER), until_ms);
+                self.cut(node, CENTER, until_ms);
                 "cut from the center"
             }
             10..=12 => {
@@ -148,7 +148,7 @@ impl World {
                 "restart"
             }
             18 if std::mem::take(may_destroy) => {
-                self.crash(node, until_ms);
+                self.fail(node, until_ms);
                 self.machine(node).disk = Disk::default();
                 self.machine(node).is_wiped = true;
                 "new disk"

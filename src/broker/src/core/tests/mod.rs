@@ -19,6 +19,8 @@ mod pressure;
 mod producers;
 mod relays;
 mod restores;
+mod signals;
+mod sites;
 mod snapshots;
 mod states;
 mod surplus;
@@ -27,6 +29,7 @@ mod world;
 use std::cell::Cell;
 
 use digest::Digest;
+use signals::Signals;
 use world::World;
 
 /// A mutant: a bug that `mistake!` switches on in the code under test, and that the simulation must find.
@@ -92,6 +95,7 @@ pub(crate) enum Mistake {
     ReusesDoubtfulNumber,
     DeletesAlone,
     JoinsWithoutFloor,
+    TrustsShortEligibleLog,
 }
 
 thread_local! {
@@ -114,17 +118,30 @@ enum Group {
     Crashes,
     /// A fixed group that any broker writes to, and whose first records are deleted.
     Relays,
+    /// A fixed group whose racks go down, and return in any order.
+    Sites,
 }
 
 /// Simulates one seed, and returns the hash of the run, or the violation.
 fn play(seed: u64, group: Group) -> Result<u64, String> {
+    play_in(World::new(seed), seed, group)
+}
+
+/// Simulates a seed that has found a fault with [`Signals::Fixed`].
+fn replay(seed: u64, group: Group) -> Result<u64, String> {
     let mut world = World::new(seed);
+    world.signals = Signals::Fixed;
+    play_in(world, seed, group)
+}
+
+fn play_in(mut world: World, seed: u64, group: Group) -> Result<u64, String> {
     world.is_elastic = group == Group::Elastic;
     world.states.is_active = group == Group::States;
     let played = match group {
         Group::Outages => world.play_partitions(),
         Group::Crashes => world.play_crashes(),
         Group::Relays => world.play_relays(),
+        Group::Sites => world.play_sites(),
         _ => world.play(),
     };
     played.map_err(|violation| {
@@ -196,14 +213,14 @@ fn states_survive_in_a_sample_of_seeds() {
 #[test]
 fn broker_with_a_clone_returns_after_an_election_in_the_center_and_more_false_signs() {
     for seed in [618, 3_845, 4_417] {
-        assert_eq!(play(seed, Group::Crashes).err(), None);
+        assert_eq!(replay(seed, Group::Crashes).err(), None);
     }
 }
 
 #[test]
 fn follower_that_drops_a_staged_log_commits_none_of_its_diverging_records() {
     for seed in [1_924, 3_001, 4_032] {
-        assert_eq!(play(seed, Group::States).err(), None);
+        assert_eq!(replay(seed, Group::States).err(), None);
     }
 }
 
@@ -235,6 +252,35 @@ fn false_signs_of_a_crash_do_no_harm_in_thousands_of_seeds() {
     check_seeds(5_000, Group::Crashes);
 }
 
+#[test]
+fn racks_and_sites_return_whole_in_a_sample_of_seeds() {
+    check_seeds(50, Group::Sites);
+}
+
+#[test]
+#[ignore = "takes minutes: make test-long"]
+fn racks_and_sites_return_whole_in_thousands_of_seeds() {
+    check_seeds(5_000, Group::Sites);
+}
+
+#[test]
+fn every_mutant_of_the_elections_after_an_outage_is_found() {
+    use scheduler::Mutation::*;
+    for mutant in [
+        SilenceWaitExpires,
+        ServesBesideSilentLeader,
+        AnyLogIsSecond,
+        ElectsDuringHandover,
+    ] {
+        scheduler::plant(Some(mutant));
+        let found = (0..2_000).find_map(|seed| Some((seed, play(seed, Group::Sites).err()?)));
+        let (seed, violation) = found.unwrap_or_else(|| panic!("{mutant:?} survives"));
+        println!("{mutant:?}: {violation:.120}");
+        scheduler::plant(None);
+        assert_eq!(play(seed, Group::Sites).err(), None);
+    }
+}
+
 /// The runs that find a mistake.
 fn group_for(mistake: Mistake) -> Group {
     use Mistake::*;
@@ -261,6 +307,7 @@ fn group_for(mistake: Mistake) -> Group {
         }
         RenumbersInDoubt | ForgetsDoubt | ReusesDoubtfulNumber | DeletesAlone
         | JoinsWithoutFloor => Group::Relays,
+        TrustsShortEligibleLog => Group::Sites,
         _ => Group::Fixed,
     }
 }
@@ -340,6 +387,7 @@ fn every_mistake_is_found() {
         ReusesDoubtfulNumber,
         DeletesAlone,
         JoinsWithoutFloor,
+        TrustsShortEligibleLog,
     ] {
         if std::env::var("SIM_MISTAKES").is_ok_and(|names| !names.contains(&format!("{mistake:?}")))
         {

@@ -128,15 +128,16 @@ impl World {
 
     pub(super) fn answer_probes(&mut self, pass: Pass) {
         self.answer_crash_probes(&pass.crash_probes);
+        let is_active = self.outages.is_active || self.crashes.is_active;
         for broker in pass
             .probes
             .into_iter()
             .map(|(broker, _)| broker)
-            .filter(|broker| self.outages.is_active && broker.node.cluster == CLUSTER)
+            .filter(|broker| is_active && broker.node.cluster == CLUSTER)
         {
             let node = broker.node.node.0;
             let outcome = match &self.machines[&node].process {
-                _ if self.is_cut(node, CENTER) || self.is_cut(CENTER, node) => {
+                _ if !self.reaches_center(node) || self.machines[&node].is_dark => {
                     ProbeOutcome::Unanswered
                 }
                 Some(_) => ProbeOutcome::Accepted,

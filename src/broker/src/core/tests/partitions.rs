@@ -67,7 +67,7 @@ impl World {
         for (index, link) in directions.into_iter().enumerate() {
             let until_ms = self.now() + self.random.below(15_000);
             if index != spared {
-                self.cuts.insert(link, until_ms);
+                self.cut(link.0, link.1, until_ms);
                 self.trace
                     .push(format!("{}: cut {link:?} until {until_ms}", self.now()));
             }
@@ -96,7 +96,7 @@ impl World {
             6 => self.cut_some(node, CENTER),
             _ if node == leader => {
                 let until_ms = self.now() + self.random.below(8_000);
-                self.machine(node).resumes_ms = until_ms;
+                self.pause(node, until_ms);
                 self.trace
                     .push(format!("{}: pause {node} until {until_ms}", self.now()));
             }

@@ -14,6 +14,7 @@ use super::checks::History;
 use super::digest::Digest;
 use super::disk::Disk;
 use super::pressure::Pressure;
+use super::signals::Signals;
 use crate::clock::Reference;
 use crate::core::{Core, Event, Lane, Link, Message, Read, Reader, Report, Verdict, mistake};
 use crate::{Error, ShardId, SyncJob};
@@ -39,6 +40,8 @@ pub(super) struct Machine {
     pub(super) resumes_ms: u64,
     /// The broker has lost its disk, which the center does not know yet.
     pub(super) is_wiped: bool,
+    /// The host does not respond until the broker resumes.
+    pub(super) is_dark: bool,
     pub(super) sync_ms: u64,
 }
 
@@ -114,6 +117,8 @@ pub(super) struct World {
     pub(super) outages: super::outages::Outages,
     pub(super) crashes: super::crashes::Crashes,
     pub(super) relays: super::relays::Relays,
+    pub(super) signals: Signals,
+    pub(super) sites: super::sites::Sites,
     /// Reports whose caller has given up, each with the time at which it reaches the center.
     pub(super) late_reports: Vec<(u64, IsrMember, Report)>,
     pub(super) serial: u64,
@@ -146,6 +151,8 @@ impl World {
             outages: Default::default(),
             crashes: Default::default(),
             relays: Default::default(),
+            signals: Signals::Drawn(Random::scrambled(!seed)),
+            sites: Default::default(),
             late_reports: Vec::new(),
             serial: 0,
         }
@@ -212,7 +219,9 @@ impl World {
                 self.center.report(member, &report);
             }
             for node in 1..=BROKERS {
-                if self.machine(node).resumes_ms <= now
+                let machine = self.machine(node);
+                machine.is_dark &= now < machine.resumes_ms;
+                if machine.resumes_ms <= now
                     && let Some(mut process) = self
                         .machine(node)
                         .process
@@ -269,9 +278,11 @@ impl World {
             return None;
         }
         self.announce_restart(node);
-        let member =
-            self.center
-                .register(node, !self.machines[&node].is_wiped, self.outages.labels())?;
+        let (is_intact, labels) = (!self.machines[&node].is_wiped, self.outages.labels());
+        let Some(member) = self.center.register(node, is_intact, labels) else {
+            self.note_refused_registration(node);
+            return None;
+        };
         self.machine(node).is_wiped = false;
         let disk = self.machine(node).disk.clone();
         // A basic log stands for a builder's own driver too.
