@@ -19,6 +19,7 @@ mod extents;
 mod failover;
 mod failsafe;
 pub mod health;
+mod lag_trend;
 pub mod liveness;
 mod load;
 mod log_ends;
@@ -38,7 +39,7 @@ pub use failsafe::{FAILSAFE_LABEL, check_cancellation};
 pub use load::Sample;
 pub use log_ends::LogEnd;
 pub use pass::Pass;
-pub use progress::{LAG_INTERVAL_MS, Setback, Verdict, Verdicts};
+pub use progress::{LAG_INTERVAL_MS, Setback, Setbacks, Verdict, Verdicts};
 pub use restart::{Phase, RestartFailure, Turn};
 
 use liveness::{

@@ -4,6 +4,7 @@
 //! sample for minutes. So the verdicts rest on times: how long a shard has gone without a commit, and how long ago its
 //! oldest unread record was there. A new Raft leader starts over.
 
+use super::lag_trend::LagTrend;
 use super::{Core, Extent, Host, NotLeader};
 use scheduler::State;
 use scheduler::entity::*;
@@ -38,14 +39,14 @@ pub enum Setback {
     Stuck,
     /// Records were lately deleted before it had committed them.
     Skipped,
-    /// The consumer group is behind, and its lag has grown for a minute.
+    /// The consumer group is behind, and its lag has grown for a minute, or from one burst of writes to the next.
     Growing,
 }
 
 /// What the Raft leader has found about a consumer group in its term.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Verdict {
-    /// `None` if it keeps up, as far as is known.
+    /// The worst setback; `None` if it keeps up, as far as is known.
     pub setback: Option<Setback>,
     /// An estimate of the records that were deleted before it had committed them.
     pub expired_records: u64,
@@ -53,6 +54,9 @@ pub struct Verdict {
 
 /// The verdict on each consumer group that has been sampled.
 pub type Verdicts = BTreeMap<GroupId, Verdict>;
+
+/// All setbacks of each consumer group that has been sampled, worst first.
+pub type Setbacks = BTreeMap<GroupId, Vec<Setback>>;
 
 /// An unfinished shard of a consumer group at one moment.
 pub(super) struct ShardSample {
@@ -87,8 +91,11 @@ struct GroupProgress {
     missed: Option<u32>,
     expired_records: u64,
     lost_at: Option<Millis>,
-    /// The result of the last sample, apart from losses.
-    setback: Option<Setback>,
+    /// The lag since the consumer group has fallen behind; `None` while it is not behind.
+    long_trend: Option<LagTrend>,
+    /// The results of the last sample.
+    is_stuck: bool,
+    is_growing: bool,
 }
 
 /// The unread records of one shard. Its times stand still while the shard's leader does not report.
@@ -103,6 +110,12 @@ struct Backlog {
     goal_age: Millis,
     /// The age of the previous goal when the offset reached it.
     reached_age: Millis,
+}
+
+impl Backlog {
+    fn is_behind(&self, usual: Millis) -> bool {
+        self.goal_age.max(self.reached_age) > BEHIND_MS.max(usual)
+    }
 }
 
 /// The minimum of the lag in each third of the last minute, newest first.
@@ -124,6 +137,11 @@ impl ProgressTracker {
         self.0
             .get(&group)
             .map_or(Vec::new(), |own| own.lags.clone())
+    }
+
+    /// All setbacks of a consumer group, worst first; `None` unless it has been sampled.
+    pub(super) fn setbacks(&self, group: GroupId, now: Millis) -> Option<Vec<Setback>> {
+        Some(self.0.get(&group)?.setbacks(now).collect())
     }
 
     pub(super) fn forget_deleted(&mut self, state: &State) {
@@ -179,11 +197,11 @@ impl ProgressTracker {
         own.lags
             .drain(..own.lags.len().saturating_sub(LAG_SAMPLES - 1));
         own.lags.push(lag);
+        let read = own.records_read(samples);
         own.update_backlogs(samples, now);
-        let known = own.backlogs.values().map(|backlog| backlog.lag);
-        own.trend[0] = Some(known.fold(0, u64::saturating_add));
-        own.trend.rotate_left(1);
-        own.setback = own.judge(samples, consumption.poll_limit);
+        let usual = (PAUSE_FACTOR * own.pause).min(consumption.poll_limit);
+        own.update_trends(read, usual);
+        own.judge(samples, usual, consumption.poll_limit);
     }
 }
 
@@ -245,8 +263,36 @@ impl GroupProgress {
         }
     }
 
-    fn judge(&self, samples: &[ShardSample], poll_limit: Millis) -> Option<Setback> {
-        let usual = (PAUSE_FACTOR * self.pause).min(poll_limit);
+    /// The records of the last sample's backlogs that have been committed since.
+    fn records_read(&self, samples: &[ShardSample]) -> u64 {
+        let advances = samples.iter().filter_map(|sample| {
+            let earlier = self.backlogs.get(&sample.number)?.offset?;
+            sample.extent.and(sample.offset)?.checked_sub(earlier)
+        });
+        advances.fold(0, u64::saturating_add)
+    }
+
+    fn update_trends(&mut self, read: u64, usual: Millis) {
+        let known = self.backlogs.values().map(|backlog| backlog.lag);
+        let lag = known.fold(0, u64::saturating_add);
+        self.trend[0] = Some(lag);
+        self.trend.rotate_left(1);
+        let mut backlogs = self.backlogs.values();
+        if backlogs.any(|backlog| backlog.is_behind(usual)) {
+            let low = self
+                .trend
+                .iter()
+                .flatten()
+                .fold(lag, |low, lag| low.min(*lag));
+            let trend = self.long_trend.get_or_insert_with(|| LagTrend::new(low));
+            trend.record(lag, read);
+        } else {
+            self.long_trend = None;
+        }
+    }
+
+    /// `usual` is the time that the consumer group may go without a commit, by its habits.
+    fn judge(&mut self, samples: &[ShardSample], usual: Millis, poll_limit: Millis) {
         let reported = samples.iter().filter(|sample| sample.extent.is_some());
         let mut backlogs =
             reported.filter_map(|sample| Some((sample, self.backlogs.get(&sample.number)?)));
@@ -256,27 +302,31 @@ impl GroupProgress {
             let is_at_work = sample.poll_age.is_some_and(|age| age > waited / 2);
             waited >= STUCK_MS.max(if is_at_work { poll_limit } else { usual })
         };
-        if backlogs.clone().any(is_stuck) {
-            return Some(Setback::Stuck);
-        }
-        let is_behind = backlogs.any(|(_, backlog)| {
-            backlog.goal_age.max(backlog.reached_age) > BEHIND_MS.max(usual)
-                || mutant!(GrowthByTrendAlone)
-        });
+        self.is_stuck = backlogs.clone().any(is_stuck);
+        let is_behind =
+            backlogs.any(|(_, backlog)| backlog.is_behind(usual) || mutant!(GrowthByTrendAlone));
         // One third that is out of line does not end the warning.
-        let goes_on = self.setback == Some(Setback::Growing)
-            && lows(&self.trend).is_some_and(|[newest, _, oldest]| oldest < newest);
-        (is_behind && (goes_on || is_rising(&self.trend))).then_some(Setback::Growing)
+        let goes_on =
+            self.is_growing && lows(&self.trend).is_some_and(|[newest, _, oldest]| oldest < newest);
+        let grows_in_bursts = self.long_trend.as_ref().is_some_and(LagTrend::is_growing);
+        self.is_growing = is_behind && (goes_on || is_rising(&self.trend) || grows_in_bursts);
+    }
+
+    /// Worst first.
+    fn setbacks(&self, now: Millis) -> impl Iterator<Item = Setback> {
+        let has_lost = self.lost_at.is_some_and(|time| now < time + LOSS_MEMORY_MS);
+        let all = [
+            (Setback::Stuck, self.is_stuck),
+            (Setback::Skipped, has_lost),
+            (Setback::Growing, self.is_growing),
+        ];
+        all.into_iter()
+            .filter_map(|(setback, applies)| applies.then_some(setback))
     }
 
     fn verdict(&self, now: Millis) -> Verdict {
-        let has_lost = self.lost_at.is_some_and(|time| now < time + LOSS_MEMORY_MS);
         Verdict {
-            setback: match self.setback {
-                Some(Setback::Stuck) => self.setback,
-                _ if has_lost => Some(Setback::Skipped),
-                other => other,
-            },
+            setback: self.setbacks(now).next(),
             expired_records: self.expired_records,
         }
     }
@@ -290,6 +340,15 @@ impl<H: Host> Core<H> {
         let ProgressTracker(known) = &self.extents.lock().progress;
         let verdict = |group: &GroupId| Some((*group, known.get(group)?.verdict(now)));
         Ok(groups.iter().filter_map(verdict).collect())
+    }
+
+    /// Every reason why some consumer groups do not keep up. A [`Verdict`] has only the worst.
+    pub fn setbacks(&self, groups: &[GroupId]) -> Result<Setbacks, NotLeader> {
+        self.term().ok_or(NotLeader)?;
+        let now = self.host.now_ms();
+        let tracker = &self.extents.lock().progress;
+        let setbacks = |group: &GroupId| Some((*group, tracker.setbacks(*group, now)?));
+        Ok(groups.iter().filter_map(setbacks).collect())
     }
 }
 
@@ -322,6 +381,7 @@ mod tests {
             tracker.sample(group, Consumption::default(), &[slow, leaderless], now);
         }
         assert_eq!(tracker.lags(group).last(), Some(&None));
-        assert_eq!(tracker.0[&group].setback, Some(Setback::Growing));
+        let setbacks = Vec::from_iter(tracker.0[&group].setbacks(0));
+        assert_eq!(setbacks, [Setback::Growing]);
     }
 }

@@ -13,6 +13,7 @@ macro_rules! ensure {
 mod addresses;
 mod assignments;
 mod balanced;
+mod bursts;
 mod changed;
 mod closed_loop;
 mod combined;
