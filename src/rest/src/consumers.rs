@@ -1,6 +1,5 @@
 //! Consumer groups.
 
-use controller::Setback;
 use scheduler::entity::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -15,8 +14,13 @@ pub struct ConsumerGroupView {
     pub members: Vec<ConsumerView>,
     /// The records that it has yet to read; null unless the leaders of all shards report their ends.
     pub lag: Option<u64>,
+    /// The first of `warnings`.
     #[schema(value_type = Option<LagWarning>)]
     pub warning: Option<crate::Open<LagWarning>>,
+    /// Every warning that applies. Absent if there is none, and before version 0.8.0.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<LagWarning>)]
+    pub warnings: Vec<crate::Open<LagWarning>>,
     /// An estimate of the records that were deleted before it had committed them, since the center's last election.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expired_records: Option<u64>,
@@ -30,6 +34,17 @@ pub struct ConsumerGroupView {
     /// Absent in lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shards: Vec<ConsumedShardView>,
+}
+
+impl ConsumerGroupView {
+    /// Every warning that the center has named, whichever its version.
+    pub fn all_warnings(&self) -> &[crate::Open<LagWarning>] {
+        if self.warnings.is_empty() {
+            self.warning.as_slice()
+        } else {
+            &self.warnings
+        }
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -52,7 +67,8 @@ pub struct ConsumerView {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum LagWarning {
-    /// The consumer group is more than 30 seconds behind, and the lag has grown for a minute.
+    /// The consumer group is more than 30 seconds behind, and the lag has grown for a minute, or from one burst of
+    /// writes to the next.
     Growing,
     /// It has lag and no members.
     Abandoned,
@@ -79,16 +95,6 @@ impl LagWarning {
             LagWarning::Expired => "expired",
             LagWarning::Skipped => "skipped",
             LagWarning::Stuck => "stuck",
-        }
-    }
-}
-
-impl From<Setback> for LagWarning {
-    fn from(setback: Setback) -> LagWarning {
-        match setback {
-            Setback::Stuck => LagWarning::Stuck,
-            Setback::Skipped => LagWarning::Skipped,
-            Setback::Growing => LagWarning::Growing,
         }
     }
 }

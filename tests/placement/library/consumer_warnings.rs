@@ -1,9 +1,9 @@
-//! The warnings about consumer groups, with real brokers. The scheduler's simulation has their many cases.
+//! The warnings about consumer groups, with real brokers. The controller's simulation has their many cases.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use harness::wait;
 use placement_client::StartAt;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::time::Duration;
 
 use super::DEADLINE;
@@ -14,9 +14,18 @@ impl Rig {
         Ok(self.fleet.center.ctl().outcome("doctor")?.1)
     }
 
-    fn warning(&self, name: &str) -> Result<Value> {
+    fn show_consumers(&self, name: &str) -> Result<Value> {
         let shown = self.ctl(&format!("consumer show orders {name} -o json"))?;
-        Ok(serde_json::from_str::<Value>(&shown)?["warning"].take())
+        Ok(serde_json::from_str(&shown)?)
+    }
+
+    fn warning(&self, name: &str) -> Result<Value> {
+        Ok(self.show_consumers(name)?["warning"].take())
+    }
+
+    fn metrics(&self) -> Result<String> {
+        let url = format!("{}/metrics", self.fleet.center.http_url());
+        Ok(ureq::get(url).call()?.body_mut().read_to_string()?)
     }
 }
 
@@ -56,8 +65,7 @@ fn consumers_that_retention_has_passed_are_named() -> Result<()> {
             [true, true, false],
             "{findings}"
         );
-        let metrics = format!("{}/metrics", rig.fleet.center.http_url());
-        let page = ureq::get(metrics).call()?.body_mut().read_to_string()?;
+        let page = rig.metrics()?;
         for series in [
             r#""strict",warning="expired"} 1"#,
             r#""prompt",warning="none"} 0"#,
@@ -83,8 +91,61 @@ fn rising_lag_is_no_warning_but_a_missing_commit_is() -> Result<()> {
             wait::rest(Duration::from_secs(3)).await;
             assert_eq!(rig.warning("prompt")?, Value::Null, "in round {round}");
         }
-        assert_eq!(rig.warning("poisoned")?, "stuck");
+        assert_eq!(rig.warning("poisoned")?, "growing");
+        assert_eq!(
+            rig.show_consumers("poisoned")?["warnings"],
+            json!(["growing", "stuck"])
+        );
         ensure!(rig.doctor()?.contains("no commit: poisoned of orders"));
         Ok(())
+    })
+}
+
+#[test]
+fn hung_consumer_that_retention_passes_stays_stalled_and_has_both_warnings() -> Result<()> {
+    Rig::run("--shards 1", async |rig| {
+        rig.write(5)?;
+        let options = subscription("hung").poll_limit(Duration::from_secs(2));
+        let mut hung = rig.client.subscribe(options).await?;
+        hung.poll().await?[0].commit(1).await?;
+        rig.ctl("group settings orders retention=1s")?;
+        let mut page = String::new();
+        // The writes go on, so that there is lag.
+        wait::until("both warnings", DEADLINE, || {
+            rig.write(1).ok()?;
+            page = rig.metrics().ok()?;
+            let has = |name| page.contains(&format!(r#""hung",warning="{name}"}} 1"#));
+            let shown = rig.show_consumers("hung").ok()?;
+            let is_listed = shown["warnings"].as_array()?.contains(&"expired".into());
+            (has("stalled") && has("expired") && shown["warning"] == "stalled" && is_listed)
+                .then_some(())
+        })
+        .with_context(|| format!("{:?}", rig.show_consumers("hung")))?;
+        ensure!(rig.doctor()?.contains("has deleted: hung of orders"));
+        Ok(())
+    })
+}
+
+/// The lag falls for 59 seconds of each minute. The period of the job is the subject.
+#[test]
+fn consumer_that_falls_behind_a_periodic_job_is_growing() -> Result<()> {
+    const BURST: usize = 240;
+    const PERIOD_SECONDS: u64 = 60;
+    const READS_PER_SECOND: u64 = 2;
+    Rig::run("--shards 1", async |rig| {
+        let mut slow = rig.client.subscribe(subscription("slow")).await?;
+        for second in 0..4 * PERIOD_SECONDS {
+            if second % PERIOD_SECONDS == 0 {
+                rig.write(BURST)?;
+            }
+            slow.poll().await?[0]
+                .commit(READS_PER_SECOND * second)
+                .await?;
+            if rig.warning("slow")? == "growing" {
+                return Ok(());
+            }
+            wait::rest(Duration::from_secs(1)).await;
+        }
+        bail!("no warning: {}", rig.show_consumers("slow")?)
     })
 }

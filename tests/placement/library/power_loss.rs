@@ -64,7 +64,10 @@ fn return_whole_and_then_old(fleet: &mut Fleet, data: &Path) -> Result<()> {
     for node in [RESTORED, 3] {
         fleet.shows(&format!("broker show {node}"), "fenced")?;
     }
-    fleet.kill(RESTORED)?;
+    // The client would wait for a stopped broker.
+    [RESTORED, 3, BROKERS]
+        .into_iter()
+        .try_for_each(|node| fleet.kill(node))?;
     let directory = data.join(RESTORED.to_string());
     std::fs::remove_dir_all(&directory)?;
     std::fs::rename(data.join("snapshot"), directory)?;

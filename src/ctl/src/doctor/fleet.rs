@@ -130,7 +130,7 @@ fn consumers(cluster: &str, all: &[ConsumerGroupView]) -> Vec<Finding> {
     let findings = causes.into_iter().filter_map(|(warning, text, remedy)| {
         let affected = all
             .iter()
-            .filter(|view| view.warning == Some(warning.into()));
+            .filter(|view| view.all_warnings().contains(&warning.into()));
         let names = Vec::from_iter(
             affected
                 .clone()

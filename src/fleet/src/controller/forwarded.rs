@@ -80,6 +80,7 @@ impl Controller {
                 Request::ConsumerActivity(groups) => {
                     Response::ConsumerActivity(core.consumer_activity(groups)?)
                 }
+                Request::Setbacks(groups) => Response::Setbacks(core.setbacks(groups)?),
                 Request::Verdicts(groups) => Response::Verdicts(core.verdicts(groups)?),
                 Request::CopyLimiters => Response::CopyLimiters(self.known_copy_limiters()),
                 Request::LeaderLoads(cluster, shards) => {

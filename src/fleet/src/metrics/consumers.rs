@@ -1,10 +1,10 @@
-//! The members, the lag and the warning of each consumer group.
+//! The members, the lag and the warnings of each consumer group.
 
 use super::labels;
 use crate::controller::Controller;
 use crate::service::consumer_groups::views::{Observed, views};
 use data_path::metrics::text::{Kind, Page};
-use rest::consumers::{ConsumerGroupView, LagWarning};
+use rest::consumers::ConsumerGroupView;
 use scheduler::entity::Cluster;
 use state::placement::PlacementReader;
 
@@ -25,6 +25,7 @@ pub(super) fn write(
     let observed = Observed {
         activity: core.consumer_activity(&groups).unwrap_or_default(),
         verdicts: core.verdicts(&groups).unwrap_or_default(),
+        setbacks: core.setbacks(&groups).unwrap_or_default(),
     };
     let all = placement.read(|state| {
         let homes = state.consumer_groups().map(|group| {
@@ -57,15 +58,18 @@ pub(super) fn write(
     let help = "1 if a consumer group has the warning in the label, 0 if it has none; reported by the leader.";
     page.family(Kind::Gauge, name, help);
     for (cluster, view) in &all {
-        let warning = view.warning.as_ref().and_then(|warning| warning.known());
-        if let Some(cluster) = cluster.filter(|_| observed.verdicts.contains_key(&view.id)) {
+        let Some(cluster) = cluster.filter(|_| observed.verdicts.contains_key(&view.id)) else {
+            continue;
+        };
+        let warnings = view.warnings.iter().filter_map(|warning| warning.known());
+        let samples = warnings.map(|warning| (warning.name(), 1_u64));
+        for (warning, value) in samples.chain(view.warnings.is_empty().then_some(("none", 0))) {
             let own = [
                 ("group", view.group.as_str()),
                 ("consumer", &view.name),
-                ("warning", warning.map_or("none", LagWarning::name)),
+                ("warning", warning),
             ];
-            let labels = [&labels(cluster)[..], &own].concat();
-            page.sample(name, &labels, u64::from(warning.is_some()));
+            page.sample(name, &[&labels(cluster)[..], &own].concat(), value);
         }
     }
 }

@@ -197,7 +197,9 @@ impl Leader<'_> {
             return Ok(Some(match request {
                 BrokerRequest::Extents(_) => BrokerResponse::Extents(Extents::new()),
                 BrokerRequest::Offsets(_) => BrokerResponse::Offsets(Offsets::default()),
-                BrokerRequest::ConsumerActivity(_) | BrokerRequest::Verdicts(_) => return Ok(None),
+                BrokerRequest::ConsumerActivity(_)
+                | BrokerRequest::Verdicts(_)
+                | BrokerRequest::Setbacks(_) => return Ok(None),
                 BrokerRequest::Contacts(_) => BrokerResponse::Contacts(Vec::new()),
                 BrokerRequest::ExpiredLeases(_) => BrokerResponse::ExpiredLeases(Vec::new()),
                 BrokerRequest::ReadinessWithRuns { .. } => {

@@ -15,7 +15,7 @@ import { count, span } from '../words.js';
  * @typedef {{ lag: number | null }} Lag
  * @typedef {Lag & { id: number, alias: string, shards: number, last_poll_ms: number | null, evicted: boolean }} Member
  * @typedef {Lag & { number: number, start?: number } & Record<'offset' | 'end' | 'member', number | null>} Shard
- * @typedef {{ warning: string | null, expired_records?: number }} Trouble
+ * @typedef {{ warning: string | null, warnings?: string[], expired_records?: number }} Trouble
  * @typedef {Lag & Trouble & { id: number, group: string, name: string, members: Member[] }} Consumer
  * @typedef {{ poll_limit_ms: number, expiry_ms: number | null }} Settings
  * @typedef {Consumer & Settings & { shards?: Shard[], lag_history?: (number | null)[], error?: Error }} Details

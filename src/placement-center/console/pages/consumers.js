@@ -127,7 +127,7 @@ export function consumerSection({ consumers, next, error }, topic) {
  * @returns {Row[]}
  */
 function rowsOf(consumers) {
-    const troubled = warningsOf(consumers).flatMap(({ affected }) => affected);
+    const troubled = new Set(warningsOf(consumers).flatMap(({ affected }) => affected));
     const ordered = [...troubled, ...consumers.filter(({ warning }) => !warning)];
     return [...Map.groupBy(ordered, ({ name }) => name)].map(([name, topics]) => ({ name, topics }));
 }

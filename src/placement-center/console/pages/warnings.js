@@ -62,16 +62,25 @@ const WARNINGS = [
 ];
 
 /**
+ * A member before version 0.8.0 names only one warning.
+ * @param {Consumer} consumer
+ * @returns {string[]}
+ */
+function codesOf({ warning, warnings }) {
+    return warnings ?? (warning ? [warning] : []);
+}
+
+/**
  * The warnings of some consumer groups, worst first, each with those that have it.
  * @param {Consumer[]} consumers
  * @returns {(Warning & { affected: Consumer[] })[]}
  */
 export function warningsOf(consumers) {
-    const byCode = Map.groupBy(consumers, ({ warning }) => warning ?? '');
-    const unknown = [...byCode.keys()].filter((code) => code && WARNINGS.every((known) => known.code !== code));
+    const codes = new Set(consumers.flatMap(codesOf));
+    const unknown = [...codes].filter((code) => WARNINGS.every((known) => known.code !== code));
     const remedy = 'This console does not know that warning. Run `placement-ctl doctor`.';
     return [...WARNINGS, ...unknown.map((code) => ({ code, kind: 'warn', words: `the warning ${code}`, remedy }))]
-        .map((warning) => ({ ...warning, affected: byCode.get(warning.code) ?? [] }))
+        .map((warning) => ({ ...warning, affected: consumers.filter((one) => codesOf(one).includes(warning.code)) }))
         .filter(({ affected }) => affected.length > 0);
 }
 

@@ -6,7 +6,9 @@ use controller::Core;
 use controller::LogEnd;
 use controller::health::{Readiness, ShardReport};
 use controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
-use controller::{ConsumerActivity, CrashSign, Extents, Lookups, Offsets, TimeQuery, Verdicts};
+use controller::{
+    ConsumerActivity, CrashSign, Extents, Lookups, Offsets, Setbacks, TimeQuery, Verdicts,
+};
 use scheduler::entity::{ClusterId, Domain, LoadEffect, ShardId};
 use scheduler::entity::{GroupId, Millis, NodeId, Resources};
 use scheduler::load::{LoadExplanation, Report, Summary};
@@ -66,6 +68,8 @@ pub enum BrokerRequest {
     CopyLimiters,
     /// Asks for the load of some shards on their leaders. Version 0.6.0 sends an empty response.
     LeaderLoads(ClusterId, Vec<ShardId>),
+    /// See [`Core::setbacks`]. Version 0.7.0 sends an empty response.
+    Setbacks(Vec<GroupId>),
     /// Asks whether the leader takes the next request. Version 0.3.0 sends an empty response.
     TakesUpdates,
     /// Proposes a partial update, with the bytes that sign its command.
@@ -92,6 +96,7 @@ pub enum BrokerResponse {
     NewerBytes(u64),
     Awaited(String),
     Verdicts(Verdicts),
+    Setbacks(Setbacks),
     CopyLimiters(Vec<Session>),
     LeaderLoads(BTreeMap<ShardId, Resources>),
     TakesUpdates,

@@ -23,7 +23,7 @@ pub(super) fn overview(all: &ConsumerGroups) -> String {
             ("MEMBERS", |view| cell(&view.members.len())),
             ("LAG", |view| cell(&view.lag)),
         ],
-        &[("WARNING", |view| cell(&view.warning))],
+        &[("WARNING", |view| cell(&view.all_warnings()))],
     )
 }
 
@@ -56,7 +56,7 @@ pub(super) fn details(view: &ConsumerGroupView) -> String {
         settings += &format!("\nrecords deleted before they were committed: about {count}");
     }
     if view.warning.is_some() {
-        settings += &format!("\nwarning: {}", cell(&view.warning));
+        settings += &format!("\nwarning: {}", cell(&view.all_warnings()));
     }
     if view.members.is_empty() {
         return format!("{shards}\n\nit has no members{settings}");
@@ -92,7 +92,7 @@ pub(super) fn across_topics(all: &ConsumerGroups) -> String {
             ("EXPIRED RECORDS", |view| {
                 cell(&view.expired_records.filter(|count| *count > 0))
             }),
-            ("WARNING", |view| cell(&view.warning)),
+            ("WARNING", |view| cell(&view.all_warnings())),
         ],
     );
     // Members without an alias cannot be matched, so each stands alone.

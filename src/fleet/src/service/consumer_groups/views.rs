@@ -1,6 +1,7 @@
-//! Describes consumer groups, with their lag and their worst warning.
+//! Describes consumer groups, with their lag and their warnings.
 
-use controller::{ConsumerActivity, Extents, Verdicts};
+use controller::{ConsumerActivity, Extents, Setback, Setbacks, Verdicts};
+use rest::Open;
 use rest::consumers::{ConsumedShardView, ConsumerGroupView, ConsumerView, LagWarning};
 use scheduler::entity::ShardId;
 use scheduler::{ConsumerGroup, Session, State};
@@ -10,6 +11,8 @@ use scheduler::{ConsumerGroup, Session, State};
 pub struct Observed {
     pub activity: ConsumerActivity,
     pub verdicts: Verdicts,
+    /// Empty under a leader of version 0.7.0, whose verdicts have only the worst setback.
+    pub setbacks: Setbacks,
 }
 
 /// Describes consumer groups, without their shards.
@@ -17,7 +20,11 @@ pub fn views<'a>(
     state: &'a State,
     groups: impl IntoIterator<Item = ConsumerGroup<'a>>,
     extents: &Extents,
-    Observed { activity, verdicts }: &Observed,
+    Observed {
+        activity,
+        verdicts,
+        setbacks,
+    }: &Observed,
 ) -> Vec<ConsumerGroupView> {
     let views = groups.into_iter().map(|group| {
         let mut members = Vec::from_iter(state.consumers(group.id).map(|member| ConsumerView {
@@ -55,6 +62,14 @@ pub fn views<'a>(
                 && member.lag != Some(0)
                 && !member.evicted
         };
+        let verdict = verdicts.get(&group.id);
+        let has = |setback| {
+            verdict.is_some_and(|verdict| verdict.setback == Some(setback))
+                || setbacks
+                    .get(&group.id)
+                    .is_some_and(|all| all.contains(&setback))
+        };
+        // The four warnings of version 0.6.0 come first, because its programs read only the first and know no other.
         let warnings = [
             // After a burst, a consumer is ahead of the reports for a moment.
             (
@@ -62,26 +77,23 @@ pub fn views<'a>(
                 is_ahead && history.ends_with(&[None, None]),
             ),
             (LagWarning::Abandoned, is_behind && members.is_empty()),
-            (LagWarning::Expired, has_expired),
             (LagWarning::Stalled, members.iter().any(is_stalled)),
+            // The last sample is up to five seconds old, and a consumer group without lag is neither behind nor stuck.
+            (LagWarning::Growing, is_behind && has(Setback::Growing)),
+            (LagWarning::Expired, has_expired),
+            (LagWarning::Stuck, is_behind && has(Setback::Stuck)),
+            (LagWarning::Skipped, has(Setback::Skipped)),
         ];
-        let verdict = verdicts.get(&group.id);
-        // The last sample is up to five seconds old, and a consumer group without lag is neither stuck nor behind.
-        let sampled = verdict
-            .and_then(|verdict| verdict.setback)
-            .map(LagWarning::from)
-            .filter(|warning| is_behind || *warning == LagWarning::Skipped);
+        let warnings = warnings.into_iter().filter(|(_, applies)| *applies);
+        let warnings = Vec::from_iter(warnings.map(|(warning, _)| Open::from(warning)));
         ConsumerGroupView {
             id: group.id,
             group: group.topic.name.clone(),
             name: group.name.to_owned(),
             members,
             lag,
-            warning: warnings
-                .into_iter()
-                .find_map(|(warning, applies)| applies.then_some(warning))
-                .or(sampled)
-                .map(Into::into),
+            warning: warnings.first().cloned(),
+            warnings,
             expired_records: verdict.map(|verdict| verdict.expired_records),
             poll_limit_ms: Some(group.consumption.poll_limit),
             expiry_ms: group.consumption.expiry,

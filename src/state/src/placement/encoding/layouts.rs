@@ -282,7 +282,7 @@ enums! {
         15 @ 5 ReportOffsets(session, offsets), 16 @ 5 Offsets(id), 17 @ 5 Polls(heartbeats, polls),
         18 @ 5 ExtentsOf(shards), 19 @ 5 OffsetsAt(query, waited), 20 @ 5 ConsumerActivity(groups),
         21 @ 5 Awaited(session), 22 @ 5 LostShards(cluster), 23 @ 5 Crash(sign),
-        24 @ 5 Verdicts(groups), 25 @ 5 CopyLimiters, 26 @ 5 LeaderLoads(cluster, shards),
+        24 @ 5 Verdicts(groups), 25 @ 5 CopyLimiters, 26 @ 5 LeaderLoads(cluster, shards), 27 @ 5 Setbacks(groups),
     }
     BrokerResponse {
         0 Heartbeats(acks), 1 Contacts(heartbeats), 2 Reported, 3 LogEnds(reports), 4 ExpiredLeases(leases),
@@ -290,7 +290,7 @@ enums! {
         8 @ 3 TakesUpdates, 9 @ 3 Updated(reply), 10 @ 4 Extents(extents),
         11 @ 4 ScalingVerdict(text), 12 @ 4 NewerBytes(bytes), 13 @ 5 Offsets(offsets), 14 @ 5 Lookups(lookups),
         15 @ 5 OffsetsAt(offsets), 16 @ 5 ConsumerActivity(activity), 17 @ 5 Awaited(text),
-        18 @ 5 Verdicts(verdicts), 19 @ 5 CopyLimiters(sessions), 20 @ 5 LeaderLoads(loads),
+        18 @ 5 Verdicts(verdicts), 19 @ 5 CopyLimiters(sessions), 20 @ 5 LeaderLoads(loads), 21 @ 5 Setbacks(setbacks),
     }
     LoadRequest {
         0 Report(session, report), 1 Summary(cluster, limit), 2 Explain(cluster, id), 3 Plan(cluster),

@@ -140,11 +140,13 @@ fn format_2_gets_no_further_variants() {
 #[test]
 fn formats_3_to_5_get_no_further_variants_or_fields() {
     /// Requests to the leader that are never stored, and their responses. Their senders do without a response from
-    /// version 0.6.0.
-    const OPTIONAL: [&str; 3] = [
+    /// an older version.
+    const OPTIONAL: [&str; 5] = [
         "22 @ 5 LostShards(cluster), 23 @ 5 Crash(sign)",
         "24 @ 5 Verdicts(groups), 25 @ 5 CopyLimiters, 26 @ 5 LeaderLoads(cluster, shards)",
         "18 @ 5 Verdicts(verdicts), 19 @ 5 CopyLimiters(sessions), 20 @ 5 LeaderLoads(loads)",
+        "27 @ 5 Setbacks(groups)",
+        "21 @ 5 Setbacks(setbacks)",
     ];
     let mut layouts = include_str!("../encoding/layouts.rs").to_owned();
     for optional in OPTIONAL {
