@@ -206,11 +206,14 @@ impl Explainer<'_> {
         let eligible = self.shard.elr().filter(|_| waits);
         let absent = eligible
             .filter_map(|node| self.state.node(NodeKey { cluster, node }))
-            .find(|other| !other.may_follow() && !self.state.must_evacuate(cluster, other.id))?;
-        Some(format!(
-            "waits for broker {}, whose log may be newer: start that broker, or drain it to give its records up",
-            absent.id
-        ))
+            .filter(|other| !other.may_follow() && !self.state.must_evacuate(cluster, other.id));
+        let absent = Vec::from_iter(absent.map(|other| format!("broker {}", other.id)));
+        (!absent.is_empty()).then(|| {
+            format!(
+                "waits for {}, whose log may be newer: start one, or drain each to give its records up",
+                absent.join(" or ")
+            )
+        })
     }
 
     /// Explains the choice of leader.

@@ -208,7 +208,10 @@ pub enum Rejection {
         needed: u32,
     },
     /// No unclean election is needed: the shard has a leader or an eligible replica.
-    #[error("no unclean election is needed: the shard has a leader or an eligible replica")]
+    #[error(
+        "no unclean election is needed: the shard has a leader or an eligible replica; if that is not elected, \
+         `placement-ctl shard explain` says why"
+    )]
     NotLost,
     /// The policy forbids an unclean election, or requires approval.
     #[error("the group's unclean election policy is {}", variant_name(.0))]
