@@ -18,6 +18,8 @@ LISTED_LINE = re.compile(r"(?P<test>\S+): (?P<reason>(corrected|internal): \S.*)
 # A line of cargo-nextest about a test that has ended, such as `FAIL [ 1.5s] (3/9) package::system name`.
 RESULT_LINE = re.compile(r" *(?P<status>[A-Z][A-Z0-9 +-]*?) \[ *[0-9.]+s\] .*::system (?P<test>\S+)")
 PASSED = ("PASS", "LEAK")
+# Such a line follows the result of a test that took long.
+SLOW = "SLOW"
 # The exit codes of cargo-nextest after it has run all selected tests, of which some may have failed.
 COMPLETED = (0, 100)
 # As in the Makefile: most system tests wait, and the stress tests compute.
@@ -65,7 +67,8 @@ def run_tests(command: list[str], binaries: str) -> dict[str, bool]:
     ) as nextest:
         for line in nextest.stdout or ():
             print(line, end="", flush=True)
-            if result := RESULT_LINE.fullmatch(line.rstrip()):
+            result = RESULT_LINE.fullmatch(line.rstrip())
+            if result and result["status"] != SLOW:
                 passed[result["test"]] = result["status"] in PASSED
     if nextest.returncode not in COMPLETED:
         sys.exit(f"old_tests: cargo nextest has exited with {nextest.returncode}")

@@ -386,19 +386,8 @@ impl Election<'_> {
             .source()
             .is_some_and(|old| self.position(old, 0).is_none());
         let is_complete = !awaits_source && (expected <= 1 || reported.count() == expected);
-        // A replica that returns during the wait gets the whole time for its report.
-        let has_just_returned = |broker: &Node| {
-            broker.compares_logs
-                && self.shard.leader.is_none()
-                && matches!(broker.liveness, Liveness::Registered | Liveness::Serving)
-                && self.position(broker, 0).is_none()
-                && self.inputs.log_time < broker.since.saturating_add(self.inputs.wait_ms)
-        };
-        let mut eligible = self.shard.elr().filter_map(|node| self.broker(node));
-        let is_overdue =
-            self.inputs.now >= since + self.inputs.wait_ms && !eligible.any(has_just_returned);
         self.best(candidates())
-            .filter(|_| is_complete || is_overdue)
+            .filter(|_| is_complete || self.inputs.now >= since + self.inputs.wait_ms)
     }
 
     /// The best of `brokers`: reachable if possible, and with the newest log. Among equals, the elected successor wins,

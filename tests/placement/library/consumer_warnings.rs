@@ -4,7 +4,7 @@ use anyhow::{Context, Result, bail, ensure};
 use harness::wait;
 use placement_client::StartAt;
 use serde_json::{Value, json};
-use tokio::time::Duration;
+use tokio::time::{Duration, Instant};
 
 use super::DEADLINE;
 use super::subscriptions::{Rig, subscription};
@@ -132,20 +132,25 @@ fn consumer_that_falls_behind_a_periodic_job_is_growing() -> Result<()> {
     const BURST: usize = 240;
     const PERIOD_SECONDS: u64 = 60;
     const READS_PER_SECOND: u64 = 2;
+    const LIMIT_SECONDS: u64 = 230;
     Rig::run("--shards 1", async |rig| {
         let mut slow = rig.client.subscribe(subscription("slow")).await?;
-        for second in 0..4 * PERIOD_SECONDS {
-            if second % PERIOD_SECONDS == 0 {
+        let (began, mut bursts, mut quiet_second) = (Instant::now(), 0, 0);
+        while let second @ ..LIMIT_SECONDS = began.elapsed().as_secs() {
+            if second >= bursts * PERIOD_SECONDS {
                 rig.write(BURST)?;
+                bursts += 1;
             }
             slow.poll().await?[0]
                 .commit(READS_PER_SECOND * second)
                 .await?;
-            if rig.warning("slow")? == "growing" {
+            if rig.warning("slow")? != "growing" {
+                quiet_second = second;
+            } else if second >= quiet_second + PERIOD_SECONDS / 2 {
                 return Ok(());
             }
             wait::rest(Duration::from_secs(1)).await;
         }
-        bail!("no warning: {}", rig.show_consumers("slow")?)
+        bail!("no lasting warning: {}", rig.show_consumers("slow")?)
     })
 }

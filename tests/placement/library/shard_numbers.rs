@@ -219,6 +219,41 @@ async fn deletion_that_would_empty_a_log_with_16_bits_is_refused() -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn deletion_is_refused_on_a_log_with_16_bits_that_retention_has_emptied() -> Result<()> {
+    let server = Server::center()?;
+    let (broker, _running) = start_node(&server, 1, Width::U16).await?;
+    let shard = only_shard(&broker, "orders", 1).await?;
+    broker.append(shard, vec!["record".into(); 3]).await?;
+    server.ctl().run("group settings orders retention=1s")?;
+    wait::until_async("the expiry", DEADLINE, || broker.first_offset(shard) == 3).await?;
+    let refused = broker.delete_before(shard, 3).await;
+    ensure!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn follower_that_cannot_store_a_deletion_names_the_cause() -> Result<()> {
+    let server = Server::center()?;
+    let (leader, _leader_running) = start_node(&server, 1, Width::U32).await?;
+    let _second = start_node(&server, 2, Width::U32).await?;
+    let _third = start_node(&server, 3, Width::U16).await?;
+    let shard = only_shard(&leader, "orders", 3).await?;
+    wait::until_async("the transfer", DEADLINE, || {
+        let _ = server.ctl().output("shard transfer orders/0 --to 1");
+        leader.writer(shard).is_ok()
+    })
+    .await?;
+    leader.append(shard, vec!["record".into(); 3]).await?;
+    // The deletion waits for that follower until it has left the ISR.
+    let _ = leader.delete_before(shard, 2).await;
+    wait::until_async("the cause", DEADLINE, || {
+        let health = server.ctl().outcome("cluster health");
+        health.is_ok_and(|(_, printed)| printed.contains("all 32 bits"))
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn deletion_outlasts_a_restart_in_a_log_that_has_not_opted_in() -> Result<()> {
     let delete = async |broker: &Broker, shard| {
         assert_eq!(broker.delete_before(shard, 2).await?, 2);

@@ -63,6 +63,12 @@ impl Broker {
             .then(Identity::generate)
             .transpose()
             .map_err(Error::cannot("make a certificate"))?;
+        if !options.machines.is_empty() && !log.keeps_auxiliary_logs() {
+            log::warn!(
+                "state machines need a log that stores all 32 bits of a shard's number: return true from \
+                 `Log::keeps_auxiliary_logs`, and test the log with `conformance::check`"
+            );
+        }
         let replicas = log.shards().len();
         let session = Arc::new(
             Box::pin(register(

@@ -1,6 +1,7 @@
 //! Carries out a leader's update: appends its records, or cuts the log until that is a prefix of the leader's.
 
 use super::{Following, LeaderStart};
+use crate::cause::LogFault;
 use crate::core::event::Event;
 use crate::core::message::{Kind, Update};
 use crate::core::mistake::mistake;
@@ -112,10 +113,11 @@ impl Following<'_> {
         }
         let committed = committed.min(self.log.end());
         self.log.commit(committed, self.pending, self.context);
-        // The log records a failure, and the handshake reports it.
-        let _ = self
-            .log
-            .raise_floor(update.floor.min(committed), self.context);
+        // The log itself records a failure of the storage. The handshake reports either.
+        let floor = update.floor.min(committed);
+        if let Err(Error::Invalid(cause)) = self.log.raise_floor(floor, self.context) {
+            self.log.fail(LogFault::Call(cause), self.context);
+        }
     }
 
     /// Truncates or discards the log, and has the leader check the result.

@@ -26,6 +26,8 @@ const RETURN_GAPS_MS: [u64; 4] = [500, 4_000, 12_000, 30_000];
 const RESTORE_MS: u64 = 2_500;
 /// A broker whose last heartbeat is older has failed before the outage's last host, and may leave the ISR.
 const HEARD_MS: u64 = 200;
+/// The time in which a broker that has returned reports its logs. The wait for reports may end before that.
+const REPORT_MS: u64 = 600;
 const RECOVERY_SECONDS: usize = 120;
 /// The result of a run that has ended in a loss which the manual describes.
 const DOCUMENTED_LOSS: &str = "a documented loss";
@@ -218,7 +220,12 @@ impl World {
                 continue;
             };
             let returned = Vec::from_iter(shard.replicas().filter(|node| self.serves(*node)));
-            let have_two_lost_it = returned.len() > 1 && !returned.iter().any(is_whole);
+            let has_reported = |node: &&NodeId| {
+                let broker = self.center.state().node(node_key(node.0));
+                broker.is_some_and(|broker| broker.since + REPORT_MS <= self.now())
+            };
+            let have_two_lost_it = returned.iter().filter(|node| !is_whole(node)).count() > 1
+                && !returned.iter().filter(has_reported).any(is_whole);
             let have_all_complete_lost_it = !self.sites.complete[&number].iter().any(is_whole);
             return Err(if have_two_lost_it || have_all_complete_lost_it {
                 DOCUMENTED_LOSS.to_owned()

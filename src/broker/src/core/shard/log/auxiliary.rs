@@ -44,9 +44,10 @@ pub(crate) fn floor_for(id: ShardId) -> Option<ShardId> {
     without_bits(id, FLOOR_BITS)
 }
 
-/// Whether the storage takes the name `auxiliary` for that of another log, whose records a reset would then delete.
+/// Whether the storage takes the name `auxiliary` for that of another log, which a reset would then erase. That may
+/// have no records left, but still has its offsets and its producers.
 pub(super) fn is_aliased(storage: &dyn Log, auxiliary: ShardId) -> bool {
     !storage.keeps_auxiliary_logs()
-        && !storage.extent(auxiliary).offsets.is_empty()
+        && storage.extent(auxiliary).offsets.end > 0
         && !storage.shards().contains(&auxiliary)
 }

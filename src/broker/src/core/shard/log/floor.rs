@@ -56,7 +56,8 @@ impl ReplicaLog {
     pub(crate) fn raise_floor(&mut self, offset: u64, context: &mut Context) -> Result<(), Error> {
         let offset = offset.min(self.committed);
         if offset > self.floor.offset {
-            if is_aliased(&*context.storage, floor_id(self.id)) {
+            let has_floor = context.floored.contains(&key(self.id));
+            if !has_floor && is_aliased(&*context.storage, floor_id(self.id)) {
                 return Err(Error::Invalid(
                     "a deletion needs a log that stores all 32 bits of a shard's number".to_owned(),
                 ));
