@@ -148,6 +148,12 @@ impl HiddenData {
             namesake,
         })
     }
+
+    /// The same decision for one of the `lost` group's shards that the center lacks. No group can serve that.
+    pub(crate) fn of_missing_shard(lost: &LostGroup, namesake: Option<u32>) -> Option<HiddenData> {
+        let needs_all_shards = true;
+        HiddenData::of(lost, namesake, needs_all_shards)
+    }
 }
 
 /// Why a replica's state machine cannot serve. The replica is reported to the center as failing.

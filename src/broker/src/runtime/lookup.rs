@@ -21,7 +21,7 @@ impl Broker {
     /// # Errors
     /// [`Error::NotFound`] if the view lacks the group or the number, and [`Error::Invalid`] for an assignment group.
     /// The number of an elastic shard is checked only when it is used. [`Error::Unavailable`], with the remedy, if a
-    /// restore of the center has lost the group.
+    /// restore of the center has lost the group or the shard.
     ///
     /// A broker that is out of touch with the center cannot know what is missing, and returns [`Error::Unavailable`] in
     /// place of `NotFound`. It notices that only when its lease ends, so use [`Broker::confirmed_shard`] where a client
@@ -114,6 +114,12 @@ impl Broker {
         }
     }
 
+    /// Like [`Broker::missing`], for a `shard` that a restore of the center may have lost.
+    pub(super) fn missing_shard(&self, shard: ShardId, layout: &Layout, what: String) -> Error {
+        let lost = self.0.lost_groups.error_for(shard, layout);
+        lost.unwrap_or_else(|| self.missing(what))
+    }
+
     fn find(&self, name: &str, choose: impl FnOnce(&Layout) -> u32) -> Result<ShardId, Error> {
         self.0.lost_groups.check(name, &self.0.view)?;
         let layout = self.0.view.layout();
@@ -130,7 +136,13 @@ impl Broker {
                     number,
                 })
             }
-            number => Err(self.missing(format!("shard {name}/{number}"))),
+            number => {
+                let shard = ShardId {
+                    group: group.id,
+                    number,
+                };
+                Err(self.missing_shard(shard, &layout, format!("shard {name}/{number}")))
+            }
         }
     }
 }

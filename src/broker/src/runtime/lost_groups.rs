@@ -2,11 +2,11 @@
 
 use input::detail::LostGroup;
 use parking_lot::RwLock;
-use placement_client::cluster::ClusterView;
+use placement_client::cluster::{ClusterView, Layout};
 
 use super::machines::Binding;
-use crate::Error;
 use crate::cause::{HiddenData, Unavailable};
+use crate::{Error, ShardId};
 
 /// The lost groups that this broker has known, as of the driver's last layout.
 pub(super) struct LostGroups {
@@ -46,5 +46,16 @@ impl LostGroups {
         let has_state = !is_whole && self.machines.iter().any(|binding| (binding.matches)(name));
         let hidden = HiddenData::of(&lost, shown.map(|(id, _)| id), has_state);
         hidden.map_or(Ok(()), |hidden| Err(Unavailable::GroupLost(hidden).error()))
+    }
+
+    /// The error for a `shard` that the `layout` lacks, if a restore of the center has lost it.
+    pub(super) fn error_for(&self, shard: ShardId, layout: &Layout) -> Option<Error> {
+        let groups = self.groups.read();
+        let lost = groups
+            .iter()
+            .find(|lost| lost.id == shard.group && shard.number < lost.shards)?;
+        let namesake = layout.group(&lost.name).map(|group| group.id);
+        HiddenData::of_missing_shard(lost, namesake)
+            .map(|hidden| Unavailable::GroupLost(hidden).error())
     }
 }

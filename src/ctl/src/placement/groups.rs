@@ -147,8 +147,25 @@ fn create(
         });
         return in_batches(api, "create", batches);
     };
-    let created = api.post("/groups", &creation(name))?;
-    api.done(&created, &format!("group {name} created"))
+    let creation = creation(name);
+    // The response does not say whether a recovered group existed before.
+    let known: Option<Response<GroupView>> = creation.recover_id.and_then(|_| {
+        let path = format!("{}/groups/{}", api.path, segment(name));
+        api.client.get(&path).ok()
+    });
+    let created = api.post("/groups", &creation)?;
+    let message = match known {
+        None => format!("group {name} created"),
+        Some(known) if known.elastic.is_some() => {
+            format!("group {name} recovered up to shard {}", shards - 1)
+        }
+        Some(known) if known.shards < shards as usize => format!(
+            "{} of group {name} recovered; it now has {shards}",
+            counted(shards as usize - known.shards, "shard")
+        ),
+        Some(_) => format!("group {name} already has {}", counted(shards, "shard")),
+    };
+    api.done(&created, &message)
 }
 
 async fn run_rules(

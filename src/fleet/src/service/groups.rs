@@ -5,7 +5,7 @@ use super::clashes::{check_addresses, refuse_clash};
 use super::clusters::Clusters;
 use super::leader::Leader;
 use super::load::Load;
-use super::lost_groups::check_not_lost;
+use super::lost_groups::{check_not_lost, check_recovered_id};
 use super::names::{ClusterName, find_group};
 use super::store::Store;
 use super::{Page, Result, Versioned};
@@ -96,8 +96,9 @@ impl Groups<'_> {
             match origin {
                 Origin::Empty => self.create_empty(group).await,
                 Origin::Adopted(source) => self.adopt(group, source).await,
-                Origin::Recovered(_) => {
+                Origin::Recovered(id) => {
                     self.store.require(Feature::IDENTITIES).await?;
+                    check_recovered_id(self.store, self.leader, &group, id).await?;
                     self.propose(group).await
                 }
             }

@@ -9,7 +9,7 @@ use controller::Host;
 use controller::health::Readiness;
 use input::detail::LostGroup;
 use scheduler::entity::{ClusterId, Group, GroupId, Liveness, Millis, Node};
-use scheduler::{Rejection, State};
+use scheduler::{NewGroup, Rejection, State};
 use tokio::time::{Duration, Instant, sleep};
 
 /// How long a request waits for the report of a broker before it is rejected.
@@ -118,6 +118,41 @@ pub(super) async fn check_not_lost(
             .into());
         }
         sleep(REPORT_POLL).await;
+    }
+}
+
+/// Checks that recovering `id` as the `wanted` group hides no data that brokers have kept under its name and another id.
+/// It waits for no report, because a group may be recovered before its brokers run.
+pub(super) async fn check_recovered_id(
+    store: Store<'_>,
+    leader: Leader<'_>,
+    wanted: &NewGroup,
+    id: GroupId,
+) -> Result<()> {
+    let (cluster, name) = (wanted.cluster, wanted.name.as_str());
+    let local = store.local();
+    let may_hide = local.read(|state| {
+        let namesake = state.group_named(cluster, name);
+        state.restored_at(cluster) > 0 && namesake.is_none_or(|group| group.id != id)
+    });
+    if !may_hide {
+        return Ok(());
+    }
+    let reported: Option<Readiness> = leader
+        .ask_if_supported(cluster, BrokerRequest::LostShards(cluster))
+        .await?;
+    let mut namesakes = reported.map_or_else(Vec::new, |reported| reported.lost_groups());
+    namesakes.retain(|lost| lost.name == name);
+    match namesakes.last() {
+        Some(newest) if namesakes.iter().all(|lost| lost.id != id.0) => {
+            let remedy = local.read(|state| remedy(state, cluster, newest));
+            Err(Rejection::Invalid(format!(
+                "the brokers keep the lost group {name} under the id {}, not {}: {remedy}",
+                newest.id, id.0
+            ))
+            .into())
+        }
+        _ => Ok(()),
     }
 }
 

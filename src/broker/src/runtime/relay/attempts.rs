@@ -224,14 +224,17 @@ impl Broker {
                 return Ok(leader_of(known));
             }
             let group = own.groups.get(&shard.group);
-            let missing = || self.missing(format!("group with the id {}", shard.group));
+            let missing =
+                || self.missing_shard(shard, &own, format!("group with the id {}", shard.group));
             (group.ok_or_else(missing)?.name.clone(), own.revision)
         };
         let whole = self.follow_cluster().layout();
         match whole.shards.get(&shard) {
             Some(known) => Ok(leader_of(known)),
             None if whole.revision < revision => Ok(None),
-            None => Err(self.missing(format!("shard {name}/{}", shard.number))),
+            None => {
+                Err(self.missing_shard(shard, &whole, format!("shard {name}/{}", shard.number)))
+            }
         }
     }
 

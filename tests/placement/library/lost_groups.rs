@@ -1,0 +1,108 @@
+//! Groups and shards that a restore of the center has lost are not taken for absent, nor hidden by a mistyped id.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use harness::{binary, wait};
+use tempfile::TempDir;
+
+use super::DEADLINE;
+use super::tiny::{BROKERS, Client, Fleet};
+
+const RECOVER_GROWN: &str = "group create grown --shards 4 --recover-id 2";
+const RECOVER_FRESH: &str = "group create fresh --shards 1 --recover-id 3";
+
+/// Restores a backup after which `grown` has gone from two shards to four, and `fresh` was created.
+fn restored(data: &TempDir) -> Result<(Fleet, Client)> {
+    let (mut fleet, client) = Fleet::start(data.path())?;
+    let (ctl, backup) = (fleet.center.ctl(), data.path().join("backup"));
+    ctl.run("group create grown --shards 2")?;
+    ctl.run(&format!("snapshot save {}", backup.display()))?;
+    ctl.run("group update grown --shards 4")?;
+    ctl.run("group create fresh --shards 1")?;
+    for node in 1..=BROKERS {
+        let file = data
+            .path()
+            .join(format!("{node}/placement-identity-retention"));
+        wait::until("the stored names", DEADLINE, || {
+            let stored = fs::read(&file).ok()?;
+            String::from_utf8_lossy(&stored)
+                .contains("fresh")
+                .then_some(())
+        })?;
+    }
+    fleet.restore(&backup)?;
+    fleet.shows("cluster health", RECOVER_GROWN)?;
+    fleet.shows("cluster health", RECOVER_FRESH)?;
+    Ok((fleet, client))
+}
+
+#[test]
+fn mistyped_id_is_refused_with_the_right_one() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (fleet, _client) = restored(&data)?;
+    let ctl = fleet.center.ctl();
+    for (line, remedy) in [
+        (
+            "group create fresh --shards 1 --recover-id 33",
+            RECOVER_FRESH,
+        ),
+        (
+            "group create grown --shards 4 --recover-id 3",
+            RECOVER_GROWN,
+        ),
+    ] {
+        let (code, printed) = ctl.outcome(line)?;
+        ensure!(code != 0 && printed.contains(remedy), "{line}: {printed}");
+    }
+    // No broker has reported this name or this id.
+    ctl.retry(
+        "group create unreported --shards 1 --recover-id 33",
+        DEADLINE,
+    )?;
+    let printed = ctl.retry(RECOVER_FRESH, DEADLINE)?;
+    ensure!(printed.contains("group fresh created"), "{printed}");
+    Ok(())
+}
+
+#[test]
+fn recovery_of_an_existing_group_says_what_it_has_added() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (fleet, _client) = restored(&data)?;
+    for message in [
+        "2 shards of group grown recovered; it now has 4",
+        "group grown already has 4 shards",
+    ] {
+        let printed = fleet.center.ctl().retry(RECOVER_GROWN, DEADLINE)?;
+        ensure!(printed.contains(message), "{printed}");
+    }
+    Ok(())
+}
+
+#[test]
+fn lost_shard_is_unavailable_with_the_remedy() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (fleet, client) = restored(&data)?;
+    let responds = |path: &str, status: u16, part: &str| {
+        wait::until(&format!("{status} for {path}"), DEADLINE, || {
+            let (found, text) = client.ask(1, path, None).ok()?;
+            (found == status && text.contains(part)).then_some(())
+        })
+    };
+    responds("fresh/0", 503, RECOVER_FRESH)?;
+    responds("grown/4", 404, "there is no shard")?;
+    let (status, text) = client.ask(1, "grown/3", None)?;
+    ensure!(
+        status == 503 && text.contains(RECOVER_GROWN),
+        "{status} {text}"
+    );
+    fleet.center.ctl().retry(RECOVER_GROWN, DEADLINE)?;
+    let is_served = |node| {
+        client
+            .ask(node, "grown/3", None)
+            .is_ok_and(|(status, _)| status == 200)
+    };
+    wait::until("the recovered shard", DEADLINE, || {
+        (1..=BROKERS).any(is_served).then_some(())
+    })
+}
