@@ -144,6 +144,39 @@ async fn connections_of_other_clients_keep_no_broker_out() -> Result<()> {
         .map(drop)
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn request_that_gets_no_connection_is_logged_with_the_limit() -> Result<()> {
+    const REQUEST_TIME: Duration = Duration::from_secs(1);
+    for limit in ["connections_max", "connections_per_address_max"] {
+        let center = Cluster::start(Plan {
+            size: 1,
+            config: format!("[limits]\n{limit} = 1"),
+            ..Plan::default()
+        })?;
+        let mut clients = Vec::new();
+        let refused_twice = async {
+            let mut refusals = 0;
+            while refusals < 2 {
+                let mut kv = client::kv(&center.url(1)?).await?;
+                let mut put = tonic::Request::new(client::put("key", "value"));
+                put.set_timeout(REQUEST_TIME);
+                let failure = kv.put(put).await.err();
+                refusals += usize::from(
+                    failure.is_some_and(|status| status.message().contains("is used up")),
+                );
+                clients.push(kv);
+            }
+            anyhow::Ok(())
+        };
+        timeout(DEADLINE, refused_twice).await??;
+        let file = center.member(1)?.dir().join("log/server.log");
+        let warning = format!("refused a request from 127.0.0.1: limits.{limit} is used up");
+        let is_logged = || std::fs::read_to_string(&file).is_ok_and(|log| log.contains(&warning));
+        wait::until_async(&warning, DEADLINE, is_logged).await?;
+    }
+    Ok(())
+}
+
 mod disks {
     use super::*;
 

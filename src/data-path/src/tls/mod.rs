@@ -14,7 +14,7 @@ mod revocation;
 mod server_config;
 mod validity;
 mod waiting;
-mod warnings;
+pub(crate) mod warnings;
 
 pub use acceptor::{AcceptedClient, ClientAcceptor, Refused};
 pub use error::Error;

@@ -1,4 +1,4 @@
-//! Warnings about failed client handshakes, limited to one per cause and minute.
+//! Warnings about clients that are refused, as in a failed handshake, limited to one per cause and minute.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -9,12 +9,23 @@ const PERIOD: Duration = Duration::from_secs(60);
 
 /// For each cause, when it was last logged and how many failures followed.
 #[derive(Debug, Default)]
-pub(super) struct Warnings(Mutex<BTreeMap<&'static str, (Instant, u64)>>);
+pub(crate) struct Warnings(Mutex<BTreeMap<&'static str, (Instant, u64)>>);
 
 impl Warnings {
-    /// Counts a failure, and returns the text to log if one is due.
+    /// Counts a failed handshake, and returns the text to log if one is due.
     pub(super) fn failed(&self, error: &rustls::Error, now: Instant) -> Option<String> {
-        let cause = network::tls::advice(error);
+        self.refused(network::tls::advice(error), now, || {
+            network::tls::describe(error)
+        })
+    }
+
+    /// Counts a refusal for `cause`, and returns the text to log if one is due.
+    pub(crate) fn refused(
+        &self,
+        cause: &'static str,
+        now: Instant,
+        describe: impl FnOnce() -> String,
+    ) -> Option<String> {
         let mut causes = self.0.lock();
         if let Some((logged, suppressed)) = causes.get_mut(cause)
             && now.duration_since(*logged) < PERIOD
@@ -22,7 +33,7 @@ impl Warnings {
             *suppressed += 1;
             return None;
         }
-        let text = network::tls::describe(error);
+        let text = describe();
         Some(match causes.insert(cause, (now, 0)) {
             None | Some((_, 0)) => text,
             Some((_, suppressed)) => format!("{text}; {suppressed} more since the last warning"),

@@ -4,7 +4,8 @@
 //! serves only what a broker needs. Once it has carried a request with `broker` access, it stays. Otherwise it waits for
 //! a regular permit, and is closed if the reserve runs short first.
 
-use super::standby::{Standby, Standing};
+use super::standby::{Excess, Standby, Standing};
+use crate::tls::warnings::Warnings;
 use config::LimitsConfig;
 use replica::guests::{ConnectionLimiter, ConnectionPermit};
 use std::collections::VecDeque;
@@ -30,6 +31,7 @@ pub(super) struct Admission {
     /// The connections of the reserve that may still be undecided, oldest first.
     undecided: VecDeque<Weak<Standby>>,
     draining: CancellationToken,
+    warnings: Arc<Warnings>,
 }
 
 /// The permits for connections; cheap to clone.
@@ -76,6 +78,7 @@ impl Admission {
             shortage: limits.connections_reserved / SHORTAGE_DIVISOR,
             undecided: VecDeque::new(),
             draining,
+            warnings: Arc::default(),
         }
     }
 
@@ -100,11 +103,16 @@ impl Admission {
         };
         let is_reserved = Arc::ptr_eq(permit.semaphore(), &reserve);
         let blocks_reserve = is_reserved && !self.make_room();
+        let limit = if address.is_some() {
+            "limits.connections_max"
+        } else {
+            "limits.connections_per_address_max"
+        };
         Some(Seat {
             permit,
             regular,
             address,
-            standby: is_reserved.then(|| self.enqueue()),
+            standby: is_reserved.then(|| self.enqueue(peer, limit)),
             blocks_reserve,
         })
     }
@@ -131,8 +139,14 @@ impl Admission {
         free > 0 || evicted.is_some()
     }
 
-    fn enqueue(&mut self) -> Arc<Standby> {
-        let standby = Arc::new(Standby::new(self.draining.clone()));
+    fn enqueue(&mut self, peer: IpAddr, limit: &'static str) -> Arc<Standby> {
+        let warnings = Arc::clone(&self.warnings);
+        let excess = Excess {
+            peer,
+            limit,
+            warnings,
+        };
+        let standby = Arc::new(Standby::new(self.draining.clone(), excess));
         self.undecided.push_back(Arc::downgrade(&standby));
         standby
     }

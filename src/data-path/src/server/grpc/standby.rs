@@ -1,10 +1,13 @@
 //! A connection in the brokers' reserve: which of its requests are served, and which wait for a regular permit.
 
+use super::LOG_TARGET;
 use super::rpc::Rpc;
 use crate::error::ServiceError;
 use crate::raft::{Caller, Deadline};
+use crate::tls::warnings::Warnings;
 use http::HeaderMap;
 use state::auth::{ClusterAccess, Rule};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -27,6 +30,30 @@ pub(super) struct Standby {
     /// Each waiting request has a receiver.
     standing: watch::Sender<Standing>,
     draining: CancellationToken,
+    excess: Excess,
+}
+
+/// Why a connection is in the reserve, for the warning about its refused requests.
+pub(super) struct Excess {
+    pub(super) peer: IpAddr,
+    /// The name of the setting that the connection exceeds.
+    pub(super) limit: &'static str,
+    /// Shared by all connections of the listener.
+    pub(super) warnings: Arc<Warnings>,
+}
+
+impl Excess {
+    fn warn(&self) {
+        let Excess {
+            peer,
+            limit,
+            warnings,
+        } = self;
+        let describe = || format!("refused a request from {peer}: {limit} is used up");
+        if let Some(text) = warnings.refused(limit, Instant::now(), describe) {
+            log::warn!(target: LOG_TARGET, "{text}");
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -58,10 +85,11 @@ impl Standing {
 
 impl Standby {
     /// Requests stop waiting once `draining` is cancelled.
-    pub(super) fn new(draining: CancellationToken) -> Standby {
+    pub(super) fn new(draining: CancellationToken, excess: Excess) -> Standby {
         Standby {
             standing: watch::Sender::new(Standing::Unproven),
             draining,
+            excess,
         }
     }
 
@@ -143,7 +171,12 @@ impl Standby {
         let deadline = Deadline::after(time - REFUSAL_LEAD.min(time / REFUSAL_LEAD_DIVISOR));
         match deadline.within(&self.draining, self.decision()).await {
             Ok(Standing::Admitted) => Ok(()),
-            _ => Err(ServiceError::TooManyConnections),
+            _ => {
+                if !self.draining.is_cancelled() {
+                    self.excess.warn();
+                }
+                Err(ServiceError::TooManyConnections)
+            }
         }
     }
 }
