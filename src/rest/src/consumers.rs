@@ -162,6 +162,9 @@ pub struct MovedOffset {
     pub old: Option<u64>,
     /// Null for `earliest` while the shard's leader does not report its first offset.
     pub new: Option<u64>,
+    /// The new offset was given as a number, and may lie outside the shard, because no leader reports its offsets.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unchecked: bool,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]

@@ -11,6 +11,7 @@ use tokio::time::{Duration, timeout};
 
 use super::DEADLINE;
 use super::subscriptions::Rig;
+use super::tiny::BROKERS;
 
 const TOPICS: [&str; 3] = ["orders", "refunds", "returns"];
 
@@ -150,6 +151,34 @@ fn offset_with_a_plus_gets_a_warning_and_skip_moves_forward() -> Result<()> {
             let line = format!("consumer reset orders billing {flags}");
             assert_eq!(rig.fleet.center.ctl().outcome(&line)?.0, 2, "{flags}");
         }
+        Ok(())
+    })
+}
+
+#[test]
+fn offset_that_no_leader_can_check_gets_a_warning() -> Result<()> {
+    const WARNING: &str = "warning: the offset could not be checked";
+    Rig::run("--shards 1", async |mut rig| {
+        rig.write(7)?;
+        rig.join().await?.leave().await?;
+        wait::until("the end", DEADLINE, || {
+            (rig.show("orders").ok()?["lag"] == 7).then_some(())
+        })?;
+        let printed = rig.ctl("consumer reset orders billing --to 3")?;
+        ensure!(!printed.contains(WARNING), "{printed}");
+        (1..=BROKERS).try_for_each(|node| rig.fleet.kill(node))?;
+        // A restart makes the center forget the last reports.
+        rig.fleet.center.kill()?;
+        rig.fleet.center.restart()?;
+        let ctl = rig.fleet.center.ctl();
+        for flags in ["--dry-run", "--all-topics", ""] {
+            let line = format!("consumer reset orders billing --to 9999 {flags}");
+            let printed = wait::until(&line, DEADLINE, || ctl.run(&line).ok())?;
+            ensure!(printed.contains(WARNING), "{flags}: {printed}");
+        }
+        assert_eq!(rig.show("orders")?["shards"][0]["offset"], 9999);
+        let printed = rig.ctl("consumer reset orders billing --to earliest")?;
+        ensure!(!printed.contains(WARNING), "{printed}");
         Ok(())
     })
 }

@@ -216,6 +216,7 @@ fn reset(api: &ClusterApi<'_>, scope: Scope<'_>, body: OffsetReset) -> Result<()
     match scope {
         Scope::Topic { group, name } => {
             let response = post(group, name, &body)?;
+            warn_of_unchecked(group, name, &response);
             let heading = format!("consumer group {name} {outcome}");
             let text = tables::moves(&heading, [(group, &*response)]);
             Ok(api.output.print(&response, |_| text)?)
@@ -236,6 +237,9 @@ fn reset(api: &ClusterApi<'_>, scope: Scope<'_>, body: OffsetReset) -> Result<()
                     post(&view.group, name, &body)
                 })?;
             }
+            for (topic, response) in &responses {
+                warn_of_unchecked(topic, name, response);
+            }
             let topics = counted(responses.len(), "topic");
             let moved = responses
                 .iter()
@@ -247,6 +251,22 @@ fn reset(api: &ClusterApi<'_>, scope: Scope<'_>, body: OffsetReset) -> Result<()
             print_all(api, &responses, text)
         }
     }
+}
+
+fn warn_of_unchecked(topic: &str, name: &str, moved: &MovedOffsets) {
+    let mut unchecked = moved.offsets.iter().filter(|offset| offset.unchecked);
+    let Some(first) = unchecked.next() else {
+        return;
+    };
+    let others = match unchecked.count() {
+        0 => String::new(),
+        count => format!(" and {}", counted(count, "other shard")),
+    };
+    notify(&format!(
+        "warning: the offset could not be checked, because no leader has reported the end of shard {topic}/{}{others}; \
+         an offset beyond the end skips the next records, so see `placement-ctl consumer show {topic} {name}` later",
+        first.shard
+    ));
 }
 
 fn evict(api: &ClusterApi<'_>, path: &str, member: NodeId) -> Result<Response, Error> {

@@ -157,6 +157,7 @@ impl ConsumerGroups<'_> {
                         shard: number,
                         old: state.offset(id(group.id)),
                         new: target.or(first),
+                        unchecked: first.is_none() && matches!(reset.to, ResetTarget::Offset(_)),
                     }
                 });
                 Ok((moves.collect(), Command::ResetOffsets(group.id, targets)))
