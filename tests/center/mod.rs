@@ -4,6 +4,7 @@ mod api;
 mod backup;
 pub(crate) mod cluster;
 mod command_line;
+mod connection_limit;
 mod corruption;
 mod full_disk;
 mod malformed;
