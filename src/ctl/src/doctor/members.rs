@@ -62,7 +62,11 @@ pub async fn check(client: &Client) -> Vec<Finding> {
             digests = self::digests(&cluster);
         }
     }
-    let mut findings = vec![reachability(&cluster), leader(&cluster), voters(&cluster)];
+    let mut findings = vec![
+        reachability(&cluster, centers::split_of_members(client, &cluster)),
+        leader(&cluster),
+        voters(&cluster),
+    ];
     findings.extend(
         [
             progress(&cluster),
@@ -124,20 +128,32 @@ fn statuses(cluster: &Cluster) -> impl Iterator<Item = &NodeStatus> {
         .filter_map(|entry| entry.status.as_ref())
 }
 
-fn reachability(cluster: &Cluster) -> Finding {
+/// `split` describes another center at the address of a member.
+fn reachability(cluster: &Cluster, split: Option<String>) -> Finding {
     let unreachable: Vec<String> = cluster
         .members
         .iter()
-        .filter_map(|entry| Some(format!("{}: {}", entry.member.alias, failure(entry)?)))
+        .filter_map(|entry| {
+            let (member, failure) = (&entry.member, failure(entry)?);
+            Some(match member.alias.as_str() {
+                // It has never joined.
+                "" => format!("member {}: {failure}", member.id),
+                alias => format!("{alias}: {failure}"),
+            })
+        })
         .collect();
     if unreachable.is_empty() {
         return Finding::good("members", format!("all {} respond", cluster.members.len()));
     }
-    if let Some(split) = centers::split_of_members(cluster) {
+    if let Some(split) = split {
         let found = format!("{split}; {}", unreachable.join("; "));
         return Finding::new("members", CheckResult::Bad, found).advise(centers::REMEDY);
     }
-    Finding::new("members", CheckResult::Bad, unreachable.join("; ")).advise(
+    let finding = Finding::new("members", CheckResult::Bad, unreachable.join("; "));
+    if centers::may_be_split(cluster) {
+        return finding.advise(centers::MISMATCH_REMEDY);
+    }
+    finding.advise(
         "start each member that is down, and check that its peer port is reachable; to replace a \
          lost member, run `placement-ctl member remove`, then add one with a new id",
     )

@@ -97,7 +97,7 @@ pub async fn run(client: &Client, output: &Output, arguments: &Status) -> Result
             notify(&format!("warning: {}", super::NO_QUORUM));
         }
         let split = centers::split_of_endpoints(client);
-        if let Some(split) = split.or_else(|| centers::split_of_members(&cluster)) {
+        if let Some(split) = split.or_else(|| centers::split_of_members(client, &cluster)) {
             return Err(Error::Unfinished(format!("{split}; {}", centers::REMEDY)));
         }
         if !arguments.watch || cluster.is_settled() {

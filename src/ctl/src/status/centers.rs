@@ -3,6 +3,7 @@
 use std::thread;
 
 use placement_center::node::OTHER_CLUSTER;
+use rest::members::MemberView;
 use rest::status::Status;
 
 use super::all::Cluster;
@@ -11,6 +12,14 @@ use crate::http::Client;
 /// What to do about two centers.
 pub const REMEDY: &str = "wipe and remove nothing yet, because each may have the only copy of its data; see \
                           \"Two centers\" in docs/guides/troubleshooting.md";
+
+/// What to do if [`may_be_split`].
+pub const MISMATCH_REMEDY: &str = "give all members the same token and peer TLS settings; remove none yet, because one \
+                                   that has never joined may be another center with the only copy of its data; see \
+                                   \"Two centers\" in docs/guides/troubleshooting.md";
+
+/// The cause of a failed link has one of these if the peer runs with another token or other TLS settings.
+const MISMATCH_WORDS: [&str; 4] = ["token", "TLS", "certificate", "fatal alert"];
 
 /// An endpoint and what it says about itself.
 struct Responder {
@@ -54,15 +63,39 @@ pub fn split_of_endpoints(client: &Client) -> Option<String> {
 }
 
 /// Describes a member at whose peer address another center responds, if there is one.
-pub fn split_of_members(cluster: &Cluster) -> Option<String> {
+pub fn split_of_members(client: &Client, cluster: &Cluster) -> Option<String> {
     cluster.members.iter().find_map(|report| {
         let member = &report.member;
-        let refusal = member.unreachable.as_ref().filter(|cause| cause.contains(OTHER_CLUSTER))?;
+        let refusal = member
+            .unreachable
+            .as_ref()
+            .filter(|cause| cause.contains(OTHER_CLUSTER))?;
+        let place = match peer_address(client, member) {
+            Some(address) => format!("{address}, the address of member {}", member.id),
+            None => format!("the address of member {}", member.id),
+        };
         Some(format!(
-            "the addresses lead to two centers: another one responds at {}, the address of member {} ({refusal})",
-            member.peer_address, member.id
+            "the addresses lead to two centers: another one responds at {place} ({refusal})"
         ))
     })
+}
+
+/// An initial member that has never joined has no recorded address, but the link to it shows where it is dialed.
+fn peer_address(client: &Client, member: &MemberView) -> Option<String> {
+    if !member.peer_address.is_empty() {
+        return Some(member.peer_address.clone());
+    }
+    let status: Status = client.get("/v1/status").ok()?;
+    let link = status.links.into_iter().find(|link| link.id == member.id)?;
+    Some(link.address)
+}
+
+/// Whether a member that has never joined runs with another token or other TLS settings, and so hides its center.
+pub fn may_be_split(cluster: &Cluster) -> bool {
+    let members = cluster.members.iter().map(|report| &report.member);
+    let never_joined = members.filter(|member| member.instance.is_empty());
+    let mut causes = never_joined.filter_map(|member| member.unreachable.as_ref());
+    causes.any(|cause| MISMATCH_WORDS.iter().any(|word| cause.contains(word)))
 }
 
 /// Centers with the same configuration have the same cluster id, and so has one that was forced out of another.

@@ -29,8 +29,8 @@ fn cluster(change: impl Fn(usize, &mut Value)) -> Cluster {
 }
 
 fn all(cluster: &Cluster) -> Vec<Finding> {
-    let checks = [
-        reachability,
+    let checks: [fn(&Cluster) -> Finding; 7] = [
+        |cluster| reachability(cluster, None),
         leader,
         voters,
         progress,
