@@ -29,10 +29,10 @@ use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// The CAs, a certificate for member 1, and a client certificate.
-struct Certificates(TempDir);
+pub(super) struct Certificates(TempDir);
 
 impl Certificates {
-    fn new() -> Result<Certificates> {
+    pub(super) fn new() -> Result<Certificates> {
         let certificates = Certificates(TempDir::new_in(binary::scratch()?)?);
         certificates.cert(&["init"])?;
         certificates.cert(&["issue", "member", "1"])?;
@@ -40,7 +40,7 @@ impl Certificates {
         Ok(certificates)
     }
 
-    fn path(&self, file: &str) -> PathBuf {
+    pub(super) fn path(&self, file: &str) -> PathBuf {
         self.0.path().join(file)
     }
 
@@ -49,7 +49,7 @@ impl Certificates {
     }
 
     /// Runs `placement-ctl cert`, inserting `--dir` after the subcommand.
-    fn cert(&self, arguments: &[&str]) -> Result<()> {
+    pub(super) fn cert(&self, arguments: &[&str]) -> Result<()> {
         let mut command = Ctl::default().command("cert")?;
         let directory = self.0.path().display().to_string();
         command.args([arguments[0], "--dir", &directory]);
@@ -59,7 +59,7 @@ impl Certificates {
     }
 
     /// The configuration that puts the peer port of each member under TLS.
-    fn peer_ports(&self) -> String {
+    pub(super) fn peer_ports(&self) -> String {
         format!(
             "[tls]\npeer_cert = {:?}\npeer_key = {:?}\npeer_ca = {:?}\npeer_crl = {:?}\n",
             self.path("node-{id}-peer.crt"),

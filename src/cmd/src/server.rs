@@ -348,16 +348,15 @@ async fn listed_member(
             return ended;
         };
         log::warn!("waiting: {other}");
-        let status = "waiting: `nodes` lists a member of another center, see the log";
+        let status =
+            "waiting: `nodes` lists a server that may belong to another center, see the log";
         output::notify_systemd(&format!("STATUS={status}"));
         output::print(format!("{status}\n")).await;
-        if stop
-            .due
-            .run_until_cancelled(other.wait_until_gone())
-            .await
-            .is_none()
-        {
-            return Ok(());
+        tokio::select! {
+            biased;
+            () = stop.due.cancelled() => return Ok(()),
+            () = other.wait_until_gone() => {}
+            () = renew(hangups.as_mut(), other.renewal()) => {}
         }
         listeners = Listeners::bind(&config).map_err(|error| preflight::explain_bind(&error))?;
     }

@@ -25,7 +25,7 @@ mod socket;
 mod token;
 
 pub use accept_errors::accept_failed;
-pub use encryption::{Encryption, Revocation, Securing};
+pub use encryption::{Encryption, Revocation, Securing, TlsMismatch};
 pub use identity::cluster_id;
 pub use replica::{Options, Replica, StartError};
 pub use socket::{ReadHalf, Socket, WriteHalf, prepare};

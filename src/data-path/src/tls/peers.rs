@@ -7,7 +7,7 @@ use super::{Error, RevocationWatch, Socket, provider, server_config};
 use config::MemberNames;
 use config::TlsFiles;
 use network::tls::Verifier;
-use replica::{Encryption, Revocation, Securing};
+use replica::{Encryption, Revocation, Securing, TlsMismatch};
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -139,9 +139,11 @@ fn explained(error: io::Error) -> io::Error {
         }
         Some(rustls::Error::InvalidMessage(_)) => io::Error::new(
             io::ErrorKind::InvalidData,
-            "the other side does not speak TLS: set tls.peer_cert on all members or on none",
+            TlsMismatch::new(
+                "the other side does not speak TLS: set tls.peer_cert on all members or on none",
+            ),
         ),
-        Some(cause) => io::Error::other(network::tls::describe(cause)),
+        Some(cause) => io::Error::other(TlsMismatch::new(network::tls::describe(cause))),
         None => error,
     }
 }

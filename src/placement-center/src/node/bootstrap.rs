@@ -4,6 +4,7 @@
 use super::error::{NotAMember, StartError};
 use super::other_center::{CONTACT_TIME, OtherCenter};
 use config::Config;
+use data_path::tls::Tls;
 use protocol::placement::internal::v1::{JoinRequest, MemberRecord};
 use replica::peer::{self, Reaction, Settings};
 use replica::{Encryption, cluster_id};
@@ -62,18 +63,19 @@ pub(super) async fn find(
 }
 
 /// Asks the other initial members whether this server may bootstrap the cluster. It must not if they know a different
-/// server under its id, because its disk was wiped then, or if one of them belongs to another center.
+/// server under its id, because its disk was wiped then, or if one of them may belong to another center.
 ///
 /// # Errors
-/// In those cases, or if the listener is unusable. Unreachable members are ignored.
+/// In those cases, or if the listener is unusable. Unreachable members are ignored, unless an earlier start
+/// has found another center there.
 pub(super) async fn introduce(
     config: &Config,
     origin: &ClusterOrigin,
     identity: Option<&Identity>,
-    tls: Option<Arc<dyn Encryption>>,
+    tls: &Tls,
     listener: &TcpListener,
 ) -> Result<(), StartError> {
-    let settings = peer_settings(config, origin.cluster_id, tls);
+    let settings = peer_settings(config, origin.cluster_id, tls.peers());
     let reactions =
         peer::introduce_to_all(&settings, &origin.addresses, listener, CONTACT_TIME).await;
     let reactions = reactions.map_err(|source| StartError::Listener {
@@ -86,7 +88,7 @@ pub(super) async fn introduce(
             return Err(NotAMember::from_peer(config.node_id, *dismissal).into());
         }
     }
-    match OtherCenter::among(settings, &origin.addresses, &reactions) {
+    match OtherCenter::among(config, settings, tls, &reactions).await? {
         Some(other) => Err(StartError::OtherCenter(Box::new(other))),
         None => Ok(()),
     }

@@ -30,6 +30,18 @@ pub enum StartError {
     /// An initial member belongs to another center. Start again after [`OtherCenter::wait_until_gone`].
     #[error("bootstrap the cluster")]
     OtherCenter(#[source] Box<OtherCenter>),
+    /// The file in which an earlier start has recorded another center cannot be used.
+    #[error(
+        "read {}, which lists the members of another center; delete it only if that center is gone for good",
+        path.display()
+    )]
+    OtherCenterFile {
+        /// The file.
+        path: PathBuf,
+        /// The OS error, or what is wrong with the contents.
+        #[source]
+        source: std::io::Error,
+    },
     /// The system's random number generator failed.
     #[error("generate a random number")]
     Random(#[source] std::io::Error),

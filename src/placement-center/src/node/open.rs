@@ -2,6 +2,7 @@
 
 use super::bootstrap::{self, ClusterOrigin};
 use super::error::StartError;
+use super::other_center::EvidenceFile;
 use config::{Config, PlacementConfig};
 use consensus::{Group, Handle, Priority};
 use data_path::lease::controller::Leases;
@@ -61,8 +62,10 @@ pub(super) async fn open(
     // A server that has never had a leader has formed no cluster yet, however often it was started.
     let is_new = directory.identity().is_none() || is_blank && stores.state.is_directory_new();
     if is_new && !origin.joining {
-        bootstrap::introduce(config, &origin, directory.identity(), tls.peers(), listener).await?;
+        bootstrap::introduce(config, &origin, directory.identity(), tls, listener).await?;
     }
+    // This server bootstraps, joins or has a cluster, so nothing is left to wait for.
+    EvidenceFile::of(config).remove().await;
     let group_config = group_config(config, &origin)?;
     let runtime = tokio::runtime::Handle::current();
     let (placement, watches) = (config.placement.clone(), config.limits.watch_tuning());

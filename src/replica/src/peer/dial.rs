@@ -4,7 +4,7 @@ use super::connection::{Connection, Local};
 use super::handshake::{HANDSHAKE_TIME, Refused};
 use super::negotiation;
 use super::snapshot::STALL_TIME;
-use crate::encryption::Revocation;
+use crate::encryption::{Revocation, TlsMismatch};
 use crate::socket::{Socket, prepare};
 use protocol::placement::internal::v1::peer_hello::Purpose;
 use std::io;
@@ -21,6 +21,9 @@ const PROBE: &[u8] = b"GET /version HTTP/1.1\r\nhost: localhost\r\nconnection: c
 /// The error for an address that is a client port.
 pub(super) const WRONG_PORT: &str =
     "this is a gRPC or HTTP port, not a peer port: use the member's peer_port";
+/// The error of a node without TLS for a port that responds with a TLS alert.
+const EXPECTS_TLS: &str = "this port expects TLS: it is a gRPC or HTTP port, not a peer port, or the member has \
+                           tls.peer_cert and this node does not";
 
 /// Looks the address up, connects, and completes the handshake.
 pub(super) async fn connect(
@@ -125,7 +128,7 @@ impl<'a> Call<'a> {
     }
 
     /// Sends an HTTP request on a second connection; returns an error if the response shows what the port is.
-    async fn probe(&self, socket: SocketAddr) -> Option<Refused> {
+    pub(super) async fn probe(&self, socket: SocketAddr) -> Option<Refused> {
         let exchange = async {
             let mut stream = TcpStream::connect(socket).await?;
             stream.write_all(PROBE).await?;
@@ -133,14 +136,13 @@ impl<'a> Call<'a> {
             stream.read_exact(&mut start).await.map(|_| start)
         };
         let start = timeout(PROBE_TIME, exchange).await.ok()?.ok()?;
-        let reason = if &start == b"HTTP/" {
-            WRONG_PORT
+        let error = if &start == b"HTTP/" {
+            io::Error::other(WRONG_PORT)
         } else if network::tls::is_alert(&start) && self.local.settings.tls.is_none() {
-            "this port expects TLS: it is a gRPC or HTTP port, not a peer port, or the member has tls.peer_cert and \
-             this node does not"
+            io::Error::other(TlsMismatch::new(EXPECTS_TLS))
         } else {
             return None;
         };
-        Some(io::Error::other(reason).into())
+        Some(error.into())
     }
 }
