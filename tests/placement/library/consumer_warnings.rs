@@ -135,6 +135,12 @@ fn consumer_that_falls_behind_a_periodic_job_is_growing() -> Result<()> {
     const LIMIT_SECONDS: u64 = 230;
     Rig::run("--shards 1", async |rig| {
         let mut slow = rig.client.subscribe(subscription("slow")).await?;
+        wait::until("a sample before the first burst", DEADLINE, || {
+            rig.show_consumers("slow").ok()?["lag_history"]
+                .as_array()?
+                .last()?
+                .as_u64()
+        })?;
         let (began, mut bursts, mut quiet_second) = (Instant::now(), 0, 0);
         while let second @ ..LIMIT_SECONDS = began.elapsed().as_secs() {
             if second >= bursts * PERIOD_SECONDS {
