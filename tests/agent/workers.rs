@@ -85,8 +85,10 @@ fn crashed_process_is_restarted_and_shown() -> Result<()> {
         shown["lease"]["remaining_ms"].as_u64() < Some(4000),
         "{shown}"
     );
-    ensure!(fleet.read("data1/pid.0") != pid);
-    Ok(())
+    wait::until("the pid of the new process", DEADLINE, || {
+        Some(fleet.read("data1/pid.0")).filter(|new| new.ends_with('\n') && *new != pid)
+    })
+    .map(drop)
 }
 
 #[test]

@@ -347,3 +347,22 @@ fn centers_with_one_cluster_id_are_told_from_two_names_of_one() -> Result<()> {
     let names = format!("{address},{}", address.replace("127.0.0.1", "localhost"));
     Ctl::default().http(names).run("status --all").map(drop)
 }
+
+#[test]
+fn wiped_founder_of_a_grown_center_is_reported_through_the_others() -> Result<()> {
+    let mut site = Site::start(TOKEN)?;
+    let mut others = Vec::new();
+    for id in [2, 3] {
+        let options = member(id, TOKEN, Origin::Joiner(vec![site.nodes[&1].clone()]));
+        let mut server = Server::begin_on(Kind::Center, options, site.ports[&id])?;
+        server.ready()?;
+        others.push(server);
+    }
+    let is_settled = || others[0].ctl().run("member check 1").ok();
+    wait::until("three voters", DEADLINE, is_settled)?;
+    site.first.kill()?;
+    fs::remove_dir_all(site.first.data())?;
+    site.first.restart()?;
+    let reported = || finds_two_centers(&[&others[0]]);
+    wait::until("the report", DEADLINE, || reported().ok()).or_else(|_| reported())
+}

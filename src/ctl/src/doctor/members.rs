@@ -142,12 +142,12 @@ fn reachability(cluster: &Cluster, split: Option<String>) -> Finding {
             })
         })
         .collect();
+    if let Some(split) = split {
+        let found = [vec![split], unreachable].concat().join("; ");
+        return Finding::new("members", CheckResult::Bad, found).advise(centers::REMEDY);
+    }
     if unreachable.is_empty() {
         return Finding::good("members", format!("all {} respond", cluster.members.len()));
-    }
-    if let Some(split) = split {
-        let found = format!("{split}; {}", unreachable.join("; "));
-        return Finding::new("members", CheckResult::Bad, found).advise(centers::REMEDY);
     }
     let finding = Finding::new("members", CheckResult::Bad, unreachable.join("; "));
     if centers::may_be_split(cluster) {

@@ -3,8 +3,8 @@
 use std::thread;
 
 use placement_center::node::OTHER_CLUSTER;
-use rest::members::MemberView;
-use rest::status::Status;
+use rest::members::{MemberView, NodeStatus};
+use rest::status::{MemberStatus, Status};
 
 use super::all::Cluster;
 use crate::http::Client;
@@ -20,6 +20,8 @@ pub const MISMATCH_REMEDY: &str = "give all members the same token and peer TLS 
 
 /// The cause of a failed link has one of these if the peer runs with another token or other TLS settings.
 const MISMATCH_WORDS: [&str; 4] = ["token", "TLS", "certificate", "fatal alert"];
+
+const LEADS_ALONE: &str = "it leads itself, and knows no other member";
 
 /// An endpoint and what it says about itself.
 struct Responder {
@@ -66,18 +68,30 @@ pub fn split_of_endpoints(client: &Client) -> Option<String> {
 pub fn split_of_members(client: &Client, cluster: &Cluster) -> Option<String> {
     cluster.members.iter().find_map(|report| {
         let member = &report.member;
-        let refusal = member
-            .unreachable
-            .as_ref()
-            .filter(|cause| cause.contains(OTHER_CLUSTER))?;
+        let refusal = member.unreachable.as_deref();
+        let evidence = refusal
+            .filter(|cause| cause.contains(OTHER_CLUSTER))
+            .or(leads_alone(cluster, report).then_some(LEADS_ALONE))?;
         let place = match peer_address(client, member) {
             Some(address) => format!("{address}, the address of member {}", member.id),
             None => format!("the address of member {}", member.id),
         };
         Some(format!(
-            "the addresses lead to two centers: another one responds at {place} ({refusal})"
+            "the addresses lead to two centers: another one responds at {place} ({evidence})"
         ))
     })
+}
+
+/// Whether a member has lost its data and has founded a center of its own, which has the same cluster id. A deposed
+/// leader also takes itself for the leader for a moment, but has links to the others. The first release reports neither
+/// its links nor its data format.
+fn leads_alone(cluster: &Cluster, report: &MemberStatus) -> bool {
+    let id = report.member.id;
+    let is_alone = |status: &NodeStatus| {
+        status.leader == Some(id) && status.links.is_empty() && status.data_format.is_some()
+    };
+    report.status.as_ref().is_some_and(is_alone)
+        && cluster.leader().is_some_and(|leader| leader != id)
 }
 
 /// An initial member that has never joined has no recorded address, but the link to it shows where it is dialed.

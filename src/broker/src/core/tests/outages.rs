@@ -12,7 +12,7 @@ use scheduler::{Command, Recovery};
 use super::Checked;
 use super::center::{CLUSTER, GROUP, shard_id};
 use super::pressure::ensure;
-use super::world::{CENTER, Process, World};
+use super::world::{Process, World};
 use crate::core::message::{Envelope, LEVEL, Position};
 use crate::core::{Lease, Message, mistake};
 use crate::{Error, ShardId};
