@@ -210,7 +210,8 @@ impl Explainer<'_> {
         let absent = Vec::from_iter(absent.map(|other| format!("broker {}", other.id)));
         (!absent.is_empty()).then(|| {
             format!(
-                "waits for {}, whose log may be newer: start one, or drain each to give its records up",
+                "waits for {}, whose log may be newer: \
+                 start one, or drain each to give its records up",
                 absent.join(" or ")
             )
         })
