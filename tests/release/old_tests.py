@@ -59,7 +59,7 @@ def check_out(commit: str, sources: Path) -> None:
 
 def run_tests(command: list[str], binaries: str) -> dict[str, bool]:
     """Runs cargo-nextest, and returns whether each test has passed."""
-    passed = {}
+    passed: dict[str, bool] = {}
     environment = {**os.environ, "PLACEMENT_BINARIES": binaries, "PLACEMENT_TEST_SMALL_WAL": "1"}
     # In this checkout, Cargo finds the configuration that names the compiled RocksDB.
     with subprocess.Popen(
@@ -88,7 +88,7 @@ def run_release(commit: str, target: Path, binaries: str, names: list[str]) -> d
     command += ["--status-level", "pass", "--color", "never"]
     patterns = re.findall(r"^\S+$", (sources / ".config/stress-tests.txt").read_text(), re.MULTILINE)
     stress = f"test(/{'|'.join(patterns)}/)"
-    passed = {}
+    passed: dict[str, bool] = {}
     for selection, per_cpu in ((f"not {stress}", TESTS_PER_CPU), (stress, STRESS_TESTS_PER_CPU)):
         threads = ["--test-threads", str(per_cpu * (os.cpu_count() or 1))]
         passed |= run_tests([*command, *threads, "--filterset", selection, "--", *names, *skips.split()], binaries)
