@@ -228,7 +228,7 @@ impl Election<'_> {
     /// Whether a leaderless shard waits for an eligible replica that is away. The disks of those that have returned may
     /// have been restored from a snapshot, and as the leader such a replica would make the others truncate. So the wait
     /// lasts while one has returned alone, and could commit nothing anyway, or while they are behind another replica.
-    /// It ends when the absent brokers are due for replacement.
+    /// The wait ends when the absent brokers are due for replacement.
     fn awaits_eligible_replica(&self) -> bool {
         let brokers = || self.shard.replicas().filter_map(|node| self.broker(node));
         let is_silent = |broker: &Node| self.inputs.observed.silent.contains(&self.key(broker.id));

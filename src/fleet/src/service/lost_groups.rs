@@ -24,9 +24,9 @@ const RESTORE_GAP_MIN: u32 = state::bump::IDS / 2;
 
 /// The groups that brokers report as lost, by what has become of them.
 pub(super) struct LostGroups {
-    /// Those that have yet to be recovered.
+    /// The groups that have yet to be recovered.
     pub(super) missing: Vec<LostGroup>,
-    /// Those whose place a later group has taken, which was an administrator's choice.
+    /// The groups whose place a later group has taken, which was an administrator's choice.
     pub(super) replaced: Vec<LostGroup>,
 }
 
@@ -122,7 +122,7 @@ pub(super) async fn check_not_lost(
 }
 
 /// Checks that recovering `id` as the `wanted` group hides no data that brokers have kept under its name and another id.
-/// It waits for no report, because a group may be recovered before its brokers run.
+/// The check waits for no report, because a group may be recovered before its brokers run.
 pub(super) async fn check_recovered_id(
     store: Store<'_>,
     leader: Leader<'_>,
