@@ -9,13 +9,13 @@ use crate::source::is_test_file;
 use crate::tree::Tree;
 
 /// The workspace crates that each crate may depend on. One that may use `data-path` may also use what that does.
-const DIRECTION: [(&str, &[&str]); 24] = [
+const DIRECTION: &[(&str, &[&str])] = &[
     (
         "placement-broker",
         // The scheduler and the controller are for its simulation.
         &[
+            "broker-contract",
             "controller",
-            "input",
             "network",
             "placement-client",
             "scheduler",
@@ -25,9 +25,10 @@ const DIRECTION: [(&str, &[&str]); 24] = [
     ("protocol", &[]),
     ("planner", &[]),
     ("scheduler", &["planner"]),
-    ("controller", &["input", "planner", "scheduler"]),
+    ("controller", &["broker-contract", "planner", "scheduler"]),
     ("network", &[]),
     ("input", &[]),
+    ("broker-contract", &["input"]),
     ("wire", &["protocol"]),
     (
         "placement-client",
@@ -50,6 +51,7 @@ const DIRECTION: [(&str, &[&str]); 24] = [
     (
         "data-path",
         &[
+            "broker-contract",
             "config",
             "consensus",
             "controller",
@@ -82,6 +84,7 @@ const DIRECTION: [(&str, &[&str]); 24] = [
     (
         "ctl",
         &[
+            "broker-contract",
             "input",
             "network",
             "placement-center",

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use input::detail::LostGroup;
+use broker_contract::detail::LostGroup;
 
 use crate::Error;
 
@@ -111,7 +111,7 @@ pub(crate) enum Unknown {
 
 /// A broker whose version or log would mistake a batch for a single record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{}", input::detail::Warning::new(&self.finding(), LacksBatches::REMEDY))]
+#[error("{}", broker_contract::detail::Warning::new(&self.finding(), LacksBatches::REMEDY))]
 pub(crate) struct LacksBatches {
     pub(crate) node: u32,
 }

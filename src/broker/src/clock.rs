@@ -12,7 +12,7 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::time::{Duration, UNIX_EPOCH};
 
-use input::detail::{self, Direction};
+use broker_contract::detail::{self, Direction};
 
 /// Clocks agree if they are at most this far apart.
 pub(crate) const TOLERANCE_MS: u64 = 10_000;

@@ -90,10 +90,10 @@ mod state_machine;
 mod storage;
 
 pub use batch::{Appended, NewBatch, Sequence, StoredBatch};
+pub use broker_contract::retention::Limit as RetentionLimit;
 pub use bytes::Bytes;
 pub use error::Error;
 pub use file_log::{FileLog, WriteOnce};
-pub use input::retention::Limit as RetentionLimit;
 pub use placement_client as client;
 pub use placement_client::cluster::ShardId;
 pub use producer::{Delivery, Producer, Written};

@@ -11,7 +11,7 @@
 use super::health::timing::RECENT_MS;
 use super::liveness::Disconnection;
 use super::{Core, Host, NotLeader};
-use input::labels::REPLICATION_LISTENER;
+use broker_contract::labels::REPLICATION_LISTENER;
 use scheduler::constraints::Urgency;
 use scheduler::entity::*;
 use scheduler::mutant;

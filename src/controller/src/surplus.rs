@@ -6,7 +6,7 @@
 //! A deposed leader of the library keeps its replica and its place in the ISR while it commits its last appends.
 
 use super::health::{Reports, ShardState};
-use input::detail::Detail;
+use broker_contract::detail::Detail;
 use scheduler::entity::*;
 use scheduler::{Command, Session, State};
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 //!
 //! The texts here are released: administrators read them in `placement-ctl health`, and their scripts may match them.
 
-use input::detail::{self, Detail};
+use broker_contract::detail::{self, Detail};
 use placement_client::cluster::ShardState;
 
 use crate::cause::{Corruption, HiddenData, LacksBatches, LogFault, MachineFault, Unavailable};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use input::labels::SERVES_WITHOUT_CENTER;
+use broker_contract::labels::SERVES_WITHOUT_CENTER;
 use placement_client::cluster::{IsrMember, Node, NodeState};
 
 use super::event::Event;

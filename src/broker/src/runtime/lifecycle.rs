@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use input::labels::{REPLICATION_LISTENER, SERVES_WITHOUT_CENTER};
+use broker_contract::labels::{REPLICATION_LISTENER, SERVES_WITHOUT_CENTER};
 use placement_client::Client;
 use placement_client::broker::{Broker as Session, FleetCommand};
 use tokio::net::{TcpListener, TcpSocket, lookup_host};

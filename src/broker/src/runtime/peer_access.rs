@@ -1,7 +1,7 @@
 //! Decides from the layout which other brokers may exchange records and requests with this one.
 
+use broker_contract::labels::REVOKED_PEER_KEY;
 use bytes::Bytes;
-use input::labels::REVOKED_PEER_KEY;
 use placement_client::cluster::{IsrMember, Layout, NodeState};
 use tonic::Status;
 use tonic::metadata::MetadataMap;

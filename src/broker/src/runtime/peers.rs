@@ -7,11 +7,11 @@ use std::sync::{Arc, Weak};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use broker_contract::labels::REPLICATION_LISTENER;
 use futures::{FutureExt, Stream, StreamExt, future, stream};
 use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use input::labels::REPLICATION_LISTENER;
 use placement_client::cluster::{ClusterView, IsrMember, Layout};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;

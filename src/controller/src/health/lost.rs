@@ -5,7 +5,7 @@
 
 use super::{Evidence, Readiness, ShardState, Unready};
 use crate::{Core, Host, NotLeader};
-use input::detail::{Detail, LostGroup};
+use broker_contract::detail::{Detail, LostGroup};
 use scheduler::entity::*;
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! What brokers report about their shards. Reports are optional, and not replicated.
 
 use super::super::copies::CopyProgress;
-use input::detail::Detail;
+use broker_contract::detail::Detail;
 use scheduler::entity::*;
 use scheduler::{Session, State};
 use serde::{Deserialize, Serialize};
@@ -27,7 +27,7 @@ pub struct ShardStatus {
     pub leader_epoch: u64,
     /// Whether the shard works on the broker.
     pub state: ShardState,
-    /// The cause of a failure or the progress of a start, for people. [`input::detail::Detail`] parses the few texts
+    /// The cause of a failure or the progress of a start, for people. [`broker_contract::detail::Detail`] parses the few texts
     /// that have a meaning for the center.
     pub detail: String,
     /// Whether only an administrator can end the failure, so that another leader would not help. The old leader in a

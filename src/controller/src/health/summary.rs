@@ -4,7 +4,7 @@
 use super::evidence::Evidence;
 use super::timing::{DETAILS_MAX, EVIDENCE_VALID_MS, PATTERN_COUNT};
 use super::{ClusterHealth, ShardState};
-use input::detail::{Detail, Warning};
+use broker_contract::detail::{Detail, Warning};
 use scheduler::State;
 use scheduler::entity::{Millis, Node, NodeId, NodeKey, Shard, ShardId};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,6 @@
 //! Snapshots of the placement state's broker records, so that heartbeats are handled without locking that state.
 
-use input::labels::SERVES_WITHOUT_CENTER;
+use broker_contract::labels::SERVES_WITHOUT_CENTER;
 use scheduler::entity::{ConfigScope, Liveness, Millis, Node, NodeEpoch, NodeKey, NodeState};
 use scheduler::{Session, State};
 

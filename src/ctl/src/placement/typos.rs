@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use input::retention::{self, Limit, RETENTION};
+use broker_contract::retention::{self, Limit, RETENTION};
 use rest::brokers::Brokers;
 use rest::groups::GroupView;
 use scheduler::entity::GroupMode;

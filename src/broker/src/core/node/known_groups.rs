@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use input::detail::LostGroup;
+use broker_contract::detail::LostGroup;
 use placement_client::cluster::Layout;
 
 use crate::cause::HiddenData;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use input::retention::{Limit, RETENTION};
+use broker_contract::retention::{Limit, RETENTION};
 use placement_client::cluster::Layout;
 
 use super::known_groups::KnownGroups;

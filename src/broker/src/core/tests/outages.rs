@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use broker_contract::labels::SERVES_WITHOUT_CENTER;
 use controller::Pass;
 use controller::liveness::ProbeOutcome;
-use input::labels::SERVES_WITHOUT_CENTER;
 use placement_client::cluster::IsrMember;
 use scheduler::entity::{Labels, NodeId};
 use scheduler::{Command, Recovery};

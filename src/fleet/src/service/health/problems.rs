@@ -2,9 +2,9 @@
 
 use super::Outages;
 use crate::service::names::shard_name;
+use broker_contract::labels::SERVES_WITHOUT_CENTER;
 use controller::FAILSAFE_LABEL;
 use controller::health::{Readiness, ShardState, Unready};
-use input::labels::SERVES_WITHOUT_CENTER;
 use rest::health::{Problem, Severity};
 use scheduler::counted;
 use scheduler::entity::{ClusterId, GroupId, Liveness, Node, NodeId, NodeKey, ShardId};

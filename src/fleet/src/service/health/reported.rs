@@ -2,8 +2,8 @@
 
 use super::problems::{NAMED_MAX, warning};
 use crate::service::lost_groups::{self, LostGroups};
+use broker_contract::detail::{Direction, Warning};
 use controller::health::Readiness;
-use input::detail::{Direction, Warning};
 use rest::health::Problem;
 use scheduler::State;
 use scheduler::entity::{ClusterId, NodeId, NodeKey};

@@ -1,7 +1,7 @@
 //! Finds the groups whose `retention` the broker library ignores.
 
 use super::problems::{listed, warning};
-use input::retention::{self, Limit, RETENTION};
+use broker_contract::retention::{self, Limit, RETENTION};
 use rest::health::Problem;
 use scheduler::State;
 use scheduler::entity::ClusterId;

@@ -1,6 +1,6 @@
 //! Deletes the records at the start of a log. The replica's role decides how far that may go.
 
-use input::retention::{Limit, is_unlimited};
+use broker_contract::retention::{Limit, is_unlimited};
 
 use super::ReplicaLog;
 use crate::Retention;

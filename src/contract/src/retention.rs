@@ -1,6 +1,6 @@
 //! The group setting `retention`, as the broker library reads it.
 
-use crate::quantity::Unit;
+use input::quantity::Unit;
 
 /// The name of the setting.
 pub const RETENTION: &str = "retention";

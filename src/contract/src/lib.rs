@@ -1,0 +1,6 @@
+//! The texts whose meaning brokers and the center share: labels, the details of a replica's status, and the syntax of
+//! a retention. One side writes them and the other reads them, across versions, so their forms never change.
+
+pub mod detail;
+pub mod labels;
+pub mod retention;
