@@ -14,8 +14,8 @@ mod fleet;
 use std::time::{Duration, Instant};
 
 use fleet::{CLUSTER, Fleet, log_load, zipf};
-use scheduler::entity::{Balance, GroupOptions, Resources, ShardLoad};
-use scheduler::{Command, LoadPlan, Reply};
+use placement_model::entity::{Balance, GroupOptions, Resources, ShardLoad};
+use placement_model::{Command, LoadPlan, Reply};
 
 const SEED: u64 = 1;
 const BROKERS: u64 = 30;

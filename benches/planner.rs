@@ -6,7 +6,7 @@
 use std::time::Instant;
 
 use clap::Parser;
-use scheduler::planner::{
+use planner::{
     Event, GroupInput, GroupToPlace, Hold, NodeForGroup, NodeInput, Problem, Racks, Replica,
     ShardInput, failover_load, place, plan,
 };

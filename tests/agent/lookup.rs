@@ -440,10 +440,7 @@ fn center_and_client_pass_the_published_vectors() -> Result<()> {
             .collect::<Result<_, _>>()?;
         let shards = row[2].parse()?;
         assert_eq!(
-            [
-                shard_of(&key, shards),
-                scheduler::planner::shard_of(&key, shards)
-            ],
+            [shard_of(&key, shards), planner::shard_of(&key, shards)],
             [Some(row[3].parse()?); 2],
             "{row:?}"
         );

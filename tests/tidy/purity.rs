@@ -5,7 +5,7 @@ use crate::masked::Masked;
 use crate::source::is_test_file;
 
 /// Files and directories that must be pure.
-const PURE: [&str; 10] = [
+const PURE: [&str; 11] = [
     "src/broker/src/core",
     "src/agent/src/core",
     "src/state/src/kv/",
@@ -14,6 +14,7 @@ const PURE: [&str; 10] = [
     "src/placement-center/src/set/decide.rs",
     "src/registry/src",
     "src/planner/src",
+    "src/model/src",
     "src/scheduler/src",
     "src/controller/src",
 ];

@@ -1,8 +1,8 @@
 //! Holds back small plans while groups or elastic shards come and go. Each deleted group leaves the counts slightly
 //! uneven, and the next new group would balance them without disturbing the clients of the lasting groups.
 
-use scheduler::State;
-use scheduler::entity::{ClusterId, GroupId, Millis};
+use placement_model::State;
+use placement_model::entity::{ClusterId, GroupId, Millis};
 
 /// For this long after a deletion or a change of elastic shards, more such changes are expected.
 const CHURN_TIME_MS: Millis = 60_000;

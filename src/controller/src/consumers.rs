@@ -8,9 +8,8 @@ mod balance;
 use super::extents::ExtentReports;
 use super::{Core, Host, NotLeader};
 use balance::balance;
-use scheduler::entity::*;
-use scheduler::mutant;
-use scheduler::{Command, ConsumerGroup, Reading, Session, State};
+use placement_model::entity::*;
+use placement_model::{Command, ConsumerGroup, Reading, Session, State, mutant};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The time between two checks of all consumer groups. A check in every pass would delay other commands.

@@ -3,8 +3,9 @@
 
 mod status;
 
-use scheduler::entity::*;
-use scheduler::{IntentKind, Observations, Session, State};
+use placement_model::entity::*;
+use placement_model::{Session, State};
+use scheduler::{IntentKind, Observations};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The copy rate is an average over this time.

@@ -12,10 +12,9 @@ use super::health::timing::RECENT_MS;
 use super::liveness::Disconnection;
 use super::{Core, Host, NotLeader};
 use broker_contract::labels::REPLICATION_LISTENER;
-use scheduler::constraints::Urgency;
-use scheduler::entity::*;
-use scheduler::mutant;
-use scheduler::{BATCH_MAX, Command, CrashEvidence, LeaderChoice, Observations, Session, State};
+use placement_model::entity::*;
+use placement_model::{BATCH_MAX, Command, CrashEvidence, LeaderChoice, Session, State, mutant};
+use scheduler::{Observations, Urgency};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a report counts. Brokers repeat it twice a second.

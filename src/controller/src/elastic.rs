@@ -1,8 +1,8 @@
-//! Passes the load reports to `scheduler::scaling`, which splits and merges the shards of elastic groups.
+//! Passes the load reports to `placement_model::scaling`, which splits and merges the shards of elastic groups.
 
 use super::{Core, Host, NotLeader};
-use scheduler::Command;
-use scheduler::entity::*;
+use placement_model::Command;
+use placement_model::entity::*;
 
 impl<H: Host> Core<H> {
     /// Samples the elastic groups of a cluster, and returns their splits and merges.

@@ -8,10 +8,10 @@
 
 use super::health::Reports;
 use super::log_ends::{LogEnds, Position};
-use scheduler::constraints::{Candidate, Duty};
-use scheduler::entity::*;
-use scheduler::mutant;
-use scheduler::{Command, LeaderChoice, Observations, Session, State};
+use placement_model::constraints::{Candidate, Duty};
+use placement_model::entity::*;
+use placement_model::{Command, LeaderChoice, Session, State, mutant};
+use scheduler::Observations;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 

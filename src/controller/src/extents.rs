@@ -3,9 +3,8 @@
 
 use super::progress::{ProgressTracker, ShardSample};
 use super::{Core, Host, NotLeader};
-use scheduler::entity::*;
-use scheduler::mutant;
-use scheduler::{Reading, Session, State};
+use placement_model::entity::*;
+use placement_model::{Reading, Session, State, mutant};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A report that is older than this is ignored, and a lookup that no caller has repeated for this long is dropped.

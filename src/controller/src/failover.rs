@@ -5,9 +5,10 @@ use super::health::Reported;
 use super::health::timing::{CATCH_UP_MS, PATTERN_COUNT};
 use super::health::{BrokerState, BrokerStates, StuckShard, is_alike};
 use super::health::{Brokers, Condition, Event, Evidence, ShardHealth, ShardState, Shards};
-use scheduler::constraints::{Rank, Urgency};
-use scheduler::entity::*;
-use scheduler::{Command, IsrReport, LeaderChoice, Observations, Session};
+use placement_model::constraints::Rank;
+use placement_model::entity::*;
+use placement_model::{Command, IsrReport, LeaderChoice, Session};
+use scheduler::{Observations, Urgency};
 use std::collections::BTreeMap;
 
 /// The choice of a successor for one shard that fails on its leader.

@@ -13,8 +13,8 @@
 mod vacancy;
 
 use super::log_ends::LogEnds;
-use scheduler::entity::*;
-use scheduler::{Command, Rejection, Session, State};
+use placement_model::entity::*;
+use placement_model::{Command, Rejection, Session, State};
 use std::collections::{BTreeMap, BTreeSet};
 use vacancy::{Baseline, Vacancy};
 

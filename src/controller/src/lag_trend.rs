@@ -4,7 +4,7 @@
 //! the lows rise. The period of the bursts is unknown, so the lows are compared over windows of several lengths.
 
 use crate::LAG_INTERVAL_MS;
-use scheduler::entity::Millis;
+use placement_model::entity::Millis;
 use std::collections::VecDeque;
 
 const SAMPLES_PER_BUCKET: u64 = 4;

@@ -47,11 +47,10 @@ use liveness::{
 };
 use log_ends::LogEnds;
 use parking_lot::{Mutex, MutexGuard};
+use placement_model::entity::{ClusterId, GroupId, Millis, Node, NodeKey, ShardId};
+use placement_model::{LogReport, Missing, Rejection, Session, State};
 use restart::Restart;
-use scheduler::entity::{ClusterId, GroupId, Millis, Node, NodeKey, ShardId};
-use scheduler::{
-    DownNodes, Freeze, Intent, LoadFingerprint, LogReport, Missing, Rejection, Session, State,
-};
+use scheduler::{DownNodes, Freeze, Intent, LoadFingerprint};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The state and the clocks of the member on which the controller runs.
@@ -337,7 +336,7 @@ impl<H: Host> Core<H> {
                 state,
                 cluster,
             );
-            let mut intents = state.intents(cluster, &down, &load, &failed, now);
+            let mut intents = scheduler::intents(state, cluster, &down, &load, &failed, now);
             self.copies
                 .lock()
                 .annotate(state, cluster, &load, &mut intents);

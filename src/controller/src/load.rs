@@ -2,9 +2,9 @@
 
 use super::{Core, Host, NotLeader};
 use parking_lot::Mutex;
-use scheduler::entity::*;
+use placement_model::entity::*;
+use placement_model::{Command, NewPlan, Rejection, Session};
 use scheduler::load::{Balancer, Figures, Layout, Report, Reports, Snapshot, Summary};
-use scheduler::{Command, NewPlan, Rejection, Session};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -139,10 +139,11 @@ impl<H: Host> Core<H> {
     }
 
     /// Restricts a plan to the moves that keep their targets within the watermarks; see
-    /// [`State::restricted`](scheduler::State::restricted).
+    /// [`scheduler::restricted_plan`].
     pub fn within_watermarks(&self, plan: NewPlan) -> Result<Option<NewPlan>, Rejection> {
         let figures = self.figures(plan.cluster);
-        self.host.read(|state| state.restricted(&figures, plan))
+        self.host
+            .read(|state| scheduler::restricted_plan(state, &figures, plan))
     }
 
     /// The current layout and reports of a cluster, and its balancer.

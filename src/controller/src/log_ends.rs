@@ -3,8 +3,8 @@
 //!
 //! A log does not shrink without a leader, so a report stays valid until the leader epoch changes.
 
-use scheduler::entity::{Node, NodeId, NodeKey, ShardId};
-use scheduler::{LogReport, Recovery, Session, State};
+use placement_model::entity::{Node, NodeId, NodeKey, ShardId};
+use placement_model::{LogReport, Recovery, Session, State};
 use std::collections::BTreeMap;
 
 /// The longest time between two scans. Below this limit, the time is a millisecond for each shard with reports.

@@ -4,10 +4,10 @@ use super::health::Health;
 use super::liveness::{BrokerSnapshot, LivenessReport};
 use super::restart::{self, Restart, Turn};
 use super::{Core, Host, elections, failover, failsafe};
-use scheduler::entity::{Liveness, Millis, NodeKey};
+use placement_model::entity::{Liveness, Millis, NodeKey};
+use placement_model::{BATCH_MAX, Command, LeaderChoice, Session, State, mutant};
+use scheduler::Observations;
 use scheduler::load::Figures;
-use scheduler::mutant;
-use scheduler::{BATCH_MAX, Command, LeaderChoice, Observations, Session, State};
 use std::collections::BTreeSet;
 
 /// The result of [`Core::pass`].

@@ -6,9 +6,8 @@
 
 use super::lag_trend::LagTrend;
 use super::{Core, Extent, Host, NotLeader};
-use scheduler::State;
-use scheduler::entity::*;
-use scheduler::mutant;
+use placement_model::entity::*;
+use placement_model::{State, mutant};
 use std::collections::BTreeMap;
 use std::ops::Range;
 

@@ -4,11 +4,9 @@
 use super::health::BrokerState;
 use super::restart::Restart;
 use super::{Core, Host};
-use scheduler::OWNERS_WAIT_MAX;
-use scheduler::constraints::{Obstacle, Targets};
-use scheduler::entity::{ClusterId, GroupMode, Move, NodeId, NodeKey, Resource, ShardId};
-use scheduler::{Command, State};
-use scheduler::{MOVES_MAX, NewPlan};
+use placement_model::entity::{ClusterId, GroupMode, Move, NodeId, NodeKey, Resource, ShardId};
+use placement_model::{Command, MOVES_MAX, NewPlan, State};
+use scheduler::{OWNERS_WAIT_MAX, Obstacle, Targets};
 use std::collections::BTreeSet;
 
 /// The most attempts at a plan by counts. Each attempt gives fewer replicas to the brokers that had no room for their
@@ -29,7 +27,7 @@ impl<H: Host> Core<H> {
     fn unstable_for_long(&self, cluster: ClusterId) -> Option<BTreeSet<NodeId>> {
         let unstable = self
             .host
-            .read(|state| state.unstable(cluster, self.host.log_time_ms()));
+            .read(|state| scheduler::unstable_brokers(state, cluster, self.host.log_time_ms()));
         let now = self.host.now_ms();
         let mut since = self.unstable_since.lock();
         if unstable.is_empty() {
@@ -62,10 +60,16 @@ impl<H: Host> Core<H> {
             });
             // Replicas wait for an unstable broker that stores data. Jobs have nothing to copy, so they need not.
             let only = has_unstable_replicas.then_some(GroupMode::Assignment);
-            let mut fingerprint = state.stable_fingerprint(cluster, &load, &left_out, now)?;
+            let mut fingerprint =
+                scheduler::stable_fingerprint(state, cluster, &load, &left_out, now)?;
             fingerprint.omitted = chronic_jobs.len();
             let has_changed = known.as_ref() != Some(&fingerprint);
-            has_changed.then(|| (fingerprint, state.planner_inputs_of(cluster, only, now)))
+            has_changed.then(|| {
+                (
+                    fingerprint,
+                    scheduler::planner_inputs_of(state, cluster, only, now),
+                )
+            })
         })?;
         let mut churn = self.churn.lock().remove(&cluster).unwrap_or_default();
         self.host.read(|state| churn.observe(state, cluster, now));

@@ -15,9 +15,10 @@ mod turn;
 use super::health::timing::{REPLACEMENT_MS, SOAK_DEADLINE_PERCENT};
 use super::health::{ClusterHealth, Evidence, OutageSummary, Runs};
 use super::{Core, Host};
+use placement_model::entity::*;
+use placement_model::{Command, Session};
 use rollout::{Rollout, Trouble, is_broken};
-use scheduler::entity::*;
-use scheduler::{Command, Intent, IntentKind, IntentState, Observations, Session};
+use scheduler::{Intent, IntentKind, IntentState, Observations};
 use std::fmt;
 use turn::{History, PreviousTurn, Stage, TurnProgress, TurnState};
 

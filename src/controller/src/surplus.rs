@@ -7,8 +7,8 @@
 
 use super::health::{Reports, ShardState};
 use broker_contract::detail::Detail;
-use scheduler::entity::*;
-use scheduler::{Command, Session, State};
+use placement_model::entity::*;
+use placement_model::{Command, Session, State};
 use std::collections::BTreeMap;
 
 /// Within this time of a new term, a broker that sends shard reports has sent one, or has given up its lease.

@@ -1,9 +1,9 @@
 //! `placement-ctl access`: shows, enables and disables authentication, and warns before brokers are locked out.
 
+use placement_model::entity::NodeState;
 use rest::auth::{Access, AccessView, ClusterAccessChange, UserView, Users};
 use rest::brokers::{BrokerView, Brokers};
 use rest::clusters::{ClusterView, Clusters};
-use scheduler::entity::NodeState;
 
 use super::Error;
 use super::http::Client;

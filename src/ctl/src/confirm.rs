@@ -1,10 +1,10 @@
 //! Asks on a terminal before a command destroys or exposes data, and says how much.
 
+use placement_model::counted;
 use protocol::etcdserverpb::RangeRequest;
 use rest::auth::{AccessView, RoleView, UserView};
 use rest::leases::LeaseView;
 use rest::members::{MemberView, MembersView};
-use scheduler::counted;
 
 use crate::api::Verb;
 use crate::arguments::{Command, MemberCommand, bytes};

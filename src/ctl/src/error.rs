@@ -9,7 +9,7 @@ use super::local::LocalError;
 use super::output::{printable, printable_lines};
 use placement_center::maintenance::backup::RestoreError;
 use placement_center::maintenance::backup::file::FileError;
-use scheduler::counted;
+use placement_model::counted;
 use thiserror::Error;
 use tonic::{Code, Status};
 

@@ -5,7 +5,7 @@ pub mod arguments;
 mod flags;
 mod member;
 
-use scheduler::counted;
+use placement_model::counted;
 use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Child;

@@ -1,4 +1,5 @@
-//! Placement of shards on brokers: its services, its gRPC API, and the controller on the Raft leader. The rules are in `scheduler`.
+//! Placement of shards on brokers: its services, its gRPC API, and the controller on the Raft leader.
+//! The state is in `placement-model`, and the rules are in `scheduler`.
 
 #![allow(
     missing_docs,

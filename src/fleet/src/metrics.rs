@@ -9,7 +9,7 @@ use super::service::leader::ExpiredLeases;
 use controller::Host;
 use data_path::metrics::count;
 use data_path::metrics::text::{Kind, Page};
-use scheduler::entity::{Cluster, NodeState, Symptom};
+use placement_model::entity::{Cluster, NodeState, Symptom};
 use state::placement::{PlacementReader, Scan, count_shards};
 
 const STATES: [(NodeState, &str); 5] = [
@@ -89,8 +89,7 @@ fn troubled(
     for cluster in clusters {
         for (symptom, label) in SYMPTOMS {
             let count = placement.read(|state| {
-                state
-                    .suspects(cluster.id)
+                scheduler::suspects(state, cluster.id)
                     .filter(|(_, suspicion)| suspicion.symptom == symptom)
                     .count()
             });

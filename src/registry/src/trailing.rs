@@ -1,7 +1,7 @@
 //! Trailing fields that were added to a stored record after its first release. They come last and are omitted while
 //! they have their default value, so older records stay readable and records without them are written as before.
 
-pub(crate) use scheduler::entity::is_default;
+pub(crate) use placement_model::entity::is_default;
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use std::fmt;

@@ -4,7 +4,7 @@ use crate::Open;
 use crate::fields::{known_fields, object, present};
 use crate::health::IntentView;
 use controller::liveness::Load;
-use scheduler::entity::{Caps, Labels, Millis, NodeEpoch, NodeId, NodeState, Symptom};
+use placement_model::entity::{Caps, Labels, Millis, NodeEpoch, NodeId, NodeState, Symptom};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;

@@ -2,7 +2,7 @@
 
 use crate::Open;
 use crate::fields::known_fields;
-use scheduler::entity::{Balance, ClusterId, Limits};
+use placement_model::entity::{Balance, ClusterId, Limits};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;

@@ -1,6 +1,6 @@
 //! Consumer groups.
 
-use scheduler::entity::{GroupId, NodeId};
+use placement_model::entity::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -111,8 +111,8 @@ pub struct ConsumedShardView {
     pub number: u32,
     /// Only in an elastic group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<scheduler::Reading>)]
-    pub state: Option<crate::Open<scheduler::Reading>>,
+    #[schema(value_type = Option<placement_model::Reading>)]
+    pub state: Option<crate::Open<placement_model::Reading>>,
     /// The member that holds it.
     pub member: Option<NodeId>,
     /// The member that gets it once the holder has stopped.

@@ -1,7 +1,7 @@
 //! Elastic groups.
 
 use crate::Open;
-use scheduler::entity::{KeyRange, Lineage, Phase};
+use placement_model::entity::{KeyRange, Lineage, Phase};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

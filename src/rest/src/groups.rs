@@ -2,10 +2,10 @@
 
 use crate::Open;
 use crate::fields::known_fields;
-use scheduler::ShardCounts;
-use scheduler::entity::{
+use placement_model::entity::{
     Domain, GroupId, GroupMode, NodeId, Policy, Rules, Strictness, Unclean, is_default,
 };
+use scheduler::ShardCounts;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;

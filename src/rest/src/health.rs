@@ -1,8 +1,8 @@
 //! The health of a cluster, and its long-running work.
 
 use crate::Open;
-use scheduler::entity::{Domain, NodeId};
-use scheduler::planner::FailoverLoad;
+use placement_model::entity::{Domain, NodeId};
+use planner::FailoverLoad;
 use scheduler::{Intent, IntentKind, IntentState};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,7 +1,7 @@
 //! Measured and predicted load.
 
 use crate::Open;
-use scheduler::entity::{LoadSettings, NodeEffect, NodeId, Resource, Resources, Watermark};
+use placement_model::entity::{LoadSettings, NodeEffect, NodeId, Resource, Resources, Watermark};
 use scheduler::load::Freshness;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

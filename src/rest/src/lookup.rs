@@ -1,6 +1,6 @@
 //! The brokers that serve a key.
 
-use scheduler::entity::NodeId;
+use placement_model::entity::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;

@@ -2,7 +2,7 @@
 
 use crate::Open;
 use crate::load::EffectView;
-use scheduler::entity::{Kind, Millis, NodeId, OperatorId, PlanId, PlanState, Step};
+use placement_model::entity::{Kind, Millis, NodeId, OperatorId, PlanId, PlanState, Step};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

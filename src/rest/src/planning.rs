@@ -3,8 +3,8 @@
 use crate::brokers::WEIGHT;
 use crate::health::WorstLoss;
 use crate::load::EffectView;
+use placement_model::entity::{Domain, NodeId, PlanId};
 use scheduler::WhatIf;
-use scheduler::entity::{Domain, NodeId, PlanId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -1,6 +1,6 @@
 //! Unclean leader elections, for one shard or many.
 
-use scheduler::entity::NodeId;
+use placement_model::entity::NodeId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -2,7 +2,7 @@
 
 use crate::Open;
 use controller::health::ShardState;
-use scheduler::entity::{InSync, NodeId, OperatorId, Resources, Role, ShardId};
+use placement_model::entity::{InSync, NodeId, OperatorId, Resources, Role, ShardId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

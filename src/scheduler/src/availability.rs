@@ -1,9 +1,9 @@
 //! Whether a shard accepts writes. The replicated state alone does not say: a broker whose lease has expired stays
 //! `Serving` until it is fenced.
 
-use crate::entity::*;
 use crate::freeze::Freeze;
-use crate::state::State;
+use placement_model::State;
+use placement_model::entity::*;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use utoipa::ToSchema;
@@ -51,8 +51,7 @@ impl DownNodes {
     pub fn of(state: &State, cluster: ClusterId, expired: impl Fn(&Node) -> bool) -> DownNodes {
         let nodes = state.nodes(cluster);
         let down = nodes.filter(|node| node.liveness != Liveness::Serving || expired(node));
-        let unreachable = state
-            .suspects(cluster)
+        let unreachable = suspects(state, cluster)
             .filter(|(_, suspicion)| suspicion.symptom == Symptom::Unreachable);
         DownNodes {
             unreachable: unreachable.map(|(node, _)| node).collect(),
@@ -117,14 +116,12 @@ impl DownNodes {
     }
 }
 
-impl State {
-    /// The suspect brokers of a cluster, without those that are down.
-    pub fn suspects(&self, cluster: ClusterId) -> impl Iterator<Item = (NodeId, Suspicion)> {
-        let serving = self
-            .nodes(cluster)
-            .filter(|broker| broker.liveness == Liveness::Serving);
-        serving.filter_map(|broker| Some((broker.id, broker.suspicion?)))
-    }
+/// The suspect brokers of a cluster, without those that are down.
+pub fn suspects(state: &State, cluster: ClusterId) -> impl Iterator<Item = (NodeId, Suspicion)> {
+    let serving = state
+        .nodes(cluster)
+        .filter(|broker| broker.liveness == Liveness::Serving);
+    serving.filter_map(|broker| Some((broker.id, broker.suspicion?)))
 }
 
 impl ShardCounts {

@@ -1,143 +1,138 @@
 //! Whether a broker can be stopped without costing a shard its writes.
 
 use crate::availability::DownNodes;
-use crate::constraints::{Candidate, Duty};
-use crate::entity::*;
-use crate::mutant;
-use crate::state::State;
+use placement_model::constraints::{Candidate, Duty};
+use placement_model::entity::*;
+use placement_model::{State, mutant};
 
-impl State {
-    /// Whether a rolling restart may go on from the broker that has `returned` to the `next` one. If it `is_forced`, it
-    /// waits only until the former has caught up wherever a shard has a leader.
-    pub fn may_restart(
-        &self,
-        cluster: ClusterId,
-        (returned, next): (Option<NodeId>, Option<NodeId>),
-        is_forced: bool,
-        down: &DownNodes,
-    ) -> bool {
-        let has_recovered = returned.is_none_or(|returned| {
-            let catches_up = |shard: &Shard| {
-                shard.leader.is_some()
-                    && shard
-                        .slot(returned)
-                        .is_some_and(|slot| slot.sync != InSync::Yes)
-            };
-            let is_awaited = |id: ShardId| {
-                self.group(id.group)
-                    .is_some_and(|group| group.cluster == cluster)
-                    && (!is_forced || self.shard(id).is_some_and(catches_up))
-                    && !self.lacks_room(id)
-            };
-            !down.contains(returned) && !self.unhealthy_shards().any(is_awaited)
-        });
-        // A worker that is leaving would never return, and loses its turn once it is fenced.
-        let is_next_leaving = next
-            .and_then(|node| self.node(NodeKey { cluster, node }))
-            .is_some_and(|broker| {
-                broker.is_ephemeral && (broker.stopping || down.contains(broker.id))
-            });
-        has_recovered
-            && !is_next_leaving
-            && (is_forced
-                || next.is_none_or(|node| {
-                    self.restart_blocker(NodeKey { cluster, node }, down)
-                        .is_none()
-                }))
-    }
-
-    /// Whether a shard waits, and no broker can take it.
-    fn lacks_room(&self, id: ShardId) -> bool {
-        self.shard(id)
-            .is_some_and(|shard| shard.is_waiting() && self.after_elr_election(id, shard).is_none())
-    }
-
-    /// An ephemeral worker that has begun to serve `since` some time, presumably in place of a forgotten broker.
-    pub fn replacement(&self, key: NodeKey, since: Millis) -> Option<&Node> {
-        let mut brokers = self.nodes(key.cluster);
-        brokers
-            .find(|broker| broker.is_ephemeral && broker.may_follow() && broker.since > since)
-            .filter(|_| self.node(key).is_none())
-    }
-
-    /// Why a rolling restart must not stop a broker now, and the remedy.
-    pub fn restart_blocker(&self, key: NodeKey, down: &DownNodes) -> Option<(String, String)> {
-        let (reason, remedy) = self
-            .stop_blocker(key, down)
-            .filter(|_| !mutant!(RestartUnchecked))?;
-        Some((
-            reason,
-            format!("{remedy}; to accept the outage, stop the restart and start it with --force"),
-        ))
-    }
-
-    /// Names a shard that needs the broker for its writes because another one is absent, and the remedy. A shard that
-    /// always needs all of its replicas does not count, since no wait would help it.
-    pub(crate) fn stop_blocker(&self, key: NodeKey, down: &DownNodes) -> Option<(String, String)> {
-        let NodeKey {
-            cluster,
-            node: stopped,
-        } = key;
-        let works = |node| {
-            !down.contains(node)
-                && self
-                    .node(NodeKey { cluster, node })
-                    .is_some_and(Node::is_reliable)
+/// Whether a rolling restart may go on from the broker that has `returned` to the `next` one. If it `is_forced`, it
+/// waits only until the former has caught up wherever a shard has a leader.
+pub fn may_restart(
+    state: &State,
+    cluster: ClusterId,
+    (returned, next): (Option<NodeId>, Option<NodeId>),
+    is_forced: bool,
+    down: &DownNodes,
+) -> bool {
+    let has_recovered = returned.is_none_or(|returned| {
+        let catches_up = |shard: &Shard| {
+            shard.leader.is_some()
+                && shard
+                    .slot(returned)
+                    .is_some_and(|slot| slot.sync != InSync::Yes)
         };
-        let mut groups = self.groups().filter(|group| group.cluster == cluster);
-        groups.find_map(|group| {
-            let name = &group.name;
-            let options = &group.options;
-            let mut shards = self.numbered(group.id);
-            let (number, absent) = if options.is_assignment() {
-                let others = || {
-                    self.nodes(cluster).filter(|broker| {
-                        broker.id != stopped
-                            && Candidate::for_group(broker, options).passes_once_back(Duty::Owner)
-                    })
-                };
-                let absent = others()
-                    .next()
-                    .filter(|_| others().all(|broker| !works(broker.id)))?;
-                (
-                    shards.find(|(_, shard)| shard.is_led_by(stopped))?.0,
-                    absent.id,
-                )
-            } else {
-                let stays = |slot: &&Slot| {
-                    slot.sync == InSync::Yes && slot.role != Role::Removing && works(slot.node)
-                };
-                shards.find_map(|(number, shard)| {
-                    let others = || shard.slots().iter().filter(|slot| slot.node != stopped);
-                    let is_needed = shard.isr().any(|node| node == stopped)
-                        && others().filter(stays).count() < usize::from(group.policy.min_isr);
-                    Some((
-                        number,
-                        others().rfind(|slot| is_needed && !stays(slot))?.node,
-                    ))
-                })?
-            };
-            let suspicion = self
-                .node(NodeKey {
-                    cluster,
-                    node: absent,
+        let is_awaited = |id: ShardId| {
+            state
+                .group(id.group)
+                .is_some_and(|group| group.cluster == cluster)
+                && (!is_forced || state.shard(id).is_some_and(catches_up))
+                && !lacks_room(state, id)
+        };
+        !down.contains(returned) && !state.unhealthy_shards().any(is_awaited)
+    });
+    // A worker that is leaving would never return, and loses its turn once it is fenced.
+    let is_next_leaving = next
+        .and_then(|node| state.node(NodeKey { cluster, node }))
+        .is_some_and(|broker| broker.is_ephemeral && (broker.stopping || down.contains(broker.id)));
+    has_recovered
+        && !is_next_leaving
+        && (is_forced
+            || next.is_none_or(|node| {
+                restart_blocker(state, NodeKey { cluster, node }, down).is_none()
+            }))
+}
+
+/// Whether a shard waits, and no broker can take it.
+fn lacks_room(state: &State, id: ShardId) -> bool {
+    state
+        .shard(id)
+        .is_some_and(|shard| shard.is_waiting() && state.after_elr_election(id, shard).is_none())
+}
+
+/// An ephemeral worker that has begun to serve `since` some time, presumably in place of a forgotten broker.
+pub fn replacement_worker(state: &State, key: NodeKey, since: Millis) -> Option<&Node> {
+    let mut brokers = state.nodes(key.cluster);
+    brokers
+        .find(|broker| broker.is_ephemeral && broker.may_follow() && broker.since > since)
+        .filter(|_| state.node(key).is_none())
+}
+
+/// Why a rolling restart must not stop a broker now, and the remedy.
+pub fn restart_blocker(state: &State, key: NodeKey, down: &DownNodes) -> Option<(String, String)> {
+    let (reason, remedy) = stop_blocker(state, key, down).filter(|_| !mutant!(RestartUnchecked))?;
+    Some((
+        reason,
+        format!("{remedy}; to accept the outage, stop the restart and start it with --force"),
+    ))
+}
+
+/// Names a shard that needs the broker for its writes because another one is absent, and the remedy. A shard that
+/// always needs all of its replicas does not count, since no wait would help it.
+pub(crate) fn stop_blocker(
+    state: &State,
+    key: NodeKey,
+    down: &DownNodes,
+) -> Option<(String, String)> {
+    let NodeKey {
+        cluster,
+        node: stopped,
+    } = key;
+    let works = |node| {
+        !down.contains(node)
+            && state
+                .node(NodeKey { cluster, node })
+                .is_some_and(Node::is_reliable)
+    };
+    let mut groups = state.groups().filter(|group| group.cluster == cluster);
+    groups.find_map(|group| {
+        let name = &group.name;
+        let options = &group.options;
+        let mut shards = state.numbered(group.id);
+        let (number, absent) = if options.is_assignment() {
+            let others = || {
+                state.nodes(cluster).filter(|broker| {
+                    broker.id != stopped
+                        && Candidate::for_group(broker, options).passes_once_back(Duty::Owner)
                 })
-                .and_then(|broker| broker.suspicion);
-            let (verb, condition, remedy) = match suspicion {
-                _ if down.contains(absent) => {
-                    ("would", "is down", format!("start broker {absent}"))
-                }
-                Some(suspicion) => ("could", "is suspect", suspicion.remedy(absent)),
-                None => (
-                    "would",
-                    "is not reliably in sync",
-                    format!("wait for broker {absent}, or check its log"),
-                ),
             };
-            let effect = format!(
-                "stopping broker {stopped} {verb} stop the writes to shard {name}/{number}"
-            );
-            Some((format!("{effect}: broker {absent} {condition}"), remedy))
-        })
-    }
+            let absent = others()
+                .next()
+                .filter(|_| others().all(|broker| !works(broker.id)))?;
+            (
+                shards.find(|(_, shard)| shard.is_led_by(stopped))?.0,
+                absent.id,
+            )
+        } else {
+            let stays = |slot: &&Slot| {
+                slot.sync == InSync::Yes && slot.role != Role::Removing && works(slot.node)
+            };
+            shards.find_map(|(number, shard)| {
+                let others = || shard.slots().iter().filter(|slot| slot.node != stopped);
+                let is_needed = shard.isr().any(|node| node == stopped)
+                    && others().filter(stays).count() < usize::from(group.policy.min_isr);
+                Some((
+                    number,
+                    others().rfind(|slot| is_needed && !stays(slot))?.node,
+                ))
+            })?
+        };
+        let suspicion = state
+            .node(NodeKey {
+                cluster,
+                node: absent,
+            })
+            .and_then(|broker| broker.suspicion);
+        let (verb, condition, remedy) = match suspicion {
+            _ if down.contains(absent) => ("would", "is down", format!("start broker {absent}")),
+            Some(suspicion) => ("could", "is suspect", suspicion.remedy(absent)),
+            None => (
+                "would",
+                "is not reliably in sync",
+                format!("wait for broker {absent}, or check its log"),
+            ),
+        };
+        let effect =
+            format!("stopping broker {stopped} {verb} stop the writes to shard {name}/{number}");
+        Some((format!("{effect}: broker {absent} {condition}"), remedy))
+    })
 }

@@ -1,11 +1,11 @@
 //! Explains a shard's placement: why each replica and the leader are where they are, what rules out each other broker,
 //! and what the next move waits for. Calls the scheduler's own decision functions, so it cannot disagree with them.
 
-use crate::constraints::{TargetCheck, Targets, Usage};
-use crate::entity::*;
 use crate::load::{Figures, LoadExplanation};
-use crate::reply::{Constraint, Rejection};
-use crate::state::{NodeEntry, State};
+use crate::targets::Targets;
+use placement_model::constraints::{TargetCheck, Usage};
+use placement_model::entity::*;
+use placement_model::{Constraint, NodeEntry, Rejection, State};
 use serde::{Deserialize, Serialize};
 
 /// The explanation of one shard's placement.
@@ -51,55 +51,53 @@ impl Explanation {
     }
 }
 
-impl State {
-    /// The filters name the effect first, and a broker that is down is always out of sync.
-    pub fn root_cause(&self, key: NodeKey, constraint: Constraint) -> Constraint {
-        match self
-            .node(key)
-            .filter(|_| constraint == Constraint::NotInSync)
-        {
-            Some(broker) if broker.liveness != Liveness::Serving => Constraint::NotServing,
-            Some(broker) if broker.stopping => Constraint::Stopping,
-            _ => constraint,
-        }
+/// The filters name the effect first, and a broker that is down is always out of sync.
+pub fn root_cause(state: &State, key: NodeKey, constraint: Constraint) -> Constraint {
+    match state
+        .node(key)
+        .filter(|_| constraint == Constraint::NotInSync)
+    {
+        Some(broker) if broker.liveness != Liveness::Serving => Constraint::NotServing,
+        Some(broker) if broker.stopping => Constraint::Stopping,
+        _ => constraint,
     }
+}
 
-    /// Explains a shard; `None` if it does not exist.
-    pub fn explain(&self, id: ShardId) -> Option<Explanation> {
-        let (group, shard) = self.group(id.group).zip(self.shard(id))?;
-        let cluster = group.cluster;
-        let must_evacuate = |node: &NodeId| self.must_evacuate(cluster, *node);
-        let leaving = shard.removing().next();
-        let leaving = leaving.or_else(|| shard.replicas().find(must_evacuate));
-        let usage = Usage::of(self, cluster);
-        let limit = usage.spent(self, cluster, leaving);
-        let operator = self.operator_of(id);
-        let case = Explainer {
-            state: self,
-            group,
-            shard,
-            operator,
-            leaving,
-            targets: TargetCheck::of(self, id, leaving)?,
-            brokers: Targets::new(self, cluster, &Figures::Unmeasured),
-            id,
-            // A cluster-wide limit is reported once, not for each broker.
-            usage: limit.is_none().then_some(usage),
-        };
-        let nodes = self.node_entries(cluster).map(|entry| case.reason(entry));
-        Some(Explanation {
-            leader: shard.leader,
-            nodes: nodes.collect(),
-            operator: operator.map(|operator| (operator.id, self.advanced(operator).err())),
-            limit,
-        })
-    }
+/// Explains a shard; `None` if it does not exist.
+pub fn explain(state: &State, id: ShardId) -> Option<Explanation> {
+    let (group, shard) = state.group(id.group).zip(state.shard(id))?;
+    let cluster = group.cluster;
+    let must_evacuate = |node: &NodeId| must_evacuate(state, cluster, *node);
+    let leaving = shard.removing().next();
+    let leaving = leaving.or_else(|| shard.replicas().find(must_evacuate));
+    let usage = Usage::of(state, cluster);
+    let limit = usage.spent(state, cluster, leaving);
+    let operator = state.operator_of(id);
+    let case = Explainer {
+        state,
+        group,
+        shard,
+        operator,
+        leaving,
+        targets: TargetCheck::of(state, id, leaving)?,
+        brokers: Targets::new(state, cluster, &Figures::Unmeasured),
+        id,
+        // A cluster-wide limit is reported once, not for each broker.
+        usage: limit.is_none().then_some(usage),
+    };
+    let nodes = state.node_entries(cluster).map(|entry| case.reason(entry));
+    Some(Explanation {
+        leader: shard.leader,
+        nodes: nodes.collect(),
+        operator: operator.map(|operator| (operator.id, state.advanced(operator).err())),
+        limit,
+    })
+}
 
-    /// Whether a broker's replicas must move regardless of any grace period.
-    fn must_evacuate(&self, cluster: ClusterId, node: NodeId) -> bool {
-        let goes = |node: &Node| node.draining || node.liveness == Liveness::Removed;
-        self.node(NodeKey { cluster, node }).is_none_or(goes)
-    }
+/// Whether a broker's replicas must move regardless of any grace period.
+fn must_evacuate(state: &State, cluster: ClusterId, node: NodeId) -> bool {
+    let goes = |node: &Node| node.draining || node.liveness == Liveness::Removed;
+    state.node(NodeKey { cluster, node }).is_none_or(goes)
 }
 
 /// The per-shard context shared by the explanations of all brokers.
@@ -126,7 +124,7 @@ impl Explainer<'_> {
         let cannot_hold = match replica {
             Some(_) => None,
             None => (self.targets.constraint(node.id))
-                .map(|cause| rules.root_cause(cause, &node.labels)),
+                .map(|cause| cause_by_rules(rules, cause, &node.labels)),
         };
         let mut text = match (replica, cannot_hold) {
             _ if self.state.options(self.group.id).is_assignment() => self.explain_owner(node),
@@ -174,7 +172,7 @@ impl Explainer<'_> {
         let cluster = self.group.cluster;
         let key = NodeKey { cluster, node };
         let constraint = self.state.leader_constraint(self.group.id, self.shard, key);
-        constraint.map(|constraint| self.state.root_cause(key, constraint))
+        constraint.map(|constraint| root_cause(self.state, key, constraint))
     }
 
     /// Explains a broker's relation to a shard of an assignment group.
@@ -187,8 +185,10 @@ impl Explainer<'_> {
             }
             (Some(Constraint::LeadsAlready), None) => "owns the shard".to_owned(),
             (Some(constraint), _) => {
-                let cause =
-                    rules.describe(rules.root_cause(constraint, &node.labels), &node.labels);
+                let cause = rules.describe(
+                    cause_by_rules(rules, constraint, &node.labels),
+                    &node.labels,
+                );
                 format!("cannot own the shard: {cause}")
             }
             (None, _) => "could own the shard".to_owned(),
@@ -206,7 +206,7 @@ impl Explainer<'_> {
         let eligible = self.shard.elr().filter(|_| waits);
         let absent = eligible
             .filter_map(|node| self.state.node(NodeKey { cluster, node }))
-            .filter(|other| !other.may_follow() && !self.state.must_evacuate(cluster, other.id));
+            .filter(|other| !other.may_follow() && !must_evacuate(self.state, cluster, other.id));
         let absent = Vec::from_iter(absent.map(|other| format!("broker {}", other.id)));
         (!absent.is_empty()).then(|| {
             format!(
@@ -321,4 +321,17 @@ fn describe_operator(operator: &Operator) -> String {
         (Kind::Manual, ..) => "requested by an administrator".to_owned(),
     };
     format!("operator {}: {why}", operator.id.0)
+}
+
+/// What keeps a shard from a broker with these labels. A rule outlasts an outage, a drain or a cap.
+pub(crate) fn cause_by_rules(rules: &Rules, constraint: Constraint, labels: &Labels) -> Constraint {
+    use Constraint::*;
+    match constraint {
+        NotServing | Stopping | Draining | Maintenance | Cordoned | ReplicaCap
+            if !rules.allows(labels) =>
+        {
+            Constraint::Labels
+        }
+        _ => constraint,
+    }
 }

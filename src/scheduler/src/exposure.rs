@@ -1,10 +1,9 @@
 //! Forecasts what further failures of brokers would do to the shards, once their failovers have ended.
 
 use crate::availability::{Availability, DownNodes};
-use crate::entity::*;
-use crate::mutant;
 use crate::simulate::WhatIf;
-use crate::state::State;
+use placement_model::entity::*;
+use placement_model::{State, mutant};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The effect of one broker's failure, before any replica is copied.
@@ -75,24 +74,27 @@ impl Exposure {
     }
 }
 
-impl State {
-    /// The replicated shards that take writes now, and that `events` would leave with fewer than min ISR replicas.
-    pub fn unwritable_after(&self, cluster: ClusterId, spread: Domain, events: &[WhatIf]) -> u64 {
-        let mut brokers = Vec::from_iter(self.nodes(cluster).cloned());
-        for event in events {
-            event.remove_lost(spread, &mut brokers);
-        }
-        brokers.retain(|broker| broker.liveness == Liveness::Serving);
-        let survivors = BTreeSet::from_iter(brokers.iter().map(|broker| broker.id));
-        let groups = self.groups().filter(|group| group.cluster == cluster);
-        let mut count = 0;
-        for group in groups.filter(|group| !group.options.is_assignment()) {
-            let min_isr = usize::from(group.policy.min_isr);
-            for shard in self.shards(group.id) {
-                let left = shard.isr().filter(|node| survivors.contains(node));
-                count += u64::from(shard.isr().count() >= min_isr && left.count() < min_isr);
-            }
-        }
-        count
+/// The replicated shards that take writes now, and that `events` would leave with fewer than min ISR replicas.
+pub fn unwritable_after(
+    state: &State,
+    cluster: ClusterId,
+    spread: Domain,
+    events: &[WhatIf],
+) -> u64 {
+    let mut brokers = Vec::from_iter(state.nodes(cluster).cloned());
+    for event in events {
+        event.remove_lost(spread, &mut brokers);
     }
+    brokers.retain(|broker| broker.liveness == Liveness::Serving);
+    let survivors = BTreeSet::from_iter(brokers.iter().map(|broker| broker.id));
+    let groups = state.groups().filter(|group| group.cluster == cluster);
+    let mut count = 0;
+    for group in groups.filter(|group| !group.options.is_assignment()) {
+        let min_isr = usize::from(group.policy.min_isr);
+        for shard in state.shards(group.id) {
+            let left = shard.isr().filter(|node| survivors.contains(node));
+            count += u64::from(shard.isr().count() >= min_isr && left.count() < min_isr);
+        }
+    }
+    count
 }

@@ -1,8 +1,8 @@
 //! Delays the replacement of replicas when many brokers are fenced at once. The cause is then probably the network,
 //! and copying their data would only overload the others. Failovers are never delayed.
 
-use crate::entity::*;
-use crate::state::State;
+use placement_model::State;
+use placement_model::entity::*;
 use std::collections::BTreeMap;
 
 /// The rate at which fenced brokers begin their `replace_after`.

@@ -7,15 +7,14 @@ mod status;
 
 use crate::availability::DownNodes;
 use crate::checkers::plans::first_obstacle;
-use crate::command::Session;
-use crate::constraints::Targets;
-use crate::constraints::{Candidate, Duty};
-use crate::counted;
-use crate::entity::*;
+use crate::disruption::stop_blocker;
 use crate::load::Figures;
-use crate::mutant;
-use crate::state::{NodeEntry, State};
+use crate::stability::is_stable;
+use crate::targets::Targets;
 use blockers::Blocker;
+use placement_model::constraints::{Candidate, Duty};
+use placement_model::entity::*;
+use placement_model::{NodeEntry, Session, State, counted, mutant};
 pub use status::{CopyStatus, Intent, IntentKind, IntentState};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,55 +28,54 @@ struct IntentContext<'a> {
     now: Millis,
 }
 
-impl State {
-    /// Lists the work in a cluster. Repairs and replica count changes are listed until they are done; of finished plans
-    /// and manual moves, only the newest is listed.
-    pub fn intents(
-        &self,
-        cluster: ClusterId,
-        down: &DownNodes,
-        figures: &Figures,
-        failed_replicas: &BTreeSet<(ShardId, NodeId)>,
-        now: Millis,
-    ) -> Vec<Intent> {
-        let Some(cluster) = self.cluster(cluster) else {
-            return Vec::new();
-        };
-        let figures = if mutant!(StatusIgnoresRoom) {
-            &Figures::Unmeasured
-        } else {
-            figures
-        };
-        let mut targets = Targets::new(self, cluster.id, figures);
-        (targets.down).extend(
-            self.nodes(cluster.id)
-                .map(|it| it.id)
-                .filter(|it| down.contains(*it)),
-        );
-        let context = IntentContext {
-            targets,
-            failed_replicas,
-            state: self,
-            cluster,
-            down,
-            now,
-        };
-        let nodes = self.node_entries(cluster.id);
-        let nodes = nodes.flat_map(|entry| {
-            let evacuation = context
-                .evacuation(entry)
-                .or_else(|| context.replacement(&entry.node));
-            [evacuation, context.maintenance(entry)]
-        });
-        let mut intents: Vec<Intent> = nodes.flatten().collect();
-        intents.extend(context.replica_counts());
-        intents.extend(context.rules());
-        intents.extend(context.reliefs());
-        intents.extend(context.rebalance());
-        intents.extend(context.postponed_rebalance());
-        intents.extend(context.moves());
-        intents
-    }
+/// Lists the work in a cluster. Repairs and replica count changes are listed until they are done; of finished plans
+/// and manual moves, only the newest is listed.
+pub fn intents(
+    state: &State,
+    cluster: ClusterId,
+    down: &DownNodes,
+    figures: &Figures,
+    failed_replicas: &BTreeSet<(ShardId, NodeId)>,
+    now: Millis,
+) -> Vec<Intent> {
+    let Some(cluster) = state.cluster(cluster) else {
+        return Vec::new();
+    };
+    let figures = if mutant!(StatusIgnoresRoom) {
+        &Figures::Unmeasured
+    } else {
+        figures
+    };
+    let mut targets = Targets::new(state, cluster.id, figures);
+    (targets.down).extend(
+        state
+            .nodes(cluster.id)
+            .map(|it| it.id)
+            .filter(|it| down.contains(*it)),
+    );
+    let context = IntentContext {
+        targets,
+        failed_replicas,
+        state,
+        cluster,
+        down,
+        now,
+    };
+    let nodes = state.node_entries(cluster.id);
+    let nodes = nodes.flat_map(|entry| {
+        let evacuation = context
+            .evacuation(entry)
+            .or_else(|| context.replacement(&entry.node));
+        [evacuation, context.maintenance(entry)]
+    });
+    let mut intents: Vec<Intent> = nodes.flatten().collect();
+    intents.extend(context.replica_counts());
+    intents.extend(context.rules());
+    intents.extend(context.reliefs());
+    intents.extend(context.rebalance());
+    intents.extend(context.postponed_rebalance());
+    intents.extend(context.moves());
+    intents
 }
 
 impl IntentContext<'_> {
@@ -146,7 +144,7 @@ impl IntentContext<'_> {
             node: id,
         };
         let needed = (left == 0)
-            .then(|| self.state.stop_blocker(key, self.down))
+            .then(|| stop_blocker(self.state, key, self.down))
             .flatten();
         let mut intent = Intent::new(IntentKind::Maintenance, id.0.into(), title, left);
         intent.node = Some(id);
@@ -255,7 +253,7 @@ impl IntentContext<'_> {
         let brokers = || self.state.node_entries(cluster);
         let absent = brokers()
             .find(|entry| {
-                entry.node.maintenance.is_some() && !entry.is_stable(self.cluster, self.now)
+                entry.node.maintenance.is_some() && !is_stable(entry, self.cluster, self.now)
             })?
             .node
             .id;

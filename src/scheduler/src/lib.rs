@@ -1,58 +1,51 @@
-//! The placement state machine: which brokers host each shard, and which one leads it. Deterministic: no clock,
-//! randomness, threads or floating point.
+//! The stateless rules and the load models that choose which placement commands to propose, and that explain the state.
+//! **They may change in any release:** `apply` never runs them, and validates each command that they produce. What it
+//! runs is in [`placement_model`], which this crate only reads.
 //!
-//! Applying a [`Command`] returns an [`Outcome`] with a [`Reply`] and the [`Key`]s of all changed records.
+//! Deterministic: no clock, randomness, threads or floating point. Start with [`checkers()`]. The tests and simulations
+//! are in `controller`.
 
-pub mod constraints;
-pub mod entity;
 pub mod load;
-pub mod scaling;
 
-mod apply;
 mod availability;
+mod caps;
 mod checkers;
-mod command;
-
+mod deletion;
 mod disruption;
-mod edit;
 mod explain;
 mod exposure;
 mod freeze;
 mod intents;
-#[cfg(feature = "mutants")]
-mod mutants;
-mod mutation;
-mod own_settings;
 mod owners;
+mod place;
 mod proposal;
-mod record;
-mod reply;
 mod revert;
+mod setting_checks;
 mod simulate;
 mod stability;
-mod state;
+mod strays;
+mod targets;
 
-pub use availability::{Availability, DownNodes, ShardCounts};
+pub use availability::{Availability, DownNodes, ShardCounts, suspects};
+pub use caps::{above_caps, may_exceed_caps, shortage_after_loss, slots};
+pub use checkers::rules::rule_violations;
+pub use checkers::seals::overdue_seals;
 pub use checkers::{Observations, checkers};
-pub use command::*;
-pub use constraints::{Spread, place, place_by_load};
-pub use edit::{BrokerEdit, LimitsChange, PartialUpdate};
-pub use explain::{Explanation, Reason};
-pub use exposure::{Exposure, Loss};
+pub use deletion::{Preparation, deletion_blocker, prepare_deletion};
+pub use disruption::{may_restart, replacement_worker, restart_blocker};
+pub use explain::{Explanation, Reason, explain, root_cause};
+pub use exposure::{Exposure, Loss, unwritable_after};
 pub use freeze::Freeze;
-pub use intents::{CopyStatus, Intent, IntentKind, IntentState};
-#[cfg(feature = "mutants")]
-pub use mutants::{Mutation, is_active_mutant, plant};
-pub use own_settings::{
-    COPY_RATE, CrashEvidence, LAST_CRASH, LAST_OUTAGE, MOVES_PAUSED, RESTART_SOAK, UNLIMITED,
-    check_setting, is_recorded_by_center,
-};
-pub use planner::{self, counted, counted_as};
-pub use proposal::{PlannerInput, omitted_moves};
-pub use record::{Counters, Key, Record};
-pub use reply::{Constraint, Missing, Outcome, Rejection, Reply};
+pub use intents::{CopyStatus, Intent, IntentKind, IntentState, intents};
+pub use owners::owners;
+pub use place::place_by_load;
+pub use proposal::{PlannerInput, omitted_moves, restricted_plan};
+pub use revert::revert;
+pub use setting_checks::{check_setting, check_setting_names};
 pub use simulate::{Simulator, WhatIf};
-pub use stability::{LoadFingerprint, OWNERS_WAIT_MAX};
-pub use state::{
-    ConsumerGroup, NodeLoad, Preparation, Reading, RestoreError, ShardLeader, State, StrayAction,
+pub use stability::{
+    LoadFingerprint, OWNERS_WAIT_MAX, planner_inputs, planner_inputs_of,
+    planner_inputs_with_options, stable_fingerprint, unstable_brokers,
 };
+pub use strays::{StrayAction, classify_stray};
+pub use targets::{NoTarget, Obstacle, Targets, Urgency};

@@ -1,15 +1,15 @@
 //! Adapts between the placement state and the planner, which knows only numbers: builds its input, and converts its
 //! moves into a plan.
 
+use placement_model::constraints::{planner_cap, planner_node, racks, racks_of};
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::command::{MOVES_MAX, NewPlan};
-use crate::constraints::{Candidate, Duty, FailureDomain, Obstacle, Spare, Targets};
-use crate::entity::*;
 use crate::load::Figures;
-use crate::planner::{self, Change, Hold, Problem, Racks, Replica, UNLIMITED, WEIGHT_MAX};
-use crate::reply::Rejection;
-use crate::state::State;
+use crate::targets::{Obstacle, Targets};
+use placement_model::constraints::{Candidate, Duty, Spare};
+use placement_model::entity::*;
+use placement_model::{MOVES_MAX, NewPlan, Rejection, State};
+use planner::{self, Change, Hold, Problem, Replica};
 
 /// A cluster as planner input, with the mapping from indexes back to ids.
 #[derive(Clone, Debug)]
@@ -317,25 +317,6 @@ pub(crate) fn copies(moves: &[Move]) -> u64 {
     copies.count() as u64
 }
 
-/// Maps the failure domain of each broker to a rack index.
-pub(crate) fn racks(nodes: &[&Node], domain: Domain) -> Vec<u32> {
-    let mut numbers = BTreeMap::new();
-    let places = nodes.iter().map(|node| FailureDomain::of(node, domain));
-    let number = places.map(|place| {
-        let next = numbers.len() as u32;
-        *numbers.entry(place).or_insert(next)
-    });
-    number.collect()
-}
-
-/// Converts a policy's strictness for the planner.
-pub(crate) fn racks_of(policy: &Policy) -> Racks {
-    match policy.strictness {
-        Strictness::Strict => Racks::Strict,
-        Strictness::Preferred => Racks::Preferred,
-    }
-}
-
 /// Closes a broker of the planner to what the filters rule out. `has_preferred`: the group's zones can be kept.
 pub(crate) fn mask(
     row: &mut planner::NodeInput,
@@ -353,56 +334,26 @@ pub(crate) fn mask(
     }
 }
 
-fn planner_cap(spare: i64) -> u32 {
-    u32::try_from(spare.max(0)).unwrap_or(UNLIMITED)
-}
-
-/// Converts a broker for the planner. One that has been down for `wait` counts as lost.
-pub(crate) fn planner_node(
-    node: &Node,
-    rack: u32,
-    now: Millis,
-    wait: Millis,
-) -> planner::NodeInput {
-    let serves = node.liveness == Liveness::Serving;
-    let waited = now.saturating_sub(node.since) >= wait && node.maintenance.is_none();
-    let spare = Spare::of(node.caps, 0, 0);
-    planner::NodeInput {
-        weight: node.weight.clamp(1, WEIGHT_MAX),
-        rack,
-        replicas_max: planner_cap(spare.replicas),
-        leaders_max: planner_cap(spare.leaders),
-        accepts: !node.cordoned,
-        leaves: node.draining
-            || node.run.hidden
-            || node.liveness == Liveness::Removed
-            || (!serves && waited),
-        live: serves && !node.stopping && node.maintenance.is_none(),
-    }
-}
-
-impl State {
-    /// Drops the moves of a plan that would take their target above the low watermark, go where the room is unknown,
-    /// or put a shard on two brokers with one address. `None` if no move remains.
-    ///
-    /// # Errors
-    /// If none remains for another reason than a full disk. A stored plan can wait for reports that are on their
-    /// way, but a single move, which has no `base`, cannot.
-    pub fn restricted(
-        &self,
-        figures: &Figures,
-        mut plan: NewPlan,
-    ) -> Result<Option<NewPlan>, Rejection> {
-        let may_wait = plan.base > 0;
-        let obstacles = Targets::new(self, plan.cluster, figures).restrict(&mut plan, may_wait);
-        let is_refusal =
-            |obstacle| plan.moves.is_empty() && obstacle != Obstacle::NoRoom(Resource::Disk);
-        match obstacles
-            .into_iter()
-            .find(|(_, obstacle)| is_refusal(*obstacle))
-        {
-            Some((node, obstacle)) => Err(Rejection::Waiting(format!("broker {node} {obstacle}"))),
-            None => Ok((!plan.moves.is_empty()).then_some(plan)),
-        }
+/// Drops the moves of a plan that would take their target above the low watermark, go where the room is unknown,
+/// or put a shard on two brokers with one address. `None` if no move remains.
+///
+/// # Errors
+/// If none remains for another reason than a full disk. A stored plan can wait for reports that are on their
+/// way, but a single move, which has no `base`, cannot.
+pub fn restricted_plan(
+    state: &State,
+    figures: &Figures,
+    mut plan: NewPlan,
+) -> Result<Option<NewPlan>, Rejection> {
+    let may_wait = plan.base > 0;
+    let obstacles = Targets::new(state, plan.cluster, figures).restrict(&mut plan, may_wait);
+    let is_refusal =
+        |obstacle| plan.moves.is_empty() && obstacle != Obstacle::NoRoom(Resource::Disk);
+    match obstacles
+        .into_iter()
+        .find(|(_, obstacle)| is_refusal(*obstacle))
+    {
+        Some((node, obstacle)) => Err(Rejection::Waiting(format!("broker {node} {obstacle}"))),
+        None => Ok((!plan.moves.is_empty()).then_some(plan)),
     }
 }

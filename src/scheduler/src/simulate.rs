@@ -2,12 +2,12 @@
 
 mod leaders;
 
-use crate::constraints::{Candidate, FailureDomain};
-use crate::entity::*;
-use crate::planner::{self, Change, Event, FailoverSimulator, Forecast, Problem, Solution};
 use crate::proposal::{PlannerInput, mask};
-use crate::reply::{Missing, Rejection};
-use crate::state::State;
+use crate::stability::classes;
+use placement_model::constraints::{Candidate, FailureDomain};
+use placement_model::entity::*;
+use placement_model::{Missing, Rejection, State};
+use planner::{self, Change, Event, FailoverSimulator, Forecast, Problem, Solution};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub enum WhatIf {
     AddNode {
         /// Its domain label; empty makes it a domain of its own.
         label: String,
-        /// See [`Weight`](crate::entity::Node::weight).
+        /// See [`Weight`](placement_model::entity::Node::weight).
         weight: u32,
     },
 }
@@ -100,8 +100,7 @@ impl Simulator {
         spread: Domain,
         now: Millis,
     ) -> Option<Simulator> {
-        let classes = state
-            .classes(cluster)
+        let classes = classes(state, cluster)
             .into_iter()
             .filter_map(|(options, domain)| {
                 let input = PlannerInput::with_options(state, cluster, domain, options, now)?;
@@ -185,7 +184,7 @@ impl Simulator {
             if let WhatIf::AddNode { label, weight } = event {
                 brokers.push(added_broker(
                     brokers.len(),
-                    Labels::of(self.spread, label),
+                    domain_labels(self.spread, label),
                     *weight,
                 ));
             }
@@ -241,7 +240,7 @@ impl Simulator {
                     let rack = known.map_or(next, |it| *racks.entry(it).or_insert(next));
                     let mut node = planner::NodeInput::new(*weight, rack);
                     let broker =
-                        added_broker(labels.len(), Labels::of(self.spread, label), *weight);
+                        added_broker(labels.len(), domain_labels(self.spread, label), *weight);
                     mask(
                         &mut node,
                         &Candidate::new(&broker, &options.rules),
@@ -290,4 +289,15 @@ impl Simulator {
         }
         losses.worst()
     }
+}
+
+/// Only the label of one kind of failure domain.
+pub(crate) fn domain_labels(domain: Domain, label: &str) -> Labels {
+    let mut labels = Labels::default();
+    *match domain {
+        Domain::Host => &mut labels.host,
+        Domain::Rack => &mut labels.rack,
+        Domain::Zone => &mut labels.zone,
+    } = label.to_owned();
+    labels
 }

@@ -4,10 +4,10 @@
 use crate::model::{CLUSTER, Change};
 use crate::ops::OpResult;
 use crate::workload::Request;
+use placement_model::Session;
+use placement_model::entity::{Caps, Labels, Liveness, NodeKey};
 use registry::entity::*;
 use registry::{ClaimRequest, Command, Registration};
-use scheduler::Session;
-use scheduler::entity::{Caps, Labels, Liveness, NodeKey};
 use state::machine::Reply;
 use std::collections::BTreeMap;
 use test_random::Random;
@@ -194,11 +194,11 @@ impl Peer {
             node: NodeId(self.number),
         };
         let command = match self.broker {
-            None if self.rng.chance(300) => scheduler::Command::CreateCluster {
+            None if self.rng.chance(300) => placement_model::Command::CreateCluster {
                 name: "one".to_owned(),
                 kind: "test".to_owned(),
             },
-            None => scheduler::Command::RegisterNode(scheduler::Registration {
+            None => placement_model::Command::RegisterNode(placement_model::Registration {
                 node,
                 incarnation: u128::from(self.rng.bits()),
                 alias: String::new(),
@@ -208,13 +208,13 @@ impl Peer {
                 caps: Caps::default(),
                 clean_shutdown_of: None,
                 run: Default::default(),
-                ..scheduler::Registration::default()
+                ..placement_model::Registration::default()
             }),
-            Some((session, false)) => scheduler::Command::ServeNode(session),
+            Some((session, false)) => placement_model::Command::ServeNode(session),
             Some((session, true)) => {
                 self.broker = None;
                 self.earlier = Some(session);
-                scheduler::Command::FenceNode(session)
+                placement_model::Command::FenceNode(session)
             }
         };
         Request::Write(Change::Placement(command))
@@ -235,8 +235,8 @@ impl Peer {
             (Request::Write(Change::Placement(command)), Reply::PlacementReply(placed)) => {
                 match (command, &placed.reply) {
                     (
-                        scheduler::Command::RegisterNode(registration),
-                        scheduler::Reply::Registered { epoch, liveness },
+                        placement_model::Command::RegisterNode(registration),
+                        placement_model::Reply::Registered { epoch, liveness },
                     ) => {
                         let session = Session {
                             node: registration.node,
@@ -244,10 +244,13 @@ impl Peer {
                         };
                         self.broker = Some((session, *liveness == Liveness::Serving));
                     }
-                    (scheduler::Command::ServeNode(session), scheduler::Reply::Refused(_)) => {
+                    (
+                        placement_model::Command::ServeNode(session),
+                        placement_model::Reply::Refused(_),
+                    ) => {
                         self.broker.take_if(|known| known.0 == *session);
                     }
-                    (scheduler::Command::ServeNode(session), _) => {
+                    (placement_model::Command::ServeNode(session), _) => {
                         self.broker = Some((*session, true));
                     }
                     _ => {}

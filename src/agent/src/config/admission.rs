@@ -1,8 +1,8 @@
 //! Finds what every center would refuse in a registration, by trying it on an empty copy of the center's state machine.
 
 use super::Config;
-use scheduler::entity::{Cluster, ClusterId, NodeId, NodeKey};
-use scheduler::{Command, Registration, Reply, State};
+use placement_model::entity::{Cluster, ClusterId, NodeId, NodeKey};
+use placement_model::{Command, Registration, Reply, State};
 
 impl Config {
     pub(super) fn check_admission(&self) -> Result<(), String> {

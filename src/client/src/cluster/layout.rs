@@ -317,7 +317,7 @@ mod tests {
 
     #[test]
     fn shard_of_matches_the_center() {
-        // The same values as in the scheduler, which is authoritative.
+        // The same values as in `placement-model`, which is authoritative.
         let shards = ["", "a", "orders/42"].map(|key| shard_of(key.as_bytes(), 1000));
         assert_eq!(shards, [Some(241), Some(350), Some(354)]);
         assert_eq!(shard_of(b"a", 0), None);

@@ -76,7 +76,7 @@ impl Server {
             Ok(targets) => Ok(targets),
             Err(
                 ServiceError::NotFound(_)
-                | ServiceError::Placement(scheduler::Rejection::Invalid(_)),
+                | ServiceError::Placement(placement_model::Rejection::Invalid(_)),
             ) => Err(RCODE::NameError),
             Err(_) => Err(RCODE::ServerFailure),
         };

@@ -14,8 +14,8 @@ use fleet::service::Placement;
 use fleet::service::names::{ClusterName, full_name};
 use http::Uri;
 use parking_lot::Mutex;
+use placement_model::entity::Resources;
 use rest::health::Report;
-use scheduler::entity::Resources;
 use scheduler::load::{Freshness, Summary};
 use serde::Serialize;
 use std::collections::{BTreeMap, VecDeque};
@@ -260,7 +260,7 @@ fn measured_peak(summary: &Summary) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use scheduler::entity::{NodeId, Watermark};
+    use placement_model::entity::{NodeId, Watermark};
     use scheduler::load::NodeUsage;
 
     #[test]

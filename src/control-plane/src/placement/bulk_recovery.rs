@@ -13,9 +13,9 @@ use fleet::service::names::{ClusterName, ShardName, shard_name};
 use fleet::service::recovery::{CONCURRENCY, Election};
 use futures::{StreamExt, stream};
 use http::Uri;
+use placement_model::LogReport;
+use placement_model::entity::ShardId;
 use rest::recovery::{Approval, Outcome, Outcomes, Preview, Previewed, Previews, ReplicaLog};
-use scheduler::LogReport;
-use scheduler::entity::ShardId;
 
 /// Maximum shards per request.
 const SHARDS_MAX: usize = 1_000;
@@ -46,7 +46,11 @@ pub(super) fn routes() -> Api<Shared> {
         )
 }
 
-fn shard_preview(state: &scheduler::State, id: ShardId, reports: &[LogReport]) -> Option<Preview> {
+fn shard_preview(
+    state: &placement_model::State,
+    id: ShardId,
+    reports: &[LogReport],
+) -> Option<Preview> {
     let shard = state.shard(id).filter(|shard| shard.leader.is_none())?;
     let log = |node| reports.iter().find(|log| log.node == node);
     let ends = |node| log(node).map(|log| (log.last_epoch, log.end));

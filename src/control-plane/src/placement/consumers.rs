@@ -10,8 +10,8 @@ use data_path::server::http::reference::{Api, Parameter, Values, about};
 use data_path::server::http::shared::Changed;
 use fleet::service::names::{ClusterName, ConsumerGroupName};
 use http::Uri;
+use placement_model::ConsumptionChange;
 use rest::consumers::{ConsumerGroupView, ConsumerGroups, Eviction, MovedOffsets, OffsetReset};
-use scheduler::ConsumptionChange;
 
 const HINT_RESET: &str = "send {\"to\": {\"offset\": 7}, \"shard\": 0}; `to` can also be \"earliest\", \"latest\" or hold time_ms or skip";
 const HINT_EVICT: &str = "send {\"member\": 7}";

@@ -9,9 +9,10 @@ use axum::extract::State;
 use data_path::server::http::ApiError;
 use data_path::server::http::decode::Query;
 use http::Uri;
+use placement_model::LogReport;
+use placement_model::entity::{Shard, ShardId};
 use rest::shards::{ExplanationView, LogView, ReasonView, ShardLoadView};
-use scheduler::entity::{Shard, ShardId};
-use scheduler::{LogReport, Reason};
+use scheduler::Reason;
 
 fn reason_view(reason: Reason, logs: &[LogReport]) -> ReasonView {
     let log = logs.iter().find(|log| log.node == reason.node);
@@ -38,7 +39,7 @@ pub(super) async fn explain(
     Query::parse(&uri, &[])?;
     let (name, services) = (shard(name)?, shared.services());
     let conditions = Conditions::read(&shared, &name.cluster).await?;
-    let view = |state: &scheduler::State, id: ShardId, shard: &Shard| {
+    let view = |state: &placement_model::State, id: ShardId, shard: &Shard| {
         diagnosed(&conditions, state, id, shard)
     };
     let (mut explained, _) = services.shards().explain(&name, view).await?;

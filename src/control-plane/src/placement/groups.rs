@@ -13,11 +13,11 @@ use data_path::server::http::decode::{AFTER, LIMIT, Query};
 use data_path::server::http::reference::{Api, Parameter, Values, about};
 use data_path::server::http::shared::Changed;
 use http::{StatusCode, Uri};
+use placement_model::entity::{Group, GroupMode, Rules};
 use rest::ErrorBody;
 use rest::groups::{CreatedGroup, GroupView, Groups};
 use rest::groups::{Creation, Update};
 use rest::groups::{GroupNames, GroupResult, GroupResults, NewGroups};
-use scheduler::entity::{Group, GroupMode, Rules};
 use xxhash_rust::xxh3::xxh3_64;
 
 const HINT_CREATE: &str = "send {\"name\": \"orders\", \"shards\": 12}, optionally with a \"policy\" that overrides the defaults, \
@@ -111,7 +111,7 @@ pub(super) fn routes() -> Api<Shared> {
         )
 }
 
-fn group_view(state: &scheduler::State, group: &Group) -> GroupView {
+fn group_view(state: &placement_model::State, group: &Group) -> GroupView {
     GroupView {
         name: group.name.clone(),
         id: group.id,
@@ -209,7 +209,7 @@ async fn update(
         ));
     }
     let precondition = tag.map(|tag| {
-        move |state: &scheduler::State, group: &Group| {
+        move |state: &placement_model::State, group: &Group| {
             let is_same = tag == version(&group_view(state, group));
             is_same.then_some(()).ok_or_else(condition::changed)
         }
@@ -301,9 +301,8 @@ fn result(name: String, failure: Option<ServiceError>) -> GroupResult {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use placement_model::entity::{Domain, GroupMode, Policy, Strictness};
     use rest::groups::PolicyPatch;
-    use scheduler::entity::{Domain, Strictness};
-    use scheduler::entity::{GroupMode, Policy};
 
     #[test]
     fn policy_is_optional_on_creation() {

@@ -11,8 +11,8 @@ use data_path::server::http::shared::Changed;
 use fleet::service::load::LoadStatus;
 use fleet::service::names::shard_name;
 use http::Uri;
+use placement_model::entity::*;
 use rest::load::{EffectView, HotShardView, LoadView, UsageView};
-use scheduler::entity::*;
 use scheduler::load::HOTTEST_MAX;
 
 const HINT_SETTINGS: &str = "send the settings to change, such as {\"low_watermark_percent\": 80, \
@@ -48,7 +48,7 @@ pub(super) fn routes() -> Api<Shared> {
         )
 }
 
-pub(super) fn effect_view(state: &scheduler::State, effect: &LoadEffect) -> EffectView {
+pub(super) fn effect_view(state: &placement_model::State, effect: &LoadEffect) -> EffectView {
     EffectView {
         before_permille: effect.before_permille,
         after_permille: effect.after_permille,
@@ -63,7 +63,7 @@ pub(super) fn effect_view(state: &scheduler::State, effect: &LoadEffect) -> Effe
     }
 }
 
-fn load_view(state: &scheduler::State, status: LoadStatus) -> LoadView {
+fn load_view(state: &placement_model::State, status: LoadStatus) -> LoadView {
     let LoadStatus {
         cluster,
         load,

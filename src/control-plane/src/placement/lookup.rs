@@ -20,9 +20,9 @@ use fleet::service::subscription::Subscription;
 use futures::{StreamExt, stream};
 use http::Uri;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use placement_model::ShardLeader;
 use rest::lookup::ManyLeaders;
 use rest::lookup::{Leader, Leaders, Location, ReplicaAddress};
-use scheduler::ShardLeader;
 use std::sync::Arc;
 use std::time::Duration;
 

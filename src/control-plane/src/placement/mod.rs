@@ -1,5 +1,5 @@
 //! `/v1/clusters`: the REST API of placement, for operators and scripts; brokers use gRPC. This module defines routes,
-//! naming and response types. The scheduler defines the semantics.
+//! naming and response types. `placement-model` defines the semantics.
 
 mod bulk_recovery;
 mod consumers;
@@ -34,9 +34,9 @@ use fleet::service::{Page, Placement, Services, clusters};
 use http::{StatusCode, Uri};
 use names::{Named, cluster};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use placement_model::LimitsChange;
+use placement_model::entity::{ClusterId, Limits};
 use rest::clusters::{Balancing, ClusterView, Clusters, CreatedCluster, NewCluster};
-use scheduler::LimitsChange;
-use scheduler::entity::{ClusterId, Limits};
 use serde::de::DeserializeOwned;
 
 const HINT_CREATE: &str = "send {\"kind\": \"mqtt\", \"name\": \"main\"}";

@@ -13,10 +13,10 @@ use data_path::server::http::shared::Changed;
 use fleet::service::brokers::{BrokerChange, BrokerInfo};
 use fleet::service::names::ClusterName;
 use http::Uri;
+use placement_model::BrokerEdit;
+use placement_model::entity::NodeId;
 use rest::brokers::BrokerView;
 use rest::brokers::{BrokerPatch, Brokers, Maintenance};
-use scheduler::BrokerEdit;
-use scheduler::entity::NodeId;
 use view::broker_view;
 
 const HINT_CHANGE: &str = "send any of {\"weight\": 200, \"labels\": {\"rack\": \"a\"}, \"caps\": {\"replicas\": 5000}}; \

@@ -11,8 +11,8 @@ use data_path::server::http::reference::{Api, Parameter, Values, about};
 use data_path::server::http::shared::Changed;
 use fleet::service::names::shard_name;
 use http::Uri;
+use placement_model::entity::*;
 use rest::moves::{Cancellation, OperatorView, Operators};
-use scheduler::entity::*;
 
 const HINT_CANCEL: &str = "send {\"reason\": \"too slow\"}, or no body";
 
@@ -48,7 +48,7 @@ pub(super) fn routes() -> Api<Shared> {
         )
 }
 
-fn operator_view(state: &scheduler::State, operator: &Operator) -> OperatorView {
+fn operator_view(state: &placement_model::State, operator: &Operator) -> OperatorView {
     let (word, reason) = match &operator.progress {
         Progress::Running => ("running", None),
         Progress::Done => ("done", None),

@@ -10,8 +10,8 @@ use data_path::server::http::decode::Query;
 use data_path::server::http::reference::{Api, Parameter, Values, about};
 use fleet::service::lookup::OwnerQuery;
 use http::Uri;
+use planner::{OWNERS_MAX, PARTS_MAX};
 use rest::lookup::{KeyOwner, KeyOwners};
-use scheduler::planner::{OWNERS_MAX, PARTS_MAX};
 
 const KEY: Parameter = Parameter::new(
     "key",

@@ -11,13 +11,13 @@ use data_path::server::http::reference::{Api, about};
 use fleet::service::names::shard_name;
 use fleet::service::planning::{EVENTS_MAX, PlanResult, Simulation};
 use http::StatusCode;
+use placement_model::entity::{Domain, LoadEffect};
+use planner::{Score, Solution};
 use rest::health::WorstLoss;
 use rest::planning::{
     Blocked, BrokerLoad, CreatedPlan, Outcome, PlacementQuality, PlanRequest, SimulationRequest,
     SimulationResult,
 };
-use scheduler::entity::{Domain, LoadEffect};
-use scheduler::planner::{Score, Solution};
 use scheduler::{PlannerInput, WhatIf};
 
 const HINT_PLAN: &str = "send {\"spread\": \"zone\"} to plan for the groups that are spread over zones, or no body for racks";
@@ -57,7 +57,7 @@ async fn make(
 ) -> Result<(StatusCode, Json<CreatedPlan>), ApiError> {
     let cluster = cluster(name)?;
     let PlanRequest { spread } = shared.optional_body(request, HINT_PLAN).await?;
-    let view = |state: &scheduler::State, made: PlanResult| CreatedPlan {
+    let view = |state: &placement_model::State, made: PlanResult| CreatedPlan {
         outcome: outcome(state, &made.outline, &made.plan, made.load),
         id: made.stored.as_ref().map(|plan| plan.id),
         moves: made.stored.map_or(0, |plan| plan.moves.len()),
@@ -90,7 +90,7 @@ async fn simulate(
         spread.unwrap_or(Domain::Rack),
         events.into_iter().map(WhatIf::from).collect(),
     );
-    let view = |state: &scheduler::State, simulation: Simulation| {
+    let view = |state: &placement_model::State, simulation: Simulation| {
         let (outline, forecast) = (simulation.outline, simulation.forecast);
         let nodes = forecast
             .loads
@@ -113,7 +113,7 @@ async fn simulate(
 }
 
 fn outcome(
-    state: &scheduler::State,
+    state: &placement_model::State,
     outline: &PlannerInput,
     plan: &Solution,
     load: Option<LoadEffect>,

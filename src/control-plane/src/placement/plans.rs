@@ -12,8 +12,8 @@ use data_path::server::http::reference::{Api, about};
 use data_path::server::http::shared::Changed;
 use fleet::service::names::shard_name;
 use http::{StatusCode, Uri};
+use placement_model::entity::{Move, Plan, PlanId};
 use rest::moves::{MoveView, PlanSummary, PlanView, Plans, Reverted};
-use scheduler::entity::{Move, Plan, PlanId};
 
 pub(super) fn routes() -> Api<Shared> {
     Api::section("moves")
@@ -56,7 +56,7 @@ pub(super) fn routes() -> Api<Shared> {
         .merge(planning::routes())
 }
 
-fn plan_summary(state: &scheduler::State, plan: &Plan) -> PlanSummary {
+fn plan_summary(state: &placement_model::State, plan: &Plan) -> PlanSummary {
     PlanSummary {
         id: plan.id,
         state: plan.state.into(),
@@ -68,7 +68,7 @@ fn plan_summary(state: &scheduler::State, plan: &Plan) -> PlanSummary {
     }
 }
 
-fn move_view(state: &scheduler::State, plan: PlanId, part: &Move) -> MoveView {
+fn move_view(state: &placement_model::State, plan: PlanId, part: &Move) -> MoveView {
     let (shard, from, to) = match *part {
         Move::Replica { shard, from, to } => (shard, Some(from), to),
         Move::Leader { shard, to } => (shard, None, to),
@@ -108,7 +108,7 @@ async fn one(
 ) -> Result<Json<PlanView>, ApiError> {
     Query::parse(&uri, &[])?;
     let ((cluster, id), plans) = (in_cluster(name)?, shared.services().plans());
-    let view = |state: &scheduler::State, plan: &Plan| PlanView {
+    let view = |state: &placement_model::State, plan: &Plan| PlanView {
         plan: plan_summary(state, plan),
         load: (state.plan_load(plan.id)).map(|effect| effect_view(state, effect)),
         moves: (plan

@@ -69,10 +69,10 @@ async fn recover(
 mod tests {
     use super::*;
     use fleet::service::names::{ClusterName, ShardName};
-    use scheduler::entity::NodeId;
-    use scheduler::entity::{Caps, ClusterId, GroupId, Labels, NodeKey, Policy, ShardId};
-    use scheduler::{Command, LogReport};
-    use scheduler::{NewGroup, Registration, Reply, Session, State};
+    use placement_model::entity::{
+        Caps, ClusterId, GroupId, Labels, NodeId, NodeKey, Policy, ShardId,
+    };
+    use placement_model::{Command, LogReport, NewGroup, Registration, Reply, Session, State};
 
     const CLUSTER: ClusterId = ClusterId(1);
     const SHARD: ShardId = ShardId {

@@ -12,8 +12,8 @@ use data_path::server::http::json_body;
 use data_path::server::http::reference::{Api, Parameter, Values, about};
 use fleet::service::names::any_broker;
 use http::Uri;
+use placement_model::entity::NodeId;
 use rest::clusters::{ChangedSettings, Settings, SettingsChange};
-use scheduler::entity::NodeId;
 
 const HINT_SET: &str = "send {\"values\": {\"retention\": \"7d\", \"old\": null}}: null removes a setting, \
                         omitted settings are unchanged; \"expected_version\" is an optional precondition";

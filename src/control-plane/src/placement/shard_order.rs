@@ -9,9 +9,10 @@ use data_path::server::http::reference::{Parameter, Values};
 use fleet::service::brokers::BrokerInfo;
 use fleet::service::names::ClusterName;
 use fleet::service::shards::Selection;
+use placement_model::State;
+use placement_model::entity::{GroupId, Shard, ShardId};
 use rest::shards::WorstProblem;
-use scheduler::entity::{GroupId, Shard, ShardId};
-use scheduler::{Availability, DownNodes, State};
+use scheduler::{Availability, DownNodes};
 use std::collections::{BTreeMap, BTreeSet};
 
 const COLUMNS: &[&str] = &["shard", "problem", "leader", "leader_epoch", "shard_epoch"];

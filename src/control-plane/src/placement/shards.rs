@@ -20,10 +20,10 @@ use fleet::service::names::{ClusterName, shard_name};
 use fleet::service::shard_problems::ShardProblem;
 use fleet::service::shards::{Cursor, Selection};
 use http::Uri;
+use placement_model::entity::{NodeId, Shard, ShardId};
 use rest::elastic::{LineageView, Resharded, Resharding};
 use rest::shards::ExplanationView;
 use rest::shards::{ShardView, Shards, Transfer, Transferred};
-use scheduler::entity::{NodeId, Shard, ShardId};
 
 const HINT_TRANSFER: &str = "send {\"to\": 3}, or no body for the preferred leader; \"expected_shard_epoch\" is an optional precondition";
 
@@ -124,7 +124,7 @@ pub(super) fn routes() -> Api<Shared> {
         )
 }
 
-pub(super) fn shard_view(state: &scheduler::State, id: ShardId, shard: &Shard) -> ShardView {
+pub(super) fn shard_view(state: &placement_model::State, id: ShardId, shard: &Shard) -> ShardView {
     ShardView {
         shard: shard_name(state, id),
         leader: shard.acting_leader().map(|leader| leader.node),
@@ -158,7 +158,7 @@ pub(super) fn shard_view(state: &scheduler::State, id: ShardId, shard: &Shard) -
 /// Like [`shard_view`], with the shard's problem.
 pub(super) fn diagnosed(
     conditions: &Conditions,
-    state: &scheduler::State,
+    state: &placement_model::State,
     id: ShardId,
     shard: &Shard,
 ) -> ShardView {

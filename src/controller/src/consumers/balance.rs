@@ -2,8 +2,8 @@
 //! otherwise get the extra shard of every topic.
 
 use super::shards_held;
-use scheduler::entity::*;
-use scheduler::{Command, State};
+use placement_model::entity::*;
+use placement_model::{Command, State};
 use std::collections::BTreeMap;
 
 /// Returns transfers that move the extra shards of consumer `groups` with one name from the busiest programs to the

@@ -1,10 +1,10 @@
 //! Adds the progress of copies to the status of long-running work, and says why copies cannot finish.
 
 use super::{Copies, MS_PER_SECOND, Running, Throughput, Work};
-use scheduler::constraints::Targets;
-use scheduler::entity::*;
+use placement_model::State;
+use placement_model::entity::*;
 use scheduler::load::Figures;
-use scheduler::{CopyStatus, Intent, IntentKind, IntentState, State};
+use scheduler::{CopyStatus, Intent, IntentKind, IntentState, Targets};
 use std::collections::BTreeSet;
 use std::fmt;
 

@@ -3,8 +3,8 @@
 
 use super::{CATCH_UP_MS, Inputs, witnesses};
 use crate::log_ends::Position;
-use scheduler::entity::*;
-use scheduler::{Command, Session, State};
+use placement_model::entity::*;
+use placement_model::{Command, Session, State};
 use std::collections::BTreeMap;
 
 /// A report of a log end that arrives this long after a heartbeat was not made before that heartbeat.

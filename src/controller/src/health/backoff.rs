@@ -1,6 +1,6 @@
 //! A pause that doubles while a fault keeps returning.
 
-use scheduler::entity::Millis;
+use placement_model::entity::Millis;
 use std::ops::RangeInclusive;
 
 /// A pause that grows with each repetition of a fault. The default value is a pause that has ended.

@@ -3,8 +3,8 @@
 
 use super::backoff::Backoff;
 use super::timing::*;
-use scheduler::NodeLoad;
-use scheduler::entity::*;
+use placement_model::NodeLoad;
+use placement_model::entity::*;
 use std::collections::BTreeMap;
 
 /// The evidence against a broker.

@@ -5,7 +5,7 @@
 
 use super::brokers::Brokers;
 use super::shards::Shards;
-use scheduler::entity::{Millis, NodeId, Symptom};
+use placement_model::entity::{Millis, NodeId, Symptom};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How far the controller trusts a broker that sends heartbeats.

@@ -7,8 +7,9 @@ use super::evidence::Evidence;
 use super::links::Links;
 use super::shards::Shards;
 use super::timing::*;
-use scheduler::entity::*;
-use scheduler::{Command, Observations};
+use placement_model::Command;
+use placement_model::entity::*;
+use scheduler::Observations;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The symptoms of a cluster's brokers, and what one scan has to remember for the next.

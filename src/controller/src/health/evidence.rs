@@ -3,8 +3,8 @@
 use super::reports::{Reported, Reports, ShardState};
 use super::timing::EVIDENCE_VALID_MS;
 use super::timing::FIRST_REPORTS_MS;
-use scheduler::State;
-use scheduler::entity::*;
+use placement_model::State;
+use placement_model::entity::*;
 
 /// A read-only view of one cluster, from which its health is judged.
 #[derive(Clone, Copy)]

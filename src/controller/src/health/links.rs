@@ -3,7 +3,7 @@
 
 use super::evidence::Evidence;
 use super::timing::{LAG_RATIO, SAMPLE_MAX};
-use scheduler::entity::*;
+use placement_model::entity::*;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How many replicas of one follower are in sync with one leader, and how many are not.

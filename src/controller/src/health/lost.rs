@@ -6,7 +6,7 @@
 use super::{Evidence, Readiness, ShardState, Unready};
 use crate::{Core, Host, NotLeader};
 use broker_contract::detail::{Detail, LostGroup};
-use scheduler::entity::*;
+use placement_model::entity::*;
 use std::collections::BTreeMap;
 
 /// The reports of lost shards, which count as ready because no replica of a known shard is at fault.

@@ -37,9 +37,9 @@ pub(super) use shard::*;
 pub(super) use shards::Shards;
 
 use super::{Core, Host, NotLeader};
-use scheduler::entity::*;
-use scheduler::mutant;
-use scheduler::{Observations, Rejection, Session, State};
+use placement_model::entity::*;
+use placement_model::{Rejection, Session, State, mutant};
+use scheduler::Observations;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The brokers' reports and the history of failures, for all clusters.

@@ -4,8 +4,8 @@
 use super::evidence::Evidence;
 use super::reports::ShardState;
 use super::timing::RECENT_MS;
+use placement_model::entity::*;
 use scheduler::Observations;
-use scheduler::entity::*;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The recent history of a cluster's followers and learners.

@@ -2,8 +2,8 @@
 
 use super::super::copies::CopyProgress;
 use broker_contract::detail::Detail;
-use scheduler::entity::*;
-use scheduler::{Session, State};
+use placement_model::entity::*;
+use placement_model::{Session, State};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;

@@ -3,7 +3,7 @@
 
 use super::backoff::Backoff;
 use super::timing::*;
-use scheduler::entity::*;
+use placement_model::entity::*;
 use std::collections::BTreeMap;
 
 /// How a shard has lately worked on its leader. `docs/reference/failover.md` draws the transitions.

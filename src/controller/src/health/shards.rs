@@ -7,8 +7,8 @@ use super::reports::{Reported, ShardState, ShardStatus};
 use super::shard::{Condition, Failure, ShardHealth};
 use super::summary::OutageSummary;
 use super::timing::*;
-use scheduler::entity::*;
-use scheduler::mutant;
+use placement_model::entity::*;
+use placement_model::mutant;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The stops and failures of a cluster's shards, and the brokers that are blamed for them.

@@ -5,8 +5,8 @@ use super::evidence::Evidence;
 use super::timing::{DETAILS_MAX, EVIDENCE_VALID_MS, PATTERN_COUNT};
 use super::{ClusterHealth, ShardState};
 use broker_contract::detail::{Detail, Warning};
-use scheduler::State;
-use scheduler::entity::{Millis, Node, NodeId, NodeKey, Shard, ShardId};
+use placement_model::State;
+use placement_model::entity::{Millis, Node, NodeId, NodeKey, Shard, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 

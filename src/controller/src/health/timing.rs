@@ -1,6 +1,6 @@
 //! Every time and threshold of the health model, with its reason.
 
-use scheduler::entity::Millis;
+use placement_model::entity::Millis;
 use std::ops::RangeInclusive;
 
 /// Brokers repeat their shard reports this often, so a more frequent scan of the ISRs would learn little.

@@ -1,8 +1,8 @@
 //! What is known about a broker's process since its last heartbeat. None of it shortens the broker's lease.
 
 use super::{BrokerSession, Sessions};
-use scheduler::Session;
-use scheduler::entity::Liveness;
+use placement_model::Session;
+use placement_model::entity::Liveness;
 
 /// The state of a broker's heartbeat stream. The next heartbeat resets it.
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,8 +1,8 @@
 //! Brokers whose lease has expired and that are not fenced yet.
 
 use super::Sessions;
-use scheduler::Session;
-use scheduler::entity::{ClusterId, Liveness, NodeKey};
+use placement_model::Session;
+use placement_model::entity::{ClusterId, Liveness, NodeKey};
 
 /// A broker that serves according to the replicated state, and has stopped leading because its lease has expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,9 +2,8 @@
 //! leader has applied the change or lost its lease.
 
 use super::{Heartbeat, LivenessConfig, Sessions};
-use scheduler::Session;
-use scheduler::entity::{ClusterId, Liveness, NodeEpoch, NodeKey};
-use scheduler::mutant;
+use placement_model::entity::{ClusterId, Liveness, NodeEpoch, NodeKey};
+use placement_model::{Session, mutant};
 use std::collections::BTreeMap;
 
 /// Leases that a deposed leader gets to apply the change; enough to detect a dead connection and reconnect. After that

@@ -5,7 +5,7 @@
 //! or whose next process tries to register.
 
 use super::{BrokerSession, LivenessConfig, Probe, Sessions};
-use scheduler::entity::{ClusterId, Liveness};
+use placement_model::entity::{ClusterId, Liveness};
 use std::collections::BTreeSet;
 
 /// Once the center hears a broker again, the others get this many leases to reconnect.

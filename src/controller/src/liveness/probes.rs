@@ -1,7 +1,7 @@
 //! Probes of brokers that have missed heartbeats. A probe tells a process that is slow from one that has ended.
 
 use super::Sessions;
-use scheduler::Session;
+use placement_model::Session;
 
 /// The center's attempt to connect to a broker that has missed heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! Snapshots of the placement state's broker records, so that heartbeats are handled without locking that state.
 
 use broker_contract::labels::SERVES_WITHOUT_CENTER;
-use scheduler::entity::{ConfigScope, Liveness, Millis, Node, NodeEpoch, NodeKey, NodeState};
-use scheduler::{Session, State};
+use placement_model::entity::{ConfigScope, Liveness, Millis, Node, NodeEpoch, NodeKey, NodeState};
+use placement_model::{Session, State};
 
 /// The replicated data about one broker that heartbeat handling needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 //! when.
 
 use super::*;
-use scheduler::entity::{Caps, Labels, NodeId};
-use scheduler::{Command, Registration, Reply};
+use placement_model::entity::{Caps, Labels, NodeId};
+use placement_model::{Command, Registration, Reply};
 
 const CONFIG: LivenessConfig = LivenessConfig {
     lease_ms: 3_000,
@@ -81,17 +81,17 @@ impl Rig {
 
     /// Creates two shards with one replica each.
     fn shards(&mut self) {
-        self.apply(Command::CreateGroup(scheduler::NewGroup {
+        self.apply(Command::CreateGroup(placement_model::NewGroup {
             cluster: ClusterId(1),
             name: "orders".to_owned(),
-            policy: scheduler::entity::Policy {
+            policy: placement_model::entity::Policy {
                 replicas: 1,
                 min_isr: 1,
                 ..Default::default()
             },
             shards: 2,
             assignment: None,
-            ..scheduler::NewGroup::default()
+            ..placement_model::NewGroup::default()
         }));
     }
 
@@ -272,20 +272,20 @@ fn reregistration_does_not_end_lease_of_force_removed_broker() {
 
 /// Transfers a shard away from its live leader; returns the old leader and the revision of the transfer.
 fn depose(rig: &mut Rig, now: u64) -> (Session, u64) {
-    rig.apply(Command::CreateGroup(scheduler::NewGroup {
+    rig.apply(Command::CreateGroup(placement_model::NewGroup {
         cluster: ClusterId(1),
         name: "orders".to_owned(),
-        policy: scheduler::entity::Policy {
+        policy: placement_model::entity::Policy {
             replicas: 2,
             min_isr: 1,
             ..Default::default()
         },
         shards: 1,
         assignment: Some(vec![vec![NodeId(1), NodeId(2)]]),
-        ..scheduler::NewGroup::default()
+        ..placement_model::NewGroup::default()
     }));
     let group = rig.state.groups().last().expect("made").id;
-    let shard = scheduler::entity::ShardId { group, number: 0 };
+    let shard = placement_model::entity::ShardId { group, number: 0 };
     let (to, expected) = (Some(NodeId(2)), None);
     rig.update(
         Command::TransferLeader {
@@ -483,11 +483,11 @@ fn unheard_brokers(outcome: impl Fn(u32, u64) -> ProbeOutcome) -> Rig {
             others: [label].into(),
             ..Labels::default()
         };
-        let edit = scheduler::BrokerEdit {
+        let edit = placement_model::BrokerEdit {
             labels: Some(labels),
             ..Default::default()
         };
-        let command = scheduler::PartialUpdate::Broker(key(node), edit).command(&rig.state);
+        let command = placement_model::PartialUpdate::Broker(key(node), edit).command(&rig.state);
         rig.update(command.expect("a broker"), 0);
     }
     for now in (0..=20_000).step_by(100) {

@@ -1,8 +1,9 @@
 //! Unclean election from reported log ends, after all in-sync replicas of a shard are lost.
 
 use super::*;
-use scheduler::entity::{Caps, ClusterId, GroupId, Labels, NodeId, NodeKey, Policy, Unclean};
-use scheduler::{Command, NewGroup, Observations, Registration, Reply};
+use placement_model::entity::{Caps, ClusterId, GroupId, Labels, NodeId, NodeKey, Policy, Unclean};
+use placement_model::{Command, NewGroup, Registration, Reply};
+use scheduler::Observations;
 
 const CLUSTER: ClusterId = ClusterId(1);
 const SHARD: ShardId = ShardId {

@@ -2,9 +2,9 @@
 
 use super::turn::TurnProgress;
 use crate::health::{ClusterHealth, Evidence, OutageSummary, ShardHealth};
-use scheduler::constraints::Urgency;
-use scheduler::entity::*;
-use scheduler::{Command, Observations};
+use placement_model::Command;
+use placement_model::entity::*;
+use scheduler::{Observations, Urgency};
 use std::collections::BTreeSet;
 
 /// How far the new version is tested.

@@ -1,7 +1,7 @@
 //! The states of a turn while its broker exits and returns. The simulation in `tests/jobs` covers the stages.
 
 use super::*;
-use scheduler::{Registration, Reply, State};
+use placement_model::{Registration, Reply, State};
 
 const BROKER: NodeKey = NodeKey {
     cluster: ClusterId(1),

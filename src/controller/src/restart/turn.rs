@@ -10,8 +10,8 @@
 //! Each new process begins at `AwaitingShards`, and trouble with a shard leads back there from every stage.
 
 use super::Phase;
-use scheduler::entity::*;
-use scheduler::{Session, State};
+use placement_model::entity::*;
+use placement_model::{Session, State};
 use std::collections::BTreeSet;
 
 /// What the process of a turn's broker is doing.
@@ -165,7 +165,7 @@ impl TurnProgress {
         let broker = match state.node(old.node) {
             Some(broker) if broker.may_follow() && broker.epoch > old.epoch => broker,
             Some(_) => return None,
-            None => state.replacement(old.node, since)?,
+            None => scheduler::replacement_worker(state, old.node, since)?,
         };
         Some(Session {
             node: NodeKey {

@@ -2,10 +2,9 @@
 
 mod status;
 
-use scheduler::counted;
-use scheduler::entity::*;
-use scheduler::scaling::Scaling;
-use scheduler::{Command, State};
+use placement_model::entity::*;
+use placement_model::scaling::Scaling;
+use placement_model::{Command, State, counted};
 use status::{Blocker, ScalingStatus};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

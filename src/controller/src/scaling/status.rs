@@ -1,7 +1,7 @@
 //! Why an open shard is neither split nor merged, with the texts that `shard explain` shows.
 
 use super::{MERGE_PERCENT, SPLIT_PERCENT};
-use scheduler::Rejection;
+use placement_model::Rejection;
 use std::fmt;
 
 /// What the last sample has decided about an open shard. Each `percent` is the shard's load, relative to the target.

@@ -1,8 +1,8 @@
 //! The addresses of replicas.
 
 use super::fixture::*;
-use scheduler::entity::*;
-use scheduler::*;
+use placement_model::entity::*;
+use placement_model::*;
 
 fn publish(
     fixture: &mut Fixture,

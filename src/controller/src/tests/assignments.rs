@@ -1,7 +1,8 @@
 //! Assignment groups: failover, handovers and balancing by counts.
 
 use super::fixture::{CLUSTER, Fixture, key};
-use scheduler::entity::*;
+use placement_model::entity::*;
+use placement_model::*;
 use scheduler::*;
 
 fn new_group(replicas: u8, shards: u32) -> Command {
@@ -107,7 +108,7 @@ fn the_last_broker_keeps_its_shards_on_a_drain_and_any_new_one_takes_them_after_
 fn a_new_broker_gets_its_share_by_transfers() {
     let mut fixture = with_jobs(2, 12);
     fixture.start(3, "c");
-    let inputs = fixture.state.planner_inputs(CLUSTER, fixture.now);
+    let inputs = scheduler::planner_inputs(&fixture.state, CLUSTER, fixture.now);
     let plan = inputs
         .iter()
         .find_map(PlannerInput::rebalance)

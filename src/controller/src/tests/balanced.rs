@@ -2,8 +2,9 @@
 
 use super::fixture::{CLUSTER, Fixture, key};
 use super::planned::catch_up;
+use placement_model::entity::*;
+use placement_model::*;
 use proptest::prelude::*;
-use scheduler::entity::*;
 use scheduler::*;
 
 /// Long enough for brokers to count as stable.
@@ -11,13 +12,14 @@ const STABLE_WAIT: Millis = 60_000;
 
 /// The plan that the center would make now.
 fn planned(fixture: &Fixture) -> Option<NewPlan> {
-    fixture.state.stable_fingerprint(
+    scheduler::stable_fingerprint(
+        &fixture.state,
         CLUSTER,
         &scheduler::load::Figures::Unmeasured,
         &Default::default(),
         fixture.now,
     )?;
-    let inputs = fixture.state.planner_inputs(CLUSTER, fixture.now);
+    let inputs = scheduler::planner_inputs(&fixture.state, CLUSTER, fixture.now);
     inputs.iter().find_map(PlannerInput::rebalance)
 }
 
@@ -246,7 +248,7 @@ fn apply_event(fixture: &mut Fixture, (kind, a, b): Event) {
 
 /// A cluster's distance from the ideal placement, most significant component first.
 fn potential(fixture: &Fixture) -> [u64; 4] {
-    let inputs = fixture.state.planner_inputs(CLUSTER, fixture.now);
+    let inputs = scheduler::planner_inputs(&fixture.state, CLUSTER, fixture.now);
     let plan = planner::plan(&inputs[0].problem).expect("it makes sense");
     let score = plan.before;
     [

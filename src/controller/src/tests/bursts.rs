@@ -2,7 +2,7 @@
 
 use crate::progress::{ProgressTracker, ShardSample};
 use crate::{Extent, LAG_INTERVAL_MS, Setback};
-use scheduler::entity::{Consumption, GroupId};
+use placement_model::entity::{Consumption, GroupId};
 use test_random::Random;
 
 const GROUP: GroupId = GroupId(1);

@@ -1,8 +1,8 @@
 //! Administrative changes persist and reach watchers.
 
 use super::fixture::*;
-use scheduler::entity::*;
-use scheduler::*;
+use placement_model::entity::*;
+use placement_model::*;
 
 #[test]
 fn adding_shards_publishes_the_group() {

@@ -6,8 +6,8 @@ use super::elastic::{TOPIC, id};
 use super::fixture::{Fixture, key};
 use super::fleet::Member as Center;
 use crate::{Core, Extent, LAG_INTERVAL_MS, Offsets, Settings};
-use scheduler::entity::*;
-use scheduler::*;
+use placement_model::entity::*;
+use placement_model::*;
 use std::collections::{BTreeMap, VecDeque};
 use test_random::Random;
 

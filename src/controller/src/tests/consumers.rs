@@ -2,8 +2,8 @@
 
 use super::fleet::{CLUSTER, Fleet};
 use crate::liveness::Heartbeat;
-use scheduler::entity::*;
-use scheduler::{
+use placement_model::entity::*;
+use placement_model::{
     Command, ConsumptionChange, GroupChange, NewConsumer, OffsetCommit, Reply, Session, State,
 };
 use std::collections::BTreeMap;

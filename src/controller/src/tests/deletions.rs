@@ -3,7 +3,8 @@
 use super::closed_loop::seeds;
 use super::elastic::{READERS, TOPIC, id, reshard};
 use super::fixture::Fixture;
-use scheduler::entity::*;
+use placement_model::entity::*;
+use placement_model::*;
 use scheduler::*;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use test_random::Random;
@@ -134,7 +135,7 @@ impl World {
             let oldest = Vec::from_iter(sealed.map(|(number, _)| number).take(3));
             if !oldest.is_empty() {
                 let number = *self.random.pick(&oldest);
-                let prepared = state.prepare_deletion(id(number)).ok();
+                let prepared = scheduler::prepare_deletion(state, id(number)).ok();
                 self.deletion = prepared.map(|Preparation { transfers, skips }| {
                     let transfers = transfers
                         .into_iter()
@@ -147,7 +148,7 @@ impl World {
         if let Some(command) = commands.pop_front() {
             let is_accepted = !matches!(self.apply(command), Reply::Refused(_));
             self.deletion = is_accepted.then_some((number, commands));
-        } else if state.deletion_blocker(id(number)).is_none()
+        } else if scheduler::deletion_blocker(state, id(number)).is_none()
             || self.children == Children::LeftFree
         {
             let mut in_use = self

@@ -1,7 +1,8 @@
 //! What waits while brokers are down: repairs after a mass failure, and the stop of a further broker.
 
 use super::fixture::{CLUSTER, Fixture, key};
-use scheduler::entity::*;
+use placement_model::entity::*;
+use placement_model::*;
 use scheduler::*;
 
 const FREEZE: Freeze = Freeze {
@@ -57,9 +58,13 @@ fn may_stop_first(center: &Fixture, expired: &[u32], is_forced: bool) -> bool {
     let down = DownNodes::of(&center.state, CLUSTER, |broker| {
         expired.contains(&broker.id.0)
     });
-    center
-        .state
-        .may_restart(CLUSTER, (None, Some(NodeId(1))), is_forced, &down)
+    scheduler::may_restart(
+        &center.state,
+        CLUSTER,
+        (None, Some(NodeId(1))),
+        is_forced,
+        &down,
+    )
 }
 
 #[test]

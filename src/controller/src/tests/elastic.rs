@@ -1,7 +1,8 @@
 //! The commands for elastic groups. The broker library's simulation has their random histories.
 
 use super::fixture::{CLUSTER, Fixture, UUID, key, registration};
-use scheduler::entity::*;
+use placement_model::entity::*;
+use placement_model::*;
 use scheduler::*;
 
 pub(super) const TOPIC: GroupId = GroupId(1);
@@ -127,7 +128,7 @@ fn ten_thousand_rolls_and_deletions_leave_the_state_no_larger() {
     );
     assert_eq!(center.state.node_load(key(1)).replicas, 0);
     assert_eq!(
-        [7, 10_002].map(|number| center.state.classify_stray(key(2), id(number), 1)),
+        [7, 10_002].map(|number| scheduler::classify_stray(&center.state, key(2), id(number), 1)),
         [StrayAction::Removed, StrayAction::Keep]
     );
 }
@@ -190,7 +191,7 @@ fn unclean_election_moves_consumers_back_and_fences_their_commits() {
         .iter_mut()
         .for_each(|slot| slot.sync = InSync::No);
     let expected = lost.shard_epoch;
-    center.state.replace_shard(id(0), lost);
+    placement_model::plant_shard(&mut center.state, id(0), lost);
     let log = LogReport {
         node: NodeId(2),
         node_epoch: center.session(2).epoch,
@@ -287,7 +288,7 @@ fn restore_reuses_no_number_and_recovers_lost_shards_in_order() {
     center.done(Command::MarkRestored);
     center.roll(0, 5);
     assert_eq!(
-        center.state.classify_stray(key(2), id(1), 1),
+        scheduler::classify_stray(&center.state, key(2), id(1), 1),
         StrayAction::Keep
     );
     center.done(Command::CreateGroup(NewGroup {
@@ -330,7 +331,7 @@ fn children_need_no_rebalancing_beside_an_uneven_group() {
         center.done(reshard(&[number], 2));
         center.done(center.seal(number, 0));
         assert_eq!(
-            center.state.planner_inputs(CLUSTER, center.now)[1].rebalance(),
+            scheduler::planner_inputs(&center.state, CLUSTER, center.now)[1].rebalance(),
             None
         );
     }

@@ -1,7 +1,8 @@
 //! The texts of shard explanations.
 
 use super::fixture::*;
-use scheduler::entity::*;
+use placement_model::entity::*;
+use placement_model::*;
 use scheduler::*;
 
 /// Creates shards with replicas on brokers 1, 2 and 3, led by broker 1.
@@ -26,7 +27,7 @@ fn create_group(cluster: &mut Fixture, shards: u32, strictness: Strictness) -> G
 }
 
 fn words(cluster: &Fixture, group: GroupId, number: u32) -> Vec<String> {
-    let explained = cluster.state.explain(ShardId { group, number });
+    let explained = scheduler::explain(&cluster.state, ShardId { group, number });
     let nodes = explained.expect("the shard exists").nodes.into_iter();
     nodes.map(|reason| reason.text).collect()
 }
@@ -103,10 +104,7 @@ fn simulation_counts_the_shards_that_fall_below_min_isr() {
         WhatIf::LoseNode(NodeId(2)),
         WhatIf::LoseDomain("a".to_owned()),
     ];
-    let unwritable = |events| {
-        cluster
-            .state
-            .unwritable_after(CLUSTER, Domain::Rack, events)
-    };
+    let unwritable =
+        |events| scheduler::unwritable_after(&cluster.state, CLUSTER, Domain::Rack, events);
     assert_eq!([unwritable(&events[..1]), unwritable(&events)], [0, 4]);
 }

@@ -1,7 +1,8 @@
 //! Failover when a broker fails, stops or returns.
 
 use super::fixture::*;
-use scheduler::entity::*;
+use placement_model::entity::*;
+use placement_model::*;
 use scheduler::*;
 
 #[test]

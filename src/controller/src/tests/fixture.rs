@@ -1,6 +1,7 @@
 //! A small test cluster.
 
-use scheduler::entity::*;
+use placement_model::entity::*;
+use placement_model::*;
 use scheduler::*;
 
 /// The cluster that every test has.

@@ -1,7 +1,8 @@
 //! Hidden brokers are observers: nothing is ever placed on them.
 
 use super::fixture::*;
-use scheduler::entity::*;
+use placement_model::entity::*;
+use placement_model::*;
 use scheduler::*;
 
 #[test]
@@ -47,7 +48,7 @@ fn a_hidden_node_never_serves_and_gets_nothing() {
     fixture.now += 10 * 60 * 60 * 1000;
     fixture.settle(100);
     assert_eq!(fixture.state.node_load(key(4)).replicas, 0);
-    let inputs = fixture.state.planner_inputs(CLUSTER, fixture.now);
+    let inputs = scheduler::planner_inputs(&fixture.state, CLUSTER, fixture.now);
     let plans = inputs.iter().filter_map(PlannerInput::rebalance);
     assert_eq!(plans.count(), 0, "it gets no share of {group:?}");
 }

@@ -1,7 +1,8 @@
 //! Cluster UUIDs, data directories, evidence of removal, and the deletion of clusters.
 
 use super::fixture::{CLUSTER, Fixture, UUID, key, registration};
-use scheduler::entity::*;
+use placement_model::entity::*;
+use placement_model::*;
 use scheduler::*;
 
 fn identified(nodes: u32) -> Fixture {
@@ -88,7 +89,9 @@ fn stray_replica_is_deleted_only_after_a_recorded_removal() {
     let shard = center.shard(id).clone();
     let stray = (1..=4).find(|node| shard.slot(NodeId(*node)).is_none());
     let stray = key(stray.expect("one has no replica"));
-    let judge = |center: &Fixture, node, id, epoch| center.state.classify_stray(node, id, epoch);
+    let judge = |center: &Fixture, node, id, epoch| {
+        scheduler::classify_stray(&center.state, node, id, epoch)
+    };
     assert_eq!(
         judge(&center, stray, id, shard.leader_epoch - 1),
         StrayAction::Removed

@@ -1,14 +1,16 @@
 //! Accepted work progresses or says why not.
 
 use super::fixture::{CLUSTER, Fixture, key};
-use scheduler::entity::*;
+use placement_model::entity::*;
+use placement_model::*;
 use scheduler::*;
 
 /// Runs the checkers, then returns the only intent of a kind.
 fn intent(center: &mut Fixture, kind: IntentKind, expired: &[u32]) -> Intent {
     center.settle(10);
     let down = DownNodes::of(&center.state, CLUSTER, |node| expired.contains(&node.id.0));
-    let mut intents = center.state.intents(
+    let mut intents = scheduler::intents(
+        &center.state,
         CLUSTER,
         &down,
         &scheduler::load::Figures::Unmeasured,

@@ -1,9 +1,10 @@
 //! Load balancing and disk watermarks, on simulated brokers.
 
 use super::fleet::{CLUSTER, Fleet, STEP_MS, log_load, zipf};
+use placement_model::entity::*;
+use placement_model::*;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use scheduler::entity::*;
 use scheduler::load::{Report, Reports};
 use scheduler::*;
 
@@ -484,7 +485,7 @@ proptest! {
             prop_assert!(used[&copy.to].disk <= 800, "{copy:?}: {used:?}");
         }
         let was_relieved = fleet.state.operators().any(|it| it.kind == Kind::Disk);
-        prop_assert!(fleet.state.rule_violations(CLUSTER) == 0 || was_relieved);
+        prop_assert!(scheduler::rule_violations(&fleet.state, CLUSTER) == 0 || was_relieved);
         for group in fleet.state.groups().filter(|_| !was_relieved) {
             let spread = Spread::of(&fleet.state, group);
             prop_assert!(!fleet.state.shards(group.id).iter().any(|it| spread.is_crowded(it)));

@@ -1,7 +1,8 @@
 //! When replicas are replaced, and where they go.
 
 use super::fixture::*;
-use scheduler::entity::*;
+use placement_model::entity::*;
+use placement_model::*;
 use scheduler::*;
 
 /// Fails a broker permanently: runs its failover, then lets `replace_after` pass.

@@ -1,8 +1,9 @@
 //! Plans computed from the state can be executed on it.
 
 use super::fixture::{CLUSTER, Fixture, key};
-use scheduler::entity::*;
-use scheduler::planner::{self, Hold};
+use placement_model::entity::*;
+use placement_model::*;
+use planner::{self, Hold};
 use scheduler::*;
 
 fn input(fixture: &Fixture) -> PlannerInput {
@@ -69,12 +70,12 @@ fn a_new_node_gets_its_share_by_an_approved_plan() {
     }
     assert_eq!(fixture.state.plan(id).unwrap().state, PlanState::Done);
     assert_eq!(replicas(&fixture)[6], 23);
-    let back = fixture.state.revert(id).unwrap();
+    let back = scheduler::revert(&fixture.state, id).unwrap();
     assert_eq!(back.lower_bound, 23);
     let stays = |step: &Move| matches!(step, Move::Replica { from, .. } if *from != NodeId(7));
     assert!(!back.moves.iter().any(stays));
     fixture.done(Command::StorePlan(back));
-    assert!(fixture.state.revert(PlanId(9)).is_err());
+    assert!(scheduler::revert(&fixture.state, PlanId(9)).is_err());
     assert_eq!(
         planner::plan(&self::input(&fixture).problem)
             .unwrap()
@@ -124,7 +125,7 @@ fn leader_moves_are_throttled_and_revertible() {
             .zip(&before)
             .all(|(now, then)| now != then)
     );
-    let back = fixture.state.revert(plan).unwrap();
+    let back = scheduler::revert(&fixture.state, plan).unwrap();
     run_to_completion(&mut fixture, back);
     assert_eq!(leaders(&fixture), before);
 }

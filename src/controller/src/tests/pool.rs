@@ -3,7 +3,8 @@
 use super::fixture::{CLUSTER, Fixture, key, registration};
 use super::fleet::Random;
 use crate::tests::invariants::{Previous, check};
-use scheduler::entity::*;
+use placement_model::entity::*;
+use placement_model::*;
 use scheduler::*;
 use std::collections::BTreeSet;
 
@@ -148,7 +149,7 @@ fn a_worker_without_data_gets_no_replica() {
         force: true,
     });
     settle(&mut fixture);
-    let inputs = fixture.state.planner_inputs(CLUSTER, fixture.now);
+    let inputs = scheduler::planner_inputs(&fixture.state, CLUSTER, fixture.now);
     let mut moves = inputs
         .iter()
         .filter_map(PlannerInput::rebalance)
@@ -209,7 +210,7 @@ fn under_random_churn_caps_hold_and_the_highest_priorities_run() {
         for _ in 0..40 {
             let mut commands = due(&fixture, random.below(3) == 0);
             commands.retain(|_| random.below(5) > 0);
-            let plans = fixture.state.planner_inputs(CLUSTER, fixture.now);
+            let plans = scheduler::planner_inputs(&fixture.state, CLUSTER, fixture.now);
             commands.extend(
                 plans
                     .iter()
@@ -265,23 +266,25 @@ fn a_lower_cap_takes_the_shards_of_the_lowest_priority() {
     }));
     settle(&mut fixture);
     assert_eq!(groups.map(|group| running(&fixture, group)), [3, 1]);
-    assert_eq!(fixture.state.slots(CLUSTER), Some((6, 4)));
+    assert_eq!(scheduler::slots(&fixture.state, CLUSTER), Some((6, 4)));
     let turns = (Some(worker.node.node), None);
-    assert!(
-        fixture
-            .state
-            .may_restart(CLUSTER, turns, false, &DownNodes::default())
-    );
+    assert!(scheduler::may_restart(
+        &fixture.state,
+        CLUSTER,
+        turns,
+        false,
+        &DownNodes::default()
+    ));
 }
 
 #[test]
 fn places_of_a_suspect_are_no_capacity() {
     let mut fixture = Fixture::new(0);
     let [suspect, _] = [(); 2].map(|()| start_worker(&mut fixture, Some(2)));
-    assert_eq!(fixture.state.slots(CLUSTER), Some((0, 4)));
+    assert_eq!(scheduler::slots(&fixture.state, CLUSTER), Some((0, 4)));
     fixture.done(Command::SetSuspicion(
         suspect.node,
         Some((Symptom::Failing, 30_000)),
     ));
-    assert_eq!(fixture.state.slots(CLUSTER), Some((0, 2)));
+    assert_eq!(scheduler::slots(&fixture.state, CLUSTER), Some((0, 2)));
 }

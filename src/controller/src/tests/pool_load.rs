@@ -2,8 +2,8 @@
 
 use super::fleet::{Fleet, Process, Random};
 use crate::health::{ShardReport, ShardState, ShardStatus};
-use scheduler::entity::*;
-use scheduler::*;
+use placement_model::entity::*;
+use placement_model::*;
 
 const CAPACITY: Resources = Resources {
     cpu: 1_000,

@@ -2,7 +2,8 @@
 
 use super::fleet::{CLUSTER, Fleet, Process};
 use super::load::{CAPACITY, FIRST};
-use scheduler::entity::*;
+use placement_model::entity::*;
+use placement_model::*;
 use scheduler::*;
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
 //! Stale, forged and impossible commands are rejected with the right reason.
 
 use super::fixture::*;
-use scheduler::entity::*;
-use scheduler::*;
+use placement_model::entity::*;
+use placement_model::*;
 
 fn one_shard(cluster: &mut Fixture, policy: Policy) -> ShardId {
     ShardId {
@@ -491,7 +491,7 @@ fn explanation_names_the_constraint_for_each_broker() {
         },
     );
     let shard = cluster.shard(id).clone();
-    let explanation = cluster.state.explain(id).expect("the shard exists");
+    let explanation = scheduler::explain(&cluster.state, id).expect("the shard exists");
     assert_eq!(explanation.leader, shard.leader);
     for reason in explanation.nodes {
         match reason.replica {
@@ -502,5 +502,8 @@ fn explanation_names_the_constraint_for_each_broker() {
             None => assert_eq!(reason.cannot_hold, Some(Constraint::Domain)),
         }
     }
-    assert_eq!(cluster.state.explain(ShardId { number: 1, ..id }), None);
+    assert_eq!(
+        scheduler::explain(&cluster.state, ShardId { number: 1, ..id }),
+        None
+    );
 }

@@ -2,8 +2,9 @@
 
 use super::fixture::{CLUSTER, Fixture, key};
 use super::model::{World, operations};
+use placement_model::entity::*;
+use placement_model::*;
 use proptest::prelude::*;
-use scheduler::entity::*;
 use scheduler::*;
 
 /// What a restore adds to the revision.
@@ -42,7 +43,7 @@ fn elect(center: &mut Fixture, world: &World, id: ShardId) -> NodeId {
         let log = world.data[&id].logs.get(&node);
         let last_epoch = log.and_then(|log| log.last()).map_or(0, |entry| entry.0);
         let session = center.session(node.0);
-        match center.state.classify_stray(session.node, id, last_epoch) {
+        match scheduler::classify_stray(&center.state, session.node, id, last_epoch) {
             StrayAction::Removed => panic!("broker {node} may delete its replica of {id}"),
             StrayAction::Candidate if last_epoch > 0 => {
                 let shards = vec![id];
@@ -78,7 +79,7 @@ proptest! {
         let mut center = restore(&backup);
         for group in world.state.groups().filter(|it| backup.group(it.id).is_none()) {
             let id = ShardId { group: group.id, number: 0 };
-            prop_assert_eq!(center.state.classify_stray(key(1), id, 1), StrayAction::Keep);
+            prop_assert_eq!(scheduler::classify_stray(&center.state, key(1), id, 1), StrayAction::Keep);
             center.done(Command::CreateGroup(NewGroup { origin: Origin::Recovered(group.id),
                 cluster: CLUSTER,
                 name: format!("recovered-{}", group.id.0),

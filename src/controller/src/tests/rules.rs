@@ -1,7 +1,8 @@
 //! Rules: placement, repair, blocked repairs and balancing within them.
 
 use super::fleet::{CLUSTER, Fleet};
-use scheduler::entity::*;
+use placement_model::entity::*;
+use placement_model::*;
 use scheduler::*;
 
 fn rules(require: &[&str], forbid: &[&str], leader_zones: &[&str]) -> Rules {
@@ -115,7 +116,10 @@ fn violations_are_repaired() {
     assert_eq!(fleet.counts(|it| it.replicas), [0, 0, 0, 30, 30, 30]);
     assert_eq!(fleet.counts(|it| it.leaders), [0, 0, 0, 0, 30, 0]);
     assert_eq!(
-        (intent(&fleet), fleet.state.rule_violations(CLUSTER)),
+        (
+            intent(&fleet),
+            scheduler::rule_violations(&fleet.state, CLUSTER)
+        ),
         (None, 0)
     );
     let shard = ShardId { group, number: 0 };
@@ -163,7 +167,7 @@ fn a_rule_is_named_before_a_cause_that_passes() {
     fleet.drain(NodeId(1), true);
     fleet.run(60);
     let drain = fleet.intent(IntentKind::Drain).expect("a drain");
-    let explained = fleet.state.explain(ShardId { group, number: 0 });
+    let explained = scheduler::explain(&fleet.state, ShardId { group, number: 0 });
     let explained = explained.expect("a shard").nodes.remove(3).text;
     for text in [drain.reason.expect("it is blocked"), explained] {
         assert!(text.contains("it lacks tier=ssd"), "{text}");

@@ -2,7 +2,8 @@
 //! command or query scans all of them more than a few times.
 
 use super::fixture::*;
-use scheduler::entity::*;
+use placement_model::entity::*;
+use placement_model::*;
 use scheduler::*;
 
 const GROUPS: u32 = 100;
@@ -119,7 +120,7 @@ fn explain_scales_to_ten_thousand_brokers() {
     );
     let group = GroupId(1);
     for number in 0..100 {
-        let explained = large.state.explain(ShardId { group, number });
+        let explained = scheduler::explain(&large.state, ShardId { group, number });
         assert_eq!(explained.expect("just made").nodes.len(), 10_000);
     }
 }

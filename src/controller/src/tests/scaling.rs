@@ -3,9 +3,9 @@
 use super::elastic::TOPIC;
 use super::fixture::Fixture;
 use crate::scaling::Scaler;
-use scheduler::Command;
-use scheduler::entity::{KeyRange, LoadSettings};
-use scheduler::scaling::{MAX_SHARDS, MIN_SHARDS, TARGET_RATE};
+use placement_model::Command;
+use placement_model::entity::{KeyRange, LoadSettings};
+use placement_model::scaling::{MAX_SHARDS, MIN_SHARDS, TARGET_RATE};
 use test_random::Random;
 
 struct Topic {
@@ -51,7 +51,7 @@ impl Topic {
             let mut commands =
                 self.scaler
                     .decide(state, state.group(TOPIC).unwrap(), rate, self.center.now);
-            commands.extend(state.overdue_seals(self.center.now));
+            commands.extend(scheduler::overdue_seals(state, self.center.now));
             for command in commands {
                 self.center.done(command.clone());
                 if let Command::Reshard(_, change, _) = command {

@@ -6,8 +6,8 @@ use super::fixture::{CLUSTER, Fixture, key};
 use super::fleet::Member as Center;
 use crate::liveness::Heartbeat;
 use crate::{Core, Settings};
-use scheduler::entity::*;
-use scheduler::*;
+use placement_model::entity::*;
+use placement_model::*;
 use std::collections::{BTreeMap, BTreeSet};
 use test_random::Random;
 

@@ -140,7 +140,7 @@ fn consumers(cluster: &str, all: &[ConsumerGroupView]) -> Vec<Finding> {
         let count = affected.count();
         let mut found = format!(
             "{cluster}: {} with {text}: {}",
-            scheduler::counted(count, "consumer group"),
+            placement_model::counted(count, "consumer group"),
             names.join(", ")
         );
         if count > NAMED_MAX {

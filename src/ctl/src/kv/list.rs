@@ -2,8 +2,8 @@
 
 use std::io::{self, Write};
 
+use placement_model::counted;
 use protocol::placement::v1::{Consistency, Item, ListPrefixRequest, ListPrefixResponse};
-use scheduler::counted;
 use serde::Serialize;
 
 use super::arguments::List;

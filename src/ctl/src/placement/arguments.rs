@@ -173,7 +173,7 @@ pub enum Balance {
     Manual,
 }
 
-impl From<Balance> for scheduler::entity::Balance {
+impl From<Balance> for placement_model::entity::Balance {
     fn from(flag: Balance) -> Self {
         match flag {
             Balance::Automatic => Self::Automatic,

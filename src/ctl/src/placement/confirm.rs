@@ -1,10 +1,10 @@
 //! The questions before placement commands that destroy data.
 
+use placement_model::counted;
 use rest::brokers::BrokerView;
 use rest::claims::ClaimView;
 use rest::clusters::ClusterView;
 use rest::groups::GroupView;
-use scheduler::counted;
 
 use super::arguments::{ClusterCommand, Group, GroupCommand, Node, NodeCommand, PlacementCommand};
 use super::arguments::{Shard, ShardCommand};

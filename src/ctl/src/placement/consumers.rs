@@ -5,11 +5,11 @@ mod tables;
 
 pub use arguments::ConsumerCommand;
 
+use placement_model::entity::NodeId;
+use placement_model::{ConsumptionChange, counted};
 use rest::consumers::{
     ConsumerGroupView, ConsumerGroups, ConsumerView, Eviction, MovedOffsets, OffsetReset,
 };
-use scheduler::entity::NodeId;
-use scheduler::{ConsumptionChange, counted};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 

@@ -3,8 +3,8 @@
 use clap::Args;
 use indicatif::HumanBytes;
 use input::quantity::Unit;
+use placement_model::{COPY_RATE, MOVES_PAUSED, UNLIMITED};
 use rest::clusters::{ClusterView, Settings, SettingsChange};
-use scheduler::{COPY_RATE, MOVES_PAUSED, UNLIMITED};
 
 use super::names::NodeName;
 use super::{ClusterApi, nodes};

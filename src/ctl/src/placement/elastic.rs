@@ -6,10 +6,10 @@ use crate::error::Error;
 use crate::output::{notify, printable};
 use clap::{Args, Subcommand};
 use input::quantity::Unit;
+use placement_model::scaling::{MAX_SHARDS, MERGE_AFTER, MIN_SHARDS, TARGET_RATE};
 use rest::elastic::{RangeView, Resharded, Resharding, STILL_HELD, ShardPhase};
 use rest::groups::GroupView;
 use rest::shards::ShardView;
-use scheduler::scaling::{MAX_SHARDS, MERGE_AFTER, MIN_SHARDS, TARGET_RATE};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

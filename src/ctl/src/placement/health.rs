@@ -1,8 +1,8 @@
 //! `placement-ctl cluster health`
 
+use placement_model::counted;
+use placement_model::entity::NodeId;
 use rest::health::Report;
-use scheduler::counted;
-use scheduler::entity::NodeId;
 use serde_json::json;
 
 use super::super::Error;

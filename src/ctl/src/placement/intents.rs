@@ -1,8 +1,8 @@
 //! The status of long-running work: printed by the command that starts it, and followed by `--wait`.
 
 use indicatif::{HumanBytes, HumanDuration};
+use placement_model::counted;
 use scheduler::CopyStatus;
-use scheduler::counted;
 use std::time::Duration;
 
 use clap::Args;

@@ -2,8 +2,8 @@
 
 use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
+use placement_model::entity::{LoadSettingsChange, Resource, Resources, Unit, Watermark};
 use rest::load::{EffectView, HotShardView, LoadView, UsageView};
-use scheduler::entity::{LoadSettingsChange, Resource, Resources, Unit, Watermark};
 use scheduler::load::Freshness;
 
 use super::super::Error;
@@ -300,7 +300,7 @@ mod tests {
     fn peak_is_the_most_used_resource_of_fresh_reports() {
         for resource in Resource::ALL {
             let mut broker = UsageView {
-                node: scheduler::entity::NodeId(1),
+                node: placement_model::entity::NodeId(1),
                 rack: String::new(),
                 reports: Freshness::Fresh.into(),
                 watermark: Watermark::None.into(),

@@ -1,11 +1,11 @@
 //! `placement-ctl plan`, `rebalance` and `operator`: planned and running moves.
 
 use clap::Args;
+use placement_model::counted;
+use placement_model::entity::{PlanId, PlanState};
 use rest::moves::{Cancellation, OperatorView, Operators, PlanSummary, PlanView, Plans, Reverted};
 use rest::planning::{CreatedPlan, Outcome, PlanRequest};
 use scheduler::IntentKind;
-use scheduler::counted;
-use scheduler::entity::{PlanId, PlanState};
 
 use super::super::Error;
 use super::super::http::Client;

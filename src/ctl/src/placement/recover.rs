@@ -4,10 +4,10 @@
 use std::str::FromStr;
 
 use clap::{ArgGroup, Args};
+use placement_model::entity::{InSync, NodeId, NodeState};
 use rest::brokers::{BrokerStatus, Brokers};
 use rest::recovery::{CandidateLog, RecoveryRequest};
 use rest::shards::{ExplanationView, ReasonView};
-use scheduler::entity::{InSync, NodeId, NodeState};
 
 use super::super::Error;
 use super::super::output::notify;

@@ -6,11 +6,11 @@ use rest::groups::Update;
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
+use placement_model::LimitsChange;
+use placement_model::entity::{self, Domain, NodeState, Strictness};
 use rest::brokers::{BrokerPatch, BrokerView, Brokers};
 use rest::clusters::{ClusterView, Settings, SettingsChange};
 use rest::groups::{GroupView, Groups};
-use scheduler::LimitsChange;
-use scheduler::entity::{self, Domain, NodeState, Strictness};
 
 use super::names::NodeName;
 use super::{ClusterApi, nodes, typos};
@@ -336,7 +336,7 @@ impl Config {
         let mut patch = self.edits.patch(&config.values)?;
         // A center before version 0.8.0 would store these, and leave a false event.
         let is_record = |name: &String, value: &mut Option<String>| {
-            value.is_some() && scheduler::is_recorded_by_center(name)
+            value.is_some() && placement_model::is_recorded_by_center(name)
         };
         for (name, _) in patch.extract_if(.., is_record) {
             notify(&format!(

@@ -1,10 +1,10 @@
 //! `placement-ctl shard`
 
 use clap::ValueEnum;
+use placement_model::entity::NodeId;
 use rest::moves::{MoveRequest, StartedMove};
 use rest::shards::{ExplanationView, ShardView, Shards, Transfer};
 use scheduler::IntentKind;
-use scheduler::entity::NodeId;
 
 use super::super::Error;
 use super::super::http::Client;

@@ -3,9 +3,9 @@
 use std::str::FromStr;
 
 use clap::Args;
+use placement_model::counted;
+use placement_model::entity::NodeId;
 use rest::planning::{AddedBroker, BrokerLoad, Event, SimulationRequest, SimulationResult};
-use scheduler::counted;
-use scheduler::entity::NodeId;
 
 use super::super::Error;
 use super::super::http::Client;

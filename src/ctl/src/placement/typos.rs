@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use broker_contract::retention::{self, Limit, RETENTION};
+use placement_model::entity::{GroupMode, NodeState, Rules};
 use rest::brokers::Brokers;
 use rest::groups::GroupView;
-use scheduler::entity::GroupMode;
-use scheduler::entity::{NodeState, Rules};
 
 use super::settings::by_name;
 use super::{ClusterApi, cluster_names};

@@ -6,9 +6,9 @@ use crate::error::ServiceError;
 use crate::members::features::Feature;
 use crate::raft::Deadline;
 use crate::server::cluster_name::check_full_name;
+use placement_model::entity::{Liveness, NodeKey};
 use protocol::placement::internal::v1::ClusterGrant;
 use protocol::placement::internal::v1::cluster_auth_change::Change;
-use scheduler::entity::{Liveness, NodeKey};
 use state::auth::{CONSUMER_SCOPE, ClusterAccess, NAME_BYTES_MAX, Rejection, State, access_name};
 
 impl AuthService {
@@ -115,7 +115,7 @@ impl AuthService {
 }
 
 /// Says why closing a cluster is probably a mistake.
-fn check_closing(state: &scheduler::State, users: &State, name: &str) -> Result<(), String> {
+fn check_closing(state: &placement_model::State, users: &State, name: &str) -> Result<(), String> {
     let Some(cluster) = name
         .split_once(':')
         .and_then(|(kind, name)| state.cluster_named(kind, name))

@@ -70,7 +70,7 @@ pub enum ServiceError {
     /// The key-value store rejected the request.
     Refused(kv::Rejection),
     /// Placement rejected the request.
-    Placement(scheduler::Rejection),
+    Placement(placement_model::Rejection),
     /// The registry rejected the request.
     Registry(::registry::Rejection),
     /// The named object does not exist.
@@ -286,7 +286,9 @@ impl ServiceError {
     pub fn into_native_status(self) -> tonic::Status {
         let row = self.info();
         let mut metadata = metadata(&row);
-        if let ServiceError::Placement(scheduler::Rejection::StaleNodeEpoch { current, .. }) = self
+        if let ServiceError::Placement(placement_model::Rejection::StaleNodeEpoch {
+            current, ..
+        }) = self
         {
             metadata.insert(BROKER_EPOCH_METADATA, current.into());
         }
@@ -308,8 +310,8 @@ impl From<kv::Rejection> for ServiceError {
     }
 }
 
-impl From<scheduler::Rejection> for ServiceError {
-    fn from(refusal: scheduler::Rejection) -> Self {
+impl From<placement_model::Rejection> for ServiceError {
+    fn from(refusal: placement_model::Rejection) -> Self {
         ServiceError::Placement(refusal)
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{ErrorInfo, HINT_FIX, row};
 use http::StatusCode;
-use scheduler::{Constraint, Rejection};
+use placement_model::{Constraint, Rejection};
 use tonic::Code;
 
 pub(super) const HINT_READ_AGAIN: &str = "read the current state, then retry if still needed";
@@ -145,8 +145,8 @@ pub(super) fn partial(cause: ErrorInfo) -> ErrorInfo {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use scheduler::Missing;
-    use scheduler::entity::{GroupId, NodeId};
+    use placement_model::Missing;
+    use placement_model::entity::{GroupId, NodeId};
 
     #[test]
     fn rejections_map_to_grpc_codes() {

@@ -42,7 +42,7 @@ pub(super) fn refused(refusal: &Rejection) -> ErrorInfo {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use scheduler::entity::NodeId;
+    use placement_model::entity::NodeId;
 
     #[test]
     fn rejections_map_to_grpc_codes() {

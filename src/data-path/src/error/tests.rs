@@ -42,7 +42,7 @@ fn table() -> Vec<Expected> {
         refused(Rejection::Deposed, FailedPrecondition, "etcdserver: not applied: the broker does not lead the shard in that epoch", 409, "deposed"),
         refused(Rejection::ResponseTooLarge, ResourceExhausted, "etcdserver: the response to the write is too large: read the keys beforehand, with a limit or as a stream", 413, "answer_too_long"),
         refused(Rejection::TooManyKeys, InvalidArgument, "etcdserver: too many keys to delete at once: delete them in parts", 400, "too_many_operations"),
-        (scheduler::Rejection::Ended.into(), FailedPrecondition, "etcdserver: it has ended already", 409, "refused", NotApplied, None),
+        (placement_model::Rejection::Ended.into(), FailedPrecondition, "etcdserver: it has ended already", 409, "refused", NotApplied, None),
         (ServiceError::NotFound("no".to_owned()), NotFound, "etcdserver: no", 404, "not_found", NotApplied, None),
         (ServiceError::Invalid("no"), InvalidArgument, "etcdserver: no", 400, "invalid_argument", NotApplied, None),
         (ServiceError::Unclear { message: "which?".to_owned(), hint: "name it".to_owned() }, InvalidArgument, "etcdserver: which?", 400, "bad_request", NotApplied, None),
@@ -323,8 +323,8 @@ fn retry_metadata_agrees_with_the_texts_that_released_clients_match() {
 
 #[test]
 fn stale_broker_learns_the_reason_and_the_epoch() {
-    let refusal = scheduler::Rejection::StaleNodeEpoch {
-        node: scheduler::entity::NodeId(1),
+    let refusal = placement_model::Rejection::StaleNodeEpoch {
+        node: placement_model::entity::NodeId(1),
         current: 3,
     };
     let status = ServiceError::from(refusal).into_native_status();

@@ -14,7 +14,7 @@ pub(crate) fn check_full_name(cluster: &str) -> Result<(), ServiceError> {
 }
 
 pub fn check_cluster(kind: &str, name: &str) -> Result<(), ServiceError> {
-    scheduler::entity::Cluster::check_kind(kind).map_err(ServiceError::Invalid)?;
+    placement_model::entity::Cluster::check_kind(kind).map_err(ServiceError::Invalid)?;
     if name.is_empty() {
         return Err(ServiceError::Invalid("cluster name is required"));
     }

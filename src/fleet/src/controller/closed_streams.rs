@@ -5,7 +5,7 @@ use crate::service::Placement;
 use controller::CrashSign;
 use data_path::raft::Deadline;
 use parking_lot::Mutex;
-use scheduler::Session;
+use placement_model::Session;
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::sync::Notify;

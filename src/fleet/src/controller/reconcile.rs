@@ -9,9 +9,8 @@ use controller::Host;
 use controller::liveness::ProbeOutcome;
 use data_path::members::features::Gate;
 use futures::future::BoxFuture;
-use scheduler::entity::ClusterId;
-use scheduler::entity::{Millis, NodeKey, Symptom};
-use scheduler::{Command, CrashEvidence, Recovery, Session, State};
+use placement_model::entity::{ClusterId, Millis, NodeKey, Symptom};
+use placement_model::{Command, CrashEvidence, Recovery, Session, State};
 use state::machine::{self, Reply};
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -217,10 +216,10 @@ impl Controller {
     }
 
     /// Logs and counts the outcome of a command. Returns whether it changed the state.
-    fn record_outcome(&self, command: &Command, reply: &scheduler::Reply) -> bool {
+    fn record_outcome(&self, command: &Command, reply: &placement_model::Reply) -> bool {
         self.counters.commands.fetch_add(1, Relaxed);
         match (command, reply) {
-            (_, scheduler::Reply::Refused(rejection)) => {
+            (_, placement_model::Reply::Refused(rejection)) => {
                 log::debug!("{command:?} was rejected: {rejection}");
                 return false;
             }
@@ -254,7 +253,7 @@ impl Controller {
             (Command::ServeNode(session), _) => {
                 log::info!("broker {} is serving", broker_label(session.node))
             }
-            (Command::StoreLoadPlan(new), scheduler::Reply::Plan(id)) => log::info!(
+            (Command::StoreLoadPlan(new), placement_model::Reply::Plan(id)) => log::info!(
                 "plan {} balances the load of cluster {} with {} moves: highest utilization from {} to {} permille \
                  (lower bound: {})",
                 id.0,
@@ -270,7 +269,7 @@ impl Controller {
                 key.cluster.0,
                 watermark.name()
             ),
-            (Command::Rebalance(plan), scheduler::Reply::Plan(id)) => log::info!(
+            (Command::Rebalance(plan), placement_model::Reply::Plan(id)) => log::info!(
                 "plan {} rebalances cluster {} with {} moves (lower bound: {})",
                 id.0,
                 plan.cluster.0,
@@ -279,7 +278,7 @@ impl Controller {
             ),
             (
                 _,
-                scheduler::Reply::Batch {
+                placement_model::Reply::Batch {
                     changed,
                     unavailable,
                     ..

@@ -3,7 +3,7 @@
 use controller::Pass;
 use data_path::members::features::{Feature, Gate, RETRY_INTERVAL};
 use data_path::raft::Deadline;
-use scheduler::Command;
+use placement_model::Command;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;

@@ -4,7 +4,7 @@
 //! follow a fixed schedule of a few large log entries with gaps for writes. With many small entries, every write would
 //! wait for one.
 
-use scheduler::BATCH_MAX;
+use placement_model::BATCH_MAX;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 

@@ -3,7 +3,7 @@
 use super::Controller;
 use consensus::ProposeError;
 use controller::Host;
-use scheduler::PartialUpdate;
+use placement_model::PartialUpdate;
 use state::machine::{self, Reply};
 use state::placement::PlacementReply;
 
@@ -32,7 +32,7 @@ impl Controller {
         let command = match command {
             Ok(command) => [&machine::encode_placement(&command), signature].concat(),
             Err(rejection) => {
-                let reply = scheduler::Reply::Refused(rejection);
+                let reply = placement_model::Reply::Refused(rejection);
                 return Ok(Reply::PlacementReply(PlacementReply { reply, revision }));
             }
         };

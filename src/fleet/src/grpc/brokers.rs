@@ -5,9 +5,8 @@ use crate::service::brokers::{BrokerChange, BrokerInfo};
 use crate::service::names::broker_id;
 use crate::service::{Result, Services, WEIGHT};
 use data_path::error::ServiceError;
-use scheduler::BrokerEdit;
-use scheduler::Registration;
-use scheduler::entity::{IdentityClaim, NodeId, Run};
+use placement_model::entity::{IdentityClaim, NodeId, Run};
+use placement_model::{BrokerEdit, Registration};
 use wire::*;
 
 pub(super) async fn register_node(

@@ -9,7 +9,7 @@ use crate::service::{Result, Services};
 use controller::{Extent, LATEST, Offsets};
 use data_path::error::ServiceError;
 use futures::future::join_all;
-use scheduler::entity;
+use placement_model::entity;
 use tonic::Code;
 use wire::*;
 
@@ -101,7 +101,7 @@ async fn join_or_find(services: Services<'_>, request: ConsumeRequest) -> Result
         seen: request.revision,
         applied: request.applied_revision,
     };
-    let view = |leader: scheduler::ShardLeader<'_>, epoch, offset, end| HeldShard {
+    let view = |leader: placement_model::ShardLeader<'_>, epoch, offset, end| HeldShard {
         end,
         leader: Some(super::lookup::leader(leader)),
         epoch,

@@ -5,9 +5,9 @@ use crate::service::names::any_broker;
 use crate::service::{Result, Services};
 use data_path::error::Outcome;
 use data_path::error::ServiceError;
+use placement_model::State;
+use placement_model::entity::{self, NodeId};
 use rest::groups::{Creation, Update};
-use scheduler::State;
-use scheduler::entity::{self, NodeId};
 use wire::*;
 
 pub(super) async fn create_group(

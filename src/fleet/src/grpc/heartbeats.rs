@@ -10,7 +10,7 @@ use data_path::error::{Outcome, ServiceError};
 use data_path::raft::Deadline;
 use data_path::server::grpc::call::Call;
 use futures::{Stream, StreamExt, stream};
-use scheduler::Session;
+use placement_model::Session;
 use state::auth;
 use std::pin::Pin;
 use std::sync::Arc;

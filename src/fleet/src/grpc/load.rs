@@ -4,8 +4,8 @@ use super::translate::{self, cluster_from, shard_id};
 use crate::service::load::LoadStatus;
 use crate::service::{Result, Services};
 use data_path::error::ServiceError;
-use scheduler::State;
-use scheduler::entity::*;
+use placement_model::State;
+use placement_model::entity::*;
 use scheduler::load::{HOTTEST_MAX, REPORT_SHARDS_MAX, Report};
 
 pub(super) async fn report_load(

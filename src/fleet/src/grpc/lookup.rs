@@ -43,7 +43,7 @@ pub(super) async fn locate(services: Services<'_>, request: LocateKeyRequest) ->
         .0)
 }
 
-pub(super) fn leader(leader: scheduler::ShardLeader<'_>) -> ShardLeader {
+pub(super) fn leader(leader: placement_model::ShardLeader<'_>) -> ShardLeader {
     ShardLeader {
         number: leader.number,
         node: leader.broker.map_or(0, |it| it.0),

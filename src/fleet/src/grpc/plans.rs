@@ -6,9 +6,10 @@ use crate::service::names::broker_id;
 use crate::service::planning::{EVENTS_MAX, PlanResult, Simulation};
 use crate::service::{Result, Services, WEIGHT};
 use data_path::error::ServiceError;
-use scheduler::entity::{self, OperatorId, PlanId, PlanState};
-use scheduler::planner::{self, Score};
-use scheduler::{PlannerInput, State, WhatIf as Event};
+use placement_model::State;
+use placement_model::entity::{self, OperatorId, PlanId, PlanState};
+use planner::{self, Score};
+use scheduler::{PlannerInput, WhatIf as Event};
 use wire::*;
 
 pub(super) async fn move_replica(

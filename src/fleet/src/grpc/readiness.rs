@@ -7,8 +7,8 @@ use controller::CrashedPeer;
 use controller::health::CopyProgress;
 use controller::health::{ShardReport, ShardState, ShardStatus};
 use data_path::error::ServiceError;
-use scheduler::NewAddress;
-use scheduler::entity::{NodeId, ShardId};
+use placement_model::NewAddress;
+use placement_model::entity::{NodeId, ShardId};
 
 const DETAIL_BYTES_MAX: usize = 1_024;
 const ADDRESS_BYTES_MAX: usize = 256;

@@ -5,9 +5,9 @@ use crate::service::names::{ClusterName, SessionName, ShardName, broker_id};
 use bytes::Bytes;
 use controller::liveness::{LastHeartbeat, Load};
 use data_path::error::ServiceError;
+use placement_model::State;
+use placement_model::entity::*;
 use rest::groups::PolicyPatch;
-use scheduler::State;
-use scheduler::entity::*;
 use sha2::{Digest, Sha256};
 use wire::Unclean as WireUnclean;
 

@@ -16,10 +16,10 @@ use data_path::raft::Caller;
 use data_path::server::grpc::call::Call;
 use data_path::server::grpc::feed::{Source, feed};
 use data_path::server::grpc::streaming::Streamed;
+use placement_model::entity::{ClusterId, ConfigScope, GroupId, NodeEpoch, NodeId, NodeKey, Shard};
+use placement_model::{COPY_RATE, LAST_CRASH, LAST_OUTAGE, MOVES_PAUSED, RESTART_SOAK, State};
 use protocol::Encoded;
 use response::ResponseBuilder;
-use scheduler::entity::{ClusterId, ConfigScope, GroupId, NodeEpoch, NodeId, NodeKey, Shard};
-use scheduler::{COPY_RATE, LAST_CRASH, LAST_OUTAGE, MOVES_PAUSED, RESTART_SOAK, State};
 use state::auth::{self, AuthReader, ClusterAccess};
 use state::placement::{Delta, Interest, PlacementReader, Scan, Subject};
 use std::collections::{BTreeMap, VecDeque};
@@ -391,7 +391,8 @@ impl WatchOptions {
         response: &mut ResponseBuilder,
     ) {
         match subject {
-            Subject::Group(group) | Subject::Shard(scheduler::entity::ShardId { group, .. })
+            Subject::Group(group)
+            | Subject::Shard(placement_model::entity::ShardId { group, .. })
                 if !self.includes_elastic && state.options(group).is_elastic => {}
             Subject::Config(scope) => {
                 let is_of_other = self

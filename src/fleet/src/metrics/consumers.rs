@@ -4,8 +4,8 @@ use super::labels;
 use crate::controller::Controller;
 use crate::service::consumer_groups::views::{Observed, views};
 use data_path::metrics::text::{Kind, Page};
+use placement_model::entity::Cluster;
 use rest::consumers::ConsumerGroupView;
-use scheduler::entity::Cluster;
 use state::placement::PlacementReader;
 
 pub(super) fn write(

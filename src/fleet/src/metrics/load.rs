@@ -4,7 +4,7 @@ use super::labels;
 use crate::controller::Controller;
 use data_path::metrics::count;
 use data_path::metrics::text::{Kind, Page};
-use scheduler::entity::{Cluster, NodeKey, Resource, Watermark};
+use placement_model::entity::{Cluster, NodeKey, Resource, Watermark};
 use scheduler::load::{Freshness, Summary};
 use state::placement::PlacementReader;
 
@@ -121,7 +121,7 @@ fn replicated(page: &mut Page, placement: &PlacementReader, clusters: &[Cluster]
         "Shards that violate the rules of their group.",
     );
     for cluster in clusters {
-        let violations = placement.read(|state| state.rule_violations(cluster.id));
+        let violations = placement.read(|state| scheduler::rule_violations(state, cluster.id));
         page.sample(name, &labels(cluster), violations);
     }
 }

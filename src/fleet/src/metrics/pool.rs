@@ -3,7 +3,7 @@
 use super::labels;
 use crate::controller::Controller;
 use data_path::metrics::text::{Kind, Page};
-use scheduler::entity::{Cluster, Resource};
+use placement_model::entity::{Cluster, Resource};
 use scheduler::load::{Freshness, Summary};
 use state::placement::PlacementReader;
 
@@ -33,7 +33,7 @@ pub(super) fn write(
     for cluster in clusters {
         let mut totals = Vec::from_iter(
             placement
-                .read(|state| state.slots(cluster.id))
+                .read(|state| scheduler::slots(state, cluster.id))
                 .map(|slots| ("slots", slots)),
         );
         if let Some(sample) = controller.core.last_sample(cluster.id) {

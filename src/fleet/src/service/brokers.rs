@@ -7,9 +7,9 @@ use super::{Result, Versioned};
 use controller::liveness::LastHeartbeat;
 use data_path::audit::{audit_change, wording};
 use data_path::error::ServiceError;
+use placement_model::entity::*;
+use placement_model::{BrokerEdit, Command, NodeLoad, PartialUpdate};
 use rest::brokers::BrokerStatus;
-use scheduler::entity::*;
-use scheduler::{BrokerEdit, Command, NodeLoad, PartialUpdate};
 use serde_json::json;
 
 pub(super) fn broker_status(broker: &Node, expired: &ExpiredLeases) -> BrokerStatus {

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use futures::{StreamExt, stream};
+use placement_model::{Rejection, SHARDS_MAX};
 use rest::groups::{BATCH_GROUPS_MAX, BATCH_SHARDS_MAX};
-use scheduler::{Rejection, SHARDS_MAX};
 
 use super::Result;
 use super::groups::Groups;

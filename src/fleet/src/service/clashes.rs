@@ -1,8 +1,8 @@
 //! Keeps new shards from brokers that have registered the same address.
 
 use super::Result;
-use scheduler::entity::NodeId;
-use scheduler::{NewGroup, Rejection, State};
+use placement_model::entity::NodeId;
+use placement_model::{NewGroup, Rejection, State};
 use std::collections::BTreeMap;
 
 /// Checks that an explicit assignment puts no shard on two brokers with the same address.

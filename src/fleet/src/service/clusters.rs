@@ -9,11 +9,10 @@ use data_path::error::ServiceError;
 use data_path::members::features::Feature;
 use data_path::raft::Caller;
 use data_path::server::cluster_name::check_cluster;
+use placement_model::entity::*;
+use placement_model::{Command, ConfigChange, LimitsChange, PartialUpdate, Rejection, State};
 use rest::clusters::ChangedSettings;
-use scheduler::entity::*;
-use scheduler::{
-    Command, ConfigChange, LimitsChange, PartialUpdate, Rejection, ShardCounts, State,
-};
+use scheduler::ShardCounts;
 use state::placement::{Scan, count_shards};
 use std::collections::BTreeMap;
 
@@ -202,7 +201,7 @@ impl Clusters<'_> {
         expected: Option<u64>,
     ) -> Result<ChangedSettings> {
         let is_record = |name: &String, value: &mut Option<String>| {
-            value.is_some() && scheduler::is_recorded_by_center(name)
+            value.is_some() && placement_model::is_recorded_by_center(name)
         };
         let skipped = Vec::from_iter(values.extract_if(.., is_record).map(|(name, _)| name));
         let is_all_skipped = values.is_empty() && !skipped.is_empty();

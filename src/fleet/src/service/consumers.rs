@@ -11,8 +11,8 @@ use controller::liveness::Heartbeat;
 use controller::{Extents, Host, LATEST};
 use data_path::error::ServiceError;
 use data_path::members::features::Feature;
-use scheduler::entity::{GroupId, Millis, NodeId, ShardId};
-use scheduler::{
+use placement_model::entity::{GroupId, Millis, NodeId, ShardId};
+use placement_model::{
     Command, ConsumptionChange, NewConsumer, OffsetCommit, Rejection, Session, ShardLeader, State,
 };
 use wire::JoinOptions;
@@ -37,7 +37,7 @@ pub struct Progress {
 pub struct Held<T> {
     pub revision: u64,
     pub topic: GroupId,
-    /// See [`scheduler::entity::Consumption::missed`].
+    /// See [`placement_model::entity::Consumption::missed`].
     pub missed: Option<u32>,
     /// For [`Consumers::renew`].
     pub heartbeat: Heartbeat,

@@ -8,10 +8,10 @@ use crate::controller::BrokerRequest;
 use data_path::audit::audit_change;
 use data_path::error::{Outcome, ServiceError};
 use futures::future::try_join_all;
+use placement_model::entity::{GroupId, Lineage, Phase, Reshard, ShardId};
+use placement_model::{Command, Missing, Rejection, SealReport, Session, State, counted};
 use rest::elastic::{Resharding, STILL_HELD};
-use scheduler::counted;
-use scheduler::entity::{GroupId, Lineage, Phase, Reshard, ShardId};
-use scheduler::{Command, Missing, Preparation, Rejection, SealReport, Session, State};
+use scheduler::Preparation;
 use std::time::Duration;
 
 /// How long a response waits for the children.
@@ -152,12 +152,12 @@ impl Elastic<'_> {
         audit_change(&format!("delete {name}"), deleting).await
     }
 
-    /// Deletes a shard as [`State::prepare_deletion`] describes. A refusal leaves every offset as it was.
+    /// Deletes a shard as [`scheduler::prepare_deletion`] describes. A refusal leaves every offset as it was.
     async fn delete_in_order(self, id: ShardId, broker: Option<(Session, u64)>) -> Result<u64> {
         let store = self.store;
         let deletion = Command::DeleteShard(id, broker);
         let Preparation { transfers, skips } = self
-            .unless_held(RELEASE_WAIT, |state| state.prepare_deletion(id))
+            .unless_held(RELEASE_WAIT, |state| scheduler::prepare_deletion(state, id))
             .await?;
         if transfers.is_empty() && skips.is_empty() {
             return store.change(deletion).await;
@@ -171,7 +171,7 @@ impl Elastic<'_> {
             store.raft.read_barrier(store.deadline).await?;
             // Only a member that has joined or left since the transfers makes this wait.
             self.unless_held(RELEASE_WAIT, |state| {
-                state.deletion_blocker(id).map_or(Ok(()), Err)
+                scheduler::deletion_blocker(state, id).map_or(Ok(()), Err)
             })
             .await?;
             store.change(deletion).await

@@ -8,9 +8,9 @@ use super::names::{ClusterName, find_group};
 use super::store::Store;
 use crate::controller::{BrokerRequest, BrokerResponse};
 use controller::{Extent, Extents};
+use placement_model::State;
+use placement_model::entity::{ClusterId, NodeId, Resource, Resources, ShardId};
 use rest::groups::{GroupData, ShardData};
-use scheduler::State;
-use scheduler::entity::{ClusterId, NodeId, Resource, Resources, ShardId};
 use scheduler::load::{Freshness, HOTTEST_MAX, NodeUsage};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -125,8 +125,8 @@ fn sum_up(shards: usize, extents: &Extents, loads: &Loads) -> GroupData {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use placement_model::entity::{GroupId, Watermark};
     use rest::groups::ShardSum;
-    use scheduler::entity::{GroupId, Watermark};
 
     fn id(number: u32) -> ShardId {
         let group = GroupId(1);

@@ -13,11 +13,10 @@ use data_path::audit::{audit_change, wording};
 use data_path::error::ServiceError;
 use data_path::members::features::Feature;
 use data_path::raft::reply::FromReply;
+use placement_model::entity::*;
+use placement_model::{Command, GroupChange, NewGroup, Origin, Rejection, Reply, State, counted};
 use rest::groups::{Creation, PolicyPatch, Update};
-use scheduler::counted;
-use scheduler::entity::*;
-use scheduler::scaling::check_names;
-use scheduler::{Command, GroupChange, NewGroup, Origin, Rejection, Reply, ShardCounts, State};
+use scheduler::ShardCounts;
 use state::placement::{Scan, count_shards};
 use std::fmt::Display;
 
@@ -57,7 +56,7 @@ impl Groups<'_> {
         };
         let policy = new.policy.unwrap_or_default().new_policy(options.mode);
         let creating = async {
-            check_names(new.settings.keys())?;
+            scheduler::check_setting_names(new.settings.keys())?;
             let has_options = options.is_assignment() || options.rules != Rules::default();
             let origin = match (new.adopt_from, new.recover_id) {
                 (None, None) => Origin::Empty,
@@ -407,7 +406,8 @@ impl Groups<'_> {
         };
         let updating = async {
             let set = update.settings.iter().filter(|(_, value)| value.is_some());
-            check_names(set.map(|(name, _)| name)).map_err(ServiceError::from)?;
+            scheduler::check_setting_names(set.map(|(name, _)| name))
+                .map_err(ServiceError::from)?;
             if update.rules.is_some() {
                 self.store.require(Feature::SCHEDULING).await?;
             }

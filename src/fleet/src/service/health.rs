@@ -19,10 +19,10 @@ use controller::health::ShardState;
 use data_path::error::ServiceError;
 use data_path::raft::last_known;
 use futures::future::BoxFuture;
+use placement_model::entity::{ClusterId, GroupId, Node, NodeId, NodeKey, Shard, ShardId};
+use planner::FailoverSimulator;
 use rest::brokers::BrokerStatus;
 use rest::health::{Report, WorstLoss};
-use scheduler::entity::{ClusterId, GroupId, Node, NodeId, NodeKey, Shard, ShardId};
-use scheduler::planner::FailoverSimulator;
 use scheduler::{Exposure, Intent, IntentState, Loss, ShardCounts};
 use state::placement::Scan;
 use std::collections::BTreeMap;
@@ -88,7 +88,7 @@ struct LossForecast {
 }
 
 impl LossForecast {
-    fn new(state: &scheduler::State, cluster: ClusterId) -> LossForecast {
+    fn new(state: &placement_model::State, cluster: ClusterId) -> LossForecast {
         let weighed = state.nodes(cluster).map(|node| {
             let node_key = NodeKey {
                 cluster,
@@ -107,7 +107,7 @@ impl LossForecast {
         }
     }
 
-    fn count(&mut self, state: &scheduler::State, id: ShardId, shard: &Shard) {
+    fn count(&mut self, state: &placement_model::State, id: ShardId, shard: &Shard) {
         let nodes = &self.nodes;
         // Brokers that registered after the scan began are ignored.
         let position = |node: NodeId| u32::try_from(nodes.binary_search(&node).ok()?).ok();
@@ -181,7 +181,7 @@ impl<'a> Health<'a> {
                 outages,
             )
         });
-        let mut read = |state: &scheduler::State| {
+        let mut read = |state: &placement_model::State| {
             let mut checker = ProblemChecker::new(state, &down, &readiness);
             scan.step(state, SCAN_BATCH, |id, shard| {
                 forecast.count(state, id, shard);
@@ -228,7 +228,7 @@ impl<'a> Health<'a> {
         let count =
             |state| (!readiness.reporting.is_empty()).then(|| readiness.shards(state).count());
         let mut one_more_lost = WorstLoss::of(&forecast.losses.worst(), &forecast.nodes);
-        let shortage = placement.read(|state| state.shortage_after_loss(cluster));
+        let shortage = placement.read(|state| scheduler::shortage_after_loss(state, cluster));
         let shortage = shortage.map(|(largest, waiting)| {
             let loss = Loss {
                 unwritable: waiting

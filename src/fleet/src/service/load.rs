@@ -9,9 +9,10 @@ use crate::controller::{BrokerRequest, BrokerResponse, LoadRequest, LoadResponse
 use data_path::audit::{audit_change, wording};
 use data_path::members::features::Feature;
 use data_path::raft::reply::{FromReply, replies, typed};
-use scheduler::entity::*;
+use placement_model::entity::*;
+use placement_model::{Command, NewPlan, Session, State};
 use scheduler::load::{Figures, LoadExplanation, Report, Summary};
-use scheduler::{Command, Intent, NewPlan, Session, State, WhatIf};
+use scheduler::{Intent, WhatIf};
 use state::placement::added_format;
 use std::time::Duration;
 
@@ -185,7 +186,7 @@ impl Load<'_> {
     /// Predicts the load after `events`.
     ///
     /// # Errors
-    /// [`scheduler::Rejection::Waiting`] without fresh reports.
+    /// [`placement_model::Rejection::Waiting`] without fresh reports.
     pub async fn simulate(
         self,
         cluster: &ClusterName,
@@ -211,10 +212,11 @@ impl Load<'_> {
         Ok(planned.ok_or_else(no_reports)?)
     }
 
-    /// See [`State::restricted`].
+    /// See [`scheduler::restricted_plan`].
     pub(super) async fn within_watermarks(self, plan: NewPlan) -> Result<Option<NewPlan>> {
         let kept = self.ask(plan.cluster, LoadRequest::WithinWatermarks(plan.clone()));
-        let unmeasured = |state: &State| state.restricted(&Figures::Unmeasured, plan);
+        let unmeasured =
+            |state: &State| scheduler::restricted_plan(state, &Figures::Unmeasured, plan);
         match kept.await? {
             Some(kept) => Ok(kept),
             None => Ok(self.store.local().read(unmeasured)?),

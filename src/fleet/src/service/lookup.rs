@@ -6,9 +6,11 @@ use super::store::Store;
 use super::{Result, Versioned};
 use bytes::Bytes;
 use data_path::error::ServiceError;
-use scheduler::entity::{ClusterId, GroupId, Liveness, Node, NodeId, NodeKey, Shard, ShardId};
-use scheduler::planner::{OWNERS_MAX, Owner, PARTS_MAX, Parts, owners_of, shard_of};
-use scheduler::{ShardLeader, State};
+use placement_model::entity::{
+    ClusterId, GroupId, Liveness, Node, NodeId, NodeKey, Shard, ShardId,
+};
+use placement_model::{ShardLeader, State};
+use planner::{OWNERS_MAX, Owner, PARTS_MAX, Parts, owners_of, shard_of};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -89,7 +91,7 @@ pub(super) fn check_listener(
         return Ok(());
     }
     let known = Vec::from_iter(BTreeSet::from_iter(names()));
-    Err(scheduler::Rejection::Invalid(format!(
+    Err(placement_model::Rejection::Invalid(format!(
         "no broker has the listener {name:?}; they have {known:?}"
     ))
     .into())
@@ -156,7 +158,7 @@ impl Lookup<'_> {
         query: &OwnerQuery,
     ) -> Result<Versioned<(Vec<KeyOwners>, BTreeMap<NodeId, Node>)>> {
         check(query)?;
-        let read = |state: &State, cluster| Ok((cluster, state.owners(cluster)));
+        let read = |state: &State, cluster| Ok((cluster, scheduler::owners(state, cluster)));
         let ((cluster, candidates), revision) = self.store.read_cluster(cluster, read).await?;
         let owners = match query.partitions {
             0 => key_owners(&candidates, query).await,

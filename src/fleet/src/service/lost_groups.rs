@@ -8,8 +8,8 @@ use crate::controller::BrokerRequest;
 use broker_contract::detail::LostGroup;
 use controller::Host;
 use controller::health::Readiness;
-use scheduler::entity::{ClusterId, Group, GroupId, Liveness, Millis, Node};
-use scheduler::{NewGroup, Rejection, State};
+use placement_model::entity::{ClusterId, Group, GroupId, Liveness, Millis, Node};
+use placement_model::{NewGroup, Rejection, State};
 use tokio::time::{Duration, Instant, sleep};
 
 /// How long a request waits for the report of a broker before it is rejected.

@@ -7,8 +7,8 @@ use super::{Page, Result, Versioned};
 use controller::check_cancellation;
 use data_path::audit::audit_change;
 use data_path::raft::Caller;
-use scheduler::entity::{Kind, Move, NodeId, Operator, OperatorId, Progress};
-use scheduler::{Command, Constraint, Missing, MoveRequest, NewPlan, Rejection, State};
+use placement_model::entity::{Kind, Move, NodeId, Operator, OperatorId, Progress};
+use placement_model::{Command, Constraint, Missing, MoveRequest, NewPlan, Rejection, State};
 
 #[derive(Clone, Copy)]
 pub struct Moves<'a> {

@@ -4,9 +4,8 @@ use super::Result;
 use data_path::error::ServiceError;
 use data_path::raft::Caller;
 use data_path::server::cluster_name::check_cluster;
-use scheduler::ConsumerGroup;
-use scheduler::State;
-use scheduler::entity::{Cluster, ClusterId, Group, NodeEpoch, NodeId, Shard, ShardId};
+use placement_model::entity::{Cluster, ClusterId, Group, NodeEpoch, NodeId, Shard, ShardId};
+use placement_model::{ConsumerGroup, State};
 use std::fmt;
 
 #[derive(Clone, Debug)]
@@ -190,7 +189,7 @@ pub fn missing(what: impl fmt::Display) -> ServiceError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use scheduler::Command;
+    use placement_model::Command;
 
     #[test]
     fn kind_is_required_only_for_ambiguous_names() {

@@ -6,8 +6,8 @@ use super::names::full_name;
 use super::store::Store;
 use data_path::error::ServiceError;
 use data_path::raft::Caller;
-use scheduler::entity::{ClusterId, Liveness, Node, NodeKey};
-use scheduler::{Session, State};
+use placement_model::entity::{ClusterId, Liveness, Node, NodeKey};
+use placement_model::{Session, State};
 use state::auth::{self, ClusterAccess};
 
 /// Whether the user with this `name` exists, and may run brokers in `cluster`.

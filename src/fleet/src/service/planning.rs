@@ -9,9 +9,10 @@ use super::{Result, Versioned};
 use data_path::audit::audit_change;
 use data_path::error::ServiceError;
 use data_path::raft::not_applied;
-use scheduler::entity::{self, ClusterId, Domain, LoadEffect, Millis};
-use scheduler::planner::{self, Forecast, Solution};
-use scheduler::{Command, LoadPlan, Missing, PlannerInput, Rejection, Simulator, State, WhatIf};
+use placement_model::entity::{self, ClusterId, Domain, LoadEffect, Millis};
+use placement_model::{Command, LoadPlan, Missing, Rejection, State};
+use planner::{self, Forecast, Solution};
+use scheduler::{PlannerInput, Simulator, WhatIf};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
@@ -133,7 +134,7 @@ impl Planner<'_> {
             Ok((simulator.run(&counted)?, simulator.outline))
         });
         let (forecast, outline) = counting.await?;
-        let count = |state: &State| state.unwritable_after(cluster, spread, &events);
+        let count = |state: &State| scheduler::unwritable_after(state, cluster, spread, &events);
         let mut simulation = Simulation {
             outline,
             forecast,
@@ -157,7 +158,7 @@ impl Planner<'_> {
         work: impl FnOnce(PlannerInput, Vec<PlannerInput>) -> Planned<T> + Send + 'static,
     ) -> Result<T> {
         let copy = move |state: &State, now| {
-            let others = state.planner_inputs_with_options(cluster, spread, now);
+            let others = scheduler::planner_inputs_with_options(state, cluster, spread, now);
             Some((PlannerInput::new(state, cluster, spread, now)?, others))
         };
         let working = self.compute(cluster, copy, |(outline, others)| work(outline, others));

@@ -6,8 +6,8 @@ use super::{Page, Result, Versioned};
 use controller::check_cancellation;
 use data_path::audit::audit_change;
 use data_path::error::ServiceError;
-use scheduler::entity::{ClusterId, Plan, PlanId};
-use scheduler::{Command, Missing, Rejection, State};
+use placement_model::entity::{ClusterId, Plan, PlanId};
+use placement_model::{Command, Missing, Rejection, State};
 
 #[derive(Clone, Copy)]
 pub struct Plans<'a> {
@@ -71,7 +71,9 @@ impl Plans<'_> {
     /// Computes the reverse of a finished plan, and stores it for approval.
     pub async fn revert(self, cluster: &ClusterName, id: PlanId) -> Result<Versioned<Plan>> {
         let reverting = async {
-            let (reverse, _) = self.get(cluster, id, |state, _| state.revert(id)).await?;
+            let (reverse, _) = self
+                .get(cluster, id, |state, _| scheduler::revert(state, id))
+                .await?;
             store_plan(self.store, Command::StorePlan(reverse?)).await
         };
         audit_change(&format!("revert plan {} of {cluster}", id.0), reverting).await

@@ -8,8 +8,10 @@ use crate::controller::BrokerRequest;
 use controller::health::{Readiness, ShardReport};
 use controller::{CrashReport, CrashSign, CrashedPeer, Offsets};
 use data_path::members::features::Feature;
-use scheduler::entity::{ConfigScope, ShardId};
-use scheduler::{BATCH_MAX, Command, ConfigChange, LAST_OUTAGE, NewAddress, Rejection, Session};
+use placement_model::entity::{ConfigScope, ShardId};
+use placement_model::{
+    BATCH_MAX, Command, ConfigChange, LAST_OUTAGE, NewAddress, Rejection, Session,
+};
 use std::time::Duration;
 use tokio::time::Instant;
 

@@ -10,8 +10,9 @@ use controller::LogEnd;
 use data_path::audit::{audit_change, wording};
 use data_path::error::ServiceError;
 use futures::{StreamExt, TryStreamExt, stream};
-use scheduler::entity::{NodeEpoch, NodeId, NodeKey, Shard, ShardId};
-use scheduler::{Command, LogReport, Rejection, State, StrayAction};
+use placement_model::entity::{NodeEpoch, NodeId, NodeKey, Shard, ShardId};
+use placement_model::{Command, LogReport, Rejection, State};
+use scheduler::StrayAction;
 
 /// Maximum logs per report.
 const LOGS_MAX: usize = 1_000;
@@ -24,7 +25,7 @@ pub struct Election {
     pub candidates: Vec<Candidate>,
     /// The required shard epoch.
     pub expected: Option<u64>,
-    /// See [`scheduler::Recovery`].
+    /// See [`placement_model::Recovery`].
     pub waited: bool,
     pub approved: bool,
 }
@@ -68,7 +69,7 @@ impl Election {
                 hint: "start a broker that has a replica, or name the replica to elect".to_owned(),
             });
         }
-        Ok(Command::ApproveUnclean(scheduler::Recovery {
+        Ok(Command::ApproveUnclean(placement_model::Recovery {
             shard: id,
             expected: self.expected.unwrap_or(shard.shard_epoch),
             reports,
@@ -122,7 +123,8 @@ impl Recovery<'_> {
                 return Err(Rejection::IdentityMismatch(text).into());
             }
             for log in logs {
-                match state.classify_stray(
+                match scheduler::classify_stray(
+                    state,
                     session.node,
                     log.shard,
                     log.leader_epoch.max(log.last_epoch),

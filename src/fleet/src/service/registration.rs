@@ -11,11 +11,11 @@ use data_path::audit::Line;
 use data_path::error::ServiceError;
 use data_path::members::features::Feature;
 use data_path::raft::Caller;
-use registry::entity::Owner;
-use scheduler::entity::{
+use placement_model::entity::{
     Caps, ClusterId, IdentityClaim, Liveness, Node, NodeEpoch, NodeId, NodeKey,
 };
-use scheduler::{Command, Rejection, Session, State};
+use placement_model::{Command, Rejection, Session, State};
+use registry::entity::Owner;
 use std::time::Duration;
 
 /// How long a shutdown request waits for the other brokers to apply the handover. The broker retries after that.
@@ -56,7 +56,7 @@ impl Registration<'_> {
         node: NodeId,
         claim: Option<IdentityClaim>,
         replaces_epoch: NodeEpoch,
-        describe: impl FnOnce(NodeKey) -> scheduler::Registration,
+        describe: impl FnOnce(NodeKey) -> placement_model::Registration,
     ) -> Result<Registered> {
         let full_name = ClusterName::full(kind.clone(), name.clone())?;
         let found = match &claim {
@@ -98,7 +98,7 @@ impl Registration<'_> {
             self.end_crashed_run(&described, claim, replaces_epoch)
                 .await;
         }
-        let command = Command::RegisterNode(scheduler::Registration {
+        let command = Command::RegisterNode(placement_model::Registration {
             identity: claim.filter(|_| !cluster_uuid.is_empty()).map(Box::new),
             // Listeners raise the data format anyway.
             compares_logs: described.compares_logs
@@ -142,7 +142,7 @@ impl Registration<'_> {
     /// and waits briefly until the new run can take its place. Otherwise the new run waits for the lease.
     async fn end_crashed_run(
         self,
-        new: &scheduler::Registration,
+        new: &placement_model::Registration,
         claim: &IdentityClaim,
         epoch: NodeEpoch,
     ) {

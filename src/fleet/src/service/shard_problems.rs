@@ -1,8 +1,9 @@
 //! Problems that a single shard can have.
 
 use controller::health::{Readiness, ShardState};
-use scheduler::entity::{Group, GroupId, Shard, ShardId};
-use scheduler::{Availability, DownNodes, Spread};
+use placement_model::Spread;
+use placement_model::entity::{Group, GroupId, Shard, ShardId};
+use scheduler::{Availability, DownNodes};
 
 /// A way in which a shard violates its group's policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +26,7 @@ pub enum ShardProblem {
 
 /// Checks shards for problems. Caches per group, so shards should be checked in group order.
 pub(super) struct ProblemChecker<'a> {
-    state: &'a scheduler::State,
+    state: &'a placement_model::State,
     down: &'a DownNodes,
     readiness: &'a Readiness,
     group: Option<(GroupId, Spread<'a>)>,
@@ -33,7 +34,7 @@ pub(super) struct ProblemChecker<'a> {
 
 impl<'a> ProblemChecker<'a> {
     pub(super) fn new(
-        state: &'a scheduler::State,
+        state: &'a placement_model::State,
         down: &'a DownNodes,
         readiness: &'a Readiness,
     ) -> ProblemChecker<'a> {

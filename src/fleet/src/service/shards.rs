@@ -10,9 +10,10 @@ use controller::health::Readiness;
 use data_path::audit::audit_change;
 use data_path::error::ServiceError;
 use data_path::members::features::Feature;
-use scheduler::entity::{ClusterId, GroupId, Move, NodeId, NodeKey, Shard, ShardId};
+use placement_model::entity::{ClusterId, GroupId, Move, NodeId, NodeKey, Shard, ShardId};
+use placement_model::{Command, LogReport, Missing, NewPlan, Rejection, Session, State};
+use scheduler::Explanation;
 use scheduler::load::LoadExplanation;
-use scheduler::{Command, Explanation, LogReport, Missing, NewPlan, Rejection, Session, State};
 use state::placement::Scan;
 use std::time::Duration;
 
@@ -141,7 +142,7 @@ impl Shards<'_> {
             let shard = view(state, id, state.shard(id)?);
             Some((
                 shard,
-                state.explain(id)?,
+                scheduler::explain(state, id)?,
                 state.shard(id)?.leader,
                 state.revision(),
             ))
@@ -222,7 +223,7 @@ impl Shards<'_> {
                 Some((wanted, leader)) if wanted != leader => {
                     let reason =
                         local.read(|state| failed_catch_up(state, shard, wanted.node, leader.node));
-                    Err(scheduler::Rejection::Waiting(reason).into())
+                    Err(placement_model::Rejection::Waiting(reason).into())
                 }
                 Some(_) if current.compares_logs() => Err(
                     data_path::error::ServiceError::TimedOut(data_path::error::Outcome::Unknown),
@@ -294,7 +295,7 @@ fn with_root_cause(state: &State, shard: ShardId, mut error: ServiceError) -> Se
         && let Some(group) = state.group(shard.group)
     {
         let (cluster, node) = (group.cluster, *node);
-        *constraint = state.root_cause(NodeKey { cluster, node }, *constraint);
+        *constraint = scheduler::root_cause(state, NodeKey { cluster, node }, *constraint);
     }
     error
 }

@@ -10,8 +10,8 @@ use data_path::error::{Outcome, ServiceError};
 use data_path::members::features::{Feature, Gate};
 use data_path::raft::reply::{FromReply, replies, typed};
 use data_path::raft::{Deadline, Interrupted, Raft};
-use scheduler::entity::*;
-use scheduler::{Command, PartialUpdate, Reply, Session, State};
+use placement_model::entity::*;
+use placement_model::{Command, PartialUpdate, Reply, Session, State};
 use state::machine::{self, Machine};
 use state::placement::{PlacementReader, PlacementReply};
 use std::time::Duration;
@@ -165,7 +165,7 @@ impl<'a> Store<'a> {
     pub(super) async fn enforce_caps(self, cluster: ClusterId, added: u32) {
         if !self
             .local()
-            .read(|state| state.may_exceed_caps(cluster, added))
+            .read(|state| scheduler::may_exceed_caps(state, cluster, added))
         {
             return;
         }

@@ -4,9 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use futures::{Stream, StreamExt};
-use scheduler::entity::KeyRange;
-use scheduler::entity::{ClusterId, GroupId, ShardId};
-use scheduler::{ShardLeader, State};
+use placement_model::entity::{ClusterId, GroupId, KeyRange, ShardId};
+use placement_model::{ShardLeader, State};
 use tokio::time::Instant;
 
 use super::following::table_numbers;

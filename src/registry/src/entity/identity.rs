@@ -1,7 +1,7 @@
 //! The identity of the process behind a claim, and its backward-compatible encoding.
 
 use super::{Owner, Process};
-use scheduler::entity::{Incarnation, NodeEpoch, NodeId};
+use placement_model::entity::{Incarnation, NodeEpoch, NodeId};
 use serde::{Deserialize, Serialize};
 
 /// One incarnation of a process, as it reports itself. A later process with the same address, PID or owner differs.

@@ -11,8 +11,8 @@ mod service;
 pub use broadcast::{Ack, Broadcast, Receipt};
 pub use claim::{Claim, Holder, Waiter};
 pub use identity::Identity;
+pub use placement_model::entity::{ClusterId, Incarnation, Millis, NodeEpoch, NodeId};
 pub use restart::{Restart, RestartMode, RestartState};
-pub use scheduler::entity::{ClusterId, Incarnation, Millis, NodeEpoch, NodeId};
 pub use service::{Check, Health, Instance, Probe, Process, Service};
 
 use crate::trailing::{is_default, trailing_optional};

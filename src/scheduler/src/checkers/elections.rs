@@ -2,12 +2,11 @@
 //! lead, leaders for leaderless shards, then ISR shrinks.
 
 use super::Observations;
-use crate::apply::election::SCAN_MAX;
-use crate::command::{BATCH_MAX, Command, Cursor};
-use crate::constraints::{Targets, Urgency};
-use crate::entity::*;
-use crate::mutant;
-use crate::state::{Evacuation, EvacuationKind, State};
+use crate::targets::{Targets, Urgency};
+use placement_model::entity::*;
+use placement_model::{
+    BATCH_MAX, Command, Cursor, ELECTION_SCAN_MAX, Evacuation, EvacuationKind, State, mutant,
+};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +36,7 @@ pub(super) fn propose_failovers(
         return;
     }
     // A consumer's shards move only within its consumer group, once its lease has expired.
-    let leaving = state.nodes.iter();
+    let leaving = state.all_node_entries();
     let leaving = leaving.filter(|(key, _)| key.cluster != ClusterId::CONSUMERS);
     let leaving = leaving.filter(|(_, it)| it.node_load.leaders > 0 && !it.node.keeps_leaders());
     let mut leaving: Vec<NodeKey> = leaving.map(|(key, _)| *key).collect();
@@ -69,7 +68,7 @@ pub(super) fn propose_failovers(
     commands.extend(leaderless.chunks(BATCH_MAX).map(|shards| Command::Elect {
         shards: shards.to_vec(),
     }));
-    for (key, entry) in state.nodes.iter() {
+    for (key, entry) in state.all_node_entries() {
         // `in_sync` includes the shards that it leads, which the elections above handle; scan only if there are others.
         let follows = entry.node_load.in_sync > entry.node_load.leaders && !entry.node.may_follow();
         let is_due = follows || entry.node_load.eligible > 0 && entry.node.unclean;
@@ -224,7 +223,7 @@ fn batch_starts(
             if !evacuation.is_pending(state, cursor.shard, shard) {
                 return None;
             }
-            let begins = counted == 0 || counted == BATCH_MAX || scanned >= SCAN_MAX;
+            let begins = counted == 0 || counted == BATCH_MAX || scanned >= ELECTION_SCAN_MAX;
             if begins {
                 (counted, scanned) = (0, 0);
             }

@@ -11,12 +11,13 @@ mod pool;
 pub(crate) mod relief;
 mod routine;
 pub(crate) mod rules;
+pub(crate) mod seals;
 
-use crate::command::{Command, Session};
-use crate::constraints::Targets;
-use crate::entity::*;
+use crate::checkers::seals::overdue_seals;
 use crate::load::Figures;
-use crate::state::State;
+use crate::targets::Targets;
+use placement_model::entity::*;
+use placement_model::{Command, Session, State};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What the Raft leader has concluded from heartbeats. Not replicated.
@@ -104,7 +105,7 @@ pub fn checkers(state: &State, observed: &Observations, now: Millis) -> Vec<Comm
         may_serve(state, *session) && !elections::awaits_leader(state, observed, session.node)
     });
     commands.extend(served.map(Command::ServeNode));
-    commands.extend(state.overdue_seals(now));
+    commands.extend(overdue_seals(state, now));
     routine::propose_due(state, observed, &mut targets, now, &mut commands);
     for (cluster, targets) in state.clusters().zip(targets.values_mut()) {
         pool::propose(state, cluster, observed, targets, &mut commands);

@@ -2,12 +2,12 @@
 
 use super::Observations;
 use super::relief::{relief_candidates, relief_kind, relieving_transfer};
-use super::rules::Violation;
-use crate::command::{Command, MoveRequest};
-use crate::constraints::{Targets, Urgency, spread};
-use crate::entity::*;
-use crate::reply::Rejection;
-use crate::state::{NodeEntry, State};
+use crate::checkers::rules::repairs_leader;
+use crate::checkers::rules::some_violations;
+use crate::targets::{Targets, Urgency, has_capacity};
+use placement_model::constraints::spread;
+use placement_model::entity::*;
+use placement_model::{Command, MoveRequest, NodeEntry, Rejection, State, Violation};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -223,7 +223,7 @@ impl Moves<'_, '_> {
             };
             let node = self.state.node(key);
             let crowd = node.and_then(|node| {
-                near.get(&crate::constraints::FailureDomain::of(
+                near.get(&placement_model::constraints::FailureDomain::of(
                     node,
                     group.policy.spread,
                 ))
@@ -263,7 +263,7 @@ impl Moves<'_, '_> {
         let sources = state.node_entries(cluster).filter(gives);
         let mut here: BTreeMap<NodeId, Vec<ShardId>> =
             sources.map(|source| (source.node.id, Vec::new())).collect();
-        if here.is_empty() || !self.targets.usage.has_capacity(state, cluster) {
+        if here.is_empty() || !has_capacity(&self.targets.usage, state, cluster) {
             return;
         }
         let led = state
@@ -353,7 +353,7 @@ impl Moves<'_, '_> {
     /// Moves the replicas and leaders that violate their group's rules.
     fn apply_rules(&mut self) {
         let (state, cluster) = (self.state, self.cluster.id);
-        let mut violations = state.some_violations(cluster, turn(self.now));
+        let mut violations = some_violations(state, cluster, turn(self.now));
         rotate_by_time(&mut violations, self.now, ATTEMPTS_MAX);
         let mut transfers = if state.is_at_handover_limit(cluster) {
             0
@@ -377,7 +377,7 @@ impl Moves<'_, '_> {
                     || !self.targets.down.is_empty()
                     || self.targets.has_rebuilding(id)
                 {
-                    let repairs = |to| state.repairs_leader(group, shard, to).then_some(());
+                    let repairs = |to| repairs_leader(state, group, shard, to).then_some(());
                     let Some(to) = self.targets.leader_by(id, Urgency::Planned, repairs) else {
                         continue;
                     };
@@ -406,7 +406,7 @@ impl Moves<'_, '_> {
         if state.options(shard.group).is_assignment() || self.proposed.contains(&shard) {
             return;
         }
-        let may_add = adds && self.targets.usage.has_capacity(state, cluster);
+        let may_add = adds && has_capacity(&self.targets.usage, state, cluster);
         let to = may_add.then(|| self.targets.replica(shard, kind, from).ok());
         let to = to.flatten();
         if to.is_none() && (adds || from.is_none()) {

@@ -1,12 +1,9 @@
 //! Advances the active plan. `AdvancePlan` starts moves by the replicated state alone, which has no usage and, for
 //! a plan that balances counts, no sizes. So it is proposed only if all that it could start is safe.
 
-use crate::Constraint;
-use crate::apply::advance::WINDOW;
-use crate::command::{Command, MoveRequest};
-use crate::constraints::{Obstacle, Targets};
-use crate::entity::*;
-use crate::state::State;
+use crate::targets::{Obstacle, Targets};
+use placement_model::entity::*;
+use placement_model::{Command, Constraint, MoveRequest, PLAN_WINDOW, State};
 use std::collections::BTreeSet;
 
 pub(super) fn propose_step(
@@ -129,7 +126,7 @@ fn next_moves<'a>(state: &'a State, plan: &'a Plan) -> impl Iterator<Item = Move
         .moves
         .iter()
         .copied()
-        .take(WINDOW)
+        .take(PLAN_WINDOW)
         .filter(move |step| seen.insert(step.shard()));
     firsts.filter(|step| match *step {
         Move::Replica { shard, from, to } => {

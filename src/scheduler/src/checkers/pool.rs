@@ -5,10 +5,10 @@
 //! broker exceeds its cap.
 
 use super::Observations;
-use crate::command::Command;
-use crate::constraints::{Candidate, Duty, Targets, Urgency};
-use crate::entity::*;
-use crate::state::{NodeEntry, State};
+use crate::targets::{Targets, Urgency};
+use placement_model::constraints::{Candidate, Duty};
+use placement_model::entity::*;
+use placement_model::{Command, NodeEntry, State};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -1,9 +1,8 @@
 //! What can leave a broker whose disk or memory is above the high watermark.
 
-use crate::command::Command;
-use crate::constraints::{Targets, Urgency};
-use crate::entity::*;
-use crate::state::State;
+use crate::targets::{Targets, Urgency};
+use placement_model::entity::*;
+use placement_model::{Command, State};
 
 /// The kind of the operators that relieve a size.
 pub(crate) fn relief_kind(size: Resource) -> Kind {

@@ -1,10 +1,9 @@
 //! Proposes routine work: expiring maintenance, purging brokers that are gone, and advancing operators.
 
 use super::Observations;
-use crate::command::{Command, Session};
-use crate::constraints::{Targets, Urgency};
-use crate::entity::*;
-use crate::state::State;
+use crate::targets::{Targets, Urgency};
+use placement_model::entity::*;
+use placement_model::{Command, Session, State};
 use std::collections::BTreeMap;
 
 /// How long an ephemeral worker that has lost its lease can return under its id, with its cordon and its probation.
@@ -17,7 +16,7 @@ pub(super) fn propose_due(
     now: Millis,
     commands: &mut Vec<Command>,
 ) {
-    for (key, entry) in state.nodes.iter() {
+    for (key, entry) in state.all_node_entries() {
         let node = &entry.node;
         if node.maintenance.is_some_and(|end| end <= now) {
             commands.push(Command::ExpireMaintenance { node: *key });

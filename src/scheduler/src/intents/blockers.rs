@@ -1,10 +1,11 @@
 //! What keeps a replica or a leadership from moving, and what an administrator can do about it.
 
 use super::IntentContext;
-use crate::constraints::{NoTarget, Obstacle};
-use crate::entity::*;
+use crate::explain::cause_by_rules;
 use crate::load::Unknown;
-use crate::reply::{Constraint, Rejection};
+use crate::targets::{NoTarget, Obstacle};
+use placement_model::entity::*;
+use placement_model::{Constraint, Rejection};
 
 /// A constraint and its remedy.
 pub(super) type Blocker = (String, String);
@@ -181,7 +182,7 @@ impl IntentContext<'_> {
         let labels = |node| Some(&self.state.node(NodeKey { cluster, node })?.labels);
         for (node, obstacle) in &mut others {
             if let (Obstacle::Constraint(constraint), Some(labels)) = (obstacle, labels(*node)) {
-                *constraint = rules.root_cause(*constraint, labels);
+                *constraint = cause_by_rules(rules, *constraint, labels);
             }
         }
         // The brokers that the replica waits for, or that lack only room, come first.

@@ -3,10 +3,10 @@
 use super::blockers::{Blocker, SHARDS_MAX, first_of_all, label_remedy, space};
 use super::{Intent, IntentContext, IntentKind};
 use crate::checkers::relief::{relief_candidates, relief_kind, relieving_transfer};
-use crate::checkers::rules::Violation;
-use crate::constraints::{Obstacle, Targets};
-use crate::entity::*;
-use crate::reply::Constraint;
+use crate::checkers::rules::repairs_leader;
+use crate::targets::{Obstacle, Targets};
+use placement_model::entity::*;
+use placement_model::{Constraint, Violation};
 
 /// A relief counts as blocked if no replica has started to leave it for this many report intervals.
 const RELIEF_INTERVALS: u64 = 8;
@@ -45,7 +45,7 @@ impl IntentContext<'_> {
         }
         let (group, shard) = self.shard(id)?;
         if self.state.leader_by_rules(group, shard).is_some() {
-            return self.memory_blocker(id, |to| self.state.repairs_leader(group, shard, to));
+            return self.memory_blocker(id, |to| repairs_leader(self.state, group, shard, to));
         }
         let name = self.name(id);
         let (options, cluster) = (self.state.options(id.group), self.cluster.id);

@@ -12,8 +12,8 @@
 use super::model::{Eligibility, Model};
 use super::scale::Scale;
 use super::{BUSY, FULL, SIZES, percent_of};
-use crate::entity::*;
-use crate::mutant;
+use placement_model::entity::*;
+use placement_model::mutant;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 

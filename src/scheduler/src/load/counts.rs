@@ -7,8 +7,8 @@
 use super::bound::Bound;
 use super::model::{Model, Shift};
 use super::percent_of;
-use crate::command::MOVES_MAX;
-use crate::entity::*;
+use placement_model::MOVES_MAX;
+use placement_model::entity::*;
 use std::cmp::Reverse;
 
 /// Counts are evened out only if a broker gains its share divided by this, and at least two shards or its first one.

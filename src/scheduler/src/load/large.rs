@@ -3,7 +3,7 @@
 
 use super::bound::Bound;
 use super::model::{Model, Shift};
-use crate::entity::*;
+use placement_model::entity::*;
 use std::cmp::Reverse;
 
 /// One way to place a replica.

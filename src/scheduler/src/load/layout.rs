@@ -3,8 +3,9 @@
 use super::permille;
 use super::search::OVERLOAD;
 use super::snapshot::START_INTERVALS;
-use crate::entity::*;
-use crate::state::State;
+use crate::stability::is_stable;
+use placement_model::State;
+use placement_model::entity::*;
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -98,7 +99,7 @@ impl Layout {
             load,
             time: now,
             clashes: state.address_clashes(id),
-            last_operator: OperatorId(state.counters.operators),
+            last_operator: state.last_operator(),
             watermarks: nodes.iter().map(watermark).collect(),
             nodes,
             classes: Vec::new(),
@@ -107,7 +108,7 @@ impl Layout {
                 && plan.is_none_or(|plan| plan.state == PlanState::Automatic),
             is_stable: state
                 .node_entries(id)
-                .all(|entry| entry.node.is_ephemeral || entry.is_stable(cluster, now)),
+                .all(|entry| entry.node.is_ephemeral || is_stable(entry, cluster, now)),
             has_active_plan: plan.is_some(),
             enforces_caps: cluster.enforces_caps,
             restarted: BTreeSet::new(),

@@ -6,8 +6,8 @@ use super::scale::Scale;
 
 use super::snapshot::{BrokerLoad, Snapshot};
 use super::{FULL, PERCENT};
-use crate::entity::*;
-use crate::state::State;
+use placement_model::State;
+use placement_model::entity::*;
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -5,9 +5,8 @@ use super::reports::Freshness;
 use super::scale::Scale;
 use super::sizes::{Room, SIZES, clearly_below};
 use super::snapshot::Snapshot;
-use crate::constraints::{Candidate, DomainLimit, Duty, Spare};
-use crate::entity::*;
-use crate::proposal::racks;
+use placement_model::constraints::{Candidate, DomainLimit, Duty, Spare, racks};
+use placement_model::entity::*;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! What is kept about each shard from one sample to the next.
 
 use super::layout::{Layout, ShardLayout};
-use crate::entity::ShardId;
+use placement_model::entity::ShardId;
 
 /// Sorted by shard, like a layout.
 #[derive(Debug, Default)]

@@ -6,9 +6,8 @@ use super::model::Model;
 use super::search::{Thresholds, balanced};
 use super::snapshot::Snapshot;
 use super::{PERCENT, permille};
-use crate::command::{LoadPlan, MOVES_MAX, NewPlan};
-use crate::entity::*;
-use crate::reply::Rejection;
+use placement_model::entity::*;
+use placement_model::{LoadPlan, MOVES_MAX, NewPlan, Rejection};
 
 /// The tolerance of a plan that an administrator asks for, in percent. Below it, a plan would only chase noise.
 const MANUAL_TOLERANCE_PERCENT: u32 = 2;

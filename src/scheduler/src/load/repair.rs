@@ -3,8 +3,8 @@
 use super::FULL;
 use super::model::{Model, Shift};
 use super::scale::Scale;
-use crate::constraints::{Candidate, Duty, Rank};
-use crate::entity::Resources;
+use placement_model::constraints::{Candidate, Duty, Rank};
+use placement_model::entity::Resources;
 use std::cmp::Reverse;
 
 impl Model<'_> {

@@ -1,7 +1,7 @@
 //! The latest load report of each broker in a cluster.
 
-use crate::entity::*;
-use crate::reply::Rejection;
+use placement_model::Rejection;
+use placement_model::entity::*;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -96,7 +96,12 @@ pub(super) struct Reading {
 
 impl Reports {
     /// What the leader of a shard has lately reported about it.
-    pub fn of_leader(&self, state: &crate::State, id: ShardId, now: Millis) -> Option<Resources> {
+    pub fn of_leader(
+        &self,
+        state: &placement_model::State,
+        id: ShardId,
+        now: Millis,
+    ) -> Option<Resources> {
         let cluster = state.group(id.group)?.cluster;
         let node = state.shard(id)?.acting_leader()?.node;
         let interval = state.load_settings(cluster).report_interval_ms;

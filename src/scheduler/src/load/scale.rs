@@ -1,7 +1,7 @@
 //! The utilization that amounts cause on one broker.
 
 use super::FULL;
-use crate::entity::Resources;
+use placement_model::entity::Resources;
 
 /// Binary digits after the point in [`Scale`].
 const SCALE_BITS: u32 = 44;

@@ -6,8 +6,8 @@ use super::model::{Model, Shift};
 use super::shed::shed;
 use super::swap::swap;
 use super::{PERCENT, SIZES, percent_of};
-use crate::command::MOVES_MAX;
-use crate::entity::Resource;
+use placement_model::MOVES_MAX;
+use placement_model::entity::Resource;
 use std::collections::BTreeSet;
 
 /// A replica is large, or medium, if it takes more than a broker's share divided by this.

@@ -6,7 +6,7 @@
 
 use super::bound::{Bound, Goals};
 use super::model::{Model, Shift};
-use crate::entity::*;
+use placement_model::entity::*;
 use std::cmp::Reverse;
 
 /// Most passes over the brokers. Every pass lowers their utilization, and few plans need ten.

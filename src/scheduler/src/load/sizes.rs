@@ -5,9 +5,8 @@ use super::percent_of;
 use super::reports::{Freshness, Reading, Reports};
 use super::smoothing::ReportCursors;
 use super::snapshot::{BrokerLoad, START_INTERVALS, Snapshot};
-use crate::command::Command;
-use crate::entity::*;
-use crate::mutant;
+use placement_model::entity::*;
+use placement_model::{Command, mutant};
 use std::collections::BTreeMap;
 
 /// A cluster that is balanced by counts may have stopped reporting for good. A watermark of such a cluster is forgotten

@@ -4,7 +4,7 @@
 use super::layout::{Layout, ShardLayout};
 use super::per_shard::PerShard;
 use super::reports::Reports;
-use crate::entity::*;
+use placement_model::entity::*;
 use std::collections::BTreeSet;
 
 /// A sample has a weight of one in this many.

@@ -4,7 +4,7 @@ use super::layout::Layout;
 use super::reports::{Freshness, Reports};
 use super::sizes::Space;
 use super::smoothing::Measured;
-use crate::entity::*;
+use placement_model::entity::*;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 

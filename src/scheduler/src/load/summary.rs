@@ -7,7 +7,7 @@ use super::reports::Freshness;
 use super::scale::Scale;
 use super::sizes::{Room, SIZES};
 use super::snapshot::Snapshot;
-use crate::entity::*;
+use placement_model::entity::*;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -7,7 +7,7 @@
 use super::bound::{Bound, Goals};
 use super::model::{Model, Shift};
 use super::percent_of;
-use crate::entity::*;
+use placement_model::entity::*;
 use std::collections::BTreeSet;
 
 /// A broker is left alone within this many percent of its goal.

@@ -7,9 +7,10 @@ use super::reports::Freshness;
 use super::search::minimize_peak;
 use super::sizes::Space;
 use super::snapshot::{BrokerLoad, Snapshot};
-use crate::entity::*;
-use crate::reply::{Missing, Rejection};
+use crate::simulate::domain_labels;
 use crate::simulate::{WhatIf, added_broker, unknown_domain};
+use placement_model::entity::*;
+use placement_model::{Missing, Rejection};
 
 impl Snapshot {
     /// Predicts the load after `events`, the repairs that they cause, and a rebalance. `spread` is the kind of failure
@@ -60,7 +61,7 @@ impl Snapshot {
         }
         let unknown = || Rejection::Waiting("no broker reports all capacities".to_owned());
         let broker = example.ok_or_else(unknown)?;
-        let labels = Labels::of(spread, label);
+        let labels = domain_labels(spread, label);
         let share = |it| u128::from(total[it]) * u128::from(weight) / weights;
         let capacity =
             Resources::from_fn(|resource| u64::try_from(share(resource)).unwrap_or(u64::MAX));

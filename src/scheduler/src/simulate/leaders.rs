@@ -1,9 +1,9 @@
 //! Corrects the leaders of a simulated plan. The planner sees one class of groups at a time and lets a leadership
 //! follow its replica, whereas `apply` puts every new leader through the filters and the ranking.
 
-use crate::constraints::{Candidate, Duty};
-use crate::entity::{GroupOptions, Node};
-use crate::planner::{self, Change, Motive, NodeCounts, PlannedMove, Problem};
+use placement_model::constraints::{Candidate, Duty};
+use placement_model::entity::{GroupOptions, Node};
+use planner::{self, Change, Motive, NodeCounts, PlannedMove, Problem};
 use smallvec::SmallVec;
 
 struct Replay<'a> {

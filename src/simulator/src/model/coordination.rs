@@ -4,10 +4,10 @@
 
 use super::Model;
 use crate::counters::Count;
+use placement_model::entity::Liveness;
 use registry::entity::{ClusterId, Entry, EntryKey, Key, Owner, Presence};
 use registry::invariants::{Previous, Violation};
 use registry::{CommandContext, Event};
-use scheduler::entity::Liveness;
 use state::placement::PlacementReply;
 use state::registry::RegistryReply;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// Placement state, registry state and the registry's full event history.
 #[derive(Debug, Default)]
 pub(crate) struct Coordination {
-    clusters: scheduler::State,
+    clusters: placement_model::State,
     registry: registry::State,
     rules: Previous,
     events: Vec<Event>,
@@ -142,7 +142,7 @@ impl Model {
     }
 
     /// Applies a placement command. The registry sees broker changes in the same step.
-    pub(super) fn apply_placement(&mut self, command: &scheduler::Command) -> PlacementReply {
+    pub(super) fn apply_placement(&mut self, command: &placement_model::Command) -> PlacementReply {
         let (index, time) = (self.index(), self.time_ms);
         let leases = &self.leases;
         let lease_lives = |lease| leases.lives(lease);
@@ -154,7 +154,7 @@ impl Model {
         let own = &mut self.coordination;
         let outcome = own.clusters.apply(index, time, command.clone());
         for change in &outcome.changes {
-            let scheduler::Key::Node(key) = change else {
+            let placement_model::Key::Node(key) = change else {
                 continue;
             };
             let presence = own.clusters.node(*key).map(|node| Presence {

@@ -62,7 +62,7 @@ pub(crate) enum Change {
         checkpoints: Vec<Checkpoint>,
     },
     Registry(registry::Command),
-    Placement(scheduler::Command),
+    Placement(placement_model::Command),
 }
 
 fn header(revision: i64) -> Option<ResponseHeader> {

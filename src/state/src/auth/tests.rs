@@ -452,7 +452,7 @@ fn replay_skips_expired_logins() {
 #[test]
 fn placement_commands_allow_members_and_users() {
     let mut fixture = Fixture::with_auth();
-    let cluster = machine::encode_placement(&scheduler::Command::CreateCluster {
+    let cluster = machine::encode_placement(&placement_model::Command::CreateCluster {
         name: "main".to_owned(),
         kind: "log".to_owned(),
     });

@@ -3,10 +3,10 @@
 use super::{Reply, bump, priority};
 use crate::kv::Rejection;
 use bytes::Bytes;
+use placement_model::State;
+use placement_model::entity::{Leader, Liveness, NodeId, NodeKey, ShardId};
 use prost::encoding::message;
 use protocol::placement::internal::v1::{Fence, ShardFence, command::Command};
-use scheduler::State;
-use scheduler::entity::{Leader, Liveness, NodeId, NodeKey, ShardId};
 
 /// The data format of a fence on a shard, or on a command that is not about keys.
 pub const FORMAT: u8 = 4;
@@ -94,7 +94,7 @@ pub fn check(state: &State, fence: &Fence) -> Result<(), Rejection> {
                 number: *number,
             })
         });
-    let holder = shard.and_then(scheduler::entity::Shard::holder);
+    let holder = shard.and_then(placement_model::entity::Shard::holder);
     (holder == Some((writer, *leader_epoch)))
         .then_some(())
         .ok_or(Rejection::Deposed)

@@ -387,7 +387,7 @@ pub fn encode_update_member(update: MemberUpdate) -> Bytes {
 }
 
 /// Encodes a placement command for the log.
-pub fn encode_placement(command: &scheduler::Command) -> Bytes {
+pub fn encode_placement(command: &placement_model::Command) -> Bytes {
     encode(command::Command::Placement(placement::encode_command(
         command,
     )))

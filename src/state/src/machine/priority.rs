@@ -90,7 +90,7 @@ mod tests {
             encode_announce(members::MemberRecord::default()),
             encode_auth(Change::AddRole("readers".to_owned())),
             encode_auth(Change::Enable(false)),
-            encode_placement(&scheduler::Command::CreateCluster {
+            encode_placement(&placement_model::Command::CreateCluster {
                 name: "main".to_owned(),
                 kind: "mqtt".to_owned(),
             }),
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn placement_and_registry_commands_are_trusted_unsigned() {
-        let cluster = encode_placement(&scheduler::Command::CreateCluster {
+        let cluster = encode_placement(&placement_model::Command::CreateCluster {
             name: "main".to_owned(),
             kind: "log".to_owned(),
         });

@@ -220,7 +220,7 @@ mod tests {
             })),
             Reply::LeaseRevoke(Ok(Default::default())),
             Reply::PlacementReply(placement::PlacementReply {
-                reply: scheduler::Reply::Refused(scheduler::Rejection::Ended),
+                reply: placement_model::Reply::Refused(placement_model::Rejection::Ended),
                 revision: 7,
             }),
             Reply::RegistryReply(registry::RegistryReply {

@@ -229,8 +229,8 @@ fn housekeeping_terminates() {
 
 #[test]
 fn fenced_broker_write_is_rejected() {
-    use scheduler::entity::{Caps, ClusterId, Labels, NodeId, NodeKey};
-    use scheduler::{Command, Registration, Session as Broker};
+    use placement_model::entity::{Caps, ClusterId, Labels, NodeId, NodeKey};
+    use placement_model::{Command, Registration, Session as Broker};
     let mut node = node();
     let key = NodeKey {
         cluster: ClusterId(1),

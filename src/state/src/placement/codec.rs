@@ -6,9 +6,9 @@ use super::encoding::{Encodable, TAGGED_FORMAT, decode, encode, encode_reusing};
 use super::{PLACEMENT, PlacementReply};
 use crate::versioned::DecodeError;
 use bytes::{Buf, BufMut, Bytes};
+use placement_model::entity::{GroupId, GroupOptions, Shard, ShardId};
+use placement_model::{Command, Key, Record};
 use prost::encoding::encode_varint;
-use scheduler::entity::{GroupId, GroupOptions, Shard, ShardId};
-use scheduler::{Command, Key, Record};
 use storage::Error;
 
 /// First byte of a page of shards. A record has its version there, so a binary without page support rejects a page.

@@ -9,10 +9,12 @@ use controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat}
 use controller::{
     ConsumerActivity, CrashSign, Extents, Lookups, Offsets, Setbacks, TimeQuery, Verdicts,
 };
-use scheduler::entity::{ClusterId, Domain, LoadEffect, ShardId};
-use scheduler::entity::{GroupId, Millis, NodeId, Resources};
+use placement_model::entity::{
+    ClusterId, Domain, GroupId, LoadEffect, Millis, NodeId, Resources, ShardId,
+};
+use placement_model::{LogReport, NewPlan, PartialUpdate, Rejection, Session};
 use scheduler::load::{LoadExplanation, Report, Summary};
-use scheduler::{Intent, LogReport, NewPlan, PartialUpdate, Rejection, Session, WhatIf};
+use scheduler::{Intent, WhatIf};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A request that only the leader can handle.

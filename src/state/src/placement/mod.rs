@@ -1,4 +1,4 @@
-//! The placement state machine: the `scheduler` crate's state, replicated through the Raft log. The scheduler decides
+//! The placement state machine: the state of `placement-model`, replicated through the Raft log. The model decides
 //! the outcome of each command; this module decodes commands, stores the changed records and notifies readers. Time and
 //! randomness enter only through the log.
 
@@ -26,7 +26,7 @@ pub use recent::{Delta, Interest, Subject};
 pub use scan::{Scan, count_shards};
 pub use store::{BrokerStatus, Store};
 
-use scheduler::Reply;
+use placement_model::Reply;
 use storage::Family;
 
 /// Column family of the placement records, in restore order; see `rows`.
@@ -38,7 +38,7 @@ pub const FAMILIES: &[Family] = &[PLACEMENT];
 /// The result of a placement command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlacementReply {
-    /// The scheduler's reply.
+    /// The model's reply.
     pub reply: Reply,
     /// Placement revision after the command; unchanged if the command had no effect.
     pub revision: u64,

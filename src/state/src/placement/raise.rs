@@ -3,7 +3,7 @@
 use super::PLACEMENT;
 use super::codec::{decode_record, encode_key};
 use super::rows::{self, Records, store_alone};
-use scheduler::{Command, Counters, Key, Record};
+use placement_model::{Command, Counters, Key, Record};
 use storage::{ApplyBatch, Read, Result};
 
 /// Sets the revision to `raised(revision)`, and every shard epoch and configuration version to the same value, so

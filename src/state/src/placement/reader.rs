@@ -4,8 +4,8 @@
 use super::journal::{Draft, Journal, Page};
 use super::recent::{ChangeHistory, Changed, Delta, Interest, Subject};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use scheduler::entity::{ClusterId, NodeKey};
-use scheduler::{Command, Outcome, Rejection, Reply, State};
+use placement_model::entity::{ClusterId, NodeKey};
+use placement_model::{Command, Outcome, Rejection, Reply, State};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tokio::sync::watch;

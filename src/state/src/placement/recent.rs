@@ -1,9 +1,9 @@
 //! Recent placement changes, so that a watcher that reconnects gets a delta instead of a full snapshot. Only the keys
 //! of changed records are kept; the watcher reads their current values.
 
+use placement_model::entity::{ClusterId, ConfigScope, GroupId, NodeId, NodeKey, ShardId};
+use placement_model::{Key, State};
 use rustc_hash::FxHashMap;
-use scheduler::entity::{ClusterId, ConfigScope, GroupId, NodeId, NodeKey, ShardId};
-use scheduler::{Key, State};
 use std::collections::VecDeque;
 use std::num::Wrapping;
 
@@ -302,8 +302,8 @@ fn sort_distinct(subjects: &mut Vec<Subject>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use scheduler::Command;
-    use scheduler::entity::{Caps, Kind, Labels, Policy};
+    use placement_model::Command;
+    use placement_model::entity::{Caps, Kind, Labels, Policy};
 
     const CLUSTER: ClusterId = ClusterId(1);
 
@@ -326,7 +326,7 @@ mod tests {
 
         fn set(&mut self, cluster: u32, value: usize) -> u64 {
             let scope = scope(cluster);
-            let change = scheduler::ConfigChange {
+            let change = placement_model::ConfigChange {
                 scope,
                 expected: None,
                 values: vec![("k".to_owned(), Some(value.to_string()))],
@@ -407,7 +407,7 @@ mod tests {
                 cluster: CLUSTER,
                 node: NodeId(id),
             };
-            rig.apply(Command::RegisterNode(scheduler::Registration {
+            rig.apply(Command::RegisterNode(placement_model::Registration {
                 node,
                 incarnation: 1,
                 alias: String::new(),
@@ -417,23 +417,23 @@ mod tests {
                 caps: Caps::default(),
                 clean_shutdown_of: None,
                 run: Default::default(),
-                ..scheduler::Registration::default()
+                ..placement_model::Registration::default()
             }));
             let epoch = rig.state.node(node).expect("registered").epoch;
-            rig.apply(Command::ServeNode(scheduler::Session { node, epoch }));
+            rig.apply(Command::ServeNode(placement_model::Session { node, epoch }));
         }
         let policy = Policy {
             replicas: 1,
             min_isr: 1,
             ..Policy::default()
         };
-        rig.apply(Command::CreateGroup(scheduler::NewGroup {
+        rig.apply(Command::CreateGroup(placement_model::NewGroup {
             cluster: CLUSTER,
             name: "orders".to_owned(),
             policy,
             shards: 1,
             assignment: Some(vec![vec![NodeId(1)]]),
-            ..scheduler::NewGroup::default()
+            ..placement_model::NewGroup::default()
         }));
         let group = rig.state.groups().next().expect("just made").id;
         (rig, ShardId { group, number: 0 })
@@ -442,7 +442,7 @@ mod tests {
     /// Starts a replica move and cancels it. Returns the revisions before, between and after.
     fn move_and_cancel(rig: &mut Rig, shard: ShardId, to: u32) -> [u64; 3] {
         let before = rig.state.revision();
-        let request = scheduler::MoveRequest {
+        let request = placement_model::MoveRequest {
             shard,
             expected: rig.state.shard(shard).expect("it is there").shard_epoch,
             kind: Kind::Manual,

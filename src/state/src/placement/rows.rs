@@ -9,8 +9,8 @@ use super::codec::{
     OPTIONS_TABLE, decode_options, decode_row, encode_key, encode_options, encode_options_key,
     encode_page, encode_page_key, encode_record,
 };
-use scheduler::entity::{GroupId, GroupOptions, ShardId};
-use scheduler::{Key, Record, State};
+use placement_model::entity::{GroupId, GroupOptions, ShardId};
+use placement_model::{Key, Record, State};
 use std::collections::BTreeMap;
 use storage::{ApplyBatch, Cursor, Error, Order, Read, Result};
 

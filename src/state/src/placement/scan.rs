@@ -1,8 +1,9 @@
 //! Incremental scan over the shards of a cluster, so that the apply thread never waits for a whole scan.
 
 use super::PlacementReader;
-use scheduler::entity::{ClusterId, GroupId, Shard, ShardId};
-use scheduler::{DownNodes, ShardCounts, State};
+use placement_model::State;
+use placement_model::entity::{ClusterId, GroupId, Shard, ShardId};
+use scheduler::{DownNodes, ShardCounts};
 
 /// Most shards visited per step; less than a millisecond of work.
 const VISITED_MAX: usize = 20_000;

@@ -4,8 +4,8 @@ use super::codec::decode_command;
 use super::rows::{self, load};
 use super::{PlacementReader, PlacementReply};
 use consensus::{ApplyContext, MachineError};
-use scheduler::Key;
-use scheduler::entity::{ClusterId, Liveness, NodeEpoch, NodeKey};
+use placement_model::Key;
+use placement_model::entity::{ClusterId, Liveness, NodeEpoch, NodeKey};
 use std::sync::Arc;
 use storage::{ApplyBatch, Read, Result};
 
@@ -24,13 +24,13 @@ pub struct Store {
 /// Whether a broker is serving, and under which epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BrokerStatus {
-    /// See [`scheduler::entity::Node::epoch`].
+    /// See [`placement_model::entity::Node::epoch`].
     pub epoch: NodeEpoch,
     /// Whether it is serving.
     pub serves: bool,
-    /// Whether it is an observer that never serves; see [`scheduler::entity::Run::hidden`].
+    /// Whether it is an observer that never serves; see [`placement_model::entity::Run::hidden`].
     pub hidden: bool,
-    /// See [`scheduler::entity::Node::is_ephemeral`].
+    /// See [`placement_model::entity::Node::is_ephemeral`].
     pub is_ephemeral: bool,
 }
 

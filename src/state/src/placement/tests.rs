@@ -8,8 +8,8 @@ mod tagged;
 use super::codec::{decode_command, decode_record, encode_key};
 use super::*;
 use consensus::ApplyContext;
-use scheduler::entity::*;
-use scheduler::{
+use placement_model::entity::*;
+use placement_model::{
     Command, GroupChange, Key, NewGroup, NewPlan, Registration, Rejection, Session, State,
 };
 use storage::{Applied, Order, Read, Stores};

@@ -4,9 +4,9 @@ use super::owners::{INSTANCES, Issuer, OWNERS, Owners};
 use super::{REGISTRY, RegistryReader, RegistryReply};
 use crate::versioned::{DecodeError, decode, encode};
 use consensus::{ApplyContext, MachineError};
+use placement_model::entity::NodeKey;
 use registry::entity::{ClusterId, EntryKey, Owner, Presence};
 use registry::{Command, CommandContext, Counters, Event, Rejection, Reply, State};
-use scheduler::entity::NodeKey;
 use std::sync::Arc;
 use storage::{ApplyBatch, Error, Order, Read, Result};
 

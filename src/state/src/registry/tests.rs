@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::versioned::encode;
+use placement_model::entity::NodeKey;
 use registry::entity::*;
 use registry::{ClaimRequest, CommandContext, HealthReport, Registration, State};
-use scheduler::entity::NodeKey;
 use storage::{Applied, Stores};
 
 const CLUSTER: ClusterId = ClusterId(1);

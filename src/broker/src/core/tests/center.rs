@@ -7,10 +7,9 @@ use controller::liveness::Heartbeat;
 use controller::{Core as Controller, Host, LogEnd, Pass, Settings};
 use parking_lot::Mutex;
 use placement_client::cluster::{self as view, IsrMember, Layout};
-use scheduler::entity::*;
-use scheduler::{
-    Command, IsrReport, Registration, ReplicaReport, Reply, Session, State, StrayAction,
-};
+use placement_model::entity::*;
+use placement_model::{Command, IsrReport, Registration, ReplicaReport, Reply, Session, State};
+use scheduler::StrayAction;
 
 use crate::core::report::Subject;
 use crate::core::{Report, Status, Verdict, mistake};
@@ -201,7 +200,8 @@ impl Center {
         for stray in core.strays() {
             let id = stray.shard.unwrap();
             let (session, shard) = (session(member), shard_id(id.number));
-            match self.state().classify_stray(
+            match scheduler::classify_stray(
+                self.state(),
                 session.node,
                 shard,
                 stray.leader_epoch.max(stray.last_epoch),
@@ -244,7 +244,7 @@ impl Center {
                 replica: NodeId(learner.node),
                 replica_epoch: learner.epoch,
             }),
-            &Subject::Sealed(end) => Command::Seal(scheduler::SealReport {
+            &Subject::Sealed(end) => Command::Seal(placement_model::SealReport {
                 leader,
                 shard,
                 leader_epoch,

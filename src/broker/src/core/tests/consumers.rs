@@ -4,8 +4,8 @@ use super::Checked;
 use super::center::{GROUP, shard_id};
 use super::world::World;
 use controller::liveness::Heartbeat;
-use scheduler::entity::{ClusterId, GroupId, NodeKey, ShardId};
-use scheduler::{Command, NewConsumer, OffsetCommit, Session};
+use placement_model::entity::{ClusterId, GroupId, NodeKey, ShardId};
+use placement_model::{Command, NewConsumer, OffsetCommit, Session};
 use std::collections::BTreeMap;
 
 const READERS: GroupId = GroupId(GROUP.0 + 1);

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use controller::{CrashReport, CrashSign, CrashedPeer};
 use placement_client::cluster::IsrMember;
-use scheduler::Session;
-use scheduler::entity::NodeId;
+use placement_model::Session;
+use placement_model::entity::NodeId;
 
 use super::Checked;
 use super::center::{GROUP, node_key, session, shard_id};
@@ -351,7 +351,7 @@ impl World {
         ensure(self.led_by(node).is_empty(), "the signs have had no effect")?;
         self.run(FAILOVER_MS)?;
         self.settle()?;
-        self.center.apply(scheduler::Command::TransferLeader {
+        self.center.apply(placement_model::Command::TransferLeader {
             shard: shard_id(0),
             to: Some(NodeId(node)),
             expected: None,
@@ -371,11 +371,13 @@ impl World {
 fn handover_does_not_wait_for_a_follower_that_has_left_on_a_false_sign() {
     let transfer = |world: &mut World, number, to| {
         let (shard, to) = (shard_id(number), Some(NodeId(to)));
-        world.center.apply(scheduler::Command::TransferLeader {
-            shard,
-            to,
-            expected: None,
-        });
+        world
+            .center
+            .apply(placement_model::Command::TransferLeader {
+                shard,
+                to,
+                expected: None,
+            });
     };
     let mut world = World::new(0);
     world.begin(2, None).unwrap();

@@ -6,8 +6,8 @@ use super::consumers::Consumers;
 use super::world::{SHARDS, World};
 use bytes::Bytes;
 use placement_client::cluster::key_hash;
-use scheduler::entity::{Lineage, Reshard};
-use scheduler::{Command, State};
+use placement_model::entity::{Lineage, Reshard};
+use placement_model::{Command, State};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 const KEYS: u8 = 16;

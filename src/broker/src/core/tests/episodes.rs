@@ -1,7 +1,7 @@
 //! Faults that last until the cluster has dealt with them, and so need a time of their own within a run.
 
-use scheduler::entity::{Kind, NodeId, Policy, Step};
-use scheduler::{Command, GroupChange, IsrReport, LeaderChoice, MoveRequest};
+use placement_model::entity::{Kind, NodeId, Policy, Step};
+use placement_model::{Command, GroupChange, IsrReport, LeaderChoice, MoveRequest};
 
 use super::center::{CLUSTER, GROUP, session, shard_id};
 use super::pressure::ensure;

@@ -1,7 +1,7 @@
 //! A run: random faults that overlap, and then a time without any, in which every shard must recover.
 
-use scheduler::entity::{ConfigScope, Kind, NodeId, Policy};
-use scheduler::{Command, ConfigChange, GroupChange, MoveRequest};
+use placement_model::entity::{ConfigScope, Kind, NodeId, Policy};
+use placement_model::{Command, ConfigChange, GroupChange, MoveRequest};
 
 use super::Checked;
 use super::center::{CLUSTER, GROUP, shard_id};
@@ -163,7 +163,7 @@ impl World {
                 } else {
                     "15000"
                 };
-                self.configure(Some(other), scheduler::COPY_RATE, Some(rate));
+                self.configure(Some(other), placement_model::COPY_RATE, Some(rate));
                 "copy rate"
             }
             21 => {

@@ -265,18 +265,18 @@ fn racks_and_sites_return_whole_in_thousands_of_seeds() {
 
 #[test]
 fn every_mutant_of_the_elections_after_an_outage_is_found() {
-    use scheduler::Mutation::*;
+    use placement_model::Mutation::*;
     for mutant in [
         SilenceWaitExpires,
         ServesBesideSilentLeader,
         AnyLogIsSecond,
         ElectsDuringHandover,
     ] {
-        scheduler::plant(Some(mutant));
+        placement_model::plant(Some(mutant));
         let found = (0..2_000).find_map(|seed| Some((seed, play(seed, Group::Sites).err()?)));
         let (seed, violation) = found.unwrap_or_else(|| panic!("{mutant:?} survives"));
         println!("{mutant:?}: {violation:.120}");
-        scheduler::plant(None);
+        placement_model::plant(None);
         assert_eq!(play(seed, Group::Sites).err(), None);
     }
 }

@@ -6,8 +6,8 @@ use broker_contract::labels::SERVES_WITHOUT_CENTER;
 use controller::Pass;
 use controller::liveness::ProbeOutcome;
 use placement_client::cluster::IsrMember;
-use scheduler::entity::{Labels, NodeId};
-use scheduler::{Command, Recovery};
+use placement_model::entity::{Labels, NodeId};
+use placement_model::{Command, Recovery};
 
 use super::Checked;
 use super::center::{CLUSTER, GROUP, shard_id};

@@ -1,8 +1,8 @@
 //! A run with brokers that serve without the center. Each link is cut and healed by itself, in each direction, while
 //! the center goes on deciding whatever it can.
 
-use scheduler::entity::{Kind, NodeId};
-use scheduler::{Command, MoveRequest};
+use placement_model::entity::{Kind, NodeId};
+use placement_model::{Command, MoveRequest};
 
 use super::Checked;
 use super::center::{GROUP, shard_id};

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
+use placement_model::entity::{Kind, NodeId};
+use placement_model::{Command, MoveRequest};
 use prost::Message as _;
-use scheduler::entity::{Kind, NodeId};
-use scheduler::{Command, MoveRequest};
 use test_random::Random;
 
 use super::Checked;

@@ -1,7 +1,7 @@
 //! Episodes in which the center elects by the logs alone: after its restore, and in an unclean election.
 
-use scheduler::entity::{ClusterIdentity, Kind, NodeId, NodeIdentity};
-use scheduler::{Command, MoveRequest, Record, Recovery, State};
+use placement_model::entity::{ClusterIdentity, Kind, NodeId, NodeIdentity};
+use placement_model::{Command, MoveRequest, Record, Recovery, State};
 
 use super::Checked;
 use super::center::{CLUSTER, GROUP, node_key, shard_id};

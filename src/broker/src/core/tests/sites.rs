@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use scheduler::entity::{Liveness, NodeId, Shard};
+use placement_model::entity::{Liveness, NodeId, Shard};
 
 use super::Checked;
 use super::center::{CLUSTER, GROUP, node_key};
@@ -255,6 +255,6 @@ fn is_eligible_after_quick_restart() -> bool {
 #[test]
 fn broker_that_restarts_before_the_others_are_silent_stays_eligible() {
     assert!(is_eligible_after_quick_restart());
-    scheduler::plant(Some(scheduler::Mutation::RestartIgnoresUnheard));
+    placement_model::plant(Some(placement_model::Mutation::RestartIgnoresUnheard));
     assert!(!is_eligible_after_quick_restart());
 }

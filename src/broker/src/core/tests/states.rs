@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use parking_lot::Mutex;
-use scheduler::entity::NodeId;
-use scheduler::{Command, LogReport, Recovery};
+use placement_model::entity::NodeId;
+use placement_model::{Command, LogReport, Recovery};
 
 use super::Checked;
 use super::center::{GROUP, shard_id};

@@ -1,7 +1,7 @@
 //! A lower replica count, where a surplus replica may have the last good copy of a record.
 
-use scheduler::entity::Policy;
-use scheduler::{Command, GroupChange};
+use placement_model::entity::Policy;
+use placement_model::{Command, GroupChange};
 
 use super::Checked;
 use super::center::{GROUP, node_key, shard_id};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use placement_client::cluster::{IsrMember, Layout};
-use scheduler::entity::{NodeId, Policy};
-use scheduler::{Command, NewGroup, Reply};
+use placement_model::entity::{NodeId, Policy};
+use placement_model::{Command, NewGroup, Reply};
 use test_random::Random;
 
 use super::Checked;
@@ -165,7 +165,7 @@ impl World {
             cluster: CLUSTER,
             name: "orders".to_owned(),
             shards: SHARDS,
-            options: scheduler::entity::GroupOptions {
+            options: placement_model::entity::GroupOptions {
                 is_elastic: self.is_elastic,
                 ..Default::default()
             },

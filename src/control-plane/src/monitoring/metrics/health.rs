@@ -3,7 +3,7 @@
 use crate::monitoring::history::History;
 use data_path::metrics::text::{Kind, Page};
 use fleet::service::names::full_name;
-use scheduler::entity::Cluster;
+use placement_model::entity::Cluster;
 use state::placement::PlacementReader;
 use std::collections::BTreeSet;
 

@@ -1,9 +1,9 @@
 //! A broker as the HTTP API shows it.
 
 use fleet::service::brokers::BrokerInfo;
+use placement_model::entity::*;
 use rest::brokers::{BrokerView, SuspectView};
 use scheduler::Intent;
-use scheduler::entity::*;
 
 pub(super) fn broker_view(info: BrokerInfo<'_>, intents: &[Intent]) -> BrokerView {
     let BrokerInfo {

@@ -3,10 +3,10 @@
 use super::RegistryController;
 use controller::Phase;
 use fleet::service::leader::ExpiredLeases;
+use placement_model::Session;
+use placement_model::entity::{Liveness, NodeKey};
 use registry::Command;
 use registry::entity::{ClusterId, Restart, RestartState};
-use scheduler::Session;
-use scheduler::entity::{Liveness, NodeKey};
 
 /// A restart that has failed is stopped this long before its timeout, which would not record the cause.
 const BEFORE_TIMEOUT_MS: u64 = 1_000;
@@ -78,14 +78,14 @@ impl RegistryController {
                     node: next?,
                 },
             };
-            state
-                .may_restart(
-                    cluster,
-                    (returned, next),
-                    restart.is_forced(),
-                    &expired.down(state),
-                )
-                .then_some(command)
+            scheduler::may_restart(
+                state,
+                cluster,
+                (returned, next),
+                restart.is_forced(),
+                &expired.down(state),
+            )
+            .then_some(command)
         })?;
         // Read last, so that it covers every handover that has finished by now.
         let readiness = core.readiness(cluster).ok()?;

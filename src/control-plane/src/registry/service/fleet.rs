@@ -5,9 +5,9 @@ use data_path::audit::{audit_change, wording};
 use data_path::members::features::Feature;
 use fleet::service::names::{ClusterName, SessionName, broker_id};
 use fleet::service::{Result, Versioned};
+use placement_model::entity::{ClusterId, Liveness, NodeId, NodeKey};
 use registry::entity::{Ack, Millis, RestartMode};
 use registry::{Command, TIMEOUT_MAX};
-use scheduler::entity::{ClusterId, Liveness, NodeId, NodeKey};
 use std::time::Duration;
 
 /// Default time for brokers to acknowledge a broadcast.
@@ -122,7 +122,9 @@ impl Fleet<'_> {
                 }
                 Some(reason) => {
                     let limit = "to wait or be forced, a restart needs every member of the center upgraded and running";
-                    return Err(scheduler::Rejection::Waiting(format!("{reason}; {limit}")).into());
+                    return Err(
+                        placement_model::Rejection::Waiting(format!("{reason}; {limit}")).into(),
+                    );
                 }
             };
             self.registry.propose(command).await
@@ -141,7 +143,7 @@ impl Fleet<'_> {
         let needed = soak.saturating_mul(2);
         let timeout = or_default(timeout, RESTART_MS.max(needed));
         let time = |ms| humantime::format_duration(Duration::from_millis(ms));
-        let invalid = |message| Err(scheduler::Rejection::Invalid(message).into());
+        let invalid = |message| Err(placement_model::Rejection::Invalid(message).into());
         if needed > TIMEOUT_MAX {
             return invalid(format!(
                 "a soak time can be at most {}",
@@ -173,8 +175,7 @@ impl Fleet<'_> {
                 .filter(|known| known.liveness == Liveness::Serving);
             let node = broker.or_else(|| Some(serving.next()?.id))?;
             Some(
-                state
-                    .restart_blocker(NodeKey { cluster, node }, &expired.down(state))?
+                scheduler::restart_blocker(state, NodeKey { cluster, node }, &expired.down(state))?
                     .0,
             )
         }))

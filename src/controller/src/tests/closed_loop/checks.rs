@@ -4,7 +4,7 @@ use super::QUIET_SECONDS;
 use super::events::Event;
 use super::search::{fair_share, greedy_peaks};
 use crate::tests::fleet::{CLUSTER, Fleet, Process};
-use scheduler::entity::*;
+use placement_model::entity::*;
 use scheduler::{Intent, IntentKind, IntentState};
 use std::collections::BTreeMap;
 

@@ -2,8 +2,8 @@
 
 use crate::tests::fleet::{Fleet, Process, log_load, zipf};
 use crate::tests::load::CAPACITY;
-use scheduler::entity::*;
-use scheduler::{Command, GroupChange};
+use placement_model::entity::*;
+use placement_model::{Command, GroupChange};
 
 const BROKERS_MAX: usize = 10;
 

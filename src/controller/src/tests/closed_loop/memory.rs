@@ -3,7 +3,7 @@
 use super::checks::NEWS_MS;
 use super::events::{self, Event, pick};
 use crate::tests::fleet::Fleet;
-use scheduler::entity::*;
+use placement_model::entity::*;
 
 const MEMORY: u64 = 8_000_000_000;
 const MILLICORES: u64 = 64_000;

@@ -9,9 +9,8 @@ mod search;
 
 use super::fleet::{CLUSTER, Fleet};
 use checks::Observer;
-use scheduler::entity::Millis;
-use scheduler::entity::Shard;
-use scheduler::{Mutation, plant};
+use placement_model::entity::{Millis, Shard};
+use placement_model::{Mutation, plant};
 
 /// How long the fleet is left alone after the last event.
 const SETTLE_SECONDS: u64 = 900;
@@ -77,10 +76,8 @@ fn simulate(seed: u64, draw: fn(u64) -> Fleet) -> Result<(), String> {
             .state
             .unhealthy_shards()
             .map(|id| format!("{id}: {:?}\n", fleet.state.shard(id).map(Shard::slots)));
-        let suspects = fleet
-            .state
-            .suspects(CLUSTER)
-            .map(|suspect| format!("{suspect:?}\n"));
+        let suspects =
+            scheduler::suspects(&fleet.state, CLUSTER).map(|suspect| format!("{suspect:?}\n"));
         let operators = fleet
             .state
             .operators()

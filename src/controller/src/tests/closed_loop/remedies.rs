@@ -2,8 +2,9 @@
 
 use super::events::add_broker_with;
 use crate::tests::fleet::{Fleet, Process};
-use scheduler::entity::*;
-use scheduler::{Command, GroupChange, Intent, IntentState};
+use placement_model::entity::*;
+use placement_model::{Command, GroupChange};
+use scheduler::{Intent, IntentState};
 
 /// Time for a remedy to show in the reports and in the status.
 const EFFECT_SECONDS: u64 = 60;

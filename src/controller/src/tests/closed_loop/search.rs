@@ -1,7 +1,7 @@
 //! What is possible in a fleet, by its true figures and without the scheduler's code.
 
 use crate::tests::fleet::{CLUSTER, Fleet};
-use scheduler::entity::*;
+use placement_model::entity::*;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A watermark is left only 1 % below the default of 80 %, so a disk has room for certain up to here.

@@ -185,7 +185,7 @@ fn a_broker_that_is_down_is_explained_as_down() {
     let group = fleet.add_group(GroupOptions::default(), &[requests(1)]);
     fleet.machine(FIRST).process = Process::Dead;
     fleet.run(10);
-    let explained = fleet.state.explain(ShardId { group, number: 0 });
+    let explained = scheduler::explain(&fleet.state, ShardId { group, number: 0 });
     let reason = explained.expect("a shard").nodes.remove(0);
     assert_eq!(reason.cannot_lead, Some(Constraint::NotServing));
     assert!(reason.text.starts_with("is down"), "{reason:?}");

@@ -11,7 +11,8 @@ mod unknown;
 
 use super::fleet::{CLUSTER, Fleet, Process, log_load};
 use super::load::{CAPACITY, FIRST, MB, brokers};
-use scheduler::entity::*;
+use placement_model::entity::*;
+use placement_model::*;
 use scheduler::*;
 
 /// The other broker in the rack of [`FIRST`].

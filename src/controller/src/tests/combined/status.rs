@@ -177,7 +177,7 @@ fn a_plan_by_counts_that_was_held_to_the_budget_can_be_reverted() {
     let (cluster, balance) = (CLUSTER, Balance::Manual);
     fleet.apply(Command::SetBalance { cluster, balance });
     let plan = fleet.state.operators().find_map(|it| it.plan);
-    let reverse = fleet.state.revert(plan.expect("a plan")).expect("moves");
+    let reverse = scheduler::revert(&fleet.state, plan.expect("a plan")).expect("moves");
     assert_eq!((reverse.lower_bound, fleet.copies()), (20, 20));
 }
 

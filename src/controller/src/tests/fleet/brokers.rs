@@ -3,9 +3,9 @@
 use super::{CLUSTER, Fleet};
 use controller::health::{ShardReport, ShardState, ShardStatus};
 use controller::liveness::{Heartbeat, Load};
-use scheduler::entity::*;
+use placement_model::entity::*;
+use placement_model::*;
 use scheduler::load::Report;
-use scheduler::*;
 use std::collections::BTreeMap;
 
 /// A broker that slows its clients down still exceeds its capacity by this many percent.

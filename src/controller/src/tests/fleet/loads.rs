@@ -1,6 +1,6 @@
 //! Shapes of load.
 
-use scheduler::entity::{Resources, ShardLoad};
+use placement_model::entity::{Resources, ShardLoad};
 
 /// The load of a log that is written at `rate` bytes per second, and read by two followers and one consumer.
 pub fn log_load(rate: u64, size: u64) -> ShardLoad {

@@ -9,7 +9,8 @@ pub use loads::{log_load, zipf};
 pub use test_random::Random;
 
 use controller::{Core, Host, Settings, Turn};
-use scheduler::entity::*;
+use placement_model::entity::*;
+use placement_model::*;
 use scheduler::load::{Report, Snapshot};
 use scheduler::*;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,8 +1,8 @@
 //! Invariants on state transitions and on the whole history, such as monotonic epochs.
 
 use super::{Rule, Violation};
-use scheduler::State;
-use scheduler::entity::*;
+use placement_model::State;
+use placement_model::entity::*;
 use std::collections::BTreeMap;
 use std::fmt::Arguments;
 

@@ -5,7 +5,7 @@ mod structure;
 
 pub use history::Previous;
 
-use scheduler::State;
+use placement_model::State;
 
 /// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! Invariants on a single state.
 
 use super::{Rule, Violation};
-use scheduler::State;
-use scheduler::entity::*;
+use placement_model::State;
+use placement_model::entity::*;
 use std::collections::BTreeSet;
 
 pub(super) fn check(state: &State, violations: &mut Vec<Violation>) {

@@ -3,7 +3,7 @@
 use super::world::LONG_RUN_SECONDS;
 use super::{Checked, Fault, World};
 use crate::tests::fleet::CLUSTER;
-use scheduler::entity::*;
+use placement_model::entity::*;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -8,8 +8,8 @@ mod world;
 use super::closed_loop::seeds;
 use super::fleet::Process;
 use crate::health::ShardState;
-use scheduler::entity::*;
-use scheduler::{Mutation, plant};
+use placement_model::entity::*;
+use placement_model::{Mutation, plant};
 use world::{Fault, World};
 
 const DISTURBANCES: usize = 2;
@@ -159,7 +159,7 @@ fn a_full_pool_is_balanced_by_a_swap() {
             if worker == NodeId(1) { 400 } else { 50 };
     }
     world.fleet.check =
-        Box::new(|state| assert!(state.above_caps(super::fleet::CLUSTER).is_empty()));
+        Box::new(|state| assert!(scheduler::above_caps(state, super::fleet::CLUSTER).is_empty()));
     world.fleet.run(900);
     assert_eq!((world.fleet.peak(), world.fleet.moved.len()), (450, 2));
     assert_eq!(world.owners().count(), 4);

@@ -3,8 +3,8 @@
 use super::{Checked, Fault, World};
 use crate::tests::fleet::{CLUSTER, Process};
 use crate::{Phase, Turn};
-use scheduler::entity::*;
-use scheduler::{Command, ConfigChange, RESTART_SOAK};
+use placement_model::entity::*;
+use placement_model::{Command, ConfigChange, RESTART_SOAK};
 
 const TIMEOUT_SECONDS: u64 = 600;
 /// In a full pool, a job that is handed over can displace others, which then start anew.

@@ -3,8 +3,8 @@
 use super::Checked;
 use crate::health::ShardState;
 use crate::tests::fleet::{CLUSTER, Fleet};
-use scheduler::Command;
-use scheduler::entity::*;
+use placement_model::Command;
+use placement_model::entity::*;
 use std::collections::BTreeMap;
 
 const CAPACITY: Resources = Resources {

@@ -3,7 +3,7 @@
 use super::World;
 use super::world::NODES;
 use crate::tests::fixture::key;
-use scheduler::entity::*;
+use placement_model::entity::*;
 
 impl World {
     /// A broker crashes and returns with an empty disk, or with a snapshot from before its last run.

@@ -3,9 +3,9 @@
 use super::World;
 use super::world::{NODES, policy};
 use crate::tests::fixture::{key, registration};
+use placement_model::entity::*;
+use placement_model::*;
 use proptest::prelude::*;
-use scheduler::entity::*;
-use scheduler::*;
 
 /// An operation kind, and two numbers that select its targets.
 pub type Operation = (u8, u8, u8);

@@ -4,8 +4,8 @@ use super::World;
 use super::history::Operation;
 use super::world::NODES;
 use crate::tests::fixture::{CLUSTER, key};
-use scheduler::entity::*;
-use scheduler::*;
+use placement_model::entity::*;
+use placement_model::*;
 
 const SHARDS: u32 = 3;
 

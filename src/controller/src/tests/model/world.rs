@@ -3,7 +3,8 @@
 use super::data::{Data, View};
 use crate::tests::fixture::{CLUSTER, UUID, key, registration};
 use crate::tests::invariants::{Previous, check};
-use scheduler::entity::*;
+use placement_model::entity::*;
+use placement_model::*;
 use scheduler::*;
 use std::collections::BTreeMap;
 
@@ -431,19 +432,18 @@ impl World {
     /// Runs an automatic rebalance after a stable period.
     pub fn rebalance(&mut self) {
         self.now += 60_000;
-        if self
-            .state
-            .stable_fingerprint(
-                CLUSTER,
-                &scheduler::load::Figures::Unmeasured,
-                &Default::default(),
-                self.now,
-            )
-            .is_none()
+        if scheduler::stable_fingerprint(
+            &self.state,
+            CLUSTER,
+            &scheduler::load::Figures::Unmeasured,
+            &Default::default(),
+            self.now,
+        )
+        .is_none()
         {
             return;
         }
-        let inputs = self.state.planner_inputs(CLUSTER, self.now);
+        let inputs = scheduler::planner_inputs(&self.state, CLUSTER, self.now);
         if let Some(plan) = inputs.iter().find_map(PlannerInput::rebalance) {
             self.apply(Command::Rebalance(plan));
         }

@@ -4,7 +4,7 @@ use super::events::Event;
 use super::world::{Fault, Process, TICK_MS, World, key};
 use super::{Checked, Outages};
 use crate::tests::fleet::CLUSTER;
-use scheduler::entity::*;
+use placement_model::entity::*;
 use std::collections::BTreeMap;
 
 /// How soon after the last fault a shard must take writes: if brokers only die, and for each one that is sick.
@@ -249,9 +249,7 @@ impl World {
                 "the remedies leave shard {id} unwritable: {shard:?}"
             );
             let down = self.down();
-            let suspects: Vec<NodeId> = self
-                .state()
-                .suspects(CLUSTER)
+            let suspects: Vec<NodeId> = scheduler::suspects(self.state(), CLUSTER)
                 .map(|(node, _)| node)
                 .collect();
             suspects.into_iter().for_each(|node| self.heal(node));
@@ -264,7 +262,7 @@ impl World {
         }
         self.happen(Event::Heals)?;
         for _ in 0..=PROBATION_MAX_MS / FAILOVER_MS {
-            if self.state().suspects(CLUSTER).next().is_none() {
+            if scheduler::suspects(self.state(), CLUSTER).next().is_none() {
                 return Ok(());
             }
             self.run(FAILOVER_MS)?;
@@ -283,9 +281,7 @@ impl World {
         let [Event::Sickens(fault, sick)] = faults[..] else {
             return Ok(());
         };
-        let blamed = self
-            .state()
-            .suspects(CLUSTER)
+        let blamed = scheduler::suspects(self.state(), CLUSTER)
             .find(|(node, suspicion)| *node != sick && suspicion.symptom >= Symptom::Isolated);
         // With two replicas, nothing may tell which end of a link is at fault.
         let has_pairs = self

@@ -3,8 +3,8 @@
 use super::Checked;
 use super::world::{Fault, Host, Process, World, key};
 use crate::tests::fleet::CLUSTER;
-use scheduler::entity::*;
-use scheduler::*;
+use placement_model::entity::*;
+use placement_model::*;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Event {

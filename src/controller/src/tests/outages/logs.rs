@@ -2,8 +2,8 @@
 
 use super::world::{Fault, World};
 use crate::LogEnd;
-use scheduler::entity::*;
-use scheduler::{Command, IsrReport, ReplicaReport};
+use placement_model::entity::*;
+use placement_model::{Command, IsrReport, ReplicaReport};
 use std::collections::BTreeMap;
 
 /// The default `lag_ms` of the agent and of the example broker.

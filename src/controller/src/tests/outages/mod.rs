@@ -7,8 +7,8 @@ mod logs;
 mod statuses;
 mod world;
 
-use scheduler::entity::Millis;
-use scheduler::{Mutation, plant};
+use placement_model::entity::Millis;
+use placement_model::{Mutation, plant};
 use std::collections::BTreeMap;
 use world::World;
 

@@ -4,8 +4,9 @@ use super::Checked;
 use super::events::Event;
 use super::world::{Process, World};
 use crate::tests::fleet::CLUSTER;
-use scheduler::entity::*;
-use scheduler::{Command, ConfigChange, Exposure, Intent, IntentKind, IntentState, MOVES_PAUSED};
+use placement_model::entity::*;
+use placement_model::{Command, ConfigChange, MOVES_PAUSED};
+use scheduler::{Exposure, Intent, IntentKind, IntentState};
 use std::collections::BTreeMap;
 
 /// Time for the center to name the broker that holds up some work.

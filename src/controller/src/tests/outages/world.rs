@@ -9,7 +9,8 @@ use crate::liveness::{Heartbeat, Load};
 use crate::tests::fleet::{CLUSTER, Member, Random};
 use crate::tests::invariants::{Previous, check};
 use crate::{Core, Settings};
-use scheduler::entity::*;
+use placement_model::entity::*;
+use placement_model::*;
 use scheduler::*;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -152,7 +153,7 @@ impl World {
     }
 
     pub(super) fn describe(&self) -> String {
-        let suspects: Vec<_> = self.state().suspects(CLUSTER).collect();
+        let suspects: Vec<_> = scheduler::suspects(self.state(), CLUSTER).collect();
         format!(
             "{} brokers, asynchronous: {}, {:?}, suspects: {suspects:?}",
             self.hosts.len(),
@@ -302,9 +303,7 @@ impl World {
         let is_back = returned.is_none_or(|node| self.hosts[&node].process == Process::Running);
         if returned.or(next).is_some()
             && is_back
-            && self
-                .state()
-                .may_restart(CLUSTER, (returned, next), false, &self.down())
+            && scheduler::may_restart(self.state(), CLUSTER, (returned, next), false, &self.down())
         {
             self.restart.0 = self.restart.1.pop_front();
             next.into_iter().for_each(|node| self.stop(node));

@@ -1,8 +1,8 @@
 //! The flags that set the policy of a group.
 
 use clap::{Args, ValueEnum};
+use placement_model::entity;
 use rest::groups::PolicyPatch;
-use scheduler::entity;
 
 /// The replication and placement policy of a group.
 #[derive(Debug, Args)]

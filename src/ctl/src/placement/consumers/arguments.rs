@@ -3,8 +3,8 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::{ArgGroup, Args, Subcommand};
+use placement_model::entity::NodeId;
 use rest::consumers::ResetTarget;
-use scheduler::entity::NodeId;
 
 use crate::output::notify;
 use crate::{Error, times};

@@ -1,7 +1,7 @@
 //! The features that older members cannot apply. To gate another one, add a row and ask the [`Gate`](super::Gate).
 
 use config::Config;
-use scheduler::State;
+use placement_model::State;
 
 /// Something that may enter the log only once every member understands it.
 #[derive(Clone, Copy)]

@@ -3,10 +3,10 @@
 //! A failover sends hundreds of thousands of shards. Encoding each straight from the placement state costs a fraction
 //! of building, measuring and dropping its generated message. A test checks that both produce the same bytes.
 
+use placement_model::entity::{NodeId, Shard, ShardId};
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint, message};
 use protocol::Encoded;
-use scheduler::entity::{NodeId, Shard, ShardId};
 use wire::{Change, WatchClusterResponse, change};
 
 /// A message is full at this size. A configuration adds at most 1 MiB, and many clients accept only 4 MiB.
@@ -137,9 +137,9 @@ fn delimited(field: u32, bytes: &mut Vec<u8>, fill: impl FnOnce(&mut Vec<u8>)) {
 mod tests {
     use super::*;
     use crate::grpc::translate;
+    use placement_model::entity::{GroupId, Handover, Leader, NodeId};
     use proptest::prelude::*;
     use proptest::sample::select;
-    use scheduler::entity::{GroupId, Handover, Leader, NodeId};
     use serde_json::json;
 
     /// Numbers of every varint length.

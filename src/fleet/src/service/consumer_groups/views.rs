@@ -1,10 +1,10 @@
 //! Describes consumer groups, with their lag and their warnings.
 
 use controller::{ConsumerActivity, Extents, Setback, Setbacks, Verdicts};
+use placement_model::entity::ShardId;
+use placement_model::{ConsumerGroup, Session, State};
 use rest::Open;
 use rest::consumers::{ConsumedShardView, ConsumerGroupView, ConsumerView, LagWarning};
-use scheduler::entity::ShardId;
-use scheduler::{ConsumerGroup, Session, State};
 
 /// What only the Raft leader knows about consumer groups.
 #[derive(Default)]
@@ -116,7 +116,7 @@ pub(super) fn shards(
         let lineage = state.lineage(id(group.topic.id));
         let reading = state.reading(id(group.id), lineage);
         let (end, lag) = match (reading, extent) {
-            (scheduler::Reading::Finished, _) => {
+            (placement_model::Reading::Finished, _) => {
                 let end = lineage.and_then(|lineage| lineage.end);
                 // An offset beyond the end may have skipped records.
                 (end, (offset <= end).then_some(0))

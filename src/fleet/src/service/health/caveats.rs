@@ -2,9 +2,9 @@
 
 use super::domains::noun;
 use super::problems::brokers;
+use placement_model::State;
+use placement_model::entity::{ClusterId, Liveness, NodeKey, Policy};
 use registry::entity::Restart;
-use scheduler::State;
-use scheduler::entity::{ClusterId, Liveness, NodeKey, Policy};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Names the brokers that are down, and have no turn in a restart.

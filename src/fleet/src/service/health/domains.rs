@@ -1,8 +1,9 @@
 //! Forecasts what the loss of a rack, zone or host would do to the shards that outlast the loss of any one broker.
 
+use placement_model::State;
+use placement_model::entity::{Domain, NodeKey, Shard, ShardId};
 use rest::health::DomainLoss;
-use scheduler::entity::{Domain, NodeKey, Shard, ShardId};
-use scheduler::{Availability, DownNodes, State};
+use scheduler::{Availability, DownNodes};
 use std::collections::BTreeMap;
 
 /// The shards that would stop taking writes without each failure domain, by its kind and its label.

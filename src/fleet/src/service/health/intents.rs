@@ -9,10 +9,11 @@ use crate::service::load::Load;
 use crate::service::names::shard_name;
 use crate::service::store::Store;
 use controller::health::{Readiness, ShardState, Unready};
+use placement_model::Session;
+use placement_model::entity::{ClusterId, Liveness, Millis, NodeId, NodeKey, ShardId};
 use registry::entity::{Entry, Key, Restart, RestartState};
-use scheduler::entity::{ClusterId, Liveness, Millis, NodeId, NodeKey, ShardId};
 use scheduler::load::Figures;
-use scheduler::{Intent, IntentKind, IntentState, Session};
+use scheduler::{Intent, IntentKind, IntentState};
 
 use std::ops::Bound;
 
@@ -88,7 +89,8 @@ async fn statuses(
     });
     let mut intents = store.local().read(|state| {
         let by_counts = || {
-            state.intents(
+            scheduler::intents(
+                state,
                 cluster,
                 &expired.down(state),
                 &Figures::Unmeasured,
@@ -134,7 +136,7 @@ async fn statuses(
 }
 
 /// A broker is relieved only when its shards work elsewhere, and work that waits for a failing shard is blocked.
-fn add_readiness(state: &scheduler::State, intent: &mut Intent, readiness: &Readiness) {
+fn add_readiness(state: &placement_model::State, intent: &mut Intent, readiness: &Readiness) {
     let (kind, id) = (intent.kind, intent.id);
     let relieved = intent
         .node
@@ -255,7 +257,7 @@ fn rolling_restart(id: u64, restart: Restart) -> Intent {
 
 /// Why the next broker cannot be stopped although the current one has caught up, and the remedy.
 fn next_blocker(
-    state: &scheduler::State,
+    state: &placement_model::State,
     cluster: ClusterId,
     restart: &Restart,
     expired: &ExpiredLeases,
@@ -272,12 +274,12 @@ fn next_blocker(
         .waiting
         .first()
         .filter(|_| is_back && restart.is_active() && !restart.is_forced())?;
-    state.restart_blocker(NodeKey { cluster, node }, &expired.down(state))
+    scheduler::restart_blocker(state, NodeKey { cluster, node }, &expired.down(state))
 }
 
 /// Why the current broker's restart is blocked, and the remedy.
 fn restart_blocker(
-    state: &scheduler::State,
+    state: &placement_model::State,
     cluster: ClusterId,
     restart: &Restart,
     others: &[Intent],
@@ -295,8 +297,7 @@ fn restart_blocker(
                  (docs/reference/coordination.md)";
             (reason, remedy.to_owned())
         }),
-        None if state
-            .replacement(NodeKey { cluster, node }, since)
+        None if scheduler::replacement_worker(state, NodeKey { cluster, node }, since)
             .is_some() =>
         {
             None

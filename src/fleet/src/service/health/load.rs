@@ -2,9 +2,9 @@
 
 use super::problems::{listed, warning};
 use crate::service::names::shard_name;
+use placement_model::State;
+use placement_model::entity::{ClusterId, Resource};
 use rest::health::Problem;
-use scheduler::State;
-use scheduler::entity::{ClusterId, Resource};
 use scheduler::load::{Freshness, Summary};
 
 /// `summary` is the last sample of the cluster's load, if there is one.

@@ -5,10 +5,10 @@ use crate::service::names::shard_name;
 use broker_contract::labels::SERVES_WITHOUT_CENTER;
 use controller::FAILSAFE_LABEL;
 use controller::health::{Readiness, ShardState, Unready};
+use placement_model::entity::{ClusterId, GroupId, Liveness, Node, NodeId, NodeKey, ShardId};
+use placement_model::{State, counted};
 use rest::health::{Problem, Severity};
-use scheduler::counted;
-use scheduler::entity::{ClusterId, GroupId, Liveness, Node, NodeId, NodeKey, ShardId};
-use scheduler::{Intent, IntentKind, IntentState, ShardCounts, State};
+use scheduler::{Intent, IntentKind, IntentState, ShardCounts};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum brokers listed in one message.
@@ -35,9 +35,8 @@ pub(super) fn find(
     };
     let unready = readiness.unready.iter().filter(|it| it.leads).count() as u64;
     let waiting = waiting(state, cluster).count() as u64;
-    let has_unreachable = state
-        .suspects(cluster)
-        .any(|(_, suspicion)| suspicion.symptom == scheduler::entity::Symptom::Unreachable);
+    let has_unreachable = scheduler::suspects(state, cluster)
+        .any(|(_, suspicion)| suspicion.symptom == placement_model::entity::Symptom::Unreachable);
     let below_min_isr = if state.nodes(cluster).any(|broker| broker.is_asynchronous) {
         "refuse writes, or take them with too few replicas: fewer than min ISR replicas are in sync"
     } else {
@@ -71,7 +70,7 @@ pub(super) fn find(
                 },
             ),
             if has_unreachable && outages.not_serving.is_empty() {
-                scheduler::entity::UNREACHABLE_REMEDY
+                placement_model::entity::UNREACHABLE_REMEDY
             } else if may_lead_unseen {
                 "check the network to the brokers, since a leader in failsafe mode may still serve without the \
                  center; then start those that are down. Its successor waits for all replicas but one: give up those \
@@ -79,7 +78,7 @@ pub(super) fn find(
             } else if may_serve_on {
                 CHECK_NETWORK
             } else {
-                scheduler::entity::LEADERLESS_REMEDY
+                placement_model::entity::LEADERLESS_REMEDY
             },
         ),
         (
@@ -157,10 +156,10 @@ fn waiting(state: &State, cluster: ClusterId) -> impl Iterator<Item = ShardId> {
 
 /// Assignment shards that wait for room, or that exceed caps which are not enforced.
 pub(super) fn of_capacity(state: &State, cluster: ClusterId) -> Option<Problem> {
-    if state.may_exceed_caps(cluster, 0) {
+    if scheduler::may_exceed_caps(state, cluster, 0) {
         let message = brokers(
             "capacity is lacking: failovers have exceeded the caps of",
-            &state.above_caps(cluster),
+            &scheduler::above_caps(state, cluster),
         )?;
         let remedy = "start more workers; for shards to wait instead, run `placement-ctl data-format raise 3` and \
                       restart any worker that has a cap";
@@ -202,7 +201,7 @@ pub(super) fn of_capacity(state: &State, cluster: ClusterId) -> Option<Problem> 
 
 /// The worst suspects, each with a remedy of its own.
 pub(super) fn of_suspects(state: &State, cluster: ClusterId) -> Vec<Problem> {
-    let mut suspects: Vec<_> = state.suspects(cluster).collect();
+    let mut suspects: Vec<_> = scheduler::suspects(state, cluster).collect();
     suspects.sort_by_key(|(_, suspicion)| std::cmp::Reverse(suspicion.symptom));
     let problems = suspects
         .into_iter()
@@ -288,10 +287,7 @@ pub(super) fn of_readiness(
         };
         if state == ShardState::Failing && readiness.unready.iter().any(is_down) {
             problem.severity = Severity::Critical.into();
-            if placement
-                .slots(cluster)
-                .is_some_and(|(wanted, slots)| wanted >= slots)
-            {
+            if scheduler::slots(placement, cluster).is_some_and(|(wanted, slots)| wanted >= slots) {
                 problem.remedy += &format!("; every worker is at its cap, so {MORE_SLOTS}");
             }
         }

@@ -4,9 +4,9 @@ use super::problems::{NAMED_MAX, warning};
 use crate::service::lost_groups::{self, LostGroups};
 use broker_contract::detail::{Direction, Warning};
 use controller::health::Readiness;
+use placement_model::State;
+use placement_model::entity::{ClusterId, NodeId, NodeKey};
 use rest::health::Problem;
-use scheduler::State;
-use scheduler::entity::{ClusterId, NodeId, NodeKey};
 
 const BROKER_WARNING: &str = "broker_warning";
 

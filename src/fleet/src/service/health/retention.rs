@@ -2,9 +2,9 @@
 
 use super::problems::{listed, warning};
 use broker_contract::retention::{self, Limit, RETENTION};
+use placement_model::State;
+use placement_model::entity::ClusterId;
 use rest::health::Problem;
-use scheduler::State;
-use scheduler::entity::ClusterId;
 
 /// Other brokers may read the setting in their own way.
 pub(super) fn problem(state: &State, cluster: ClusterId) -> Option<Problem> {

@@ -2,11 +2,11 @@
 //! makes no room until the broker reports it.
 
 use super::{Booked, Figures, Ledger};
-use crate::constraints::Obstacle;
-use crate::entity::*;
 use crate::load::sizes::{Room, SIZES, Unknown};
 use crate::load::snapshot::{BrokerLoad, Snapshot};
-use crate::mutant;
+use crate::targets::Obstacle;
+use placement_model::entity::*;
+use placement_model::mutant;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Ledger<'_> {

@@ -12,8 +12,9 @@ use controller::{
     ConsumerActivity, CrashReport, CrashSign, CrashedPeer, Extent, LogEnd, Offsets, Setback,
     TimeQuery, Verdict,
 };
+use placement_model::entity::*;
+use placement_model::*;
 use scheduler::CopyStatus;
-use scheduler::entity::*;
 use scheduler::load::{Freshness, HotShard, LoadExplanation, NodeUsage, Summary};
 use scheduler::*;
 

@@ -2,7 +2,7 @@
 
 use super::{Decoded, Encodable, Reader, Writer};
 use crate::versioned::DecodeError;
-use scheduler::entity::{ClusterId, GroupId, NodeId, OperatorId, PlanId};
+use placement_model::entity::{ClusterId, GroupId, NodeId, OperatorId, PlanId};
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -4,9 +4,9 @@
 use super::macros::{enums, structs};
 use super::{Decoded, Encodable, Reader, Writer, decode, encode};
 use crate::versioned::V1;
-use scheduler::entity::*;
+use placement_model::entity::*;
+use placement_model::{Command, GroupChange, NewGroup, Origin, Registration, Session};
 use scheduler::load::Report;
-use scheduler::{Command, GroupChange, NewGroup, Origin, Registration, Session};
 
 /// A released command that is another one with more fields.
 #[derive(Clone)]

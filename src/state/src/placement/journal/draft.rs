@@ -5,10 +5,10 @@ mod consumers;
 mod settings;
 
 use super::Entry;
-use scheduler::CrashEvidence;
-use scheduler::entity::*;
-use scheduler::{
-    Command, GroupChange, LeaderChoice, NewPlan, NodeLoad, Origin, Outcome, Reply, State, counted,
+use placement_model::entity::*;
+use placement_model::{
+    Command, CrashEvidence, GroupChange, LeaderChoice, NewPlan, NodeLoad, Origin, Outcome, Reply,
+    State, counted,
 };
 
 /// An entry whose command has not been applied yet.
@@ -266,7 +266,7 @@ impl Draft {
             ))
         };
         match command {
-            Command::Seal(scheduler::SealReport { shard, end, .. }) => match parents(shard) {
+            Command::Seal(placement_model::SealReport { shard, end, .. }) => match parents(shard) {
                 Some(names) => Some(
                     draft(state.group(shard.group)?.cluster, "resharded", names)
                         .with_suffix(Suffix::Resharded(*shard, state.next_number(shard.group))),

@@ -5,8 +5,8 @@ use super::super::codec::{
     decode_command, decode_record, encode_command, encode_options, encode_record,
 };
 use super::{group, node_key, registration};
-use scheduler::entity::*;
-use scheduler::*;
+use placement_model::entity::*;
+use placement_model::*;
 
 const SHARD: ShardId = ShardId {
     group: GroupId(2),
@@ -88,7 +88,7 @@ fn commands() -> Vec<(Command, &'static str)> {
         (Command::SetWatermark(node, Watermark::High), "012f010102"),
         (Command::StoreLoadPlan(Box::new(LoadPlan { plan: NewPlan { cluster, base: 6, moves: Vec::new(), lower_bound: 0 }, effect: effect(), is_automatic: true })), "01300106000009080706010101101112132021222330313233010203404142435051525301020301"),
         (Command::FinishHandovers { from: Session { node, epoch: 2 }, revision: 3, only: Some(vec![ShardId { group: GroupId(4), number: 5 }]) }, "013101010203010405"),
-        (Command::PublishAddresses { session: Session { node, epoch: 2 }, sequence: 3, addresses: vec![scheduler::NewAddress { shard: ShardId { group: GroupId(4), number: 5 }, leader_epoch: 6, address: "a:1".to_owned() }] }, "0132010102030104050603613a31"),
+        (Command::PublishAddresses { session: Session { node, epoch: 2 }, sequence: 3, addresses: vec![placement_model::NewAddress { shard: ShardId { group: GroupId(4), number: 5 }, leader_epoch: 6, address: "a:1".to_owned() }] }, "0132010102030104050603613a31"),
     ]
 }
 

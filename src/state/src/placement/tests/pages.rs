@@ -2,7 +2,7 @@
 
 use super::super::codec::{decode_row, encode_page, encode_record};
 use super::*;
-use scheduler::Record;
+use placement_model::Record;
 
 const GROUP: GroupId = GroupId(2);
 
@@ -122,7 +122,7 @@ fn page_encoding_is_stable_and_corrupt_pages_are_rejected() {
 fn deleted_shards_of_an_elastic_group_leave_no_row() {
     let mut rig = Rig::populated();
     let node = node_key(9);
-    rig.change(&Command::RegisterNode(scheduler::Registration {
+    rig.change(&Command::RegisterNode(placement_model::Registration {
         node,
         weight: 1,
         seals_shards: true,
@@ -141,7 +141,7 @@ fn deleted_shards_of_an_elastic_group_leave_no_row() {
         ..new.policy
     };
     rig.change(&Command::CreateGroup(new));
-    rig.change(&Command::JoinConsumers(scheduler::NewConsumer {
+    rig.change(&Command::JoinConsumers(placement_model::NewConsumer {
         topic: GROUP,
         name: "billing".to_owned(),
         incarnation: 1,
@@ -150,14 +150,14 @@ fn deleted_shards_of_an_elastic_group_leave_no_row() {
     }));
     let rows = rig.rows();
     for id in (1..80).map(shard) {
-        let change = scheduler::entity::Reshard {
+        let change = placement_model::entity::Reshard {
             parents: vec![id.number],
             children: 1,
             reason: String::new(),
         };
         rig.change(&Command::Reshard(GROUP, change, None));
         let sealing = rig.state().shard(id).unwrap().clone();
-        rig.change(&Command::Seal(scheduler::SealReport {
+        rig.change(&Command::Seal(placement_model::SealReport {
             leader,
             shard: id,
             leader_epoch: sealing.leader_epoch,

@@ -2,7 +2,7 @@
 //! format are in tests/release/2cd13bd/README.md.
 
 use super::*;
-use scheduler::{Rejection, Reply};
+use placement_model::{Rejection, Reply};
 use std::collections::BTreeSet;
 use std::io::Read as _;
 use xxhash_rust::xxh3::Xxh3;

@@ -3,8 +3,8 @@
 use super::*;
 use crate::machine::{Machine, encode_placement};
 use consensus::StateMachine;
+use placement_model::{Origin, Record};
 use scheduler::load::Report;
-use scheduler::{Origin, Record};
 
 fn adoption() -> NewGroup {
     NewGroup {
@@ -55,7 +55,7 @@ fn added_commands_keep_their_bytes() {
         group: GroupId(1),
         number: 4,
     };
-    let choice = scheduler::LeaderChoice {
+    let choice = placement_model::LeaderChoice {
         shard,
         expected: 9,
         to: node.node,
@@ -67,7 +67,7 @@ fn added_commands_keep_their_bytes() {
             &[3, 52, 7, 2, 0, 1, 4, 100][..],
         ),
         (
-            Command::MarkAsynchronous(scheduler::Session { node, epoch: 5 }),
+            Command::MarkAsynchronous(placement_model::Session { node, epoch: 5 }),
             &[3, 53, 7, 2, 0, 5, 0],
         ),
         (
@@ -193,7 +193,7 @@ fn a_commit_needs_format_4_and_does_not_compete_with_failovers() {
         group: GroupId(1),
         number: 2,
     };
-    let commit = Command::CommitOffset(scheduler::OffsetCommit {
+    let commit = Command::CommitOffset(placement_model::OffsetCommit {
         shard,
         incarnation: 3,
         epoch: 4,

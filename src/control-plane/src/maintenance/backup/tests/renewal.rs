@@ -1,8 +1,10 @@
 //! A restored cluster's tokens and epochs exceed all that the old cluster issued after the backup.
 
 use super::*;
-use scheduler::entity::{Caps, ClusterId, ConfigScope, GroupId, Labels, NodeId, NodeKey, Policy};
-use scheduler::{Command, ConfigChange, NewGroup, Registration, Session};
+use placement_model::entity::{
+    Caps, ClusterId, ConfigScope, GroupId, Labels, NodeId, NodeKey, Policy,
+};
+use placement_model::{Command, ConfigChange, NewGroup, Registration, Session};
 use state::machine::{StateReaders, encode_placement, encode_registry};
 use state::placement::Interest;
 
@@ -115,7 +117,8 @@ fn restore_never_reissues_tokens_or_epochs() {
     // Every initial member has the same state.
     let (same, other) = restored(3, 1);
     assert_eq!(same, cluster);
-    let clusters = |published: &StateReaders| published.placement.read(scheduler::State::clone);
+    let clusters =
+        |published: &StateReaders| published.placement.read(placement_model::State::clone);
     let registry = |published: &StateReaders| published.registry.read(registry::State::clone);
     assert_eq!(clusters(&first), clusters(&other));
     assert_eq!(registry(&first), registry(&other));

@@ -2,7 +2,7 @@
 
 use super::rig::{Rig, cluster};
 use crate::testing::{bounded, error_of};
-use scheduler::entity::{ClusterId, GroupId};
+use placement_model::entity::{ClusterId, GroupId};
 use std::time::Duration;
 use wire::placement_service_client::PlacementServiceClient;
 use wire::scheduling_service_client::SchedulingServiceClient;

@@ -1,8 +1,8 @@
 //! The journal entries about consumer groups.
 
 use super::{Draft, draft};
-use scheduler::entity::{GroupId, Lineage, NodeKey, ShardId};
-use scheduler::{Command, State};
+use placement_model::entity::{GroupId, Lineage, NodeKey, ShardId};
+use placement_model::{Command, State};
 use std::collections::BTreeMap;
 
 /// The shards whose offsets the entry of a reset names.

@@ -1,7 +1,7 @@
 //! The entries for changes of the brokers' settings, in two of which the center records what has happened to a broker.
 
 use super::{Draft, draft};
-use scheduler::{
+use placement_model::{
     COPY_RATE, ConfigChange, CrashEvidence, LAST_OUTAGE, MOVES_PAUSED, UNLIMITED, counted,
 };
 

@@ -1,0 +1,43 @@
+//! Checks settings before they are proposed. `apply` accepts what these checks refuse, so they may change.
+
+use placement_model::entity::NodeId;
+use placement_model::scaling::{MAX_SHARDS, MERGE_AFTER, MIN_SHARDS, TARGET_RATE};
+use placement_model::{COPY_RATE, MOVES_PAUSED, RESTART_SOAK, Rejection, UNLIMITED};
+
+/// Returns whether a setting limits copies.
+///
+/// # Errors
+/// If the center reads it, and the value is invalid.
+pub fn check_setting(broker: Option<NodeId>, name: &str, value: &str) -> Result<bool, Rejection> {
+    let wanted = match name {
+        COPY_RATE if value != UNLIMITED && !value.parse().is_ok_and(|rate: u64| rate > 0) => {
+            "a number of bytes per second above 0, or `unlimited`"
+        }
+        MOVES_PAUSED if broker.is_some() || value.parse::<bool>().is_err() => {
+            "true or false, for the whole cluster"
+        }
+        RESTART_SOAK if broker.is_some() || value.parse::<u32>().is_err() => {
+            "a number of milliseconds, for the whole cluster"
+        }
+        _ => return Ok([COPY_RATE, MOVES_PAUSED].contains(&name)),
+    };
+    Err(Rejection::Invalid(format!("{name} must be {wanted}")))
+}
+
+/// Refuses a misspelled setting of a group. `apply` does not, because later versions may add some.
+///
+/// # Errors
+/// For an unknown name with the center's prefix.
+pub fn check_setting_names<'a>(
+    mut names: impl Iterator<Item = &'a String>,
+) -> Result<(), Rejection> {
+    const KNOWN: [&str; 4] = [TARGET_RATE, MIN_SHARDS, MAX_SHARDS, MERGE_AFTER];
+    let unknown =
+        names.find(|name| name.starts_with("placement.") && !KNOWN.contains(&name.as_str()));
+    unknown.map_or(Ok(()), |name| {
+        Err(Rejection::Invalid(format!(
+            "{name:?} is none of the center's settings: {}",
+            KNOWN.join(", ")
+        )))
+    })
+}
