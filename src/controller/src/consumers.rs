@@ -344,7 +344,8 @@ impl<H: Host> Core<H> {
     /// comes from a subscription.
     pub fn record_polls(&self, polls: &[(NodeId, Millis)]) {
         let reported = self.host.now_ms();
-        let known = &mut self.consumers.lock().polls;
+        let memory = self.memory();
+        let known = &mut memory.consumers.lock().polls;
         for &(member, age) in polls {
             let first = known.get(&member).map(|poll| poll.first);
             let poll = Poll {
@@ -360,12 +361,13 @@ impl<H: Host> Core<H> {
     /// The polls and the recent lag of some consumer groups.
     pub fn consumer_activity(&self, groups: &[GroupId]) -> Result<ConsumerActivity, NotLeader> {
         self.term().ok_or(NotLeader)?;
+        let memory = self.memory();
         Ok(self.host.read(|state| {
             let lags = groups
                 .iter()
-                .map(|group| (*group, self.extents.lock().progress.lags(*group)))
+                .map(|group| (*group, memory.extents.lock().progress.lags(*group)))
                 .collect();
-            let consumers = self.consumers.lock();
+            let consumers = memory.consumers.lock();
             let members = groups.iter().flat_map(|group| state.consumers(*group));
             let polls =
                 members.filter_map(|member| Some((member.id, consumers.poll_age(member.id)?)));

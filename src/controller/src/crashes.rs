@@ -433,7 +433,8 @@ impl<H: Host> Core<H> {
                 self.term().ok_or(NotLeader)?;
                 if self.check_session(report.reporter).is_ok() {
                     let received = (report.clone(), self.host.now_ms());
-                    self.crashes
+                    self.memory()
+                        .crashes
                         .lock()
                         .reports
                         .insert(report.reporter.node, received);
@@ -445,7 +446,8 @@ impl<H: Host> Core<H> {
 
     /// Records that a broker has refused one of the [probes for a crash](super::Pass::crash_probes).
     pub fn record_refusal(&self, broker: Session) {
-        let mut crashes = self.crashes.lock();
+        let memory = self.memory();
+        let mut crashes = memory.crashes.lock();
         if let Some(case) = crashes
             .cases
             .get_mut(&broker.node)

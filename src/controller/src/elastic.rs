@@ -10,7 +10,8 @@ impl<H: Host> Core<H> {
         let reports = self.reports(cluster);
         let now = self.host.now_ms();
         self.host.read(|state| {
-            let mut scalers = self.scalers.lock();
+            let memory = self.memory();
+            let mut scalers = memory.scalers.lock();
             scalers.retain(|group, _| state.group(*group).is_some());
             let rate = |id| Some(reports.of_leader(state, id, now)?.bytes_in);
             let groups = state
@@ -31,6 +32,7 @@ impl<H: Host> Core<H> {
     pub fn scaling_verdict(&self, id: ShardId) -> Result<Option<String>, NotLeader> {
         self.term().ok_or(NotLeader)?;
         Ok(self
+            .memory()
             .scalers
             .lock()
             .get(&id.group)

@@ -137,8 +137,9 @@ impl<H: Host> Core<H> {
     pub fn sample_lags(&self) -> Result<(), NotLeader> {
         self.term().ok_or(NotLeader)?;
         let now = self.host.now_ms();
+        let memory = self.memory();
         let groups = self.host.read(|state| {
-            let mut reports = self.extents.lock();
+            let mut reports = memory.extents.lock();
             reports
                 .brokers
                 .retain(|_, (received, _)| now < *received + STALE_AFTER_MS);
@@ -158,14 +159,14 @@ impl<H: Host> Core<H> {
             let numbers = self.host.read(|state| state.remaining_shards(group));
             for numbers in numbers.chunks(SHARDS_PER_LOCK) {
                 self.host.read(|state| {
-                    let consumers = self.consumers.lock();
+                    let consumers = memory.consumers.lock();
                     let holder_of = |id| Some(state.shard(id)?.holder()?.0.node);
                     let poll_ages =
                         Vec::from_iter(numbers.iter().map(|&number| {
                             consumers.poll_age(holder_of(ShardId { group, number })?)
                         }));
                     drop(consumers);
-                    let reports = self.extents.lock();
+                    let reports = memory.extents.lock();
                     for (&number, poll_age) in numbers.iter().zip(poll_ages) {
                         let [own, log] = ids.map(|group| ShardId { group, number });
                         let reading = state.reading(own, state.lineage(log));
@@ -200,10 +201,10 @@ impl<H: Host> Core<H> {
                 .host
                 .read(|state| state.group(group).and_then(|found| found.consumption));
             let consumption = consumption.unwrap_or_default();
-            let progress = &mut self.extents.lock().progress;
+            let progress = &mut memory.extents.lock().progress;
             progress.sample(group, consumption, &samples, now);
         }
-        self.extents.lock().ahead = ahead;
+        memory.extents.lock().ahead = ahead;
         Ok(())
     }
 
@@ -219,7 +220,8 @@ impl<H: Host> Core<H> {
             return Ok(wanted);
         }
         self.host.read(|state| {
-            let mut reports = self.extents.lock();
+            let memory = self.memory();
+            let mut reports = memory.extents.lock();
             let cluster_of = |group| state.group(group).map(|topic| topic.cluster);
             let is_own = |group| cluster_of(group) == Some(session.node.cluster);
             let earlier = reports.brokers.remove(&session.node).unwrap_or_default().1;
@@ -268,7 +270,8 @@ impl<H: Host> Core<H> {
         self.term().ok_or(NotLeader)?;
         let now = self.host.now_ms();
         Ok(self.host.read(|state| {
-            let mut reports = self.extents.lock();
+            let memory = self.memory();
+            let mut reports = memory.extents.lock();
             let TimeQuery { group, time, .. } = query;
             if reports.lookups.len() > LOOKUPS_MAX {
                 reports.lookups.pop_first();
@@ -296,7 +299,8 @@ impl<H: Host> Core<H> {
         self.term().ok_or(NotLeader)?;
         let now = self.host.now_ms();
         let found = self.host.read(|state| {
-            let reports = self.extents.lock();
+            let memory = self.memory();
+            let reports = memory.extents.lock();
             let (received, reported) = reports.brokers.get(&NodeKey {
                 cluster: state.group(id.group)?.cluster,
                 node: state.shard(id)?.acting_leader()?.node,
@@ -326,7 +330,8 @@ impl<H: Host> Core<H> {
         self.term().ok_or(NotLeader)?;
         let now = self.host.now_ms();
         Ok(self.host.read(|state| {
-            let reports = self.extents.lock();
+            let memory = self.memory();
+            let reports = memory.extents.lock();
             shards
                 .iter()
                 .filter_map(|id| Some((*id, reports.recent(state, *id, now)?)))

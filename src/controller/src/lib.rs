@@ -29,6 +29,7 @@ mod rebalance;
 mod restart;
 mod scaling;
 mod surplus;
+mod term;
 #[cfg(test)]
 mod tests;
 
@@ -45,13 +46,13 @@ pub use restart::{Phase, RestartFailure, Turn};
 use liveness::{
     ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, LivenessConfig, ProbeOutcome, Sessions,
 };
-use log_ends::LogEnds;
 use parking_lot::{Mutex, MutexGuard};
-use placement_model::entity::{ClusterId, GroupId, Millis, Node, NodeKey, ShardId};
+use placement_model::entity::{ClusterId, Millis, Node, NodeKey, ShardId};
 use placement_model::{LogReport, Missing, Rejection, Session, State};
-use restart::Restart;
-use scheduler::{DownNodes, Freeze, Intent, LoadFingerprint};
-use std::collections::{BTreeMap, BTreeSet};
+use scheduler::{DownNodes, Freeze, Intent};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use term::TermMemory;
 
 /// The state and the clocks of the member on which the controller runs.
 pub trait Host {
@@ -124,27 +125,10 @@ impl Default for Settings {
 pub struct Core<H> {
     /// The member on which the controller runs.
     pub host: H,
+    /// The brokers' leases. Heartbeats need no other lock. Lock it last.
     sessions: Mutex<Sessions>,
-    log_ends: Mutex<LogEnds>,
-    /// The history of failures. Lock it after the state, and before `log_ends` and `restarts`.
-    health: Mutex<health::Health>,
-    restarts: Mutex<BTreeMap<ClusterId, Restart>>,
-    extents: Mutex<extents::ExtentReports>,
-    consumers: Mutex<consumers::Consumers>,
-    copies: Mutex<copies::Copies>,
-    /// Lock it after the state, and before `sessions`.
-    crashes: Mutex<crashes::Crashes>,
-    scalers: Mutex<BTreeMap<GroupId, crate::scaling::Scaler>>,
-    loads: Mutex<BTreeMap<ClusterId, load::ClusterReports>>,
-    /// Each cluster's fingerprint when its counts were last planned. The cluster is planned again only when that
-    /// changes.
-    fingerprints: Mutex<BTreeMap<ClusterId, LoadFingerprint>>,
-    churn: Mutex<BTreeMap<ClusterId, churn::Churn>>,
-    /// Since when each cluster has had an unstable broker.
-    unstable_since: Mutex<BTreeMap<ClusterId, u64>>,
-    elections: Mutex<elections::Elections>,
-    failsafe: Mutex<failsafe::Failsafe>,
-    removals: Mutex<surplus::Removals>,
+    /// Everything else that is known in this term. [`Core::memory`] holds this lock only to clone the pointer.
+    memory: Mutex<Arc<TermMemory>>,
     /// The controller's timeouts and limits.
     pub settings: Settings,
 }
@@ -155,21 +139,7 @@ impl<H: Host> Core<H> {
         Core {
             host,
             sessions: Mutex::new(Sessions::new(settings.liveness.clone())),
-            log_ends: Mutex::default(),
-            health: Mutex::default(),
-            consumers: Mutex::default(),
-            copies: Mutex::default(),
-            crashes: Mutex::default(),
-            scalers: Mutex::default(),
-            extents: Mutex::default(),
-            restarts: Mutex::default(),
-            loads: Mutex::default(),
-            fingerprints: Mutex::default(),
-            churn: Mutex::default(),
-            unstable_since: Mutex::default(),
-            elections: Mutex::default(),
-            failsafe: Mutex::default(),
-            removals: Mutex::default(),
+            memory: Mutex::default(),
             settings,
         }
     }
@@ -200,22 +170,15 @@ impl<H: Host> Core<H> {
     /// Drops what the controller has learned, after this member has lost the leadership.
     pub fn demote(&self) {
         self.sessions.lock().demote();
-        *self.log_ends.lock() = LogEnds::default();
-        let mut health = health::Health::default();
-        health.reports.since = self.host.now_ms();
-        *self.health.lock() = health;
-        *self.elections.lock() = elections::Elections::default();
-        *self.failsafe.lock() = failsafe::Failsafe::default();
-        *self.copies.lock() = copies::Copies::default();
-        *self.crashes.lock() = crashes::Crashes::default();
-        self.restarts.lock().clear();
-        self.loads.lock().clear();
-        self.scalers.lock().clear();
-        *self.extents.lock() = extents::ExtentReports::default();
-        *self.consumers.lock() = consumers::Consumers::default();
-        self.fingerprints.lock().clear();
-        self.churn.lock().clear();
-        self.unstable_since.lock().clear();
+        let next = Arc::new(TermMemory::starting_at(self.host.now_ms()));
+        // The old value is freed after the lock is released, because that takes time for a large fleet.
+        let ended = std::mem::replace(&mut *self.memory.lock(), next);
+        drop(ended);
+    }
+
+    /// What is known in the current term. Work that keeps the result while the term ends changes nothing in the next.
+    fn memory(&self) -> Arc<TermMemory> {
+        Arc::clone(&self.memory.lock())
     }
 
     /// Lets the controller notice stalls of this member; see [`Sessions::tick`].
@@ -273,7 +236,7 @@ impl<H: Host> Core<H> {
     pub fn probed(&self, session: Session, outcome: ProbeOutcome) {
         self.sessions.lock().probed(session, outcome);
         let NodeKey { cluster, node } = session.node;
-        if let Some(health) = self.health.lock().clusters.get_mut(&cluster)
+        if let Some(health) = self.memory().pass.lock().health.clusters.get_mut(&cluster)
             && let Some(broker) = health.brokers.records.get_mut(&node)
         {
             broker.probe = Some(health::ProbeResult {
@@ -292,7 +255,7 @@ impl<H: Host> Core<H> {
     /// Statuses count them as down.
     pub fn expired_leases(&self, cluster: ClusterId) -> Result<Vec<ExpiredLease>, NotLeader> {
         let mut down = self.leading()?.expired_leases(cluster, self.host.now_ms());
-        for session in self.crashes.lock().crashed(cluster) {
+        for session in self.memory().crashes.lock().crashed(cluster) {
             if down.iter().all(|lease| lease.session != session) {
                 down.push(ExpiredLease {
                     session,
@@ -307,8 +270,13 @@ impl<H: Host> Core<H> {
     pub fn record_log_ends(&self, session: Session, logs: &[LogEnd]) -> Result<(), NotLeader> {
         self.term().ok_or(NotLeader)?;
         let now = self.host.now_ms();
-        self.host
-            .read(|state| self.log_ends.lock().record(state, session, logs, now));
+        self.host.read(|state| {
+            self.memory()
+                .pass
+                .lock()
+                .log_ends
+                .record(state, session, logs, now)
+        });
         Ok(())
     }
 
@@ -317,7 +285,7 @@ impl<H: Host> Core<H> {
         self.term().ok_or(NotLeader)?;
         Ok(self
             .host
-            .read(|state| self.log_ends.lock().of(state, shard)))
+            .read(|state| self.memory().pass.lock().log_ends.of(state, shard)))
     }
 
     /// The status of the work in a cluster, with what this member knows about the load.
@@ -337,8 +305,10 @@ impl<H: Host> Core<H> {
                 cluster,
             );
             let mut intents = scheduler::intents(state, cluster, &down, &load, &failed, now);
-            self.copies
+            self.memory()
+                .pass
                 .lock()
+                .copies
                 .annotate(state, cluster, &load, &mut intents);
             intents.extend(paused);
             intents

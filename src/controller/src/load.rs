@@ -36,7 +36,8 @@ impl<H: Host> Core<H> {
         self.term().ok_or(NotLeader)?;
         let settings = self.host.read(|state| state.load_settings(key.cluster));
         Ok(self.check_session(session).and_then(|()| {
-            let mut loads = self.loads.lock();
+            let memory = self.memory();
+            let mut loads = memory.loads.lock();
             let reports = &mut loads.entry(key.cluster).or_default().reports;
             reports.record(
                 key.node,
@@ -57,7 +58,8 @@ impl<H: Host> Core<H> {
                 .filter_map(|cluster| interval(cluster.id))
                 .collect()
         });
-        self.loads
+        self.memory()
+            .loads
             .lock()
             .retain(|cluster, _| intervals.contains_key(cluster));
         intervals
@@ -73,7 +75,8 @@ impl<H: Host> Core<H> {
             snapshot: Arc::new(snapshot),
         });
         // The term may have changed meanwhile, and with it the balancer.
-        let mut loads = self.loads.lock();
+        let memory = self.memory();
+        let mut loads = memory.loads.lock();
         let known = loads
             .get_mut(&cluster)
             .filter(|known| Arc::ptr_eq(&known.balancer, &shared))?;
@@ -95,7 +98,8 @@ impl<H: Host> Core<H> {
 
     /// The current load reports of a cluster.
     pub(super) fn reports(&self, cluster: ClusterId) -> Reports {
-        self.loads
+        self.memory()
+            .loads
             .lock()
             .get(&cluster)
             .map(|known| known.reports.clone())
@@ -104,7 +108,7 @@ impl<H: Host> Core<H> {
 
     /// The last sample of a cluster; `None` if there is none, or this member is not the leader.
     pub fn last_sample(&self, cluster: ClusterId) -> Option<Arc<Sample>> {
-        self.loads.lock().get(&cluster)?.latest.clone()
+        self.memory().loads.lock().get(&cluster)?.latest.clone()
     }
 
     /// The current layout of a cluster with the load as of the last sample. May wait for a sample in progress.
@@ -116,7 +120,8 @@ impl<H: Host> Core<H> {
 
     /// The load of each cluster that has been sampled.
     pub(super) fn sampled_figures(&self) -> BTreeMap<ClusterId, Figures> {
-        let loads = self.loads.lock();
+        let memory = self.memory();
+        let loads = memory.loads.lock();
         let sampled = loads.iter().filter_map(|(id, cluster)| {
             let snapshot = Arc::clone(&cluster.latest.as_ref()?.snapshot);
             Some((*id, Figures::Sampled(snapshot)))
@@ -163,7 +168,8 @@ impl<H: Host> Core<H> {
         layout.restarted = self.with_health(cluster, |health, _| {
             health.shards.select(|shard| !shard.is_trusted())
         });
-        let mut loads = self.loads.lock();
+        let memory = self.memory();
+        let mut loads = memory.loads.lock();
         let known = loads.entry(cluster).or_default();
         known
             .reports

@@ -3,12 +3,13 @@
 use super::health::Health;
 use super::liveness::{BrokerSnapshot, LivenessReport};
 use super::restart::{self, Restart, Turn};
+use super::term::{PassMemory, TermMemory};
 use super::{Core, Host, elections, failover, failsafe};
-use placement_model::entity::{Liveness, Millis, NodeKey};
+use placement_model::entity::{ClusterId, Liveness, Millis, NodeKey};
 use placement_model::{BATCH_MAX, Command, LeaderChoice, Session, State, mutant};
 use scheduler::Observations;
 use scheduler::load::Figures;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The result of [`Core::pass`].
 #[derive(Debug)]
@@ -42,6 +43,7 @@ struct Findings {
 impl<H: Host> Core<H> {
     /// Checks liveness and derives the pending commands. `None` if this member no longer leads in `term`.
     pub fn pass(&self, term: u64) -> Option<Pass> {
+        let memory = self.memory();
         let mut figures = self.sampled_figures();
         let turns = self.host.turns();
         self.host.read(|state| {
@@ -78,14 +80,14 @@ impl<H: Host> Core<H> {
                     .expired
                     .truncate(fences_max.saturating_sub(recent.count()));
             }
-            let crash_probes = self.crashes.lock().evaluate(
+            let crash_probes = memory.crashes.lock().evaluate(
                 state,
                 report.disconnected,
                 |session| self.sessions.lock().is_connected(session),
                 &mut observed,
                 self.host.now_ms(),
             );
-            let mut pass = self.decide(state, observed, &turns);
+            let mut pass = self.decide(&memory, state, observed, &turns);
             pass.crash_probes = crash_probes;
             pass.probes.extend(report.probes.into_iter().map(|session| {
                 let serving = state
@@ -103,9 +105,24 @@ impl<H: Host> Core<H> {
     }
 
     /// Runs each part of the controller, and puts their commands into the order in which they must be proposed.
-    fn decide(&self, state: &State, mut observed: Observations, turns: &[Turn]) -> Pass {
+    fn decide(
+        &self,
+        memory: &TermMemory,
+        state: &State,
+        mut observed: Observations,
+        turns: &[Turn],
+    ) -> Pass {
         let now = self.host.now_ms();
-        let mut health = self.health.lock();
+        let mut pass_memory = memory.pass.lock();
+        let PassMemory {
+            health,
+            restarts,
+            log_ends,
+            copies,
+            elections,
+            failsafe,
+            removals,
+        } = &mut *pass_memory;
         health.prune(state, self.host.take_uncordoned());
         let mut isr_shrinks = Vec::new();
         for cluster in state.clusters() {
@@ -115,29 +132,34 @@ impl<H: Host> Core<H> {
             }
         }
         let log_time = self.host.log_time_ms();
-        let mut log_ends = self.log_ends.lock();
-        self.copies.lock().update(state, &observed, now);
+        copies.update(state, &observed, now);
         let wait_ms = self.settings.position_wait_ms;
-        let mut failsafe = self.failsafe.lock();
         let inputs = elections::Inputs {
             vacant: &failsafe.find_vacancies(state, now),
             state,
             observed: &observed,
-            log_ends: &log_ends,
+            log_ends,
             reports: &health.reports,
             now,
             wait_ms,
             log_time,
         };
-        let elections = self.elections.lock().decide(&inputs);
+        let elections = elections.decide(&inputs);
         observed.compared = elections.compared;
-        let findings =
-            self.evaluate_clusters(state, &mut health, &mut observed, &elections.slow, turns);
+        let findings = self.evaluate_clusters(
+            state,
+            health,
+            restarts,
+            &mut observed,
+            &elections.slow,
+            turns,
+        );
         // The suspicions come first, so that no election repeats a choice that has just failed.
         let mut commands = findings.suspicions;
         let is_heard_after = |key, time| self.sessions.lock().is_heard_after(key, time);
         commands.extend(
-            self.crashes
+            memory
+                .crashes
                 .lock()
                 .decide(state, &observed, &is_heard_after, now),
         );
@@ -159,18 +181,16 @@ impl<H: Host> Core<H> {
         commands.extend(unclean.into_iter().map(Command::ApproveUnclean));
         let inputs = failsafe::Inputs {
             state,
-            log_ends: &log_ends,
+            log_ends,
             unresponsive: &observed.silent,
             applied_revision: &|key| self.sessions.lock().applied_revision(key),
             now,
         };
         failsafe.filter_commands(&inputs, &mut commands);
-        self.removals
-            .lock()
-            .filter_commands(state, &health.reports, now, &mut commands);
-        commands.extend(self.consumers.lock().decide(
+        removals.filter_commands(state, &health.reports, now, &mut commands);
+        commands.extend(memory.consumers.lock().decide(
             state,
-            &self.extents.lock(),
+            &memory.extents.lock(),
             &observed.silent,
             self.settings.liveness.lease_ms,
             now,
@@ -205,12 +225,12 @@ impl<H: Host> Core<H> {
         &self,
         state: &State,
         health: &mut Health,
+        restarts: &mut BTreeMap<ClusterId, Restart>,
         observed: &mut Observations,
         slow: &BTreeSet<NodeKey>,
         turns: &[Turn],
     ) -> Findings {
         let mut findings = Findings::default();
-        let mut restarts = self.restarts.lock();
         restarts.retain(|cluster, _| state.cluster(*cluster).is_some());
         for cluster in state.clusters().map(|cluster| cluster.id) {
             let (health, evidence) = health.of(state, cluster, self.host.now_ms());

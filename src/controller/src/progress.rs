@@ -336,7 +336,8 @@ impl<H: Host> Core<H> {
     pub fn verdicts(&self, groups: &[GroupId]) -> Result<Verdicts, NotLeader> {
         self.term().ok_or(NotLeader)?;
         let now = self.host.now_ms();
-        let ProgressTracker(known) = &self.extents.lock().progress;
+        let memory = self.memory();
+        let ProgressTracker(known) = &memory.extents.lock().progress;
         let verdict = |group: &GroupId| Some((*group, known.get(group)?.verdict(now)));
         Ok(groups.iter().filter_map(verdict).collect())
     }
@@ -345,7 +346,8 @@ impl<H: Host> Core<H> {
     pub fn setbacks(&self, groups: &[GroupId]) -> Result<Setbacks, NotLeader> {
         self.term().ok_or(NotLeader)?;
         let now = self.host.now_ms();
-        let tracker = &self.extents.lock().progress;
+        let memory = self.memory();
+        let tracker = &memory.extents.lock().progress;
         let setbacks = |group: &GroupId| Some((*group, tracker.setbacks(*group, now)?));
         Ok(groups.iter().filter_map(setbacks).collect())
     }

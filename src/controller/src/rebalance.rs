@@ -3,6 +3,7 @@
 
 use super::health::BrokerState;
 use super::restart::Restart;
+use super::term::TermMemory;
 use super::{Core, Host};
 use placement_model::entity::{ClusterId, GroupMode, Move, NodeId, NodeKey, Resource, ShardId};
 use placement_model::{Command, MOVES_MAX, NewPlan, State};
@@ -24,12 +25,17 @@ pub(super) struct Exclusions {
 impl<H: Host> Core<H> {
     /// The unstable brokers of a cluster, for a plan to leave out. Returns `None` until the cluster has had unstable
     /// brokers for [`OWNERS_WAIT_MAX`], because balancing first waits for them.
-    fn unstable_for_long(&self, cluster: ClusterId) -> Option<BTreeSet<NodeId>> {
+    fn unstable_for_long(
+        &self,
+        memory: &TermMemory,
+        cluster: ClusterId,
+    ) -> Option<BTreeSet<NodeId>> {
         let unstable = self
             .host
             .read(|state| scheduler::unstable_brokers(state, cluster, self.host.log_time_ms()));
         let now = self.host.now_ms();
-        let mut since = self.unstable_since.lock();
+        let mut balancing = memory.balancing.lock();
+        let since = &mut balancing.unstable_since;
         if unstable.is_empty() {
             since.remove(&cluster);
         } else if now < *since.entry(cluster).or_insert(now) + OWNERS_WAIT_MAX {
@@ -41,9 +47,10 @@ impl<H: Host> Core<H> {
     /// Returns a plan for a cluster that is stable but whose counts are unbalanced. Planning takes seconds for a
     /// million shards, so it runs on a snapshot, without the state's lock.
     pub fn rebalance(&self, cluster: ClusterId) -> Option<Command> {
-        let known = self.fingerprints.lock().get(&cluster).cloned();
+        let memory = self.memory();
+        let known = memory.balancing.lock().fingerprints.get(&cluster).cloned();
         let (now, load) = (self.host.log_time_ms(), self.figures(cluster));
-        let unstable = self.unstable_for_long(cluster)?;
+        let unstable = self.unstable_for_long(&memory, cluster)?;
         let Exclusions {
             brokers: avoided,
             chronic_jobs,
@@ -71,7 +78,12 @@ impl<H: Host> Core<H> {
                 )
             })
         })?;
-        let mut churn = self.churn.lock().remove(&cluster).unwrap_or_default();
+        let mut churn = memory
+            .balancing
+            .lock()
+            .churn
+            .remove(&cluster)
+            .unwrap_or_default();
         self.host.read(|state| churn.observe(state, cluster, now));
         // If a broker is both avoided and unstable, the fingerprint does not show when that broker becomes stable.
         let mut is_restricted = !unstable.is_disjoint(&avoided);
@@ -115,10 +127,14 @@ impl<H: Host> Core<H> {
             None
         });
         let plan = self.merged(plans);
-        self.churn.lock().insert(cluster, churn);
+        memory.balancing.lock().churn.insert(cluster, churn);
         // Room and reports change without a change of the fingerprint, so a restricted cluster is planned again.
         if !is_restricted {
-            self.fingerprints.lock().insert(cluster, fingerprint);
+            memory
+                .balancing
+                .lock()
+                .fingerprints
+                .insert(cluster, fingerprint);
         }
         plan.map(Command::Rebalance)
     }
@@ -142,8 +158,10 @@ impl<H: Host> Core<H> {
     pub(super) fn restrict(&self, plan: &mut NewPlan) -> bool {
         let before = plan.moves.len();
         let holds_jobs = self
-            .restarts
+            .memory()
+            .pass
             .lock()
+            .restarts
             .get(&plan.cluster)
             .is_some_and(Restart::holds_jobs);
         let avoided = self.exclusions(plan.cluster).brokers;

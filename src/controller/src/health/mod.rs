@@ -212,9 +212,12 @@ impl<H: Host> Core<H> {
             return Ok(Err(rejection));
         }
         let (now, revision) = (self.host.now_ms(), report.revision);
-        self.copies.lock().record(session, report.copies.take());
-        let record = |state: &State| self.health.lock().record(state, session, report, now);
-        let outcome = self.host.read(record);
+        let memory = self.memory();
+        let outcome = self.host.read(|state| {
+            let mut known = memory.pass.lock();
+            known.copies.record(session, report.copies.take());
+            known.health.record(state, session, report, now)
+        });
         if outcome == ReportOutcome::RecordedWhileStopping {
             self.sessions.lock().extend_handover(session, revision, now);
         }
@@ -223,18 +226,24 @@ impl<H: Host> Core<H> {
 
     /// The milliseconds until every broker that reports has had time to do so in this term.
     pub fn reports_due_in(&self) -> Millis {
-        self.health.lock().reports.due_in(self.host.now_ms())
+        self.memory()
+            .pass
+            .lock()
+            .health
+            .reports
+            .due_in(self.host.now_ms())
     }
 
-    /// Runs `read` on the health of a cluster.
+    /// Runs `read` on the health of a cluster, with the locks of the state and of a pass.
     pub(super) fn with_health<T>(
         &self,
         cluster: ClusterId,
         read: impl FnOnce(&ClusterHealth, Evidence<'_>) -> T,
     ) -> T {
         self.host.read(|state| {
-            let mut health = self.health.lock();
-            let (health, evidence) = health.of(state, cluster, self.host.now_ms());
+            let memory = self.memory();
+            let mut known = memory.pass.lock();
+            let (health, evidence) = known.health.of(state, cluster, self.host.now_ms());
             read(health, evidence)
         })
     }
@@ -255,7 +264,7 @@ impl<H: Host> Core<H> {
             });
             health.summary(evidence, live.map(|(node, _)| node).collect())
         });
-        if let Some(restart) = self.restarts.lock().get(&cluster) {
+        if let Some(restart) = self.memory().pass.lock().restarts.get(&cluster) {
             restart.annotate(&mut readiness.runs);
         }
         Ok(readiness)
