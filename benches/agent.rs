@@ -60,7 +60,7 @@ fn main() -> Result<()> {
     for round in 1..=ROUNDS {
         let before = times()?;
         let started = Instant::now();
-        let _ = wait::until("the end of the round", ROUND_TIME, || None::<()>);
+        std::thread::sleep(ROUND_TIME);
         let after = times()?;
         let [without, with] = [0, 1].map(|agent| {
             100.0 * (after[agent] - before[agent]).div_duration_f64(started.elapsed())

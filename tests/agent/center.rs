@@ -54,10 +54,9 @@ pub fn check_undisturbed(logs: &str) -> Result<()> {
 #[test]
 fn member_that_hangs_costs_no_lease() -> Result<()> {
     let mut fleet = start("[placement]\nlease_ms = 7000\nheartbeat_ms = 3500", 1)?;
-    // Lets the early heartbeat pass that confirms the new shard.
-    outlast(1);
+    outlast("the early heartbeat that confirms the new shard", 1);
     fleet.center.pause(followers(&fleet.center)?[0])?;
-    outlast(9);
+    outlast("the lease", 9);
     check_undisturbed(&fleet.logs())
 }
 
@@ -67,10 +66,10 @@ fn roles_are_kept_without_a_center_but_not_by_a_paused_agent() -> Result<()> {
     fleet.create_jobs(2, 1)?;
     let before = fleet.wait_for_work(1, &[])?.remove(0);
     fleet.center.process().signal(Signal::Pause)?;
-    outlast(8);
+    outlast("two leases without a center", 8);
     fleet.wait_for_work(1, &[])?;
     fleet.center.process().signal(Signal::Resume)?;
-    outlast(5);
+    outlast("the first lease of the resumed center", 5);
     ensure!(fleet.wait_for_work(1, &[])?[0].epoch == before.epoch);
     check_undisturbed(&fleet.logs())?;
 

@@ -339,7 +339,7 @@ pub fn parent(pid: u32) -> Option<u32> {
     fields.next()?.parse().ok()
 }
 
-/// Lets time pass, in which something must not happen.
-pub fn outlast(seconds: u64) {
-    let _ = wait::until("the end", Duration::from_secs(seconds), || None::<()>);
+/// [`wait::outlast`] for whole seconds.
+pub fn outlast(what: &str, seconds: u64) {
+    wait::outlast(what, Duration::from_secs(seconds));
 }

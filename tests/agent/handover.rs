@@ -77,7 +77,7 @@ fn record_that_may_be_acknowledged_keeps_the_leader_and_blames_no_broker() -> Re
     let count_stops = || fleet.logs().matches("logs/0: stopped").count();
     let before = count_stops();
     fleet.ctl().until_ok(&format!("broker drain {leader}"))?;
-    outlast(6);
+    outlast("the center's next attempts", 6);
     ensure!(count_stops() <= before + 1, "{}", fleet.logs());
     Ok(())
 }

@@ -78,7 +78,7 @@ fn follower_without_status_is_restarted_only_when_it_has_to_lead() -> Result<()>
     // If its first `follow` hook hung too, the center would move the shard back before the agent tried to lead.
     fleet.wait_for_text(&format!("node{follower}.out"), "logs/0: following")?;
     fleet.touch(&format!("busy{follower}"))?;
-    outlast(8);
+    outlast("several timeouts of the status hook", 8);
     check_never_restarted(&fleet)?;
     fleet.wait_for_state("logs/0", "starting", "the status hook")?;
     fleet
@@ -109,8 +109,10 @@ fn slow_stop_is_honored_and_delays_only_its_own_shard() -> Result<()> {
     let owner = fleet.wait_for_work(4, &[])?[0].node;
     fleet.ctl().until_ok(&format!("node drain {owner}"))?;
     fleet.wait_for_work(3, &[owner])?;
-    // Longer than the three leases after which a broker that confirms nothing is fenced.
-    outlast(10);
+    outlast(
+        "the three leases after which a broker that confirms nothing is fenced",
+        10,
+    );
     fleet.touch("go")?;
     fleet.wait_for_work(4, &[owner])?;
     ensure!(fleet.path("clean").exists(), "{}", fleet.logs());

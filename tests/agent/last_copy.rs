@@ -76,7 +76,7 @@ fn status_that_fails_on_every_replica_moves_nothing() -> Result<()> {
     for node in [3 - leader, leader] {
         fleet.touch(&format!("fail.status{node}"))?;
     }
-    outlast(6);
+    outlast("the time after which a failing program is killed", 6);
     ensure!(parent(program).is_some(), "it was killed");
     ensure!(fleet.wait_for_state("logs/0", "failing", "out of memory")? == leader);
     ensure!(!fleet.logs().contains("stopped"), "{}", fleet.logs());
@@ -88,7 +88,7 @@ fn leader_outlasts_a_repeated_lead_hook_that_fails() -> Result<()> {
     let (mut fleet, leader, program) = start_with(3, QUICK_FAILURE)?;
     fleet.touch(&format!("fail.lead{leader}"))?;
     fleet.process(leader % 3 + 1).signal(Signal::Terminate)?;
-    outlast(6);
+    outlast("the time after which a failing program is killed", 6);
     ensure!(parent(program).is_some(), "it was killed");
     ensure!(fleet.wait_for_state("logs/0", "failing", "out of memory")? == leader);
     fs::remove_file(fleet.path(format!("fail.lead{leader}")))?;

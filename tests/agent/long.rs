@@ -23,7 +23,7 @@ fn fifty_elections_stop_no_worker() -> Result<()> {
             1 => center.kill(leader)?,
             _ => center.network()?.isolate(leader),
         }
-        outlast(4);
+        outlast("a lease", 4);
         center.leader_among(&center.others(leader), DEADLINE)?;
         match round % 3 {
             0 => center.resume(leader)?,
@@ -31,7 +31,7 @@ fn fifty_elections_stop_no_worker() -> Result<()> {
             _ => center.network()?.heal(),
         }
         center.converged(&center.ids(), DEADLINE)?;
-        outlast(1);
+        outlast("the next heartbeat", 1);
         check_undisturbed(&format!("round {round}\n{}", fleet.logs()))?;
     }
     let killed = Instant::now();
@@ -47,7 +47,7 @@ fn fifty_elections_stop_no_worker() -> Result<()> {
 fn wait_writable(fleet: &Fleet, shards: u64) -> Result<()> {
     let started = Instant::now();
     wait::until("every shard", Duration::from_mins(15), || {
-        outlast(2);
+        wait::pace(Duration::from_secs(2));
         fleet
             .center_json("health")
             .filter(|it| it["writable"] == shards || fleet.logs().contains("ERROR"))
@@ -90,6 +90,6 @@ fn three_hundred_processes_start_on_a_busy_machine() -> Result<()> {
     }
     fleet.create_jobs(1, 300)?;
     wait_writable(&fleet, 300)?;
-    outlast(10);
+    outlast("two leases under load", 10);
     wait_writable(&fleet, 300)
 }

@@ -74,7 +74,7 @@ fn offline_hook_runs_without_the_program_and_shows_its_progress() -> Result<()> 
     )?;
     fleet.create_jobs(1, 1)?;
     fleet.wait_for_state("jobs/0", "starting", ": 42 %")?;
-    outlast(3);
+    outlast("the time after which a failing program is killed", 3);
     fleet.touch("prepared")?;
     fleet.wait_for_state("jobs/0", "ready", "")?;
     ensure!(

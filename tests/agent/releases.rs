@@ -120,7 +120,7 @@ fn stopping_a_worker_whose_release_has_failed_does_not_pass_for_scaling_in() -> 
     })?;
     fleet.process(1).signal(Signal::Terminate)?;
     fleet.wait_for_exactly(2)?;
-    super::fleet::outlast(40);
+    super::fleet::outlast("the time in which the restart would go on", 40);
     let all = fleet.wait_for("restarts", |_| true)?;
     ensure!(all["restarts"][0]["node"] == first, "{all}");
     Ok(())

@@ -40,6 +40,17 @@ pub async fn until_async(
     Ok(())
 }
 
+/// Lets `time` pass, in a test whose subject is time: something must not happen before `what` is over.
+pub fn outlast(what: &str, time: Duration) {
+    println!("outlasting {what}: {time:?}");
+    std::thread::sleep(time);
+}
+
+/// Sleeps between the steps of a load or a fault that has a rate.
+pub fn pace(time: Duration) {
+    std::thread::sleep(time);
+}
+
 /// Sleeps, for rate limiting.
 pub async fn rest(time: Duration) {
     tokio::time::sleep(time).await;

@@ -46,7 +46,7 @@ fn unequal_jobs_are_balanced_within_two_minutes_and_then_stay() -> Result<()> {
             .unwrap_or(0)
     };
     let by_count = peak_percent(&owners()?);
-    outlast(120);
+    outlast("the time that balancing may take", 120);
     let balanced = owners()?;
     let by_load = peak_percent(&balanced);
     println!(
@@ -54,7 +54,7 @@ fn unequal_jobs_are_balanced_within_two_minutes_and_then_stay() -> Result<()> {
         fleet.ctl().until_ok("load show")?
     );
     ensure!((60..=69).contains(&by_load) && by_load < by_count);
-    outlast(630);
+    outlast("the cooldown, after which shards could move back", 630);
     ensure!(owners()? == balanced, "{}", fleet.ctl().until_ok("events")?);
     Ok(())
 }

@@ -108,8 +108,8 @@ fn leader_that_returns_with_an_older_disk_is_not_elected() -> Result<()> {
         .try_for_each(|(path, bytes)| fs::write(path, bytes?))?;
     fleet.spawn(victim)?;
     fleet.shows(&format!("broker show {victim}"), "serving")?;
-    // Longer than `position_wait_ms`.
-    let _ = harness::wait::until("the end", std::time::Duration::from_secs(6), || None::<()>);
+    // An election that gave up waiting for the other logs would choose this one.
+    harness::wait::outlast("position_wait_ms", Duration::from_secs(6));
     (1..=3)
         .filter(|node| *node != victim)
         .try_for_each(|node| fleet.spawn(node))?;

@@ -125,6 +125,7 @@ fn disk_that_stalls_again_and_again_is_reported_and_leaves_the_isr() -> Result<(
     const PERIOD: Duration = Duration::from_millis(3_300);
     let slow = Slow::start()?;
     let began = Instant::now();
+    // The disk follows the clock: each sync lasts until the current stall ends.
     let stall = || {
         let phase =
             Duration::from_millis((began.elapsed().as_millis() % PERIOD.as_millis()) as u64);
@@ -133,7 +134,7 @@ fn disk_that_stalls_again_and_again_is_reported_and_leaves_the_isr() -> Result<(
             Disk::SyncMs(STALL.saturating_sub(phase).as_millis() as u64),
         )
         .unwrap();
-        let _ = wait::until("a pause", Duration::from_millis(10), || None::<()>);
+        wait::pace(Duration::from_millis(10));
     };
     let write = || drop(slow.client.ask(1, "busy", Some("x")));
     beside(1, stall, || {

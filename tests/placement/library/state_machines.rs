@@ -17,6 +17,8 @@ use super::tiny::{BROKERS, Client, Fleet, beside};
 const MIB: usize = 1 << 20;
 /// The prefix of the segments of the topic `table`.
 const SEGMENTS: &str = "2-0-";
+/// The prefix of the segments in which a follower stages its leader's log of that topic.
+const STAGED_SEGMENTS: &str = "2-2147483648-";
 
 /// Brokers of `tiny_store` on `slow_disk.c`, with the topic `table` of one shard, which broker 1 leads.
 struct Store {
@@ -121,6 +123,14 @@ impl Store {
             .into_iter()
             .filter_map(|path| Some(path.metadata().ok()?.len()));
         Ok(sizes.sum::<u64>() >> 20)
+    }
+
+    /// Waits until a complete snapshot has let the leader delete the records before `offset`.
+    fn has_snapshot_beyond(&self, offset: u64) -> Result<()> {
+        wait::until("a snapshot", DEADLINE, || {
+            let start = self.fleet.shard("table").ok()?["start_offset"].as_u64()?;
+            (start >= offset).then_some(())
+        })
     }
 
     fn recover(&self) -> Result<()> {
@@ -275,7 +285,8 @@ fn transfers_during_snapshots_keep_the_disk_bounded() -> Result<()> {
             .take_while(|_| began.elapsed() < DEADLINE / 3)
         {
             store.fleet.transfer("table", node)?;
-            let _ = wait::until("a pause", Duration::from_millis(500), || None::<()>);
+            // A leader has time to begin a snapshot on its slow disk, but not to finish it.
+            wait::pace(Duration::from_millis(500));
             let mib = store.disk_mib(node)?;
             ensure!(mib <= BOUND_MIB, "a state of {STATE_MIB} MiB takes {mib}");
         }
@@ -341,34 +352,23 @@ fn corrupt_snapshot_of_the_only_replica_is_replaced() -> Result<()> {
     let node = store.fleet.shard("table")?["leader"]
         .as_u64()
         .context("a leader")?;
-    store.put(0..4, MIB)?;
+    // One command of this size causes one snapshot. No other is due then, which would replace the corrupt records
+    // before the scrubber reads them.
+    store.put(0..1, MIB)?;
+    store.has_snapshot_beyond(1)?;
     let restart = |store: &mut Store| {
         store.fleet.stop(node)?;
         store.fleet.spawn(node)?;
         store.expect("GET", "table/0", &"7".repeat(MIB))
     };
-    let finds_corruption = |store: &mut Store| {
-        restart(store)?;
-        for path in store.fleet.segments(node, SEGMENTS)? {
-            // A snapshot may have just replaced the segment.
-            let Ok(file) = fs::OpenOptions::new().write(true).open(path) else {
-                continue;
-            };
-            for position in (MIB as u64 / 2..file.metadata()?.len()).step_by(MIB) {
-                file.write_all_at(b"!!", position)?;
-            }
+    restart(&mut store)?;
+    for path in store.fleet.segments(node, SEGMENTS)? {
+        let file = fs::OpenOptions::new().write(true).open(path)?;
+        for position in (MIB as u64 / 2..file.metadata()?.len()).step_by(MIB) {
+            file.write_all_at(b"!!", position)?;
         }
-        let found = wait::until("the scrubber", DEADLINE / 3, || {
-            let printed = store.fleet.processes[&node].printed();
-            printed.contains("the replica is corrupt").then_some(())
-        });
-        anyhow::Ok(found.is_ok())
-    };
-    // If the first stop interrupts a snapshot, the next one replaces the records before the scrubber reads them.
-    ensure!(
-        finds_corruption(&mut store)? || finds_corruption(&mut store)?,
-        "the scrubber finds no corruption"
-    );
+    }
+    store.fleet.has_printed(node, "the replica is corrupt")?;
     store
         .fleet
         .has_printed(node, "are repaired or have expired")?;
@@ -381,12 +381,14 @@ fn follower_keeps_its_state_until_it_has_the_next() -> Result<()> {
     store.expect("POST", "table/counter", "1")?;
     store.fleet.stop(3)?;
     (0..3).try_for_each(|_| store.put(0..6, MIB))?;
+    // The follower's log has one record, so it can no longer catch up from the leader's.
+    store.has_snapshot_beyond(2)?;
     store.fleet.network.throttle(1, 3, 200_000);
     store.fleet.spawn(3)?;
-    store
-        .fleet
-        .has_printed(3, "shard table/0: follows broker 1")?;
-    let _ = wait::until("a part of the copy", Duration::from_secs(8), || None::<()>);
+    wait::until("a part of the copy", DEADLINE, || {
+        let staged = store.fleet.segments(3, STAGED_SEGMENTS).ok()?;
+        (!staged.is_empty()).then_some(())
+    })?;
     (1..=3).try_for_each(|node| store.fleet.kill(node))?;
     store.fleet.spawn(3)?;
     store.recover()?;
@@ -395,6 +397,8 @@ fn follower_keeps_its_state_until_it_has_the_next() -> Result<()> {
         read().ok().filter(|(_, text)| text == "1")
     })
     .with_context(|| format!("{:?}", read()))?;
+    let (status, _) = store.send(3, "GET", "table/0", "")?;
+    ensure!(status == 404, "the copy was complete before the kill");
     Ok(())
 }
 
@@ -410,7 +414,7 @@ fn follower_behind_the_snapshot_installs_it_and_leads() -> Result<()> {
     wait::until("the end of the staged log", DEADLINE, || {
         store
             .fleet
-            .segments(3, "2-2147483648-")
+            .segments(3, STAGED_SEGMENTS)
             .ok()?
             .is_empty()
             .then_some(())
@@ -434,13 +438,12 @@ fn unclean_election_of_an_empty_replica_erases_no_other() -> Result<()> {
     store
         .fleet
         .has_printed(2, "shard table/0: follows broker 1")?;
-    let _ = wait::until("a pause", Duration::from_secs(3), || None::<()>);
-    let (status, text) = store.send(1, "GET", "table/counter", "")?;
-    ensure!(status == 503, "the empty replica returns {status}: {text}");
     store.fleet.shows(
         "cluster health",
         "stop this leader and recover the shard again",
     )?;
+    let (status, text) = store.send(1, "GET", "table/counter", "")?;
+    ensure!(status == 503, "the empty replica returns {status}: {text}");
     store.fleet.stop(1)?;
     store.recover()?;
     store.expect("GET", "table/counter", "1")
