@@ -54,7 +54,8 @@ quote = '$(subst ','\'',$(1))'
 SUITES = skips=$$(tests/privileges.sh) && export skips && python3 tests/harness/suites.py
 # $(call rust_suite,TESTS_PER_CPU,SELECTION) is a command for SUITES.
 rust_suite = $(call quote,$(NEXTEST) --test-threads $$(($(1) * $$(nproc))) --run-ignored all $(2) -- $$skips)
-listed = test(/$(shell grep -Ex '[^ ]+' .config/$(1)-tests.txt | paste -sd '|' -)/)
+patterns = $(shell grep -Ex '[^ ]+' .config/$(1)-tests.txt | paste -sd '|' -)
+listed = test(/$(call patterns,$(1))/)
 SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/*/*.sh .ci/run packaging/debian/p*)
 SCRIPTS += $(wildcard packaging/container/*.sh example/*/*.sh)
 SCRIPTS += $(wildcard tests/center/*/*.sh tests/etcd/*/*.sh tests/packaging/*/*.sh)
@@ -90,7 +91,7 @@ ifneq ($(filter test_%,$(firstword $(ARGS))),)
 else
 	@$(SUITES) documentation $(call quote,$(CARGO_TEST) --doc --quiet -- $(filter-out -%,$(ARGS))) \
 	    Rust $(call rust_suite,5,$(or $(ARGS),--filterset 'not ($(call listed,stress) | $(call listed,slow))')) \
-	    $(if $(ARGS),,Python $(call quote,$(UNITTEST)))
+	    $(if $(ARGS),,Python $(call quote,$(UNITTEST) --without '$(call patterns,slow)'))
 endif
 
 programs: setup ## build all programs and examples into target/quick/release, the build that run and test use
@@ -232,8 +233,9 @@ clean: ## remove the build output
 test-all: ## run every suite and print a table of the results; it resumes, and ARGS="suite ..." selects some
 	@MAKE="$(MAKE)" tests/all.sh "$(TARGET_DIR)/test-all" $(ARGS)
 
-stress-test: test-tools ## run what make test leaves out: long waits, packaging, old releases, sweeps, scale and memory
-	@$(if $(ARGS),,$(SUITES) Rust $(call rust_suite,5,--filterset '$(call listed,slow)'))
+stress-test: test-tools ## run what make test leaves out: the longer tests of each feature, sweeps, scale and memory
+	@$(if $(ARGS),,$(SUITES) Rust $(call rust_suite,5,--filterset '$(call listed,slow) & not $(call listed,stress)') \
+	    Python $(call quote,$(UNITTEST) --only '$(call patterns,slow)'))
 	@$(SUITES) Rust $(call rust_suite,2,--filterset '$(call listed,stress)$(if $(ARGS), | $(call listed,slow))' $(ARGS))
 
 test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARGS=name runs one of these tests

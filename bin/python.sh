@@ -18,7 +18,7 @@ install_packages() {
         exit 1
     fi
     python3 -m venv --clear "$directory"
-    xargs --delimiter='\n' "$directory/bin/pip" install --quiet --disable-pip-version-check <<<"$wanted"
+    xargs --delimiter='\n' "$directory/bin/pip" install --quiet --no-compile --disable-pip-version-check <<<"$wanted"
     echo "$wanted" >"$directory/installed"
 }
 
@@ -43,7 +43,8 @@ mkdir -p "$(dirname "$directory")"
     generate_stubs
 ) 9>"$directory.lock" >&2
 
-export PATH=$directory/bin:$PATH PYTHONDONTWRITEBYTECODE=1
+# Modules are compiled when they are first imported, into a cache outside the sources.
+export PATH=$directory/bin:$PATH PYTHONPYCACHEPREFIX=$directory/cache/bytecode
 export PYTHONPATH=$root/src/python:$root/example/redis:$root/tests/redis:$root/tests/postgres
 PYTHONPATH+=${EXTRA_PYTHONPATH:+:$EXTRA_PYTHONPATH}
 export RUFF_CACHE_DIR=$directory/cache/ruff MYPY_CACHE_DIR=$directory/cache/mypy

@@ -1,35 +1,80 @@
 """Runs the unittest modules of a directory in parallel, and prints the output of each in one piece.
 
-Usage: parallel.py DIRECTORY [NAME ...]. With names, it runs the tests whose name contains one.
+Usage: parallel.py DIRECTORY [--only REGEX | --without REGEX] [NAME ...]. With names, it runs the tests whose name
+contains one. The regular expressions are searched for in MODULE.METHOD.
 """
 
+import argparse
 import os
+import re
 import subprocess
 import sys
+import unittest
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 # The Rust tests run at the same time, and take about as long.
 MODULES_PER_CPU = 2
-# The exit status of unittest for a module in which no name matches.
+# The exit status of unittest for a module in which no test is selected.
 NO_TESTS = 5
 
 
-def run(module: Path) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-m", "unittest", "discover", "--verbose", str(module.parent), module.name]
-    command += [f"-k{name}" for name in sys.argv[2:]]
+class Loader(unittest.TestLoader):
+    """Loads the tests that the regular expressions select."""
+
+    def __init__(self, only: str, without: str | None) -> None:
+        super().__init__()
+        self.only = only
+        self.without = without
+
+    def selects(self, name: str) -> bool:
+        return bool(re.search(self.only, name)) and not (self.without and re.search(self.without, name))
+
+    def getTestCaseNames(self, testCaseClass: type[unittest.TestCase]) -> Sequence[str]:  # noqa: N802, N803
+        methods = super().getTestCaseNames(testCaseClass)
+        return [method for method in methods if self.selects(f"{testCaseClass.__module__}.{method}")]
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("directory", type=Path)
+    parser.add_argument("names", nargs="*")
+    parser.add_argument("--only", default="")
+    parser.add_argument("--without")
+    parser.add_argument("--module", help="run this module alone, in this process")
+    return parser.parse_intermixed_args()
+
+
+def run_here(arguments: argparse.Namespace) -> None:
+    command = ["unittest", "discover", "--verbose", str(arguments.directory), arguments.module]
+    command += [f"-k{name}" for name in arguments.names]
+    unittest.main(module=None, argv=command, testLoader=Loader(arguments.only, arguments.without))
+
+
+def run_in_child(module: Path) -> subprocess.CompletedProcess[str]:
+    command = [sys.executable, *sys.argv, f"--module={module.name}"]
     return subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
 
 
-if __name__ == "__main__":
-    modules = sorted(Path(sys.argv[1]).glob("test*.py"))
+def run_all(arguments: argparse.Namespace) -> None:
+    modules = sorted(arguments.directory.glob("test*.py"))
     if not modules:
-        sys.exit(f"{sys.argv[1]} has no test modules")
+        sys.exit(f"{arguments.directory} has no test modules")
+    is_selection = arguments.names or arguments.only
     has_failed = False
     with ThreadPoolExecutor(MODULES_PER_CPU * len(os.sched_getaffinity(0))) as pool:
-        for module, result in zip(modules, pool.map(run, modules), strict=True):
+        for module, result in zip(modules, pool.map(run_in_child, modules), strict=True):
             print(result.stdout, flush=True)
-            if result.returncode and not (sys.argv[2:] and result.returncode == NO_TESTS):
+            if result.returncode and not (is_selection and result.returncode == NO_TESTS):
                 print(f"{module} ended with status {result.returncode}", flush=True)
                 has_failed = True
     sys.exit(has_failed)
+
+
+if __name__ == "__main__":
+    parsed = parse_arguments()
+    if parsed.module:
+        run_here(parsed)
+    else:
+        run_all(parsed)
