@@ -22,7 +22,7 @@ const CORE_LAYERS: [&[&str]; 5] = [
         "event",
         "key",
         "message",
-        "mistake",
+        "mutation",
         "payload",
         "report",
         "timing",

@@ -13,7 +13,7 @@ use bytes::{Buf, BufMut};
 use prost::encoding::{decode_varint, encode_varint};
 
 use crate::batch::{Content, Numbering};
-use crate::core::mistake;
+use crate::core::mutant;
 use crate::{Appended, BATCHES_IN_FLIGHT_MAX, Error, Record, Sequence};
 
 /// How many producers are kept. Beyond that, the one whose last batch is the oldest is evicted.
@@ -196,14 +196,14 @@ impl ProducerTable {
             entries.retain(|entry| {
                 entry.appended.offset < end
                     || entry.is_placeholder()
-                    || mistake!(KeepsTruncatedBatches)
+                    || mutant!(KeepsTruncatedBatches)
             });
             lost.extend((had_earlier && entries.is_empty()).then_some(*producer));
             !entries.is_empty()
         });
         // An id among the forgotten ones would stay there, and join ranges that cover new producers.
         for producer in lost {
-            if mistake!(ForgetsCopiedProducers) {
+            if mutant!(ForgetsCopiedProducers) {
                 self.forget(producer);
             } else {
                 self.producers
@@ -294,7 +294,7 @@ impl ProducerTable {
             || self.find_forgotten(producer).is_ok(),
             |entries| entries[0].is_placeholder(),
         );
-        if is_forgotten && !mistake!(TakesForgottenForNew) {
+        if is_forgotten && !mutant!(TakesForgottenForNew) {
             return Err(Error::Forgotten);
         }
         let expected = self.next_number(producer);
@@ -302,7 +302,7 @@ impl ProducerTable {
             Numbering::Plain => expected,
             Numbering::Kafka => expected % kafka::PERIOD,
         });
-        if number == expected || number > expected && mistake!(AllowsGaps) {
+        if number == expected || number > expected && mutant!(AllowsGaps) {
             return Ok(None);
         }
         if number > expected {

@@ -7,7 +7,7 @@ use placement_client::cluster::{IsrMember, Node, NodeState};
 
 use super::event::Event;
 use super::key::Key;
-use super::mistake::mistake;
+use super::mutation::mutant;
 use super::node::admission::Admission;
 use super::node::clocks::Clocks;
 use super::node::contacts::Contacts;
@@ -158,7 +158,7 @@ impl Context {
     pub(crate) fn is_outlier(&self, node: u32) -> bool {
         self.lag_policy == LagPolicy::Adaptive
             && self.contacts.is_slow(node, self.now_ms)
-            && !mistake!(KeepsOutliers)
+            && !mutant!(KeepsOutliers)
     }
 
     /// Whether a follower is to leave the ISRs because it seems to have crashed, although it is within the lag limit.

@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::Core;
 use super::event::Batch;
 use super::key::key;
-use super::mistake::mistake;
+use super::mutation::mutant;
 use super::node::lease::Lease;
 use super::requests::leading;
 use crate::{Error, ShardId};
@@ -32,7 +32,7 @@ impl Observation for Range<u64> {}
 
 impl Observation for Batch {
     fn shows_end(&self) -> bool {
-        self.records.is_empty() && !self.is_last && !mistake!(ReadsEndWithoutRound)
+        self.records.is_empty() && !self.is_last && !mutant!(ReadsEndWithoutRound)
     }
 }
 

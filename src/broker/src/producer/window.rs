@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use crate::core::mistake;
+use crate::core::mutant;
 use crate::{BATCHES_IN_FLIGHT_MAX, Error, Sequence};
 
 /// The batches in flight under one producer id, oldest first.
@@ -82,7 +82,7 @@ impl<T> Window<T> {
         }
         let first = &mut self.batches[0];
         first.is_in_doubt |= matches!(error, Error::OutcomeUnknown(_));
-        if *error == Error::Sealed || !is_open && mistake!(RetriesInChild) {
+        if *error == Error::Sealed || !is_open && mutant!(RetriesInChild) {
             first.is_in_doubt = false;
             return RetryDecision::Close;
         }

@@ -4,7 +4,7 @@
 //! and is given up when a write ends in doubt. So a late attempt can only be taken for a repeat of its own write.
 
 use crate::cause::Unavailable;
-use crate::core::mistake;
+use crate::core::mutant;
 use crate::{Error, Sequence};
 
 /// The highest bits of a relay producer's id. They keep these ids apart from a builder's among the forgotten ones.
@@ -63,7 +63,7 @@ impl Retries {
         match error {
             Error::OutcomeUnknown(_) => {
                 self.is_in_doubt = self.effect != Effect::Nothing;
-                if mistake!(RenumbersInDoubt) {
+                if mutant!(RenumbersInDoubt) {
                     return Next::Renumber;
                 }
                 Next::Retry
@@ -89,7 +89,7 @@ impl Retries {
             // A sealed shard checks the sequence first, so no attempt is in its log.
             (_, error @ (Error::OutcomeUnknown(_) | Error::Sealed))
             | (Effect::Sequenced, error @ (Error::Forgotten | Error::OutOfSequence(_))) => error,
-            (_, error) if self.is_in_doubt && !mistake!(ForgetsDoubt) => Error::OutcomeUnknown(
+            (_, error) if self.is_in_doubt && !mutant!(ForgetsDoubt) => Error::OutcomeUnknown(
                 format!("an attempt had no response, and the last one failed with: {error}"),
             ),
             (_, Error::NotLeader(_)) => Unavailable::NoLeader.error(),
@@ -107,7 +107,7 @@ impl Retries {
     ) -> Option<Sequence> {
         match result {
             Ok(_) => Some(Sequence::new(used.producer, used.number + span)),
-            Err(_) => (!self.is_in_doubt || mistake!(ReusesDoubtfulNumber)).then_some(used),
+            Err(_) => (!self.is_in_doubt || mutant!(ReusesDoubtfulNumber)).then_some(used),
         }
     }
 }

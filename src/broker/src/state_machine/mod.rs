@@ -16,7 +16,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::batch::Content;
-use crate::core::mistake;
+use crate::core::mutant;
 use crate::{Record, StoredBatch};
 pub(crate) use chunks::{Assembly, Chunks, NewChunk, Part};
 use results::Results;
@@ -201,7 +201,7 @@ impl Applier {
                 }
             }
         }
-        if chunk.is_last || !is_restoring && mistake!(TrimsBeforeSnapshotEnds) {
+        if chunk.is_last || !is_restoring && mutant!(TrimsBeforeSnapshotEnds) {
             self.schedule
                 .complete(chunk.position + chunk.bytes.len() as u64);
             self.cursor.is_snapshot_overdue = false;

@@ -5,7 +5,7 @@
 //! uncommitted until their snapshot is complete, and so the next leader can remove them.
 
 use super::Snapshot;
-use crate::core::mistake;
+use crate::core::mutant;
 
 /// A snapshot is due after this many bytes of commands, and after this many times the size of the last one.
 const SNAPSHOT_BYTES: u64 = if cfg!(test) { 2 << 10 } else { 1 << 20 };
@@ -73,7 +73,7 @@ impl Schedule {
     /// Records that the applier has passed the first chunk of a snapshot.
     pub(super) fn begin(&mut self) {
         self.begun_bytes = self.command_bytes;
-        if mistake!(CountsAbandonedSnapshots) {
+        if mutant!(CountsAbandonedSnapshots) {
             self.covered_bytes = self.command_bytes;
         }
     }
@@ -116,12 +116,12 @@ impl Schedule {
     /// What is due at `now_ms`, once the applier has passed all chunks in the log.
     pub(crate) fn due(&self, now_ms: u64) -> Due {
         let log_bytes = self.snapshot_bytes + self.uncovered_bytes();
-        let has_abandoned = self.chunk_bytes > 0 && !mistake!(CountsAbandonedSnapshots);
+        let has_abandoned = self.chunk_bytes > 0 && !mutant!(CountsAbandonedSnapshots);
         if self.uncovered_bytes() >= self.interval() || has_abandoned {
             Due::Snapshot
         } else if log_bytes < MEASURED_BYTES_MIN
             || self.measured_bytes == self.command_bytes
-            || mistake!(IgnoresShrinking)
+            || mutant!(IgnoresShrinking)
         {
             Due::Nothing
         } else if now_ms < self.next_measure_ms {
@@ -137,8 +137,8 @@ impl Schedule {
     pub(super) fn unheld_bytes(&self) -> u64 {
         match self.chunk_bytes {
             0 => u64::MAX,
-            _ if mistake!(HoldsNoChunks) => u64::MAX,
-            _ if mistake!(CountsAbandonedSnapshots) => u64::MAX,
+            _ if mutant!(HoldsNoChunks) => u64::MAX,
+            _ if mutant!(CountsAbandonedSnapshots) => u64::MAX,
             abandoned => self.snapshot_bytes.saturating_sub(abandoned),
         }
     }

@@ -4,7 +4,7 @@ use super::{Following, LeaderStart};
 use crate::cause::LogFault;
 use crate::core::event::Event;
 use crate::core::message::{Kind, Update};
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 use crate::storage::{bytes_of, numbered};
 use crate::{Error, ProducerTable, Record};
 
@@ -189,7 +189,7 @@ impl Following<'_> {
             && has_room
             && committed > start
             && self.log.can_stage(self.context)
-            && !mistake!(DiscardsStateFirst)
+            && !mutant!(DiscardsStateFirst)
         {
             return self
                 .log

@@ -12,7 +12,7 @@ use crate::batch::{Content, Header};
 use crate::cause::{LacksBatches, Unavailable};
 use crate::core::event::Event;
 use crate::core::key::key;
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 use crate::core::node::admission::Append;
 use crate::core::node::clocks::Stamp;
 use crate::core::node::settings::Settings;
@@ -156,7 +156,7 @@ impl Leading<'_> {
             let in_flight = self.pending.charged_bytes(node);
             self.context.admission.has_room(node, in_flight, bytes)
         });
-        !awaits_follower && self.context.storage.has_room() && (fits || mistake!(AdmitsEverything))
+        !awaits_follower && self.context.storage.has_room() && (fits || mutant!(AdmitsEverything))
     }
 
     /// Writes an append, unless it repeats a batch. The checks run here, because the shard may have changed while the
@@ -170,7 +170,7 @@ impl Leading<'_> {
         let first = match checked {
             // A successor may have the batches that this leader misses.
             Err(refusal @ (Error::OutOfSequence(_) | Error::Forgotten))
-                if self.context.leases.needs_rounds() && !mistake!(RefusesWithoutRound) =>
+                if self.context.leases.needs_rounds() && !mutant!(RefusesWithoutRound) =>
             {
                 return self.hold_answer(append.ticket, Some(refusal));
             }
@@ -201,7 +201,7 @@ impl Leading<'_> {
         header: &mut Header,
         slot: Option<&AppenderSlot>,
     ) -> Result<Option<Appended>, Error> {
-        if slot.is_some_and(AppenderSlot::follows_failure) && !mistake!(GoesOnAfterFailure) {
+        if slot.is_some_and(AppenderSlot::follows_failure) && !mutant!(GoesOnAfterFailure) {
             return Err(Unavailable::EarlierBatchFailed.error());
         }
         if header.content == Content::Command {
@@ -211,7 +211,7 @@ impl Leading<'_> {
             return Ok(None);
         };
         let is_sealed = self.assignment.sealed_end().is_some();
-        if is_sealed && mistake!(AnswersSealedFirst) {
+        if is_sealed && mutant!(AnswersSealedFirst) {
             return Err(Error::Sealed);
         }
         let table = self
@@ -244,7 +244,7 @@ impl Leading<'_> {
     /// Checks that the shard takes new records.
     pub(super) fn check_writable(&self) -> Result<(), Error> {
         self.check_leads()?;
-        if !self.assignment.is_open() && !mistake!(AppendsWhileSealing) {
+        if !self.assignment.is_open() && !mutant!(AppendsWhileSealing) {
             return Err(Error::Sealed);
         }
         if self.machine.lacks_snapshot(self.log.bounds()) {
@@ -306,7 +306,7 @@ impl Leading<'_> {
         let mut stamp = context
             .clocks
             .stamp(append.time_ms, last_ms, &context.contacts);
-        if !mistake!(LetsTimesDecrease) {
+        if !mutant!(LetsTimesDecrease) {
             stamp.batch_ms = last.raise(stamp.batch_ms);
             stamp.retention_ms = last.raise(stamp.retention_ms);
         }

@@ -2,7 +2,7 @@
 
 use super::Leading;
 use super::progress::Progress;
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 use crate::core::node::slowness::Wait;
 use crate::core::timing::SLOW_FACTOR;
 
@@ -20,11 +20,11 @@ impl Leading<'_> {
         if self.log.committed() >= self.log.end() {
             return;
         }
-        if self.assignment.is_below_min_isr() && !mistake!(CommitsBelowMinIsr) {
+        if self.assignment.is_below_min_isr() && !mutant!(CommitsBelowMinIsr) {
             if self.counts_all_replicas() {
                 self.commit_unless_held(self.end_on_all_candidates());
             }
-            if !mistake!(ForgetsCommit) {
+            if !mutant!(ForgetsCommit) {
                 self.commit_with_eligible();
             }
             return;
@@ -54,7 +54,7 @@ impl Leading<'_> {
                 // is relied on only for a follower that cannot catch up, and that has what is known to be committed.
                 let limit = matched.filter(|matched| {
                     progress.is_failing() && *matched >= self.log.committed()
-                        || mistake!(TrustsShortEligibleLog)
+                        || mutant!(TrustsShortEligibleLog)
                 });
                 earlier_commit_max = earlier_commit_max.min(limit.unwrap_or(u64::MAX));
                 end = end.min(matched);

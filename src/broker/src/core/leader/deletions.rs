@@ -8,7 +8,7 @@ use super::progress::Progress;
 use crate::Error;
 use crate::cause::Unavailable;
 use crate::core::message::FLOOR_LEVEL;
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 use crate::core::node::settings::Settings;
 
 /// A request to delete the committed records before `offset`.
@@ -52,7 +52,7 @@ impl Leading<'_> {
         let shard = &self.assignment.shard;
         Ok(self.log.synced_floor() >= offset
             && shard.isr.len() + shard.elr.len() >= self.assignment.min_isr
-            && (self.electable_followers().all(has_floor) || mistake!(DeletesAlone)))
+            && (self.electable_followers().all(has_floor) || mutant!(DeletesAlone)))
     }
 
     fn check_deletable(&self, settings: &Settings) -> Result<(), Error> {

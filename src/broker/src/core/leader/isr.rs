@@ -4,7 +4,7 @@
 //! stores new records, so it leaves only if the shard stays writable without it.
 //! So does one that seems to have crashed, since a firewall in front of the leader gives the same signs.
 
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 
 /// Crashed followers leave only if the ISR keeps this many members, so that the leader still has a successor.
 const MEMBERS_WITH_SUCCESSOR: usize = 2;
@@ -112,7 +112,7 @@ pub(crate) fn decide(
 
     let has_enough = 1 + candidates.clone().count() >= leader.min_isr.max(MEMBERS_WITH_SUCCESSOR);
     let drops_crashed =
-        (has_enough || mistake!(DropsEveryCrashed)) && !leader.keeps_crashed_followers;
+        (has_enough || mutant!(DropsEveryCrashed)) && !leader.keeps_crashed_followers;
 
     let intact = candidates.clone().filter(|follower| !follower.is_corrupt);
     let drops_corrupt = suffices_with_leader(intact.count()) && !leader.is_corrupt;

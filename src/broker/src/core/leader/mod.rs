@@ -40,7 +40,7 @@ pub(crate) use self::snapshots::{Chance, ChunkOutcome};
 use super::context::Context;
 use super::event::Event;
 use super::message::Kind;
-use super::mistake::mistake;
+use super::mutation::mutant;
 use super::shard::Traffic;
 use super::shard::assignment::Assignment;
 use super::shard::log::ReplicaLog;
@@ -149,7 +149,7 @@ impl Leader {
         if !assignment.shard.recovering
             || log.end() > 0
             || !machine.is_attached()
-            || mistake!(EmptyLeaderErases)
+            || mutant!(EmptyLeaderErases)
         {
             return None;
         }
@@ -178,7 +178,7 @@ impl Leading<'_> {
     /// Checks that the leader takes clients' requests. `has_lease` says whether the broker's lease holds.
     pub(crate) fn check_serves(&self, has_lease: bool) -> Result<(), Error> {
         self.check_leads()?;
-        if has_lease || mistake!(IgnoresLease) {
+        if has_lease || mutant!(IgnoresLease) {
             return Ok(());
         }
         self.check_serves_on()

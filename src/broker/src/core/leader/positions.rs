@@ -6,7 +6,7 @@ use super::Leading;
 use super::progress::Control;
 use crate::Error;
 use crate::core::message::{Kind, Position, ROUNDS_LEVEL, Sender};
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 use crate::core::shard::log::UNREADABLE_EPOCH;
 
 /// What a position shows of a follower's log.
@@ -107,7 +107,7 @@ impl Leading<'_> {
                 && self.log.end() == 0
                 && self.machine.is_attached();
             if self.machine.is_restoring(self.log.bounds())
-                || is_empty && !mistake!(EmptyLeaderErases)
+                || is_empty && !mutant!(EmptyLeaderErases)
             {
                 return LogCheck::Deferred;
             }
@@ -135,7 +135,7 @@ impl Leading<'_> {
         let start = self.log.start();
         if (start..=self.log.end()).contains(&end)
             && (last_epoch == 0
-                || mistake!(SkipsTruncation)
+                || mutant!(SkipsTruncation)
                 || end > start && self.log.epoch_at(end - 1, self.context)? == last_epoch)
         {
             return Ok(LogCheck::Matches);

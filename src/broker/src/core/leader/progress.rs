@@ -7,7 +7,7 @@ use placement_client::cluster::IsrMember;
 use crate::ShardId;
 use crate::core::context::Context;
 use crate::core::message::{Kind, Position};
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 use crate::core::node::outbox::{Lane, Link, Queue};
 use crate::core::node::slowness::Wait;
 use crate::core::shard::log::ReplicaLog;
@@ -142,7 +142,7 @@ impl Sent {
     }
 
     pub(super) fn is_window_full(&self) -> bool {
-        let batches = if mistake!(SendsOneBatch) {
+        let batches = if mutant!(SendsOneBatch) {
             1
         } else {
             WINDOW_BATCHES
@@ -281,7 +281,7 @@ impl Progress {
     /// Whether the shard has had batches, which the follower cannot keep. Such a follower is sent nothing, so it
     /// neither ends a copy nor joins the ISR.
     pub(super) fn is_excluded(&self, log: &ReplicaLog, context: &Context) -> bool {
-        self.lacks_batches && log.has_had_batches(context) && !mistake!(SendsBatchesToAnyLog)
+        self.lacks_batches && log.has_had_batches(context) && !mutant!(SendsBatchesToAnyLog)
     }
 
     /// Has the next records take the bulk lane, because they are old or follow an oversized batch.

@@ -7,7 +7,7 @@ use super::progress::Progress;
 use super::seal::EXPIRY_INTERVAL_MS;
 use super::{Leader, Leading};
 use crate::core::event::Event;
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 use crate::core::report::{Report, Subject, Verdict};
 use crate::core::shard::assignment::Assignment;
 use crate::core::shard::log::ReplicaLog;
@@ -43,7 +43,7 @@ impl Proposals {
 
     /// Whether a broker is a member of a proposal that the center may have accepted.
     pub(super) fn may_have_added(&self, node: u32) -> bool {
-        self.proposed.contains(&node) && !mistake!(IgnoresProposal)
+        self.proposed.contains(&node) && !mutant!(IgnoresProposal)
             || self.unresolved.contains(&node)
     }
 }
@@ -182,7 +182,7 @@ impl Leading<'_> {
         } else {
             Listing::NotReplica
         };
-        let needed = if mistake!(AdmitsIncomplete) {
+        let needed = if mutant!(AdmitsIncomplete) {
             0
         } else {
             self.log.committed().max(self.leader.inherited)
@@ -192,7 +192,7 @@ impl Leading<'_> {
             listing,
             is_lagging: progress.is_lagging(self.context),
             is_complete: progress.matched >= Some(needed)
-                && (!progress.lacks_floor(self.log.floor()) || mistake!(JoinsWithoutFloor)),
+                && (!progress.lacks_floor(self.log.floor()) || mutant!(JoinsWithoutFloor)),
             is_failing: progress.position.is_failing,
             is_corrupt: progress.position.is_corrupt,
             is_slow: self.context.is_outlier(node),
@@ -234,7 +234,7 @@ impl Leading<'_> {
                 shard.elr.clear();
                 shard.shard_epoch = shard_epoch;
             }
-            (Verdict::Unknown, Subject::Isr(_)) if !mistake!(ForgetsUnansweredProposal) => {
+            (Verdict::Unknown, Subject::Isr(_)) if !mutant!(ForgetsUnansweredProposal) => {
                 proposals.unresolved.retain(|node| !proposed.contains(node));
                 proposals.unresolved.extend(proposed);
                 proposals.next_ms = self.context.now_ms + UNRESOLVED_MS;

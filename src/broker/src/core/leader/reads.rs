@@ -6,7 +6,7 @@ use super::{Leader, Leading};
 use crate::Error;
 use crate::cause::Unavailable;
 use crate::core::event::Batch;
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 use crate::core::node::reads::{Fetched, Read, Reader};
 use crate::core::shard::log::ReplicaLog;
 use crate::storage::{bytes_of, end_of};
@@ -54,7 +54,7 @@ impl Leading<'_> {
             return Err(Error::OutOfRange(committed));
         }
         self.traffic.requests += 1;
-        let end = if mistake!(ReadsUncommitted) {
+        let end = if mutant!(ReadsUncommitted) {
             self.log.end()
         } else {
             committed.end

@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::{Leader, Leading};
 use crate::core::context::Context;
 use crate::core::message::MESSAGE_BYTES;
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 use crate::core::node::outbox::PatchTask;
 use crate::core::node::reads::{Fetched, Reader};
 use crate::core::shard::assignment::Assignment;
@@ -56,7 +56,7 @@ impl Leader {
     }
 
     fn is_verified(&self) -> bool {
-        matches!(self.verification, Verification::Done) || mistake!(DiscardsDamagedLog)
+        matches!(self.verification, Verification::Done) || mutant!(DiscardsDamagedLog)
     }
 }
 
@@ -98,7 +98,7 @@ impl Leading<'_> {
         let is_awaited = followers
             .any(|progress| progress.position.is_corrupt && self.can_do_without(progress.node()));
         let is_needed =
-            (is_awaited || self.assignment.has_surplus()) && !mistake!(DiscardsDamagedLog);
+            (is_awaited || self.assignment.has_surplus()) && !mutant!(DiscardsDamagedLog);
         match &mut self.leader.verification {
             state if !is_needed => *state = Verification::Unneeded,
             state @ Verification::Unneeded => *state = Verification::Due(0..self.log.end()),

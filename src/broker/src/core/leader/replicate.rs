@@ -9,7 +9,7 @@ use crate::Record;
 use crate::cause::LacksBatches;
 use crate::core::context::Context;
 use crate::core::message::{Entry, Kind, MESSAGE_BYTES, Update};
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 use crate::core::node::outbox::{Lane, Queue};
 use crate::core::node::reads::{Fetched, Reader};
 use crate::core::shard::assignment::Assignment;
@@ -142,7 +142,7 @@ impl Leading<'_> {
                 epoch,
             } = control?;
             progress.sent.time_ms = self.context.now_ms;
-            if kind == Kind::Restart && !mistake!(RestartsWithoutProducers) {
+            if kind == Kind::Restart && !mutant!(RestartsWithoutProducers) {
                 let table = self.log.producers_at(offset, self.context);
                 update.producers = table.map(|table| table.encode().into());
             }

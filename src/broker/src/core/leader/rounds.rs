@@ -26,7 +26,7 @@ use crate::cause::Unavailable;
 use crate::core::context::Context;
 use crate::core::event::Event;
 use crate::core::message::{Departure, Kind};
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 use crate::core::node::lease::Lease;
 use crate::core::node::outbox::Queue;
 
@@ -108,7 +108,7 @@ impl Leading<'_> {
     /// Whether the center may elect a follower.
     fn is_candidate(&self, progress: &Progress) -> bool {
         self.assignment.shard.replicas.contains(&progress.node())
-            || progress.is_reported && !mistake!(ForgetsReportedLearner)
+            || progress.is_reported && !mutant!(ForgetsReportedLearner)
     }
 
     fn candidates(&self) -> impl Iterator<Item = &Progress> {
@@ -126,7 +126,7 @@ impl Leading<'_> {
             return self.leader.is_in_maximal_isr(node, self.assignment) && !progress.lacks_rounds;
         }
         self.is_candidate(progress)
-            && (!mistake!(ConfirmsWithIsrAlone) || self.assignment.is_in_isr(node))
+            && (!mutant!(ConfirmsWithIsrAlone) || self.assignment.is_in_isr(node))
     }
 
     fn witnesses(&self) -> impl Iterator<Item = &Progress> {
@@ -212,7 +212,7 @@ impl Leading<'_> {
 
     /// The highest offset up to which the ISR may commit.
     pub(super) fn commit_limit(&self) -> u64 {
-        if !self.context.leases.needs_all_replicas() || mistake!(CommitsWithIsrAlone) {
+        if !self.context.leases.needs_all_replicas() || mutant!(CommitsWithIsrAlone) {
             return u64::MAX;
         }
         self.end_on_all_candidates()
@@ -271,7 +271,7 @@ impl Leading<'_> {
             let round = round.filter(|_| progress.is_registered(self.context));
             (round.unwrap_or(0), progress.node())
         });
-        if mistake!(ConfirmsWithOneFollower) {
+        if mutant!(ConfirmsWithOneFollower) {
             return rounds.max();
         }
         rounds.min()
@@ -283,7 +283,7 @@ impl Leading<'_> {
             return;
         }
         let confirmed = match self.slowest_witness() {
-            Some((round, _)) if round == 0 || !mistake!(ReusesEarlierRound) => round,
+            Some((round, _)) if round == 0 || !mutant!(ReusesEarlierRound) => round,
             _ => u64::MAX,
         };
         let answers = &mut self.leader.rounds.answers;

@@ -1,7 +1,7 @@
 //! The leader of an elastic shard: when it reports the shard's end, and when it requests the shard's deletion.
 
 use super::Leading;
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 use crate::core::report::Subject;
 
 /// How often a leader requests the deletion of its sealed shard. Only the center knows the sizes of the descendants.
@@ -16,7 +16,7 @@ impl Leading<'_> {
         // After an unclean election, the log may end before the end that the center has.
         let known_end = self.assignment.lineage.as_ref()?.end;
         if known_end.is_none_or(|known| known > self.log.end()) {
-            let may_seal = self.is_end_final() || mistake!(SealsEarly);
+            let may_seal = self.is_end_final() || mutant!(SealsEarly);
             return may_seal.then_some(Subject::Sealed(self.log.committed()));
         }
         self.due_expiry()

@@ -8,7 +8,7 @@ use super::Leading;
 use crate::ProducerTable;
 use crate::core::event::Event;
 use crate::core::message::HELD_CHUNKS_LEVEL;
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 use crate::core::node::admission::Append;
 use crate::core::node::settings::Settings;
 use crate::core::payload::Payload;
@@ -109,7 +109,7 @@ impl Leading<'_> {
             return Chance::Later;
         }
         let is_corrupt = self.log.lasting_corruption(self.context.now_ms).is_some()
-            && !mistake!(NeverHealsBySnapshot);
+            && !mutant!(NeverHealsBySnapshot);
         let has_lost_applied = || {
             let mut ranges = self
                 .context
@@ -214,7 +214,7 @@ impl Leading<'_> {
         let held_from = self
             .log
             .held_from(end, self.context)
-            .filter(|_| !mistake!(CommitsHeldChunks));
+            .filter(|_| !mutant!(CommitsHeldChunks));
         if held_from.is_some() && self.leader.snapshot.is_holding(self.context.now_ms) {
             // The snapshot's writer waits for room, and no commit will wake it.
             self.context.events.push(Event::Advanced(self.log.id()));

@@ -15,7 +15,7 @@ use std::ops::RangeInclusive;
 
 use super::contacts::Contacts;
 use crate::clock::TOLERANCE_MS;
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 
 /// With this many followers, the leader's clock counts for retention only if another clock agrees. A single follower
 /// may share the center's machine.
@@ -73,7 +73,7 @@ impl Clocks {
         };
         if !has_witnesses
             || agree(earliest_ms, latest_ms) && agree(nearest_ms, own_ms)
-            || mistake!(TrustsSharedClock)
+            || mutant!(TrustsSharedClock)
         {
             return stamp;
         }

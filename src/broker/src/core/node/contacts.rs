@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::slowness::{Slowness, Wait};
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 use crate::core::timing::RETRY_MS;
 
 /// One shard probes a follower that has sent nothing for this time.
@@ -129,7 +129,7 @@ impl Contacts {
 
     /// Returns whether the calling shard is to probe a follower. The first caller takes the single probe.
     pub(crate) fn take_probe(&mut self, node: u32) -> bool {
-        let Some(contact) = self.0.get_mut(&node).filter(|_| !mistake!(IgnoresSilence)) else {
+        let Some(contact) = self.0.get_mut(&node).filter(|_| !mutant!(IgnoresSilence)) else {
             return false;
         };
         match contact.unresponsive_ms {
@@ -143,9 +143,7 @@ impl Contacts {
     pub(crate) fn lost(&self) -> impl Iterator<Item = u32> {
         self.0
             .iter()
-            .filter(|(_, contact)| {
-                contact.unresponsive_ms >= BROKEN_MS && !mistake!(IgnoresSilence)
-            })
+            .filter(|(_, contact)| contact.unresponsive_ms >= BROKEN_MS && !mutant!(IgnoresSilence))
             .map(|(node, _)| *node)
     }
 

@@ -1,6 +1,6 @@
 //! The broker's lease as its driver has last seen it, and what the other brokers' leases say about the center.
 
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 
 /// A broker without a lease is cut off from the center once its peers have had leases for this long. When the center
 /// stops or returns, the leases of all brokers end or begin within a shorter time.
@@ -61,7 +61,7 @@ impl Leases {
 
     /// Whether answers about the end of a log need a round of either kind.
     pub(crate) fn needs_rounds(&self) -> bool {
-        self.needs_all_replicas() || self.always_confirms && !mistake!(AnswersByLease)
+        self.needs_all_replicas() || self.always_confirms && !mutant!(AnswersByLease)
     }
 
     /// Whether followers confirm their leaders. A refusal by the center may stand for a restore or a forced removal.

@@ -1,6 +1,6 @@
 //! Tells a disk or a follower that stays slow from one that has stalled once.
 
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 
 /// A disk or follower counts as slow once its long waits after the first add up to this time.
 const CONFIRM_MS: u64 = 2_500;
@@ -47,7 +47,7 @@ impl Slowness {
         let is_long = wait.took_ms() > limit_ms;
         let has_ended = match *self {
             Slowness::Quick => false,
-            Slowness::Late { .. } if mistake!(ForgetsStalls) => !is_long,
+            Slowness::Late { .. } if mutant!(ForgetsStalls) => !is_long,
             Slowness::Late { last, .. } => {
                 wait.began_ms > last.ended_ms + QUICK_FACTOR * last.took_ms() && !is_long
             }

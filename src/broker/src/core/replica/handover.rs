@@ -11,7 +11,7 @@ use crate::cause::Unknown;
 use crate::core::context::Context;
 use crate::core::event::Event;
 use crate::core::key::key;
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 use crate::core::shard::assignment::Handover;
 
 /// A handover ends when an append has waited this long. A fault holds that append up, and must not keep the shard from
@@ -35,7 +35,7 @@ impl Replica {
         let epochs = next
             .leader_epoch
             .saturating_sub(assignment.shard.leader_epoch);
-        if next.leader != 0 || epochs == 0 || mistake!(StepsDownAtOnce) {
+        if next.leader != 0 || epochs == 0 || mutant!(StepsDownAtOnce) {
             return false;
         }
         let running = assignment.handover.as_ref();

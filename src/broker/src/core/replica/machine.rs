@@ -5,7 +5,7 @@ use crate::Record;
 use crate::cause::MachineFault;
 use crate::core::context::Context;
 use crate::core::event::Event;
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 use crate::core::node::reads::{Fetched, Read, Reader};
 use crate::core::shard::machine::Standing;
 use crate::state_machine::Cursor;
@@ -45,7 +45,7 @@ impl Replica {
     pub(super) fn track_machine_out_of_sync(&mut self, context: &Context) {
         if let Some(machine) = self.machine.get_mut()
             && !self.assignment.is_in_isr(context.me.node)
-            && !mistake!(TrustsWaitingApplier)
+            && !mutant!(TrustsWaitingApplier)
         {
             machine.track(self.log.committed(), Standing::OutOfSync, context.now_ms);
         }

@@ -6,7 +6,7 @@ use super::{Replica, Role};
 use crate::cause::{LogFault, Unknown};
 use crate::core::context::Context;
 use crate::core::message::Patch;
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 use crate::core::node::outbox::{Link, PatchTask};
 use crate::core::node::reads::Fetched;
 
@@ -192,7 +192,7 @@ impl Replica {
                 Role::Unassigned | Role::Idle => false,
             };
             // A replica that deletes nothing still passes the limit on, by which the storage may size its segments.
-            let keep_from = if decides || mistake!(TrustsOwnClock) {
+            let keep_from = if decides || mutant!(TrustsOwnClock) {
                 self.log.committed()
             } else {
                 self.log.start()

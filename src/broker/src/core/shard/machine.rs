@@ -9,7 +9,7 @@ use crate::cause::{MachineFault, Unavailable};
 use crate::core::condition::Warning;
 use crate::core::context::Context;
 use crate::core::event::Event;
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 use crate::state_machine::{Cursor, Phase};
 
 /// Requests are refused while this many committed records are not applied.
@@ -168,7 +168,7 @@ impl MachineSlot {
                 .0
                 .as_ref()
                 .is_some_and(|machine| machine.catch_up != CatchUp::Done)
-            && !mistake!(HidesRebuilding)
+            && !mutant!(HidesRebuilding)
     }
 
     /// Why the applier cannot go on, if that is so.

@@ -10,7 +10,7 @@ use crate::Appended;
 use crate::cause::Unknown;
 use crate::core::context::Context;
 use crate::core::event::Event;
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 use crate::core::node::admission::{Charge, Unstored};
 use crate::core::payload::AppenderSlot;
 use crate::core::timing::transfer_ms;
@@ -114,7 +114,7 @@ impl PendingAppends {
         context: &mut Context,
     ) {
         let offsets = receipt.appended.offset..receipt.appended.offset + u64::from(span);
-        let is_committed = offsets.end <= committed || mistake!(AcknowledgesRepeatEarly);
+        let is_committed = offsets.end <= committed || mutant!(AcknowledgesRepeatEarly);
         let index = self
             .appends
             .partition_point(|append| append.offsets.end <= offsets.end);

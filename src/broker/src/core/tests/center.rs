@@ -12,7 +12,7 @@ use placement_model::{Command, IsrReport, Registration, ReplicaReport, Reply, Se
 use scheduler::StrayAction;
 
 use crate::core::report::Subject;
-use crate::core::{Report, Status, Verdict, mistake};
+use crate::core::{Report, Status, Verdict, mutant};
 
 pub(super) const CLUSTER: ClusterId = ClusterId(1);
 pub(super) const GROUP: GroupId = GroupId(1);
@@ -101,7 +101,7 @@ impl Center {
             .expect("it leads");
         for command in pass.commands.drain(..) {
             self.apply(match command {
-                Command::RequestShutdown(old) if mistake!(FencesRestarted) => {
+                Command::RequestShutdown(old) if mutant!(FencesRestarted) => {
                     Command::FenceNode(old)
                 }
                 command => command,

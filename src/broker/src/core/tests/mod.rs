@@ -1,5 +1,5 @@
 //! The core in a seeded simulation, against the real scheduler and its controller. `SIM_FIRST` and `SIM_SEEDS` select
-//! the seeds, `SIM_MISTAKES` the mistakes, and `SIM_LOG` prints the brokers' logs.
+//! the seeds, `SIM_MUTANTS` the mutants, and `SIM_LOG` prints the brokers' logs.
 //! A test of many seeds prints their [hash](digest).
 
 mod center;
@@ -32,9 +32,9 @@ use digest::Digest;
 use signals::Signals;
 use world::World;
 
-/// A mutant: a bug that `mistake!` switches on in the code under test, and that the simulation must find.
+/// A bug that `mutant!` switches on in the code under test, and that the simulation must find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mistake {
+pub(crate) enum Mutation {
     SkipsTruncation,
     AcknowledgesUnsynced,
     ReadsUncommitted,
@@ -99,7 +99,7 @@ pub(crate) enum Mistake {
 }
 
 thread_local! {
-    pub(crate) static MISTAKE: Cell<Option<Mistake>> = const { Cell::new(None) };
+    pub(crate) static MUTANT: Cell<Option<Mutation>> = const { Cell::new(None) };
 }
 
 type Checked = Result<(), String>;
@@ -281,10 +281,10 @@ fn every_mutant_of_the_elections_after_an_outage_is_found() {
     }
 }
 
-/// The runs that find a mistake.
-fn group_for(mistake: Mistake) -> Group {
-    use Mistake::*;
-    match mistake {
+/// The runs that find a mutant.
+fn group_for(mutant: Mutation) -> Group {
+    use Mutation::*;
+    match mutant {
         SealsEarly | AppendsWhileSealing | RetriesInChild | AnswersSealedFirst => Group::Elastic,
         CountsAbandonedSnapshots
         | IgnoresShrinking
@@ -324,10 +324,10 @@ fn relayed_writes_and_deletions_hold_in_thousands_of_seeds() {
 }
 
 #[test]
-fn every_mistake_is_found() {
+fn every_mutant_is_found() {
     let mut survivors = Vec::new();
-    use Mistake::*;
-    for mistake in [
+    use Mutation::*;
+    for mutant in [
         SkipsTruncation,
         AcknowledgesUnsynced,
         ReadsUncommitted,
@@ -389,24 +389,23 @@ fn every_mistake_is_found() {
         JoinsWithoutFloor,
         TrustsShortEligibleLog,
     ] {
-        if std::env::var("SIM_MISTAKES").is_ok_and(|names| !names.contains(&format!("{mistake:?}")))
-        {
+        if std::env::var("SIM_MUTANTS").is_ok_and(|names| !names.contains(&format!("{mutant:?}"))) {
             continue;
         }
-        let group = group_for(mistake);
+        let group = group_for(mutant);
         let simulate = |seed| play(seed, group);
-        MISTAKE.set(Some(mistake));
+        MUTANT.set(Some(mutant));
         let caught = |seed| {
             std::panic::catch_unwind(|| simulate(seed))
                 .unwrap_or(Err("an invariant fails".to_owned()))
         };
         let found = (0..500).find_map(|seed| Some((seed, caught(seed).err()?)));
         let Some((seed, violation)) = found else {
-            survivors.push(mistake);
+            survivors.push(mutant);
             continue;
         };
-        println!("{mistake:?}: {:.120}", violation);
-        MISTAKE.set(None);
+        println!("{mutant:?}: {:.120}", violation);
+        MUTANT.set(None);
         assert_eq!(simulate(seed).err(), None);
     }
     assert_eq!(survivors, []);

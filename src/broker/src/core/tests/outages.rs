@@ -14,7 +14,7 @@ use super::center::{CLUSTER, GROUP, shard_id};
 use super::pressure::ensure;
 use super::world::{Process, World};
 use crate::core::message::{Envelope, LEVEL, Position};
-use crate::core::{Lease, Message, mistake};
+use crate::core::{Lease, Message, mutant};
 use crate::{Error, ShardId};
 
 /// For how long a broker serves without the center.
@@ -80,14 +80,14 @@ impl Outages {
     }
 }
 
-/// The response of a replica that makes the mistake of confirming a leader after it has heard of a later epoch. Such a
+/// The response of a replica that wrongly confirms a leader after it has heard of a later epoch. Such a
 /// replica sends no departures either.
 pub(super) fn confirm_late(
     process: &mut Process,
     from: IsrMember,
     message: &mut Message,
 ) -> Option<Message> {
-    if !mistake!(ConfirmsAfterLaterEpoch) {
+    if !mutant!(ConfirmsAfterLaterEpoch) {
         return None;
     }
     message.0.departures.clear();

@@ -5,7 +5,7 @@ use super::disk::Stored;
 use super::pressure::ensure;
 use super::states::RESIZE;
 use super::world::{BROKERS, CENTER, LOAD, SHARDS, STEP_MS, World};
-use super::{Checked, MISTAKE, Mistake};
+use super::{Checked, MUTANT, Mutation};
 use crate::batch::Content;
 use crate::core::shard::log::staged_for;
 use crate::state_machine::{Assembly, Phase};
@@ -324,8 +324,8 @@ impl World {
 
 #[test]
 fn follower_whose_applier_waits_joins_the_isr_as_rebuilding() -> Checked {
-    let is_reported = |mistake| -> Result<bool, String> {
-        MISTAKE.set(mistake);
+    let is_reported = |mutant| -> Result<bool, String> {
+        MUTANT.set(mutant);
         let mut world = World::new(0);
         world.states.is_active = true;
         world.history.expires = true;
@@ -358,8 +358,8 @@ fn follower_whose_applier_waits_joins_the_isr_as_rebuilding() -> Checked {
         Ok(rebuilding.count() == SHARDS as usize)
     };
     ensure(
-        !is_reported(Some(Mistake::TrustsWaitingApplier))?,
-        "the mistake has no effect",
+        !is_reported(Some(Mutation::TrustsWaitingApplier))?,
+        "the mutant has no effect",
     )?;
     ensure(is_reported(None)?, "a replica without its state is ready")
 }

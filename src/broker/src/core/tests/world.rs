@@ -16,7 +16,7 @@ use super::disk::Disk;
 use super::pressure::Pressure;
 use super::signals::Signals;
 use crate::clock::Reference;
-use crate::core::{Core, Event, Lane, Link, Message, Read, Reader, Report, Verdict, mistake};
+use crate::core::{Core, Event, Lane, Link, Message, Read, Reader, Report, Verdict, mutant};
 use crate::{Error, ShardId, SyncJob};
 
 pub(super) const BROKERS: u32 = 5;
@@ -288,7 +288,7 @@ impl World {
         // A basic log stands for a builder's own driver too.
         let has_runtime = !disk.0.lock().is_basic;
         let mut core = Core::new(member, Box::new(disk), LAG_MS);
-        if has_runtime && !mistake!(ReadsInline) {
+        if has_runtime && !mutant!(ReadsInline) {
             core.read_in_background();
         }
         if has_runtime {
@@ -303,7 +303,7 @@ impl World {
         for follower in 1..=BROKERS {
             core.set_bulk_lane(
                 Link::ToFollower(follower),
-                has_runtime && !mistake!(UsesOneLane),
+                has_runtime && !mutant!(UsesOneLane),
             );
         }
         Some(Process {
@@ -349,7 +349,7 @@ impl World {
         self.press(process)?;
         process.core.tick(now - process.started_ms);
         process.reference.tick(now - process.started_ms);
-        if !mistake!(TrustsOwnClock) {
+        if !mutant!(TrustsOwnClock) {
             process
                 .core
                 .set_clocks(self.wall_ms(node), process.reference.times());
@@ -552,7 +552,7 @@ impl World {
         if !now.is_multiple_of(STATUS_MS) || !self.reaches_center(node) {
             return;
         }
-        process.core.expire(if mistake!(TrustsOwnClock) {
+        process.core.expire(if mutant!(TrustsOwnClock) {
             own_ms
         } else {
             process.reference.earliest(own_ms)

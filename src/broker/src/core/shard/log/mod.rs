@@ -29,7 +29,7 @@ use crate::cause::{Corruption, LogFault, Unavailable, Unknown};
 use crate::core::context::Context;
 use crate::core::event::Event;
 use crate::core::key::key;
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 use crate::core::timing::RETRY_MS;
 use crate::storage::{bytes_of, corrupt, end_of};
 use crate::{Error, Log, ProducerTable, Record, ShardId};
@@ -111,7 +111,7 @@ impl ReplicaLog {
             ..ReplicaLog::default()
         };
         log.reload(context);
-        if !mistake!(ForgetsCommit) {
+        if !mutant!(ForgetsCommit) {
             let committed = context.storage.stored_commit(id).min(log.end());
             log.commit(committed, &mut PendingAppends::default(), context);
         }
@@ -313,7 +313,7 @@ impl ReplicaLog {
             staged.finish_sync();
         }
         self.synced = covered.map(|tip| {
-            if mistake!(AcknowledgesUnsynced) {
+            if mutant!(AcknowledgesUnsynced) {
                 self.tip
             } else {
                 tip

@@ -14,7 +14,7 @@ use crate::cause::Corruption;
 use crate::core::context::Context;
 use crate::core::event::Event;
 use crate::core::message::{Entry, PATCH_BYTES, Patch};
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 use crate::core::node::outbox::{Link, PatchTask};
 use crate::core::node::reads::{Fetched, Read, Reader};
 use crate::core::timing::RETRY_MS;
@@ -76,7 +76,7 @@ impl ReplicaLog {
             .push(Event::Warning(self.id, cause.to_string()));
         self.repair = Some(Repair {
             cause,
-            method: if is_located && !mistake!(DiscardsDamagedLog) {
+            method: if is_located && !mutant!(DiscardsDamagedLog) {
                 Method::Patch
             } else {
                 Method::Copy

@@ -7,7 +7,7 @@ use crate::Retention;
 use crate::clock::TOLERANCE_MS;
 use crate::core::context::Context;
 use crate::core::event::Event;
-use crate::core::mistake::mistake;
+use crate::core::mutation::mutant;
 use crate::core::node::settings::Settings;
 
 /// The number of [`AgeMark`]s within one retention time. A record with a wrong time outlasts the retention by at most
@@ -115,7 +115,7 @@ impl ReplicaLog {
                 unix_ms: time_ms,
             };
             if let Some(end) = self.expiry.held_for(age_ms, now)
-                && !mistake!(TrustsRecordTimes)
+                && !mutant!(TrustsRecordTimes)
             {
                 self.delete_before(end.min(keep_from), context);
             }
