@@ -7,7 +7,7 @@ use crate::core::context::Context;
 use crate::core::event::Event;
 use crate::core::mutation::mutant;
 use crate::core::node::reads::{Fetched, Read, Reader};
-use crate::core::shard::machine::Standing;
+use crate::core::shard::machine::IsrStatus;
 use crate::state_machine::Cursor;
 
 /// An applier gets about this many bytes of records at a time.
@@ -47,7 +47,7 @@ impl Replica {
             && !self.assignment.is_in_isr(context.me.node)
             && !mutant!(TrustsWaitingApplier)
         {
-            machine.track(self.log.committed(), Standing::OutOfSync, context.now_ms);
+            machine.track(self.log.committed(), IsrStatus::OutOfSync, context.now_ms);
         }
     }
 
@@ -73,10 +73,10 @@ impl Replica {
         if !self.is_assigned() {
             self.machine.detach();
         }
-        let standing = match self.leader() {
-            Some(_) => Standing::Leader,
-            None if self.assignment.is_in_isr(context.me.node) => Standing::InSync,
-            None => Standing::OutOfSync,
+        let status = match self.leader() {
+            Some(_) => IsrStatus::Leader,
+            None if self.assignment.is_in_isr(context.me.node) => IsrStatus::InSync,
+            None => IsrStatus::OutOfSync,
         };
         let Some(machine) = self.machine.get_mut() else {
             return Feed::End;
@@ -84,7 +84,7 @@ impl Replica {
         let epoch = self.assignment.shard.leader_epoch;
         let continues = machine.resume(cursor, self.log.start());
         let fetched = fetched.filter(|fetched| continues && fetched.fits(cursor.next, epoch));
-        machine.track(self.log.committed(), standing, context.now_ms);
+        machine.track(self.log.committed(), status, context.now_ms);
         if fetched.is_none() {
             machine.begin_read(self.log.committed());
         }

@@ -51,7 +51,7 @@ enum CatchUp {
 
 /// What a replica does in its shard, as far as that decides when its state machine has caught up.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum IsrStatus {
     Leader,
     InSync,
     /// The replica may get records much faster than they were written.
@@ -87,7 +87,7 @@ impl Machine {
     }
 
     /// Follows the applier as it catches up with the commit offset.
-    pub(crate) fn track(&mut self, committed: u64, standing: Standing, now_ms: u64) {
+    pub(crate) fn track(&mut self, committed: u64, status: IsrStatus, now_ms: u64) {
         let Cursor { next, phase, .. } = self.cursor;
         let round = CatchUp::Applying {
             end: committed,
@@ -99,11 +99,11 @@ impl Machine {
             CatchUp::Applying { end, .. } if next < end => self.catch_up,
             // A leader's backlog is its clients' doing.
             CatchUp::Applying { since_ms, .. }
-                if standing == Standing::Leader || now_ms < since_ms + CAUGHT_UP_MS =>
+                if status == IsrStatus::Leader || now_ms < since_ms + CAUGHT_UP_MS =>
             {
                 CatchUp::Done
             }
-            CatchUp::Done if standing != Standing::OutOfSync => CatchUp::Done,
+            CatchUp::Done if status != IsrStatus::OutOfSync => CatchUp::Done,
             CatchUp::Restoring | CatchUp::Applying { .. } | CatchUp::Done => round,
         };
     }
