@@ -74,6 +74,7 @@
 //! [`Log`] is the storage, [`StateMachine`] derives a state from a shard, [`Producer`] helps your clients, and [`core`]
 //! has the rules without the runtime.
 
+mod backoff;
 mod batch;
 mod cause;
 mod clock;

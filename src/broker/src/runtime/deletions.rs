@@ -6,13 +6,13 @@ use tokio::time::Instant;
 
 use super::Broker;
 use super::driver::State;
+use crate::backoff::Backoff;
 use crate::cause::Unknown;
 use crate::core::{Deletion, Lease};
 use crate::{Error, ShardId};
 
-/// The pause between two checks of a deletion doubles within this range.
-const PAUSE_MIN: Duration = Duration::from_millis(2);
-const PAUSE_MAX: Duration = Duration::from_millis(100);
+/// The pauses between the checks of a deletion.
+const CHECK_BACKOFF: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(100));
 /// How long a deletion waits for the replicas. By default, one that hangs has left the ISR by then.
 const DELETION_TIME: Duration = Duration::from_secs(15);
 
@@ -39,13 +39,12 @@ impl Broker {
         };
         let first = self.0.control.request(advance).await?;
         let mut is_complete = self.with_leader(shard, first).await?;
-        let (began, mut pause) = (Instant::now(), PAUSE_MIN);
+        let (began, mut backoff) = (Instant::now(), CHECK_BACKOFF);
         while !is_complete {
             if began.elapsed() > DELETION_TIME {
                 return Err(Unknown::CommitTimedOut.error());
             }
-            self.pause(pause).await;
-            pause = PAUSE_MAX.min(2 * pause);
+            self.pause(backoff.next_delay()).await;
             let next = self.0.control.request(advance).await.flatten();
             is_complete = next.map_err(|error| {
                 Error::OutcomeUnknown(format!("the deletion has begun, and then failed: {error}"))

@@ -13,6 +13,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Broker;
+use crate::backoff::Backoff;
 use crate::{Error, ShardId};
 
 const CREATION_BACKOFF: Duration = Duration::from_millis(500);
@@ -20,12 +21,10 @@ const CREATION_BACKOFF: Duration = Duration::from_millis(500);
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause after a scan of the leaderships is this many times as long as the scan took.
 const SCAN_PAUSE_FACTOR: u32 = 10;
-/// The backoff while a new leader does not serve yet doubles within this range.
-const READY_BACKOFF_MIN: Duration = Duration::from_millis(5);
-const READY_BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// The backoff of a task that has failed doubles within this range.
-const RESTART_BACKOFF_MIN: Duration = Duration::from_millis(500);
-const RESTART_BACKOFF_MAX: Duration = Duration::from_secs(30);
+/// The backoff while a new leader does not serve yet.
+const READY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(500));
+/// The backoff of a task that has failed.
+const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
 
 type Start = Arc<dyn Fn(Broker, ShardId) -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
 
@@ -104,12 +103,11 @@ pub(super) async fn follow_leaderships(
 
 /// Starts the builder's task once the shard serves, and again after each failure.
 async fn lead(broker: Broker, shard: ShardId, start: Start) {
-    let mut restart_backoff = RESTART_BACKOFF_MIN;
+    let mut restart_backoff = RESTART_BACKOFF;
     loop {
-        let mut backoff = READY_BACKOFF_MIN;
+        let mut backoff = READY_BACKOFF;
         while broker.committed(shard).await.is_err() {
-            sleep(backoff).await;
-            backoff = READY_BACKOFF_MAX.min(2 * backoff);
+            sleep(backoff.next_delay()).await;
         }
         let began = Instant::now();
         let running = AssertUnwindSafe(async { start(broker.clone(), shard).await });
@@ -118,12 +116,11 @@ async fn lead(broker: Broker, shard: ShardId, start: Start) {
             Ok(Err(cause)) => cause,
             Err(_) => "it has panicked".to_owned(),
         };
-        if began.elapsed() > RESTART_BACKOFF_MAX {
-            restart_backoff = RESTART_BACKOFF_MIN;
+        if began.elapsed() > RESTART_BACKOFF.max() {
+            restart_backoff.reset();
         }
         // A task that has failed because its leadership has ended is dropped in this time, without a warning.
-        sleep(restart_backoff).await;
-        restart_backoff = RESTART_BACKOFF_MAX.min(2 * restart_backoff);
+        sleep(restart_backoff.next_delay()).await;
         let layout = broker.0.view.layout();
         let name = layout
             .groups

@@ -12,6 +12,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::driver::{Driver, State};
+use crate::backoff::Backoff;
 use crate::cause::MachineFault;
 use crate::core::{Chance, ChunkOutcome, Feed, Fetched};
 use crate::pool::{self, Offloaded};
@@ -28,8 +29,10 @@ const TIME_SLICE: Duration = Duration::from_millis(20);
 /// A call of a state machine that takes longer makes its replica failing. A request waits as long for the state
 /// machine, and so does the next attempt after a failure.
 pub(super) const STUCK_TIME: Duration = Duration::from_secs(10);
-/// The longest pause in snapshots after a state machine has failed again and again.
-const SNAPSHOT_BACKOFF_MAX: Duration = Duration::from_secs(3_600);
+/// How long each new state machine of a replica writes no snapshot. If the snapshot is what fails, the state machine
+/// can serve in that time.
+const SNAPSHOT_BACKOFF: Backoff =
+    Backoff::new(STUCK_TIME, Duration::from_secs(3_600)).starting_at_zero();
 /// The backoff before a chunk of a snapshot is offered again, unless its shard advances.
 const CHUNK_BACKOFF: Duration = Duration::from_millis(50);
 /// The backoff before an unreadable record or a snapshot that cannot begin is tried again.
@@ -147,15 +150,13 @@ impl State {
 
 impl Task {
     async fn run(self, factory: Factory) {
-        let mut backoff = Duration::ZERO;
+        let mut backoff = SNAPSHOT_BACKOFF;
         while let Err(error) = self
-            .serve(Arc::clone(&factory), Instant::now() + backoff)
+            .serve(Arc::clone(&factory), Instant::now() + backoff.next_delay())
             .await
         {
             self.fail(MachineFault::Failed(error.to_string()));
             sleep(STUCK_TIME).await;
-            // If the snapshot is what fails, the state machine can serve in the time between two attempts.
-            backoff = (2 * backoff).clamp(STUCK_TIME, SNAPSHOT_BACKOFF_MAX);
         }
     }
 

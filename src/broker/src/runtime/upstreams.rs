@@ -23,11 +23,11 @@ use super::peers::{
     outgoing, replication_address,
 };
 use super::tls::Identity;
+use crate::backoff::Backoff;
 use crate::core::{Envelope, Lane, Link, Message, serves_without_center};
 
 const PING_TIME: Duration = Duration::from_secs(4);
-const RECONNECT_BACKOFF_MIN: Duration = Duration::from_millis(25);
-const RECONNECT_BACKOFF_MAX: Duration = Duration::from_secs(2);
+const RECONNECT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(25), Duration::from_secs(2));
 /// How long a follower does without the bulk lane after failing to open it.
 const BULK_BACKOFF: Duration = Duration::from_secs(60);
 /// The least time between two warnings about one leader.
@@ -141,7 +141,7 @@ impl Upstreams {
 
 /// Replicates from one leader, and reconnects with a backoff after each failure.
 async fn follow(driver: Arc<Driver>, leader: Upstream) -> Infallible {
-    let mut backoff = RECONNECT_BACKOFF_MIN;
+    let mut backoff = RECONNECT_BACKOFF;
     let mut connected = Instant::now();
     let mut next_warning = connected;
     let mut bulk_due = connected;
@@ -156,15 +156,14 @@ async fn follow(driver: Arc<Driver>, leader: Upstream) -> Infallible {
                 };
                 connected = Instant::now();
                 let _ = driver.closed_streams.try_send(leader.member);
-                if connected > began + RECONNECT_BACKOFF_MAX {
-                    backoff = RECONNECT_BACKOFF_MIN;
+                if connected > began + RECONNECT_BACKOFF.max() {
+                    backoff.reset();
                 }
                 (error, true)
             }
             Err(error) => (error, connected.elapsed() > WARNING_DELAY),
         };
-        sleep(backoff).await;
-        backoff = RECONNECT_BACKOFF_MAX.min(2 * backoff);
+        sleep(backoff.next_delay()).await;
         let is_followed = || driver.with(|state| state.core.followed.contains(&leader.member.node));
         if is_notable && Instant::now() >= next_warning && is_followed() {
             next_warning = Instant::now() + WARNING_INTERVAL;

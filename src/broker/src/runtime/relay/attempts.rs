@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Anywhere;
 use super::connections::REQUEST_BYTES_MIN;
+use crate::backoff::Backoff;
 use crate::cause::{Unavailable, Unknown};
 use crate::relay::{Effect, Next, Operation, Request, Response, Retries, relay_producer};
 use crate::runtime::Broker;
@@ -25,8 +26,8 @@ const PRODUCERS_MAX: usize = 128;
 const SHARDS_MAX: usize = 1 << 17;
 /// While new producer ids are rejected as forgotten, the time in them runs ahead of the clock by this factor more.
 const LEAD_FACTOR: u64 = 8;
-const BACKOFF_MIN: Duration = Duration::from_millis(5);
-const BACKOFF_MAX: Duration = Duration::from_millis(250);
+const BACKOFF: Backoff =
+    Backoff::new(Duration::from_millis(5), Duration::from_millis(250)).starting_at_zero();
 /// The least time for an attempt, so that one which begins late does not end in doubt.
 const ATTEMPT_TIME_MIN: Duration = Duration::from_secs(1);
 /// How long an attempt still waits after another broker has taken over its shard.
@@ -145,7 +146,7 @@ impl Anywhere {
     /// Makes attempts until one succeeds, the error is final, or the time is up.
     async fn repeat(&self, delivery: &mut Delivery) -> Result<Response, Error> {
         let (broker, shard) = (&self.broker, delivery.request.shard);
-        let (mut backoff, mut lead_ms, mut hint) = (Duration::ZERO, 0, None);
+        let (mut backoff, mut lead_ms, mut hint) = (BACKOFF, 0, None);
         let mut failures = 0;
         loop {
             let known = broker.known_leader(shard);
@@ -161,7 +162,8 @@ impl Anywhere {
             if delivery.request.operation() == Operation::WaitFor
                 && attempted.elapsed() > SERVED_TIME
             {
-                (delivery.began, backoff) = (Instant::now(), Duration::ZERO);
+                delivery.began = Instant::now();
+                backoff.reset();
             }
             let next = delivery.retries.after(&error);
             let has_stopped = broker.0.session.strong_count() == 0;
@@ -175,13 +177,12 @@ impl Anywhere {
             }
             failures += 1;
             hint = broker.next_to_ask(&error, failures);
-            if timeout(backoff, broker.leader_changed(shard, known))
+            if timeout(backoff.next_delay(), broker.leader_changed(shard, known))
                 .await
                 .is_ok()
             {
                 hint = None;
             }
-            backoff = (2 * backoff).clamp(BACKOFF_MIN, BACKOFF_MAX);
         }
     }
 
