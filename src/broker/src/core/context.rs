@@ -9,6 +9,7 @@ use super::event::Event;
 use super::key::Key;
 use super::mutation::mutant;
 use super::node::admission::Admission;
+use super::node::authority::Authority;
 use super::node::clocks::Clocks;
 use super::node::contacts::Contacts;
 use super::node::copy_rate::CopyRate;
@@ -134,6 +135,11 @@ impl Context {
             syncs: Syncs::default(),
             totals: Totals::default(),
         }
+    }
+
+    /// What entitles this broker's leaders to serve, as of the driver's last report of the lease.
+    pub(crate) fn authority(&self) -> Authority {
+        self.leases.authority()
     }
 
     pub(crate) fn next_sequence(&mut self) -> u64 {

@@ -7,6 +7,7 @@ use super::Core;
 use super::event::Batch;
 use super::key::key;
 use super::mutation::mutant;
+use super::node::authority::Authority;
 use super::node::lease::Lease;
 use super::requests::leading;
 use crate::{Error, ShardId};
@@ -39,20 +40,19 @@ impl Observation for Batch {
 impl Core {
     /// Lets leaders serve during a [`Lease::Outage`].
     pub(crate) fn serve_without_center(&mut self) {
-        self.context.leases.serves_without_center = true;
+        self.context.leases.options.serves_without_center = true;
     }
 
     /// Has leaders confirm their answers under the lease too.
     pub(crate) fn always_confirm(&mut self) {
-        self.context.leases.always_confirms = true;
+        self.context.leases.options.always_confirms = true;
     }
 
     /// Sets the state of the lease. Call it at each tick, and right before each request.
     pub(crate) fn set_lease(&mut self, lease: Lease) {
         let context = &mut self.context;
-        let confirmed = context.leases.confirms();
-        context.leases.own = lease;
-        if context.leases.confirms() == confirmed {
+        let previous = std::mem::replace(&mut context.leases.own, lease);
+        if previous.allows_confirmations() == lease.allows_confirmations() {
             return;
         }
         // The leader of an idle shard would otherwise go by an old position.
@@ -63,20 +63,30 @@ impl Core {
         }
     }
 
-    /// Runs a `request` that reads the shard `id`, and passes it whether the lease holds. A result that depends on
+    /// The authority of this broker's leaders, as of the last [`Core::set_lease`].
+    pub(crate) fn authority(&self) -> Authority {
+        self.context.authority()
+    }
+
+    /// The authority for a public call, with which the driver says whether the lease holds.
+    pub(super) fn authority_given(&self, has_lease: bool) -> Authority {
+        self.context.leases.authority_given(has_lease)
+    }
+
+    /// Runs a `request` that reads the shard `id`, and passes it the current authority. A result that depends on
     /// the end of the log begins a round, unless the lease suffices.
     pub(crate) fn answer<T: Observation>(
         &mut self,
         id: ShardId,
-        request: impl FnOnce(&mut Core, bool) -> Result<T, Error>,
+        request: impl FnOnce(&mut Core, Authority) -> Result<T, Error>,
     ) -> Answer<T> {
-        let lease = self.context.leases.own;
-        let result = request(self, lease == Lease::Held);
+        let authority = self.authority();
+        let result = request(self, authority);
         let shows_end = match &result {
             Ok(observation) => observation.shows_end(),
             Err(error) => matches!(error, Error::OutOfRange(_)),
         };
-        let needs_round = shows_end && self.context.leases.needs_rounds();
+        let needs_round = shows_end && authority.needs_rounds();
         let leading = leading(&mut self.replicas, &mut self.context, id);
         let Some(mut leading) = leading.filter(|_| needs_round) else {
             return Answer {
@@ -94,11 +104,11 @@ impl Core {
 
     /// Whether a read at `offset` would return neither records nor an error, and more records may follow.
     pub(crate) fn is_at_end(&mut self, id: ShardId, offset: u64) -> bool {
-        let has_lease = self.context.leases.own == Lease::Held;
-        self.committed(id, has_lease)
+        let authority = self.authority();
+        self.committed_offsets(id, authority)
             .is_ok_and(|committed| committed.end == offset)
             && !self.is_sealed(id)
-            && (has_lease
+            && (authority.is_leased()
                 || leading(&mut self.replicas, &mut self.context, id)
                     .is_some_and(|leading| leading.check_confirmable().is_ok()))
     }

@@ -44,7 +44,7 @@ impl Core {
             level: LEVEL,
             keeps_batches: context.storage.keeps_batches(),
             has_lease: context.leases.own == Lease::Held,
-            always_confirms: context.leases.always_confirms,
+            always_confirms: context.leases.options.always_confirms,
             ..Envelope::default()
         };
         let mut bytes = 0;

@@ -3,6 +3,7 @@
 use super::Core;
 use super::key::key;
 use super::leader::{Chance, ChunkOutcome};
+use super::node::authority::Authority;
 use super::node::reads::Fetched;
 use super::replica::{Feed, Replica};
 use super::requests::{leading, serving};
@@ -25,8 +26,8 @@ impl Core {
     }
 
     /// The offset up to which the state machine must have applied the log for a linearizable read.
-    pub(crate) fn read_barrier(&mut self, id: ShardId, has_lease: bool) -> Result<u64, Error> {
-        let leading = serving(&mut self.replicas, &mut self.context, id, has_lease)?;
+    pub(crate) fn read_barrier(&mut self, id: ShardId, authority: Authority) -> Result<u64, Error> {
+        let leading = serving(&mut self.replicas, &mut self.context, id, authority)?;
         leading.check_machine()?;
         Ok(leading.committed_offsets()?.end)
     }

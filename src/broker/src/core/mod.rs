@@ -69,6 +69,7 @@ pub use message::Message;
 pub(crate) use message::{Entry, Envelope};
 pub(crate) use metrics::Snapshot;
 pub(crate) use mutation::mutant;
+pub(crate) use node::authority::Authority;
 pub(crate) use node::lease::Lease;
 pub(crate) use node::outbox::Lane;
 pub use node::outbox::Link;

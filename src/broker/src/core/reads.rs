@@ -3,8 +3,9 @@
 use super::Core;
 use super::event::Batch;
 use super::key::key;
+use super::node::authority::Authority;
 use super::node::reads::{Fetched, Read, Reader};
-use super::requests::serving;
+use super::requests::{leading, serving};
 use super::scrubber::Scrubber;
 use crate::{Error, ShardId};
 
@@ -73,9 +74,9 @@ impl Core {
 
     /// The job to run before [`Core::read_fetched`], if a client's read would wait for the disk.
     pub(crate) fn start_read(&mut self, id: ShardId, offset: u64, bytes: usize) -> Option<Read> {
-        // The lease is checked when the records are returned.
-        let has_lease = true;
-        let mut leading = serving(&mut self.replicas, &mut self.context, id, has_lease).ok()?;
+        let mut leading = leading(&mut self.replicas, &mut self.context, id)?;
+        // The authority is checked when the records are returned.
+        leading.check_leads().ok()?;
         leading.start_read(offset, bytes)
     }
 
@@ -84,13 +85,13 @@ impl Core {
         &mut self,
         fetched: Fetched,
         bytes: usize,
-        has_lease: bool,
+        authority: Authority,
     ) -> Result<Batch, Error> {
         let mut leading = serving(
             &mut self.replicas,
             &mut self.context,
             fetched.shard,
-            has_lease,
+            authority,
         )?;
         leading.read(fetched.offset, bytes, Some(fetched))
     }

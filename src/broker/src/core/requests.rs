@@ -1,4 +1,4 @@
-//! The requests of clients. `has_lease` says whether the broker's lease holds at this moment.
+//! The requests of clients. In a public call, `has_lease` says whether the broker's lease holds at this moment.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -10,6 +10,7 @@ use super::context::Context;
 use super::event::{Batch, Event};
 use super::key::{Key, key};
 use super::leader::{Deletion, Leading};
+use super::node::authority::Authority;
 use super::payload::Payload;
 use super::replica::Replica;
 use crate::cause::Unavailable;
@@ -29,10 +30,10 @@ pub(super) fn serving<'a>(
     replicas: &'a mut BTreeMap<Key, Replica>,
     context: &'a mut Context,
     id: ShardId,
-    has_lease: bool,
+    authority: Authority,
 ) -> Result<Leading<'a>, Error> {
     let leading = leading(replicas, context, id).ok_or(Error::NotLeader(None))?;
-    leading.check_serves(has_lease)?;
+    leading.check_serves(authority)?;
     Ok(leading)
 }
 
@@ -56,7 +57,12 @@ impl Core {
         time_ms: u64,
         has_lease: bool,
     ) -> Result<u64, Error> {
-        self.submit(id, Payload::Values(values), time_ms, has_lease)
+        self.submit(
+            id,
+            Payload::Values(values),
+            time_ms,
+            self.authority_given(has_lease),
+        )
     }
 
     /// Like [`Core::append`], for [a batch](crate::Broker::append_batch).
@@ -67,7 +73,12 @@ impl Core {
         time_ms: u64,
         has_lease: bool,
     ) -> Result<u64, Error> {
-        self.submit(id, Payload::Batch(batch.into(), None), time_ms, has_lease)
+        self.submit(
+            id,
+            Payload::Batch(batch.into(), None),
+            time_ms,
+            self.authority_given(has_lease),
+        )
     }
 
     /// Takes an append of either kind, and returns its ticket.
@@ -76,9 +87,9 @@ impl Core {
         id: ShardId,
         payload: Payload,
         time_ms: u64,
-        has_lease: bool,
+        authority: Authority,
     ) -> Result<u64, Error> {
-        serving(&mut self.replicas, &mut self.context, id, has_lease)?.append(
+        serving(&mut self.replicas, &mut self.context, id, authority)?.append(
             payload,
             time_ms,
             &self.settings,
@@ -112,7 +123,7 @@ impl Core {
         bytes: usize,
         has_lease: bool,
     ) -> Result<Batch, Error> {
-        self.read_stored(id, offset, bytes, has_lease)?
+        self.read_stored(id, offset, bytes, self.authority_given(has_lease))?
             .unpack(offset, bytes)
     }
 
@@ -125,7 +136,7 @@ impl Core {
         has_lease: bool,
     ) -> Result<Batch<StoredBatch>, Error> {
         Ok(self
-            .read_stored(id, offset, bytes, has_lease)?
+            .read_stored(id, offset, bytes, self.authority_given(has_lease))?
             .into_batches(offset))
     }
 
@@ -135,14 +146,23 @@ impl Core {
         id: ShardId,
         offset: u64,
         bytes: usize,
-        has_lease: bool,
+        authority: Authority,
     ) -> Result<Batch, Error> {
-        serving(&mut self.replicas, &mut self.context, id, has_lease)?.read(offset, bytes, None)
+        serving(&mut self.replicas, &mut self.context, id, authority)?.read(offset, bytes, None)
     }
 
     /// The offsets of the committed records, which include every one that any leader has acknowledged.
     pub fn committed(&mut self, id: ShardId, has_lease: bool) -> Result<Range<u64>, Error> {
-        serving(&mut self.replicas, &mut self.context, id, has_lease)?.committed_offsets()
+        self.committed_offsets(id, self.authority_given(has_lease))
+    }
+
+    /// Like [`Core::committed`], under an `authority`.
+    pub(crate) fn committed_offsets(
+        &mut self,
+        id: ShardId,
+        authority: Authority,
+    ) -> Result<Range<u64>, Error> {
+        serving(&mut self.replicas, &mut self.context, id, authority)?.committed_offsets()
     }
 
     /// The committed offsets from `from` on that a lookup of the time `time_ms` has yet to read.
@@ -151,9 +171,9 @@ impl Core {
         id: ShardId,
         from: u64,
         time_ms: u64,
-        has_lease: bool,
+        authority: Authority,
     ) -> Result<Range<u64>, Error> {
-        serving(&mut self.replicas, &mut self.context, id, has_lease)?.seek(from, time_ms)
+        serving(&mut self.replicas, &mut self.context, id, authority)?.seek(from, time_ms)
     }
 
     /// Begins or continues a deletion, and returns whether it is complete. A leader without a lease deletes nothing,
@@ -162,10 +182,10 @@ impl Core {
         &mut self,
         id: ShardId,
         deletion: Deletion,
-        has_lease: bool,
+        authority: Authority,
     ) -> Result<bool, Error> {
-        let mut leading = serving(&mut self.replicas, &mut self.context, id, has_lease)?;
-        if !has_lease {
+        let mut leading = serving(&mut self.replicas, &mut self.context, id, authority)?;
+        if !authority.is_leased() {
             return Err(Unavailable::LeaseExpired.error());
         }
         leading.delete(deletion, &self.settings)

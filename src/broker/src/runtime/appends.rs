@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::Broker;
 use super::driver::State;
 use crate::cause::{Unavailable, Unknown};
-use crate::core::{AppenderSlot, Lease, Payload};
+use crate::core::{AppenderSlot, Payload};
 use crate::{APPEND_BYTES_MAX, Appended, Error, NewBatch, ShardId, clock};
 
 /// A rejection for overload takes at least this long, so that a client that retries at once does not spin.
@@ -37,10 +37,10 @@ impl State {
         if self.is_closing {
             return drop(reply.sender.send(Err(Error::NotLeader(None))));
         }
-        let has_lease = self.check_lease() == Lease::Held;
+        let authority = self.check_authority();
         match self
             .core
-            .submit(shard, payload, clock::unix_ms(), has_lease)
+            .submit(shard, payload, clock::unix_ms(), authority)
         {
             Ok(ticket) => drop(self.appends.insert(ticket, reply)),
             Err(error) => drop(reply.sender.send(Err(error))),

@@ -8,7 +8,7 @@ use super::Broker;
 use super::driver::State;
 use crate::backoff::Backoff;
 use crate::cause::Unknown;
-use crate::core::{Deletion, Lease};
+use crate::core::Deletion;
 use crate::{Error, ShardId};
 
 /// The pauses between the checks of a deletion.
@@ -32,8 +32,8 @@ impl Broker {
     pub async fn delete_before(&self, shard: ShardId, offset: u64) -> Result<u64, Error> {
         let deletion = self.plan_deletion(shard, offset).await?;
         let advance = move |state: &mut State| {
-            let has_lease = state.check_lease() == Lease::Held;
-            let is_complete = state.core.delete_before(shard, deletion, has_lease)?;
+            let authority = state.check_authority();
+            let is_complete = state.core.delete_before(shard, deletion, authority)?;
             state.publish_first_offset(shard);
             Ok(is_complete)
         };

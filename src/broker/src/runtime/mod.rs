@@ -107,7 +107,9 @@ impl Broker {
     /// of the ISR beside it.
     pub async fn committed(&self, shard: ShardId) -> Result<Range<u64>, Error> {
         let offsets = self.0.requests.reads.request(move |state| {
-            state.answer(shard, |core, has_lease| core.committed(shard, has_lease))
+            state.answer(shard, |core, authority| {
+                core.committed_offsets(shard, authority)
+            })
         });
         let offsets = offsets.await?.confirmed().await;
         self.with_leader(shard, offsets).await

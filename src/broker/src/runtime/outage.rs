@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::Broker;
 use super::calls::stopped;
 use super::driver::State;
-use crate::core::{Core, Lease, Observation};
+use crate::core::{Authority, Core, Lease, Observation};
 use crate::{Error, ShardId};
 
 /// A broker's lease, with the builder's limit for serving without it.
@@ -131,6 +131,12 @@ impl State {
         lease
     }
 
+    /// Like [`State::check_lease`], but returns the authority that follows from the lease.
+    pub(super) fn check_authority(&mut self) -> Authority {
+        self.check_lease();
+        self.core.authority()
+    }
+
     /// Like [`State::check_lease`], and also times and logs the outages.
     pub(super) fn tick_lease(&mut self) -> Lease {
         let lease = self.check_lease();
@@ -146,7 +152,7 @@ impl State {
     pub(super) fn answer<T: Observation>(
         &mut self,
         shard: ShardId,
-        request: impl FnOnce(&mut Core, bool) -> Result<T, Error>,
+        request: impl FnOnce(&mut Core, Authority) -> Result<T, Error>,
     ) -> Unconfirmed<T> {
         self.check_lease();
         let answer = self.core.answer(shard, request);

@@ -96,7 +96,7 @@ impl Broker {
         };
         let queued = self.0.requests.reads.request(move |state| {
             let barrier =
-                state.answer(shard, |core, has_lease| core.read_barrier(shard, has_lease));
+                state.answer(shard, |core, authority| core.read_barrier(shard, authority));
             if let Some(&end) = barrier.peek() {
                 state.wait_for_machine(shard, end, callback);
             }

@@ -70,8 +70,8 @@ impl Requests {
         let mut from = 0;
         loop {
             let seek = move |state: &mut State| {
-                state.answer(shard, |core, has_lease| {
-                    core.seek(shard, from, time_ms, has_lease)
+                state.answer(shard, |core, authority| {
+                    core.seek(shard, from, time_ms, authority)
                 })
             };
             let rest = self.reads.request(seek).await?.confirmed().await?;
@@ -114,8 +114,8 @@ impl Requests {
                 read,
                 synced: state.synced,
             },
-            None => Start::Done(state.answer(shard, |core, has_lease| {
-                core.read_stored(shard, offset, bytes, has_lease)
+            None => Start::Done(state.answer(shard, |core, authority| {
+                core.read_stored(shard, offset, bytes, authority)
             })),
         };
         for _ in 0..ATTEMPTS_MAX {
@@ -138,8 +138,8 @@ impl Requests {
                 .map_err(|_| Unavailable::ReadAborted.error())?;
             let finish = move |state: &mut State| {
                 (!state.core.is_outdated(&fetched)).then(|| {
-                    state.answer(shard, |core, has_lease| {
-                        core.read_fetched(fetched, bytes, has_lease)
+                    state.answer(shard, |core, authority| {
+                        core.read_fetched(fetched, bytes, authority)
                     })
                 })
             };

@@ -162,7 +162,8 @@ impl Following<'_> {
             .filter(|end| self.follower.is_matched && *end < synced.end && !is_replaced);
         let tip = refetch_from.map_or(synced, |end| Tip { end, epoch: 0 });
         let is_throttled = self.context.copy_rate.is_limited();
-        let confirms = self.assignment.handover.is_none() && self.context.leases.confirms();
+        let confirms =
+            self.assignment.handover.is_none() && self.context.leases.own.allows_confirmations();
         Some(Position {
             shard: self.log.id(),
             leader_epoch: self.assignment.shard.leader_epoch,

@@ -170,7 +170,7 @@ impl Leading<'_> {
         let first = match checked {
             // A successor may have the batches that this leader misses.
             Err(refusal @ (Error::OutOfSequence(_) | Error::Forgotten))
-                if self.context.leases.needs_rounds() && !mutant!(RefusesWithoutRound) =>
+                if self.context.authority().needs_rounds() && !mutant!(RefusesWithoutRound) =>
             {
                 return self.hold_answer(append.ticket, Some(refusal));
             }
@@ -253,7 +253,7 @@ impl Leading<'_> {
         if self.assignment.is_below_min_isr() && !self.counts_all_replicas() {
             return Err(Unavailable::BelowMinIsr.error());
         }
-        if self.context.leases.needs_all_replicas() {
+        if self.context.authority().needs_all_replicas() {
             return self.check_candidates_keep_up();
         }
         Ok(())

@@ -41,6 +41,7 @@ use super::context::Context;
 use super::event::Event;
 use super::message::Kind;
 use super::mutation::mutant;
+use super::node::authority::Authority;
 use super::shard::Traffic;
 use super::shard::assignment::Assignment;
 use super::shard::log::ReplicaLog;
@@ -175,17 +176,17 @@ impl Leader {
 }
 
 impl Leading<'_> {
-    /// Checks that the leader takes clients' requests. `has_lease` says whether the broker's lease holds.
-    pub(crate) fn check_serves(&self, has_lease: bool) -> Result<(), Error> {
+    /// Checks that the leader takes clients' requests under this `authority`.
+    pub(crate) fn check_serves(&self, authority: Authority) -> Result<(), Error> {
         self.check_leads()?;
-        if has_lease || mutant!(IgnoresLease) {
+        if authority.is_leased() || mutant!(IgnoresLease) {
             return Ok(());
         }
-        self.check_serves_on()
+        self.check_serves_on(authority)
     }
 
     /// Checks that the leader is neither deposed nor recovering from an unclean election.
-    fn check_leads(&self) -> Result<(), Error> {
+    pub(crate) fn check_leads(&self) -> Result<(), Error> {
         if self.assignment.handover.is_some() {
             return Err(Error::NotLeader(None));
         }

@@ -27,7 +27,7 @@ use crate::core::context::Context;
 use crate::core::event::Event;
 use crate::core::message::{Departure, Kind};
 use crate::core::mutation::mutant;
-use crate::core::node::lease::Lease;
+use crate::core::node::authority::Authority;
 use crate::core::node::outbox::Queue;
 
 /// Without a lease, a round fails after this time, and a candidate that owes a response for as long counts as down.
@@ -121,7 +121,7 @@ impl Leading<'_> {
     /// Whether a round needs the confirmation of a follower.
     fn is_witness(&self, progress: &Progress) -> bool {
         let node = progress.node();
-        if self.context.leases.confirms_with_isr() {
+        if self.context.authority() == Authority::LeaseAndIsr {
             // A follower of version 0.6.0 confirms nothing, but neither does it report a crash.
             return self.leader.is_in_maximal_isr(node, self.assignment) && !progress.lacks_rounds;
         }
@@ -137,8 +137,8 @@ impl Leading<'_> {
     }
 
     /// Checks that a leader without a lease takes requests. It then returns committed records at any time.
-    pub(super) fn check_serves_on(&self) -> Result<(), Error> {
-        if self.context.leases.own != Lease::Outage {
+    pub(super) fn check_serves_on(&self, authority: Authority) -> Result<(), Error> {
+        if authority != Authority::AllReplicas {
             return Err(Unavailable::LeaseExpired.error());
         }
         if self.leader.rounds.successor.is_some() {
@@ -156,7 +156,7 @@ impl Leading<'_> {
 
     /// Checks that a round could succeed now.
     pub(crate) fn check_confirmable(&self) -> Result<(), Error> {
-        if self.context.leases.confirms_with_isr() {
+        if self.context.authority() == Authority::LeaseAndIsr {
             let is_deposed = self
                 .leader
                 .successor()
@@ -167,7 +167,7 @@ impl Leading<'_> {
                 Ok(())
             };
         }
-        self.check_serves_on()?;
+        self.check_serves_on(self.context.authority())?;
         let mut witnesses = self.witnesses();
         match witnesses.find(|progress| !progress.is_responsive(ROUND_MS, self.context)) {
             Some(down) => Err(Unavailable::Unconfirmed { node: down.node() }.error()),
@@ -206,13 +206,13 @@ impl Leading<'_> {
 
     /// Whether the replicas stand in for an ISR that is too small, and that cannot grow without the center.
     pub(super) fn counts_all_replicas(&self) -> bool {
-        self.context.leases.own == Lease::Outage
+        self.context.authority() == Authority::AllReplicas
             && self.assignment.shard.replicas.len() >= self.assignment.min_isr
     }
 
     /// The highest offset up to which the ISR may commit.
     pub(super) fn commit_limit(&self) -> u64 {
-        if !self.context.leases.needs_all_replicas() || mutant!(CommitsWithIsrAlone) {
+        if !self.context.authority().needs_all_replicas() || mutant!(CommitsWithIsrAlone) {
             return u64::MAX;
         }
         self.end_on_all_candidates()
@@ -221,7 +221,7 @@ impl Leading<'_> {
 
     /// Lets the ISR commit all records so far, if the lease holds.
     pub(super) fn extend_leased_end(&mut self) {
-        if !self.context.leases.needs_all_replicas() {
+        if !self.context.authority().needs_all_replicas() {
             self.leader.rounds.leased_end = self.log.end();
         }
     }
@@ -316,7 +316,7 @@ impl Leading<'_> {
         let known = &mut self.leader.rounds.successor;
         *known = Some(Successor { leader_epoch, node }).max(*known);
         // Under a lease, the layout with this broker's next epoch is about to arrive.
-        if node != self.context.me.node || !self.context.leases.confirms_with_isr() {
+        if node != self.context.me.node || self.context.authority() != Authority::LeaseAndIsr {
             self.leader
                 .abandon_rounds(&Error::NotLeader(None), self.context);
         }
@@ -327,7 +327,7 @@ impl Leading<'_> {
     pub(super) fn tick_rounds(&mut self) {
         self.extend_leased_end();
         let is_stalled =
-            self.context.leases.own == Lease::Outage && self.check_confirmable().is_err();
+            self.context.authority() == Authority::AllReplicas && self.check_confirmable().is_err();
         if !std::mem::replace(&mut self.leader.rounds.is_stalled, is_stalled) && is_stalled {
             self.context.events.push(Event::Advanced(self.log.id()));
         }
@@ -339,7 +339,7 @@ impl Leading<'_> {
             self.context.now_ms,
             self.slowest_witness().map_or(0, |(_, node)| node),
         );
-        let (limit_ms, cause) = if self.context.leases.confirms_with_isr() {
+        let (limit_ms, cause) = if self.context.authority() == Authority::LeaseAndIsr {
             (
                 self.context.lag_ms + ROUND_MS,
                 Unavailable::UnconfirmedByIsr { node },

@@ -1,7 +1,5 @@
 //! The broker's lease as its driver has last seen it, and what the other brokers' leases say about the center.
 
-use crate::core::mutation::mutant;
-
 /// A broker without a lease is cut off from the center once its peers have had leases for this long. When the center
 /// stops or returns, the leases of all brokers end or begin within a shorter time.
 const CUT_OFF_MS: u64 = 3_000;
@@ -26,16 +24,27 @@ impl Lease {
     pub(crate) fn allows_requests(self) -> bool {
         matches!(self, Lease::Held | Lease::Outage)
     }
+
+    /// Whether followers confirm their leaders. A refusal by the center may stand for a restore or a forced removal.
+    pub(crate) fn allows_confirmations(self) -> bool {
+        self != Lease::Withdrawn
+    }
+}
+
+/// The builder's choices from which, with the lease, the [authority](super::authority) of leaders follows.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct LeaseOptions {
+    /// Leaders serve during a [`Lease::Outage`].
+    pub(crate) serves_without_center: bool,
+    /// Leaders have their answers confirmed under the lease too.
+    pub(crate) always_confirms: bool,
 }
 
 /// The lease, and since when the other brokers have had theirs without a long gap.
 #[derive(Default)]
 pub(crate) struct Leases {
     pub(crate) own: Lease,
-    /// Whether the builder has chosen to serve without the center.
-    pub(crate) serves_without_center: bool,
-    /// Whether the builder has chosen to have answers confirmed under the lease too.
-    pub(crate) always_confirms: bool,
+    pub(crate) options: LeaseOptions,
     peers: Option<PeerLeases>,
 }
 
@@ -49,26 +58,6 @@ struct PeerLeases {
 }
 
 impl Leases {
-    /// Whether leaders depend on all their replicas, and not only on the ISR.
-    pub(crate) fn needs_all_replicas(&self) -> bool {
-        self.serves_without_center && self.own != Lease::Held
-    }
-
-    /// Whether the ISR has to confirm answers about the end of a log, although the lease holds.
-    pub(crate) fn confirms_with_isr(&self) -> bool {
-        self.always_confirms && self.own == Lease::Held
-    }
-
-    /// Whether answers about the end of a log need a round of either kind.
-    pub(crate) fn needs_rounds(&self) -> bool {
-        self.needs_all_replicas() || self.always_confirms && !mutant!(AnswersByLease)
-    }
-
-    /// Whether followers confirm their leaders. A refusal by the center may stand for a restore or a forced removal.
-    pub(crate) fn confirms(&self) -> bool {
-        self.own != Lease::Withdrawn
-    }
-
     /// Records a message from a peer that has its lease.
     pub(crate) fn record_leased_peer(&mut self, now_ms: u64) {
         let recent = self.recent_peers(now_ms);

@@ -2,6 +2,7 @@
 //! `tests/tidy` checks.
 
 pub(super) mod admission;
+pub(super) mod authority;
 pub(super) mod clocks;
 pub(super) mod contacts;
 pub(super) mod copy_rate;

@@ -197,14 +197,14 @@ impl World {
         let seen_end = self.history.end(shard).max(committed.unwrap_or(0));
         let core = &mut process.core;
         let (ticket, end) = if self.random.one_in(2) {
-            let answer = core.answer(id, |core, has_lease| core.committed(id, has_lease));
+            let answer = core.answer(id, |core, authority| core.committed_offsets(id, authority));
             (answer.ticket, answer.result.map(|offsets| offsets.end))
         } else {
             let replica = core.replicas.get(&(GROUP.0, shard));
             let own_end = replica.map_or(0, |replica| replica.log.committed());
             let offset = (own_end + self.random.below(3)).saturating_sub(1);
-            let answer = core.answer(id, |core, has_lease| {
-                core.read_stored(id, offset, 100, has_lease)
+            let answer = core.answer(id, |core, authority| {
+                core.read_stored(id, offset, 100, authority)
             });
             let end = match answer.result {
                 Ok(batch) if !batch.records.is_empty() => {

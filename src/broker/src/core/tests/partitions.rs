@@ -194,8 +194,8 @@ impl World {
             .expect("it runs")
             .core;
         let start = core.replicas[&(GROUP.0, 0)].log.start();
-        let old = core.answer(id, |core, has_lease| {
-            core.read_stored(id, start, 1, has_lease)
+        let old = core.answer(id, |core, authority| {
+            core.read_stored(id, start, 1, authority)
         });
         ensure(
             old.result.is_ok() && old.ticket.is_none(),

@@ -328,11 +328,13 @@ impl World {
             group: GROUP.0,
             number: request.shard,
         };
-        let has_lease = self.now() < process.lease_end_ms;
+        let authority = process
+            .core
+            .authority_given(self.now() < process.lease_end_ms);
         let node = process.member.node;
         let result = process
             .core
-            .submit(id, payload, self.wall_ms(node), has_lease);
+            .submit(id, payload, self.wall_ms(node), authority);
         self.digest.add(self.now(), node, &result);
         match result {
             Ok(ticket) => drop(process.batches.by_ticket.insert(ticket, request)),

@@ -235,7 +235,8 @@ impl World {
         let Some(deletion) = sender.deletions.remove(&number) else {
             return Ok(());
         };
-        let Ok(is_complete) = process.core.delete_before(id, deletion, has_lease) else {
+        let authority = process.core.authority_given(has_lease);
+        let Ok(is_complete) = process.core.delete_before(id, deletion, authority) else {
             return Ok(());
         };
         let raise = |floors: &mut BTreeMap<u32, u64>| {

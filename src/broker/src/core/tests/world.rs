@@ -373,9 +373,11 @@ impl World {
                     super::layouts::apply_difference(&mut process.core, &process.layout, &layout);
                     process.layout = layout;
                 }
-                Input::Read(read) if read.reader == Reader::Client => {
-                    drop(process.core.read_fetched(read.run(), 1, true))
-                }
+                Input::Read(read) if read.reader == Reader::Client => drop(
+                    process
+                        .core
+                        .read_fetched(read.run(), 1, crate::core::Authority::Lease),
+                ),
                 Input::Read(read) => process.core.finish_read(read.run()),
                 Input::Layout(_) => {}
             }

@@ -13,7 +13,7 @@ use tonic_prost::ProstCodec;
 
 use crate::batch::Content;
 use crate::cause::{Unavailable, Unknown};
-use crate::core::{Lease, Payload};
+use crate::core::Payload;
 use crate::relay::{Operation, Request, Response, is_relay_producer};
 use crate::runtime::driver::State;
 use crate::runtime::peers::MESSAGE_BYTES_MAX;
@@ -141,8 +141,8 @@ impl Broker {
     async fn wait_while_leading(&self, shard: ShardId, offset: u64) -> Result<(), Error> {
         self.wait_for(shard, offset).await;
         let check = move |state: &mut State| {
-            let has_lease = state.check_lease() == Lease::Held;
-            let end = state.core.committed(shard, has_lease)?.end;
+            let authority = state.check_authority();
+            let end = state.core.committed_offsets(shard, authority)?.end;
             if end == offset && !state.core.is_sealed(shard) {
                 return Err(Unavailable::NoLeader.error());
             }
