@@ -18,6 +18,7 @@ const BROKER_CORE: &str = "src/broker/src/core/";
 /// The layers of the broker's core, lowest first. Every other name belongs to `Core` itself, which is above them all.
 const CORE_LAYERS: [&[&str]; 5] = [
     &[
+        "assertions",
         "condition",
         "event",
         "key",

@@ -16,6 +16,7 @@
 // The modules form layers, lowest first. None imports from a higher layer, which `tests/tidy` checks.
 
 // Plain data and constants.
+mod assertions;
 mod condition;
 mod event;
 mod key;
@@ -83,6 +84,7 @@ pub use status::Status;
 
 use crate::Log;
 use crate::producer_table::UnknownProducers;
+use assertions::CHECKS_BOOKKEEPING;
 use condition::Warning;
 use context::{Context, LagPolicy};
 use key::{Key, key};
@@ -171,7 +173,7 @@ impl Core {
         if now_ms >= self.scanned_ms + SCAN_MS {
             self.scan();
         }
-        if cfg!(any(test, debug_assertions)) {
+        if CHECKS_BOOKKEEPING {
             self.assert_invariants();
         }
         self.schedule_copies();
@@ -225,6 +227,7 @@ impl Core {
     /// Asserts what holds between any two calls of the core. Debug builds and the simulation do so at each tick.
     fn assert_invariants(&self) {
         self.replicas.values().for_each(Replica::assert_invariants);
+        self.context.admission.assert_invariants();
         for key in self.context.resigning.keys() {
             let replica = &self.replicas[key];
             assert!(replica.leader().is_some() && replica.assignment.handover.is_some());

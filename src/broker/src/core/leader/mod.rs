@@ -165,8 +165,25 @@ impl Leader {
         holder.map(Progress::node)
     }
 
-    /// Asserts that no follower is believed to have, or was sent, records beyond the log.
-    pub(crate) fn assert_invariants(&self, log: &ReplicaLog) {
+    /// Asserts what holds for a leader between any two calls of the core, whatever its log and its peers do.
+    pub(crate) fn assert_invariants(&self) {
+        assert!(self.earlier_commit_max <= self.inherited);
+        self.rounds.assert_invariants();
+        for (index, progress) in self.followers.iter().enumerate() {
+            assert!(
+                self.followers[..index]
+                    .iter()
+                    .all(|earlier| earlier.node() != progress.node())
+            );
+            progress.sent.assert_invariants();
+        }
+    }
+
+    /// Asserts that the log has not shrunk in this epoch, and that no follower is believed to have, or was sent,
+    /// records beyond it.
+    pub(crate) fn assert_offsets(&self, log: &ReplicaLog) {
+        assert!(self.inherited <= log.end());
+        self.rounds.assert_offsets(log.end());
         for progress in &self.followers {
             let matched = progress.matched.unwrap_or(0);
             assert!([matched, progress.sent.end, log.end()].is_sorted());

@@ -149,6 +149,12 @@ impl Sent {
         };
         self.in_flight_bytes >= WINDOW_BYTES || self.in_flight.len() >= batches
     }
+
+    /// Asserts that the window counts exactly the batches in flight.
+    pub(super) fn assert_invariants(&self) {
+        let sizes = self.in_flight.iter().map(|batch| batch.bytes);
+        assert_eq!(self.in_flight_bytes, sizes.sum::<u64>());
+    }
 }
 
 impl Progress {

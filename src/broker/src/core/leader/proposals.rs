@@ -6,6 +6,7 @@ use super::isr::{self, FollowerStatus, LeaderStatus, Listing};
 use super::progress::Progress;
 use super::seal::EXPIRY_INTERVAL_MS;
 use super::{Leader, Leading};
+use crate::core::assertions::CHECKS_BOOKKEEPING;
 use crate::core::event::Event;
 use crate::core::mutation::mutant;
 use crate::core::report::{Report, Subject, Verdict};
@@ -88,6 +89,9 @@ impl Leading<'_> {
         self.leader.proposals.is_in_flight = true;
         match &subject {
             Subject::Isr(members) => {
+                if CHECKS_BOOKKEEPING {
+                    self.assert_proposal(members);
+                }
                 if self.is_idle() && self.awaits_crashed_follower() {
                     self.context.crashes.record_idle_drop();
                 }
@@ -107,6 +111,19 @@ impl Leading<'_> {
             shard_epoch: self.assignment.shard.shard_epoch,
             subject,
         }));
+    }
+
+    /// Asserts that a proposal for the ISR has the leader, and adds only live replicas whose logs match.
+    fn assert_proposal(&self, members: &[IsrMember]) {
+        assert!(members.contains(&self.context.me));
+        for progress in &self.leader.followers {
+            let node = progress.node();
+            if !self.assignment.is_in_isr(node) && members.iter().any(|member| member.node == node)
+            {
+                assert!(self.assignment.shard.replicas.contains(&node));
+                assert!(progress.matched.is_some() && progress.is_live(self.context));
+            }
+        }
     }
 
     /// Whether no commit, answer or deletion waits for the followers.

@@ -64,6 +64,21 @@ struct Successor {
     node: u32,
 }
 
+impl Rounds {
+    /// Asserts that the answers are in the order of their rounds, and that each of those has begun. A follower that has
+    /// confirmed nothing counts as being at round 0, so no answer may have that round.
+    pub(super) fn assert_invariants(&self) {
+        let mut rounds = self.answers.iter().map(|answer| answer.round);
+        assert!(rounds.clone().is_sorted());
+        assert!(rounds.all(|round| (1..=self.round).contains(&round)));
+    }
+
+    /// Asserts that the lease covers no offset beyond the log, where a record could yet be written without it.
+    pub(super) fn assert_offsets(&self, log_end: u64) {
+        assert!(self.leased_end <= log_end);
+    }
+}
+
 impl HeldAnswer {
     fn release(self, result: Result<(), Error>) -> Event {
         match self.refusal {

@@ -6,6 +6,7 @@
 
 use super::Leading;
 use crate::ProducerTable;
+use crate::core::assertions::CHECKS_BOOKKEEPING;
 use crate::core::event::Event;
 use crate::core::message::HELD_CHUNKS_LEVEL;
 use crate::core::mutation::mutant;
@@ -211,6 +212,12 @@ impl Leading<'_> {
 
     /// Raises the commit offset to `end`, or to the first of the held chunks that end there.
     pub(super) fn commit_unless_held(&mut self, end: u64) {
+        if CHECKS_BOOKKEEPING {
+            assert!(
+                end <= self.log.synced_end().unwrap_or(0),
+                "a leader commits only what it has synced"
+            );
+        }
         let held_from = self
             .log
             .held_from(end, self.context)

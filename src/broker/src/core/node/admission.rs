@@ -233,4 +233,18 @@ impl Admission {
             self.queues.remove(&key);
         }
     }
+
+    /// Asserts that the totals match the queues, and that each queue has one turn.
+    pub(crate) fn assert_invariants(&self) {
+        let waiting = self.queues.values().flatten();
+        assert_eq!(
+            self.waiting_bytes,
+            waiting.map(|append| append.bytes).sum::<u64>()
+        );
+        assert_eq!(self.turns.len(), self.queues.len());
+        assert!(self.turns.iter().all(|key| self.has_queue(*key)));
+        for backlog in self.backlogs.values() {
+            assert!(backlog.light + backlog.heavy <= backlog.bytes);
+        }
+    }
 }

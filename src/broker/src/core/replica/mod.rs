@@ -9,6 +9,7 @@ mod status;
 use placement_client::cluster::{IsrMember, Lineage, Policy, Shard};
 
 pub(crate) use self::machine::Feed;
+use super::assertions::CHECKS_OFFSETS;
 use super::context::Context;
 use super::event::Event;
 use super::follower::{Follower, Following};
@@ -334,12 +335,23 @@ impl Replica {
 
     /// Asserts what holds for a replica between any two calls of the core.
     pub(super) fn assert_invariants(&self) {
-        self.log.debug_assert_invariants();
-        self.pending.assert_invariants(self.log.bounds());
+        self.log.assert_invariants();
+        self.pending.assert_invariants();
         match &self.role {
-            Role::Leader(leader) => leader.assert_invariants(&self.log),
+            Role::Leader(leader) => {
+                assert_eq!(leader.epoch(), self.assignment.shard.leader_epoch);
+                assert!(!self.log.is_staging() && !self.log.is_installing());
+                leader.assert_invariants();
+            }
             Role::Follower(follower) => follower.assert_invariants(&self.log),
             Role::Unassigned | Role::Idle => {}
+        }
+        if CHECKS_OFFSETS {
+            self.log.assert_offsets();
+            self.pending.assert_offsets(self.log.bounds());
+            if let Some(leader) = self.leader() {
+                leader.assert_offsets(&self.log);
+            }
         }
     }
 }

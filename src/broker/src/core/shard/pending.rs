@@ -212,8 +212,22 @@ impl PendingAppends {
         self.update_charges(&[], |_| None, context);
     }
 
+    /// Asserts that the running count of bytes has no gap, and that no broker is charged twice.
+    pub(crate) fn assert_invariants(&self) {
+        for (append, next) in self.appends.iter().zip(self.appends.iter().skip(1)) {
+            assert_eq!(append.bytes.end, next.bytes.start);
+        }
+        for (index, charge) in self.charges.iter().enumerate() {
+            assert!(
+                self.charges[..index]
+                    .iter()
+                    .all(|earlier| earlier.node() != charge.node())
+            );
+        }
+    }
+
     /// Asserts that the appends are in order, and lie in the uncommitted part of the log.
-    pub(crate) fn assert_invariants(&self, log: Bounds) {
+    pub(crate) fn assert_offsets(&self, log: Bounds) {
         let mut previous = log.committed + 1;
         for append in &self.appends {
             assert!(previous <= append.offsets.end && append.offsets.end <= log.end);

@@ -36,6 +36,10 @@ impl Floor {
     pub(super) fn finish_sync(&mut self) {
         self.synced = self.syncing;
     }
+
+    pub(super) fn assert_invariants(&self) {
+        assert!([self.synced, self.syncing, self.offset].is_sorted());
+    }
 }
 
 impl ReplicaLog {

@@ -26,6 +26,7 @@ use super::Bounds;
 use super::machine::MachineSlot;
 use super::pending::PendingAppends;
 use crate::cause::{Corruption, LogFault, Unavailable, Unknown};
+use crate::core::assertions::CHECKS_OFFSETS;
 use crate::core::context::Context;
 use crate::core::event::Event;
 use crate::core::key::key;
@@ -218,7 +219,7 @@ impl ReplicaLog {
             return;
         }
         self.committed = end;
-        self.debug_assert_invariants();
+        self.assert_offsets();
         self.commit_sync_ms
             .get_or_insert(context.now_ms + COMMIT_SYNC_MS);
         context.storage.commit(self.id, end);
@@ -319,7 +320,7 @@ impl ReplicaLog {
                 tip
             }
         });
-        self.debug_assert_invariants();
+        self.assert_offsets();
     }
 
     /// Requests a sync for a commit offset that no sync of later records has covered, if the storage keeps that offset.
@@ -379,11 +380,19 @@ impl ReplicaLog {
         true
     }
 
-    /// Asserts the order of the log's offsets, in debug builds and in the simulation.
-    pub(crate) fn debug_assert_invariants(&self) {
-        if cfg!(any(test, debug_assertions)) {
+    /// Asserts that no more of the floor counts as durable than a sync has covered.
+    pub(crate) fn assert_invariants(&self) {
+        self.floor.assert_invariants();
+    }
+
+    /// Asserts the order of the offsets of the log and of its staged log, if the build [checks them](CHECKS_OFFSETS).
+    pub(crate) fn assert_offsets(&self) {
+        if CHECKS_OFFSETS {
             assert!([self.start, self.committed, self.tip.end].is_sorted());
             assert!(self.synced_end() <= Some(self.tip.end));
+            if let Some(staged) = &self.staged {
+                staged.assert_offsets();
+            }
         }
     }
 }

@@ -139,6 +139,6 @@ impl ReplicaLog {
         if std::mem::replace(&mut self.start, start) != start {
             context.syncs.request(self.id);
         }
-        self.debug_assert_invariants();
+        self.assert_offsets();
     }
 }

@@ -59,6 +59,12 @@ impl Staged {
     pub(super) fn finish_sync(&mut self) {
         self.synced = self.syncing.take();
     }
+
+    /// Asserts that the durable end lies within the staged records.
+    pub(super) fn assert_offsets(&self) {
+        let synced_end = self.synced.map_or(self.start, |synced| synced.end);
+        assert!([self.start, synced_end, self.tip.end].is_sorted());
+    }
 }
 
 impl ReplicaLog {
