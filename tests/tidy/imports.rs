@@ -1,5 +1,5 @@
-//! The top-level modules of the server, and those of the broker's core, import each other in one direction only. Tests
-//! may import anything.
+//! The top-level modules of the server, and those of the broker's core and runtime, import each other in one direction
+//! only. Tests may import anything.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,24 +14,59 @@ const SERVER_CRATES: [&str; 3] = [
     "src/placement-center/src/",
 ];
 
-const BROKER_CORE: &str = "src/broker/src/core/";
-/// The layers of the broker's core, lowest first. Every other name belongs to `Core` itself, which is above them all.
-const CORE_LAYERS: [&[&str]; 5] = [
-    &[
-        "assertions",
-        "condition",
-        "event",
-        "key",
-        "message",
-        "mutation",
-        "payload",
-        "report",
-        "timing",
+/// A folder whose modules form layers.
+struct Layers {
+    folder: &'static str,
+    /// The path of the folder's module.
+    root: &'static str,
+    /// The modules of each layer, lowest first. Every other name belongs to the folder's own module, which is above
+    /// them all.
+    rows: &'static [&'static [&'static str]],
+}
+
+/// Above all, what exists once for a broker imports no replica.
+const BROKER_CORE: Layers = Layers {
+    folder: "src/broker/src/core/",
+    root: "crate::core::",
+    rows: &[
+        &[
+            "assertions",
+            "condition",
+            "event",
+            "key",
+            "message",
+            "mutation",
+            "payload",
+            "report",
+            "timing",
+        ],
+        &["context", "node"],
+        &["shard"],
+        &["follower", "leader"],
+        &["replica"],
     ],
-    &["context", "node"],
-    &["shard"],
-    &["follower", "leader"],
-    &["replica"],
+};
+
+const BROKER_RUNTIME: Layers = Layers {
+    folder: "src/broker/src/runtime/",
+    root: "crate::runtime::",
+    rows: &[
+        &["log_target"],
+        &["driver"],
+        &["transport"],
+        &["api"],
+        &["lifecycle"],
+    ],
+};
+
+/// The runtime's types that the crate's root exports, each with its layer.
+const RUNTIME_EXPORTS: [(&str, &str); 6] = [
+    ("Anywhere", "api"),
+    ("Appender", "api"),
+    ("Broker", "api"),
+    ("Exit", "lifecycle"),
+    ("Options", "lifecycle"),
+    ("Running", "lifecycle"),
 ];
 
 /// For each module, the modules that it imports and one file that does so.
@@ -40,34 +75,67 @@ type Imports<'a> = BTreeMap<&'a str, BTreeMap<String, &'a str>>;
 /// The imports that are part of a cycle.
 pub fn cycles(tree: &Tree) -> Vec<Finding> {
     let of_crate = |folder| {
-        let imports = imports(
-            folder,
-            "crate::",
-            tree.sources().map(|file| (&*file.path, &*file.text)),
-        );
+        let imports = imports(folder, "crate::", sources(tree));
         assert!(imports.len() > 1, "the modules in {folder} were not found");
         cyclic(&imports)
     };
     SERVER_CRATES.into_iter().flat_map(of_crate).collect()
 }
 
-/// The imports in the broker's core that reach into a higher layer, or are part of a cycle. Above all, what exists once
-/// for a broker imports no replica.
+/// The imports in the broker's core that reach into a higher layer, or are part of a cycle.
 pub fn core_layers(tree: &Tree) -> Vec<Finding> {
-    let files = tree.sources().map(|file| (&*file.path, &*file.text));
-    let imports = imports(BROKER_CORE, "crate::core::", files);
-    for module in ["context", "node", "replica"] {
-        assert!(imports.contains_key(module), "`{module}` was not found");
+    layered(
+        &BROKER_CORE,
+        &imports(BROKER_CORE.folder, BROKER_CORE.root, sources(tree)),
+    )
+}
+
+/// The same for the broker's runtime, and also the cycles among the files of each of its layers.
+pub fn runtime_layers(tree: &Tree) -> Vec<Finding> {
+    let Layers { folder, root, rows } = BROKER_RUNTIME;
+    let mut findings = layered(&BROKER_RUNTIME, &runtime_imports(sources(tree)));
+    for layer in rows.concat() {
+        let (folder, root) = (format!("{folder}{layer}/"), format!("{root}{layer}::"));
+        findings.extend(cyclic(&imports(&folder, &root, sources(tree))));
     }
-    let mut findings = upward(&imports);
-    findings.extend(cyclic(&imports));
     findings
 }
 
-fn upward(imports: &Imports<'_>) -> Vec<Finding> {
+fn sources(tree: &Tree) -> impl Iterator<Item = (&str, &str)> + Clone {
+    Vec::from_iter(tree.sources().map(|file| (&*file.path, &*file.text))).into_iter()
+}
+
+/// The imports among the layers of the runtime, including those that go through the crate's root.
+fn runtime_imports<'a>(files: impl Iterator<Item = (&'a str, &'a str)> + Clone) -> Imports<'a> {
+    let Layers { folder, root, .. } = BROKER_RUNTIME;
+    let mut found = imports(folder, root, files.clone());
+    for (module, imported) in imports(folder, "crate::", files) {
+        for (name, layer) in RUNTIME_EXPORTS {
+            if let Some(path) = imported.get(name).filter(|_| layer != module) {
+                found
+                    .entry(module)
+                    .or_default()
+                    .insert(layer.to_owned(), path);
+            }
+        }
+    }
+    found
+}
+
+fn layered(layers: &Layers, imports: &Imports<'_>) -> Vec<Finding> {
+    for row in &layers.rows[1..] {
+        let is_found = row.iter().all(|module| imports.contains_key(module));
+        assert!(is_found, "{row:?} was not found in {}", layers.folder);
+    }
+    let mut findings = upward(layers, imports);
+    findings.extend(cyclic(imports));
+    findings
+}
+
+fn upward(layers: &Layers, imports: &Imports<'_>) -> Vec<Finding> {
     let layer = |module: &str| {
-        let found = CORE_LAYERS.iter().position(|layer| layer.contains(&module));
-        found.unwrap_or(CORE_LAYERS.len())
+        let found = layers.rows.iter().position(|row| row.contains(&module));
+        found.unwrap_or(layers.rows.len())
     };
     let mut findings = Vec::new();
     for (module, imported) in imports {
@@ -190,9 +258,38 @@ fn imports_from_a_higher_layer_are_found() {
         ("replica/mod.rs", "use super::leader::Leader;", 0),
         ("tests/world.rs", "use crate::core::Core;", 0),
     ] {
-        let path = format!("{BROKER_CORE}{file}");
+        let path = format!("{}{file}", BROKER_CORE.folder);
         let files = [(path.as_str(), text)].into_iter();
-        let found = upward(&imports(BROKER_CORE, "crate::core::", files));
+        let found = upward(
+            &BROKER_CORE,
+            &imports(BROKER_CORE.folder, BROKER_CORE.root, files),
+        );
         assert_eq!(found.len(), expected, "{file}: {text}");
+    }
+}
+
+#[test]
+fn imports_from_a_higher_layer_of_the_runtime_are_found() {
+    for (file, text, expected) in [
+        (
+            "driver/tasks.rs",
+            "use crate::runtime::transport::peers;",
+            1,
+        ),
+        ("driver/mod.rs", "use super::api::Handle;", 1),
+        ("transport/peers.rs", "use crate::runtime::Broker;", 1),
+        ("transport/peers.rs", "use crate::{Broker, Error};", 1),
+        ("api/relay/mod.rs", "fn f(_: crate::Options) {}", 1),
+        ("api/reads.rs", "use crate::{Broker, Error};", 0),
+        ("api/reads.rs", "use crate::runtime::driver::Driver;", 0),
+        ("lifecycle/start.rs", "use crate::Broker;", 0),
+    ] {
+        let path = format!("{}{file}", BROKER_RUNTIME.folder);
+        let imports = runtime_imports([(path.as_str(), text)].into_iter());
+        assert_eq!(
+            upward(&BROKER_RUNTIME, &imports).len(),
+            expected,
+            "{file}: {text}"
+        );
     }
 }

@@ -101,6 +101,11 @@ fn broker_core_imports_only_lower_layers() {
 }
 
 #[test]
+fn broker_runtime_imports_only_lower_layers() {
+    none(imports::runtime_layers(&Tree::load()));
+}
+
+#[test]
 fn state_machines_are_pure() {
     // Its HashMap is only looked up by key, never iterated.
     let exempt = ["src/state/src/kv/cache.rs"];

@@ -4,12 +4,15 @@
 //! the process from exiting. This pool is never dropped.
 
 use std::convert::Infallible;
+use std::io;
 use std::ops::{Deref, DerefMut};
 use std::sync::LazyLock;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
+
+use crate::Error;
 
 /// Each kind of work has a lower limit of its own, so that none can take all threads.
 const THREADS_MAX: usize = 2_048;
@@ -40,6 +43,17 @@ pub(crate) fn spawn_within<T: Send + 'static>(
         let _entered = runtime.enter();
         work()
     })
+}
+
+/// Runs `work` on the pool. An error or a panic becomes the fatal error "cannot `action`".
+pub(crate) async fn blocking<T: Send + 'static>(
+    action: impl std::fmt::Display,
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, Error> {
+    spawn_within(&Handle::current(), work)
+        .await
+        .unwrap_or_else(|panic| Err(panic.into()))
+        .map_err(Error::cannot(action))
 }
 
 /// A shutdown waits briefly until all clones of this value are dropped.

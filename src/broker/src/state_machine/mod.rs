@@ -53,6 +53,13 @@ pub trait StateMachine: Any + Send {
 
 pub(crate) type Factory = Arc<dyn Fn() -> Box<dyn StateMachine> + Send + Sync>;
 
+/// One call of [`Options::state_machine`](crate::Options::state_machine): which groups get which state machine.
+#[derive(Clone)]
+pub(crate) struct Binding {
+    pub(crate) matches: Arc<dyn Fn(&str) -> bool + Send + Sync>,
+    pub(crate) factory: Factory,
+}
+
 /// The position of an [`Applier`] in its log.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Cursor {

@@ -240,7 +240,7 @@ impl World {
                             in_sync: 0,
                         }) && !process.core.is_awaited()
                             || u128::from(now - since)
-                                >= crate::runtime::options::SHUTDOWN_TIMEOUT.as_millis()
+                                >= crate::runtime::SHUTDOWN_TIMEOUT.as_millis()
                     });
                     if may_stop && !process.appends.is_empty() {
                         self.history.unknown.push(format!("{now}: {node} stops"));

@@ -1,0 +1,163 @@
+//! What a broker knows of its own standing in the cluster, and of the other brokers.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use placement_client::cluster::{IsrMember, Layout, Node, NodeState};
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+
+use super::Broker;
+use crate::Error;
+use crate::core::Lease;
+
+/// How often the lease is checked, besides at its end and with each layout.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The same while the broker may be fenced.
+const FENCED_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// After a pause of this length that has outlasted the lease, the center may have fenced the broker.
+const PAUSE_MIN: Duration = Duration::from_secs(2);
+
+pub(super) fn is_live(node: &Node) -> bool {
+    matches!(node.state(), NodeState::Serving | NodeState::Draining)
+}
+
+fn live_members(layout: &Layout) -> Vec<IsrMember> {
+    let live = layout.nodes.values().filter(|node| is_live(node));
+    let mut members = Vec::from_iter(live.map(|node| IsrMember {
+        node: node.id,
+        epoch: node.epoch,
+    }));
+    members.sort_by_key(|member| member.node);
+    members
+}
+
+/// Two channels, one of which changes with each check of the lease.
+pub(crate) struct LeaseSignals<T> {
+    lost: T,
+    held: T,
+}
+
+impl LeaseSignals<watch::Sender<()>> {
+    pub(crate) fn new() -> Self {
+        LeaseSignals {
+            lost: watch::Sender::new(()),
+            held: watch::Sender::new(()),
+        }
+    }
+
+    pub(crate) fn subscribe(&self) -> LeaseSignals<watch::Receiver<()>> {
+        LeaseSignals {
+            lost: self.lost.subscribe(),
+            held: self.held.subscribe(),
+        }
+    }
+}
+
+/// A future that ends with the next change of `signal`, when its sender is gone, or at once if it `is_due`.
+fn next_signal(
+    signal: &watch::Receiver<()>,
+    is_due: bool,
+) -> impl Future<Output = ()> + Send + use<> {
+    let mut signal = signal.clone();
+    signal.mark_unchanged();
+    if is_due {
+        signal.mark_changed();
+    }
+    async move { _ = signal.changed().await }
+}
+
+pub(crate) async fn watch_lease(
+    broker: Broker,
+    signals: LeaseSignals<watch::Sender<()>>,
+) -> Result<Infallible, Error> {
+    let mut view = broker.view();
+    let (mut checked, mut was_fenced) = (Instant::now(), true);
+    loop {
+        let end = broker.0.tenure.lease_end();
+        let left = end.and_then(|end| end.checked_duration_since(checked));
+        let interval = if was_fenced {
+            FENCED_CHECK_INTERVAL
+        } else {
+            CHECK_INTERVAL
+        };
+        let pause = left.map_or(interval, |left| left.min(interval));
+        if let Ok(Err(ended)) = timeout(pause, view.changed()).await {
+            return Err(Error::of_center(ended));
+        }
+        let elapsed = std::mem::replace(&mut checked, Instant::now()).elapsed();
+        let was_paused = elapsed > PAUSE_MIN && end < Some(checked);
+        was_fenced = was_paused || broker.may_be_fenced();
+        let signal = if was_fenced {
+            &signals.lost
+        } else {
+            &signals.held
+        };
+        signal.send_replace(());
+    }
+}
+
+impl Broker {
+    /// This broker's id, and the epoch of its registration. Each run of a broker has a higher epoch.
+    pub fn member(&self) -> IsrMember {
+        self.0.member
+    }
+
+    /// Returns a future that ends when the other brokers may take this one for dead, and at once if that is so now.
+    /// End then what only one broker may have, such as a client's session. Cancel-safe.
+    ///
+    /// That is when [`Broker::is_serving`] turns false, which comes before the center fences the broker. A broker that
+    /// [serves without the center](crate::Options::serve_without_center) learns of it only afterwards. The future
+    /// also ends after a pause of the process that has outlasted the lease, and when the broker has stopped.
+    pub fn lease_lost(&self) -> impl Future<Output = ()> + Send + use<> {
+        next_signal(&self.0.lease_signals.lost, self.may_be_fenced())
+    }
+
+    /// The opposite of [`Broker::lease_lost`]: ends once the broker counts as alive, as it does within a moment of its
+    /// start, or has stopped. Cancel-safe.
+    pub fn lease_held(&self) -> impl Future<Output = ()> + Send + use<> {
+        next_signal(&self.0.lease_signals.held, !self.may_be_fenced())
+    }
+
+    /// Whether this broker should answer clients from its views, as when it tells them who leads a shard: it has a
+    /// lease, or it [serves without the center](crate::Options::serve_without_center) and has no sign that it alone is
+    /// cut off.
+    ///
+    /// Unlike [`Broker::has_lease`], this does not exclude a successor. Reads, appends and queries check that
+    /// themselves.
+    pub fn is_serving(&self) -> bool {
+        let tenure = &self.0.tenure;
+        match tenure.lease() {
+            Lease::Outage => !tenure.outages.lock().is_cut_off,
+            lease => lease == Lease::Held,
+        }
+    }
+
+    fn may_be_fenced(&self) -> bool {
+        let is_listed = self
+            .0
+            .view
+            .layout()
+            .nodes
+            .get(&self.0.member.node)
+            .is_some_and(is_live);
+        !is_listed || !self.is_serving()
+    }
+
+    /// The brokers that the center counts as alive, by id. A broker that has restarted has a new epoch.
+    pub fn live_brokers(&self) -> Vec<IsrMember> {
+        live_members(&self.0.view.layout())
+    }
+
+    /// Waits until the [live brokers](Broker::live_brokers) are other than the `known` ones, and returns them.
+    /// Cancel-safe.
+    pub async fn live_brokers_changed(&self, known: &[IsrMember]) -> Vec<IsrMember> {
+        let mut view = self.view();
+        let changed = view.wait_for(|layout| live_members(layout) != known).await;
+        match changed.map(|layout| live_members(&layout)) {
+            Ok(members) => members,
+            // The view has ended with the center's client, and changes no more.
+            Err(_) => std::future::pending().await,
+        }
+    }
+}

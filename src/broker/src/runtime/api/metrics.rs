@@ -1,0 +1,154 @@
+//! The broker's metrics, in Prometheus's format. `docs/guides/monitoring.md` lists them.
+
+use std::time::Duration;
+
+use network::prometheus::{Kind, Page};
+
+use super::Broker;
+use crate::core::Lease;
+use crate::core::Snapshot;
+use crate::runtime::driver::meters::{Histogram, OUTCOMES};
+
+/// A driver that does not respond within this time is blocked in its log.
+const SNAPSHOT_TIME: Duration = Duration::from_secs(1);
+
+fn prefixed(name: &str) -> String {
+    format!("placement_broker_{name}")
+}
+
+fn histogram(page: &mut Page, name: &str, help: &str, histogram: &Histogram) {
+    page.histogram_family(&prefixed(name), help);
+    page.histogram(&prefixed(name), &[], &histogram.observed());
+}
+
+/// Writes a metric family with one label. The family is a counter if its name ends in `_total`, and otherwise a gauge.
+fn family<L: ToString, V: std::fmt::Display>(
+    page: &mut Page,
+    [name, label]: [&str; 2],
+    help: &str,
+    samples: impl IntoIterator<Item = (L, V)>,
+) {
+    let name = prefixed(name);
+    let kind = if name.ends_with("_total") {
+        Kind::Counter
+    } else {
+        Kind::Gauge
+    };
+    page.family(kind, &name, help);
+    for (text, value) in samples {
+        page.sample(&name, &[(label, &text.to_string())], value);
+    }
+}
+
+fn write_core(page: &mut Page, core: &Snapshot) {
+    let totals = core.totals;
+    let flows = [
+        ("appended", totals.appended),
+        ("replicated", totals.replicated),
+        ("read", totals.read),
+        ("scrubbed", totals.scrubbed),
+    ];
+    let records = flows.map(|(flow, volume)| (flow, volume.records));
+    family(page, ["records_total", "flow"], "Records moved.", records);
+    let bytes = flows.map(|(flow, volume)| (flow, volume.bytes));
+    family(
+        page,
+        ["bytes_total", "flow"],
+        "Bytes of records moved.",
+        bytes,
+    );
+    let queues = [
+        ("admission", core.waiting_bytes),
+        ("sync", core.unsynced_bytes),
+        ("commit", core.uncommitted_bytes),
+    ];
+    family(page, ["waiting_bytes", "stage"], "Bytes that wait.", queues);
+    let states = [
+        ("assigned", core.replicas),
+        ("leading", core.leaders),
+        ("failing", core.failing),
+        ("damaged", core.corrupt),
+    ];
+    family(page, ["local_replicas", "state"], "Replicas here.", states);
+    page.gauge(&prefixed("log_bytes"), "Size of the logs.", core.log_bytes);
+    let help = "Times that a replica was found corrupt.";
+    page.counter(&prefixed("damages_total"), help, totals.corruptions);
+
+    let followers = || core.followers.iter();
+    let records = followers().map(|(node, lag)| (node, lag.records));
+    let help = "Records that a follower has yet to confirm.";
+    family(page, ["follower_lag_records", "follower"], help, records);
+    let seconds =
+        followers().map(|(node, lag)| (node, Duration::from_millis(lag.longest_ms).as_secs_f64()));
+    let help = "Longest wait for a follower in any shard.";
+    family(page, ["follower_lag_seconds", "follower"], help, seconds);
+    let slow = followers().map(|(node, lag)| (node, u8::from(lag.is_slow)));
+    let help = "1 if a follower is much slower than the other replicas.";
+    family(page, ["follower_slow", "follower"], help, slow);
+}
+
+impl Broker {
+    /// The metrics in Prometheus's text format. Serve them as `text/plain`. While the log blocks, the metrics about
+    /// replicas and records are absent.
+    ///
+    /// The call waits for the log for at most a second, and does not fail. Cancel-safe.
+    pub async fn metrics(&self) -> String {
+        let handle = &self.0;
+        let snapshot = handle.control.request(|state| state.core.snapshot());
+        let snapshot = handle
+            .requests
+            .within(SNAPSHOT_TIME, snapshot)
+            .await
+            .and_then(Result::ok);
+        let page = &mut Page::default();
+        let help = "1 if the thread of the log does not respond.";
+        page.gauge(&prefixed("blocked"), help, u8::from(snapshot.is_none()));
+        snapshot.inspect(|snapshot| write_core(page, snapshot));
+        let has_lease = handle
+            .session
+            .upgrade()
+            .is_some_and(|session| session.lease().holds());
+        page.gauge(
+            &prefixed("has_lease"),
+            "1 if it holds its lease.",
+            u8::from(has_lease),
+        );
+        let is_outage = handle.tenure.lease() == Lease::Outage;
+        let help = "1 while it serves without the center.";
+        page.gauge(
+            &prefixed("serving_without_center"),
+            help,
+            u8::from(is_outage),
+        );
+        let seconds = handle.tenure.outages.lock().total().as_secs_f64();
+        let help = "Time that it has served without the center.";
+        page.counter(
+            &prefixed("served_without_center_seconds_total"),
+            help,
+            seconds,
+        );
+        let calls = [
+            ("append", handle.requests.appends.queued()),
+            ("read", handle.requests.reads.queued()),
+        ];
+        family(page, ["queued_calls", "call"], "Calls that wait.", calls);
+
+        let meters = handle.meters.lock().clone();
+        let outcomes = OUTCOMES.into_iter().zip(meters.outcomes);
+        family(page, ["appends_total", "outcome"], "Appends.", outcomes);
+        histogram(
+            page,
+            "append_seconds",
+            "Acknowledged appends.",
+            &meters.appends,
+        );
+        histogram(page, "sync_seconds", "Syncs of the log.", &meters.syncs);
+        let help = "Connections closed for lack of file descriptors.";
+        page.counter(
+            &prefixed("refused_connections_total"),
+            help,
+            meters.refused_connections,
+        );
+        std::mem::take(page).finish()
+    }
+}

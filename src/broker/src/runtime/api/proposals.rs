@@ -1,0 +1,113 @@
+//! The calls with which a builder changes and reads the state of a shard.
+
+use std::any::{Any, type_name};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+
+use bytes::Bytes;
+use tokio::sync::oneshot;
+
+use super::Broker;
+use crate::batch::Content;
+use crate::cause::{Unavailable, Unknown};
+use crate::core::Payload;
+use crate::pool::Offloaded;
+use crate::runtime::driver::machines::STUCK_TIME;
+use crate::runtime::driver::state::State;
+use crate::state_machine::Applier;
+use crate::{Appended, Error, NewBatch, Sequence, ShardId, StateMachine};
+
+impl Broker {
+    /// Appends a command for the shard's [`StateMachine`], and returns what `apply` has returned. With a `sequence`, a
+    /// repeat is not applied again and returns the same result. Order, failure and cancellation are as for
+    /// [`Broker::append_batch`].
+    ///
+    /// # Errors
+    /// Besides the errors of a batch: [`Error::Invalid`] if the group has no state machine, and [`Error::Unavailable`]
+    /// while the state machine is failing or far behind. [`Error::OutcomeUnknown`] if the command is committed but has
+    /// no result after ten seconds, and [`Error::Forgotten`] if the result of a repeat is no longer kept.
+    pub async fn propose(
+        &self,
+        shard: ShardId,
+        command: impl AsRef<[u8]>,
+        sequence: Option<Sequence>,
+    ) -> Result<Bytes, Error> {
+        let batch = NewBatch::of(Content::Command, command.as_ref()).sequence(sequence);
+        match self.propose_batch(shard, batch).await? {
+            Some(result) => Ok(result),
+            None if sequence.is_some() => Err(Error::Forgotten),
+            None => Err(Unknown::NoResult.error()),
+        }
+    }
+
+    /// Appends a command, and returns its result; `None` if it is committed, but the result is no longer kept.
+    pub(super) async fn propose_batch(
+        &self,
+        shard: ShardId,
+        batch: NewBatch,
+    ) -> Result<Option<Bytes>, Error> {
+        let (reply, result) = oneshot::channel();
+        let on_commit = Box::new(move |state: &mut State, Appended { offset, .. }| {
+            state.wait_for_machine(shard, offset + 1, move |applier| {
+                drop(reply.send(applier.results.get(offset)))
+            });
+        });
+        let submitted = self.submit(shard, Payload::Batch(batch.into(), None), Some(on_commit));
+        self.outcome(submitted).await?;
+        match self.0.requests.within(STUCK_TIME, result).await {
+            Some(Ok(result)) => Ok(result),
+            _ => Err(Unknown::NoResult.error()),
+        }
+    }
+
+    /// Reads the state of a shard that this broker leads, with every command that was acknowledged before the call. The
+    /// shard's commands wait for `read`. Cancel-safe.
+    ///
+    /// # Errors
+    /// Those of [`Broker::committed`]. [`Error::Invalid`] if the group has no state machine of the type `M`, and
+    /// [`Error::Unavailable`] if the state machine is failing, is far behind, or has not caught up within ten seconds.
+    ///
+    /// # Panics
+    /// If `read` panics. The state machine goes on.
+    pub async fn query<M: StateMachine, T: Send + 'static>(
+        &self,
+        shard: ShardId,
+        read: impl FnOnce(&M) -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        let downcast = |machine: &dyn StateMachine| (machine as &dyn Any).downcast_ref().map(read);
+        self.query_machine(shard, downcast).await?.ok_or_else(|| {
+            let name = type_name::<M>();
+            Error::Invalid(format!("the group's state machine is no {name}"))
+        })
+    }
+
+    /// Like [`Broker::query`], for a state machine of any type.
+    pub(super) async fn query_machine<T: Send + 'static>(
+        &self,
+        shard: ShardId,
+        read: impl FnOnce(&dyn StateMachine) -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        let (reply, result) = oneshot::channel();
+        let read = Offloaded::new(read, &self.0.requests.runtime, None);
+        let callback = move |applier: &Applier| {
+            let read = read.into_inner();
+            if !reply.is_closed() {
+                let _ = reply.send(catch_unwind(AssertUnwindSafe(|| read(&*applier.machine))));
+            }
+        };
+        let queued = self.0.requests.reads.request(move |state| {
+            let barrier =
+                state.answer(shard, |core, authority| core.read_barrier(shard, authority));
+            if let Some(&end) = barrier.peek() {
+                state.wait_for_machine(shard, end, callback);
+            }
+            barrier
+        });
+        let confirmed = queued.await?.confirmed().await;
+        self.with_leader(shard, confirmed).await?;
+        match self.0.requests.within(STUCK_TIME, result).await {
+            Some(Ok(Ok(value))) => Ok(value),
+            Some(Ok(Err(panic))) => resume_unwind(panic),
+            Some(Err(_)) | None => Err(Unavailable::QueryTimedOut.error()),
+        }
+    }
+}

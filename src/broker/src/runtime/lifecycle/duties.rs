@@ -1,0 +1,158 @@
+//! What the options have a broker keep up: its internal groups, and the builder's task for each shard that it leads.
+
+use std::collections::{HashMap, HashSet};
+use std::convert::Infallible;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use placement_client::cluster::{NewGroup, is_assignment_group};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::backoff::Backoff;
+use crate::runtime::api::Broker;
+use crate::runtime::log_target;
+use crate::{Error, ShardId};
+
+const CREATION_BACKOFF: Duration = Duration::from_millis(500);
+/// How often the leaders' tasks check that the broker still serves.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The pause after a scan of the leaderships is this many times as long as the scan took.
+const SCAN_PAUSE_FACTOR: u32 = 10;
+/// The backoff while a new leader does not serve yet.
+const READY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(500));
+/// The backoff of a task that has failed.
+const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
+
+type Start = Arc<dyn Fn(Broker, ShardId) -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
+
+/// One call of [`Options::while_leading`](crate::Options::while_leading).
+#[derive(Clone)]
+pub(super) struct LeaderTask {
+    pub(super) matches: Arc<dyn Fn(&str) -> bool + Send + Sync>,
+    pub(super) start: Start,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct Leadership {
+    shard: ShardId,
+    leader_epoch: u64,
+}
+
+/// Creates a group whenever it is missing.
+pub(super) async fn keep_group(broker: Broker, group: NewGroup) -> Result<Infallible, Error> {
+    let (mut view, name) = (broker.view(), group.name());
+    let mut last_error = None;
+    let epoch = broker.0.member.epoch;
+    loop {
+        let missing = view
+            .wait_for(|layout| layout.revision >= epoch && layout.group(name).is_none())
+            .await;
+        missing.map(drop).map_err(Error::of_center)?;
+        let error = broker.create_group(group.clone()).await.err();
+        if let Some(new) = error.as_ref().filter(|_| error != last_error) {
+            log::warn!(target: log_target::DUTIES, "the group {name} is not created yet: {new}");
+        }
+        last_error = error;
+        sleep(CREATION_BACKOFF).await;
+    }
+}
+
+/// Runs `task` once for each leadership of this broker, and drops it when that ends.
+pub(super) async fn follow_leaderships(
+    broker: Broker,
+    task: LeaderTask,
+) -> Result<Infallible, Error> {
+    let mut view = broker.view();
+    let mut tasks = JoinSet::new();
+    let mut running: HashMap<Leadership, AbortHandle> = HashMap::new();
+    let mut was_serving = false;
+    loop {
+        let changed = timeout(CHECK_INTERVAL, view.changed()).await;
+        let changed = changed.ok().map(|layout| layout.map(drop)).transpose();
+        let has_changed = changed.map_err(Error::of_center)?.is_some();
+        let is_serving = broker.is_serving();
+        if std::mem::replace(&mut was_serving, is_serving) == is_serving && !has_changed {
+            continue;
+        }
+        let began = Instant::now();
+        let mut held = HashSet::new();
+        if is_serving {
+            let led = broker.leaderships().into_iter();
+            let matching = led.filter(|(name, _)| (task.matches)(name));
+            held.extend(matching.flat_map(|(_, leaderships)| leaderships));
+        }
+        running
+            .extract_if(|leadership, _| !held.contains(leadership))
+            .for_each(|(_, ended)| ended.abort());
+        for leadership in held {
+            running.entry(leadership).or_insert_with(|| {
+                tasks.spawn(lead(
+                    broker.clone(),
+                    leadership.shard,
+                    Arc::clone(&task.start),
+                ))
+            });
+        }
+        while tasks.try_join_next().is_some() {}
+        sleep(CHECK_INTERVAL.min(SCAN_PAUSE_FACTOR * began.elapsed())).await;
+    }
+}
+
+/// Starts the builder's task once the shard serves, and again after each failure.
+async fn lead(broker: Broker, shard: ShardId, start: Start) {
+    let mut restart_backoff = RESTART_BACKOFF;
+    loop {
+        let mut backoff = READY_BACKOFF;
+        while broker.committed(shard).await.is_err() {
+            sleep(backoff.next_delay()).await;
+        }
+        let began = Instant::now();
+        let running = AssertUnwindSafe(async { start(broker.clone(), shard).await });
+        let cause = match running.catch_unwind().await {
+            Ok(Ok(())) => return,
+            Ok(Err(cause)) => cause,
+            Err(_) => "it has panicked".to_owned(),
+        };
+        if began.elapsed() > RESTART_BACKOFF.max() {
+            restart_backoff.reset();
+        }
+        // A task that has failed because its leadership has ended is dropped in this time, without a warning.
+        sleep(restart_backoff.next_delay()).await;
+        let layout = broker.0.view.layout();
+        let name = layout
+            .groups
+            .get(&shard.group)
+            .map(|group| group.name.clone());
+        drop(layout);
+        let (name, number) = (name.unwrap_or_default(), shard.number);
+        log::warn!(
+            target: log_target::DUTIES,
+            "the leader's task for {name}/{number} has failed, and starts again: {cause}"
+        );
+    }
+}
+
+impl Broker {
+    /// The shards with logs that the view has this registration lead, by the name of their group.
+    fn leaderships(&self) -> Vec<(String, Vec<Leadership>)> {
+        let (layout, me) = (self.0.view.layout(), self.0.member);
+        let mut by_group: HashMap<u32, Vec<Leadership>> = HashMap::new();
+        for (&shard, known) in &layout.shards {
+            if (known.leader, known.leader_node_epoch) == (me.node, me.epoch) {
+                by_group.entry(shard.group).or_default().push(Leadership {
+                    shard,
+                    leader_epoch: known.leader_epoch,
+                });
+            }
+        }
+        let named = by_group.into_iter().filter_map(|(id, leaderships)| {
+            let group = layout.groups.get(&id)?;
+            (!is_assignment_group(group)).then(|| (group.name.clone(), leaderships))
+        });
+        named.collect()
+    }
+}

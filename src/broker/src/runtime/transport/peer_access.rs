@@ -1,0 +1,98 @@
+//! Decides from the layout which other brokers may exchange records and requests with this one, and where they are.
+
+use broker_contract::labels::{REPLICATION_LISTENER, REVOKED_PEER_KEY};
+use bytes::Bytes;
+use placement_client::cluster::{IsrMember, Layout, NodeState};
+use tonic::Status;
+use tonic::metadata::MetadataMap;
+
+/// The key of the gRPC metadata with the follower's public incarnation, which no broker of another cluster has.
+pub(crate) const FOLLOWER_METADATA: &str = "follower-bin";
+
+/// Where the other brokers reach broker `node`.
+pub(crate) fn replication_address(layout: &Layout, node: u32) -> Option<String> {
+    let listeners = layout.listeners.get(&node);
+    let listener = listeners.and_then(|listeners| listeners.get(REPLICATION_LISTENER));
+    listener
+        .or(layout.nodes.get(&node)?.addresses.first())
+        .cloned()
+}
+
+/// Why the center has shut out broker `node`, if it has. A broker that is only fenced is not shut out.
+pub(crate) fn exclusion(layout: &Layout, node: u32) -> Option<&'static str> {
+    if layout.nodes.get(&node)?.state() == NodeState::Removed {
+        return Some("it was removed from the cluster");
+    }
+    (layout.peer_keys.get(&node)? == REVOKED_PEER_KEY)
+        .then_some("its user has lost the access to the cluster")
+}
+
+/// Whether the registration `caller` may go on using a connection with this `key`.
+pub(crate) fn is_admitted(layout: &Layout, caller: IsrMember, key: Option<&String>) -> bool {
+    let node = layout.nodes.get(&caller.node);
+    node.is_some_and(|node| node.epoch == caller.epoch)
+        && layout.peer_keys.get(&caller.node) == key
+        && exclusion(layout, caller.node).is_none()
+}
+
+/// The broker that has sent a request with this `metadata`, on a connection with this `key`.
+pub(crate) fn authenticate(
+    layout: &Layout,
+    metadata: &MetadataMap,
+    key: Option<&String>,
+) -> Result<IsrMember, Status> {
+    let incarnation = metadata
+        .get_bin(FOLLOWER_METADATA)
+        .and_then(|value| value.to_bytes().ok());
+    member(layout, incarnation.as_ref(), key)
+        .ok_or_else(|| Status::permission_denied("the caller is not a broker of this cluster"))
+}
+
+/// The broker that a caller claims to be, if it has registered the caller's key.
+fn member(layout: &Layout, incarnation: Option<&Bytes>, key: Option<&String>) -> Option<IsrMember> {
+    let node = layout
+        .nodes
+        .values()
+        .find(|node| Some(&node.incarnation) == incarnation)?;
+    let caller = IsrMember {
+        node: node.id,
+        epoch: node.epoch,
+    };
+    is_admitted(layout, caller, key).then_some(caller)
+}
+
+#[cfg(test)]
+mod tests {
+    use placement_client::cluster::Node;
+
+    use super::*;
+
+    #[test]
+    fn caller_needs_the_key_of_the_broker_that_it_names() {
+        let mut layout = Layout::default();
+        for id in [1, 2] {
+            layout.nodes.insert(
+                id,
+                Node {
+                    id,
+                    incarnation: format!("run {id}").into(),
+                    ..Node::default()
+                },
+            );
+            layout.peer_keys.insert(id, format!("key {id}"));
+        }
+        let admitted = |run: &'static str, key: Option<&str>| {
+            member(&layout, Some(&run.into()), key.map(str::to_owned).as_ref())
+                .map(|member| member.node)
+        };
+        assert_eq!(admitted("run 2", Some("key 2")), Some(2));
+        for (run, key) in [
+            ("run 2", Some("key 1")),
+            ("run 2", Some("foreign")),
+            ("run 2", None),
+            ("foreign", Some("key 2")),
+        ] {
+            assert_eq!(admitted(run, key), None);
+        }
+    }
+}
