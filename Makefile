@@ -54,6 +54,7 @@ quote = '$(subst ','\'',$(1))'
 SUITES = skips=$$(tests/privileges.sh) && export skips && python3 tests/harness/suites.py
 # $(call rust_suite,TESTS_PER_CPU,SELECTION) is a command for SUITES.
 rust_suite = $(call quote,$(NEXTEST) --test-threads $$(($(1) * $$(nproc))) --run-ignored all $(2) -- $$skips)
+documentation_suite = documentation $(call quote,$(CARGO_TEST) --doc --quiet -- $(1))
 patterns = $(shell grep -Ex '[^ ]+' .config/$(1)-tests.txt | paste -sd '|' -)
 listed = test(/$(call patterns,$(1))/)
 SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/*/*.sh .ci/run packaging/debian/p*)
@@ -89,7 +90,7 @@ test: test-tools ## run the unit, system and Python tests; ARGS=name selects by 
 ifneq ($(filter test_%,$(firstword $(ARGS))),)
 	@$(SUITES) Python $(call quote,$(UNITTEST) $(ARGS))
 else
-	@$(SUITES) documentation $(call quote,$(CARGO_TEST) --doc --quiet -- $(filter-out -%,$(ARGS))) \
+	@$(SUITES) $(if $(ARGS),$(call documentation_suite,$(filter-out -%,$(ARGS)))) \
 	    Rust $(call rust_suite,5,$(or $(ARGS),--filterset 'not ($(call listed,stress) | $(call listed,slow))')) \
 	    $(if $(ARGS),,Python $(call quote,$(UNITTEST) --without '$(call patterns,slow)'))
 endif
@@ -233,9 +234,9 @@ clean: ## remove the build output
 test-all: ## run every suite and print a table of the results; it resumes, and ARGS="suite ..." selects some
 	@MAKE="$(MAKE)" tests/all.sh "$(TARGET_DIR)/test-all" $(ARGS)
 
-stress-test: test-tools ## run what make test leaves out: the longer tests of each feature, sweeps, scale and memory
+stress-test: test-tools ## run what make test leaves out: longer tests, the documentation's examples, sweeps, scale and memory
 	@$(if $(ARGS),,$(SUITES) Rust $(call rust_suite,5,--filterset '$(call listed,slow) & not $(call listed,stress)') \
-	    Python $(call quote,$(UNITTEST) --only '$(call patterns,slow)'))
+	    Python $(call quote,$(UNITTEST) --only '$(call patterns,slow)') $(call documentation_suite))
 	@$(SUITES) Rust $(call rust_suite,2,--filterset '$(call listed,stress)$(if $(ARGS), | $(call listed,slow))' $(ARGS))
 
 test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARGS=name runs one of these tests

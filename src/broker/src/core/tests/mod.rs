@@ -184,6 +184,14 @@ fn check_seeds(default_count: u64, group: Group) {
 }
 
 #[test]
+fn one_seed_of_each_kind_passes() {
+    use Group::*;
+    for group in [Fixed, Elastic, States, Outages, Crashes, Relays, Sites] {
+        assert_eq!(play(0, group).err(), None);
+    }
+}
+
+#[test]
 fn no_record_is_lost_in_a_sample_of_seeds() {
     check_seeds(50, Group::Fixed);
 }
