@@ -1,4 +1,6 @@
-//! The server's administration, monitoring and registry. The quick build does not optimize them.
+//! The server's administration, monitoring and registry, and the REST API of placement.
+//!
+//! The quick build does not optimize this crate. That is the only reason why the rest of placement is in `fleet`.
 
 #![allow(
     missing_docs,

@@ -1,5 +1,7 @@
-//! Placement of shards on brokers: its services, its gRPC API, and the controller on the Raft leader.
-//! The state is in `placement-model`, and the rules are in `scheduler`.
+//! The server's side of placement: its services, its gRPC API, and the tasks that drive `controller` on the Raft leader.
+//!
+//! Its REST API is in `control-plane`, only because the quick build optimizes this crate, whose work grows with the
+//! fleet, and not that one.
 
 #![allow(
     missing_docs,
