@@ -12,15 +12,7 @@ use crate::tree::Tree;
 const DIRECTION: &[(&str, &[&str])] = &[
     (
         "placement-broker",
-        // The scheduler and the controller are for its simulation.
-        &[
-            "broker-contract",
-            "controller",
-            "network",
-            "placement-client",
-            "placement-model",
-            "scheduler",
-        ],
+        &["broker-contract", "network", "placement-client"],
     ),
     ("storage", &[]),
     ("protocol", &[]),
@@ -44,7 +36,7 @@ const DIRECTION: &[(&str, &[&str])] = &[
     ("replica", &["consensus", "network", "protocol", "storage"]),
     (
         "config",
-        &["controller", "input", "replica", "state", "storage"],
+        &["input", "placement-model", "replica", "state", "storage"],
     ),
     (
         "data-path",
@@ -77,11 +69,9 @@ const DIRECTION: &[(&str, &[&str])] = &[
         "state",
         &[
             "consensus",
-            "controller",
             "placement-model",
             "protocol",
             "registry",
-            "scheduler",
             "storage",
         ],
     ),
@@ -96,29 +86,18 @@ const DIRECTION: &[(&str, &[&str])] = &[
             "placement-model",
             "protocol",
             "rest",
-            "scheduler",
             "state",
         ],
     ),
-    (
-        "rest",
-        &[
-            "controller",
-            "placement-model",
-            "planner",
-            "scheduler",
-            "state",
-        ],
-    ),
+    ("rest", &["placement-model", "planner", "state"]),
     (
         "agent",
         &[
-            "controller",
+            "broker-contract",
             "input",
             "network",
             "placement-client",
             "placement-model",
-            "scheduler",
         ],
     ),
     ("cmd", &["agent", "ctl", "input", "placement-center"]),
@@ -132,6 +111,15 @@ const DIRECTION: &[(&str, &[&str])] = &[
             "state",
             "storage",
         ],
+    ),
+];
+
+/// The further workspace crates that a crate may have only as dev-dependencies, for its simulation.
+const FOR_TESTS: &[(&str, &[&str])] = &[
+    ("agent", &["controller", "scheduler"]),
+    (
+        "placement-broker",
+        &["controller", "placement-model", "scheduler"],
     ),
 ];
 
@@ -222,7 +210,11 @@ fn manifest(path: &str, text: &str) -> Vec<Finding> {
             && DIRECTION.iter().any(|(name, crates)| {
                 *name == "data-path" && crates.contains(&dependency.as_str())
             });
-        if ours && !is_inherited && !below.contains(&dependency.as_str()) {
+        let is_for_tests = development
+            && FOR_TESTS
+                .iter()
+                .any(|(name, crates)| *name == package && crates.contains(&dependency.as_str()));
+        if ours && !is_inherited && !is_for_tests && !below.contains(&dependency.as_str()) {
             findings.push(Finding::file(
                 path,
                 format!("`{package}` must not use `{dependency}`"),
@@ -289,6 +281,19 @@ mod tests {
             ("tests/forgotten/mod.rs", ""),
         ];
         assert_eq!(undeclared_tests(&sources.into()).len(), 2);
+    }
+
+    #[test]
+    fn dependencies_of_a_simulation_are_allowed_only_in_tests() {
+        let found = |package: &str, section: &str| {
+            let text =
+                format!("[package]\nname = \"{package}\"\n[{section}]\nscheduler.workspace = true");
+            manifest("src/a/Cargo.toml", &text).len()
+        };
+        assert_eq!(found("agent", "dev-dependencies"), 0);
+        assert_eq!(found("agent", "dependencies"), 1);
+        assert_eq!(found("agent", "build-dependencies"), 1);
+        assert_eq!(found("state", "dev-dependencies"), 1);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! What the center wants of this broker for one shard, taken from the layout. Pure.
 
 use crate::records::Record;
-pub use controller::FAILSAFE_LABEL;
+pub use broker_contract::labels::FAILSAFE_LABEL;
 use placement_client::cluster::{IsrMember, Layout, Node, NodeState, Shard, is_assignment_group};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

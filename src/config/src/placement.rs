@@ -1,7 +1,7 @@
 //! Broker liveness settings and their validation.
 
 use super::Invalid;
-use controller::Settings;
+use placement_model::unlogged::settings::Settings;
 use std::time::Duration;
 
 /// A broker must miss several heartbeats before it is fenced.

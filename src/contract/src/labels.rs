@@ -7,3 +7,5 @@ pub const REPLICATION_LISTENER: &str = "replication";
 /// What the center publishes in place of the peer key of a broker that has lost its access. No certificate has this
 /// hash, so brokers of every version refuse that broker.
 pub const REVOKED_PEER_KEY: &str = "revoked";
+/// The label by which an agent announces failsafe mode.
+pub const FAILSAFE_LABEL: &str = "failsafe";

@@ -9,6 +9,7 @@ use super::extents::ExtentReports;
 use super::{Core, Host, NotLeader};
 use balance::balance;
 use placement_model::entity::*;
+use placement_model::unlogged::consumers::ConsumerActivity;
 use placement_model::{Command, ConsumerGroup, Reading, Session, State, mutant};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,15 +26,6 @@ const STALL_MS: Millis = 5_000;
 const OBSERVED_EMPTY_MS: Millis = 3_600_000;
 /// An eviction counts for this many of the next holder's poll limits, and as many leases.
 const EVICTION_MEMORY: u64 = 8;
-
-/// What only the Raft leader knows about some consumer groups.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ConsumerActivity {
-    /// The time since each member's last poll, as of its last heartbeat.
-    pub polls: BTreeMap<NodeId, Millis>,
-    /// The samples of each group's lag, oldest first and [`super::LAG_INTERVAL_MS`] apart. `None` is an unknown lag.
-    pub lags: BTreeMap<GroupId, Vec<Option<u64>>>,
-}
 
 /// What the Raft leader remembers about all consumer groups between checks.
 #[derive(Debug, Default)]

@@ -4,8 +4,10 @@
 mod status;
 
 use placement_model::entity::*;
+use placement_model::unlogged::health::CopyProgress;
+use placement_model::unlogged::intents::IntentKind;
 use placement_model::{Session, State};
-use scheduler::{IntentKind, Observations};
+use scheduler::Observations;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The copy rate is an average over this time.
@@ -16,18 +18,7 @@ const WINDOW_MIN_MS: Millis = 1_000;
 const IDLE_MS: Millis = 10_000;
 const MS_PER_SECOND: u64 = 1_000;
 
-/// What a learner says about its copy.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct CopyProgress {
-    /// The size of the learner's log.
-    pub copied_bytes: u64,
-    /// The size of the leader's log.
-    pub total_bytes: u64,
-    /// The bytes per second by which the leader's log grows.
-    pub write_rate: Option<u64>,
-}
-
-/// Identifies the [`Intent`](scheduler::Intent) that a copy belongs to, such as the drain of one broker.
+/// Identifies the intent that a copy belongs to, such as the drain of one broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Work {
     cluster: ClusterId,

@@ -13,6 +13,7 @@ use super::liveness::Disconnection;
 use super::{Core, Host, NotLeader};
 use broker_contract::labels::REPLICATION_LISTENER;
 use placement_model::entity::*;
+use placement_model::unlogged::crashes::{CrashReport, CrashSign, CrashedPeer};
 use placement_model::{BATCH_MAX, Command, CrashEvidence, LeaderChoice, Session, State, mutant};
 use scheduler::{Observations, Urgency};
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,39 +28,6 @@ const REPORT_WAIT_MS: Millis = 300;
 const FAILOVER_WAIT_MS: Millis = 1_500;
 /// If more than one in this many brokers of a cluster have closed their streams, the network is the likely cause.
 const WIDESPREAD_DIVISOR: usize = 3;
-
-/// A sign that a broker's process has ended.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum CrashSign {
-    /// These brokers have closed their heartbeat streams.
-    Disconnected(Vec<Session>),
-    /// A new process has the directory of this run; see [`Disconnection::is_restarted`].
-    Restarted(Session),
-    /// A broker has lost its peers.
-    Reported(CrashReport),
-}
-
-/// A broker's report on the peers whose streams have closed, and whose ports refuse it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CrashReport {
-    /// The broker that reports.
-    pub reporter: Session,
-    /// The reporter neither acknowledges nor confirms a leadership that those peers have lost up to this revision.
-    pub revision: u64,
-    /// The peers.
-    pub crashed: Vec<CrashedPeer>,
-}
-
-/// A broker in a [`CrashReport`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CrashedPeer {
-    /// The broker's id in the reporter's cluster.
-    pub node: NodeId,
-    /// The epoch of its registration.
-    pub epoch: NodeEpoch,
-    /// It commits and answers nothing without the reporter, in the shards whose ISR has the reporter.
-    pub always_confirms: bool,
-}
 
 /// The signs of crashes in this term.
 #[derive(Debug, Default)]

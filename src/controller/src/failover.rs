@@ -1,12 +1,14 @@
 //! Fails shards over from leaders that are alive but do not work. `health` finds those leaders, and this module chooses
 //! their successors. The failover from a dead broker is in `scheduler::checkers`.
 
-use super::health::Reported;
 use super::health::timing::{CATCH_UP_MS, PATTERN_COUNT};
-use super::health::{BrokerState, BrokerStates, StuckShard, is_alike};
-use super::health::{Brokers, Condition, Event, Evidence, ShardHealth, ShardState, Shards};
+use super::health::{
+    BrokerState, BrokerStates, Brokers, Condition, Event, Evidence, Reported, ShardHealth, Shards,
+    StuckShard, is_alike,
+};
 use placement_model::constraints::Rank;
 use placement_model::entity::*;
+use placement_model::unlogged::health::ShardState;
 use placement_model::{Command, IsrReport, LeaderChoice, Session};
 use scheduler::{Observations, Urgency};
 use std::collections::BTreeMap;

@@ -13,13 +13,12 @@
 mod vacancy;
 
 use super::log_ends::LogEnds;
+use broker_contract::labels::FAILSAFE_LABEL;
 use placement_model::entity::*;
 use placement_model::{Command, Rejection, Session, State};
 use std::collections::{BTreeMap, BTreeSet};
 use vacancy::{Baseline, Vacancy};
 
-/// The label by which an agent announces failsafe mode.
-pub const FAILSAFE_LABEL: &str = "failsafe";
 /// Within this time, a shard's new leader has brought a follower up to date or has taken it out of the ISR.
 const CATCH_UP_MS: Millis = 30_000;
 

@@ -33,23 +33,21 @@ mod term;
 #[cfg(test)]
 mod tests;
 
-pub use consumers::ConsumerActivity;
-pub use crashes::{CrashReport, CrashSign, CrashedPeer};
-pub use extents::{Extent, Extents, FollowerLags, LATEST, Lookups, Offsets, TimeQuery};
-pub use failsafe::{FAILSAFE_LABEL, check_cancellation};
+pub use failsafe::check_cancellation;
 pub use load::Sample;
-pub use log_ends::LogEnd;
 pub use pass::Pass;
-pub use progress::{LAG_INTERVAL_MS, Setback, Setbacks, Verdict, Verdicts};
+pub use progress::LAG_INTERVAL_MS;
 pub use restart::{Phase, RestartFailure, Turn};
 
-use liveness::{
-    ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, LivenessConfig, ProbeOutcome, Sessions,
-};
+use liveness::{ProbeOutcome, Sessions};
 use parking_lot::{Mutex, MutexGuard};
 use placement_model::entity::{ClusterId, Millis, Node, NodeKey, ShardId};
+use placement_model::unlogged::intents::Intent;
+use placement_model::unlogged::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
+use placement_model::unlogged::offsets::LogEnd;
+use placement_model::unlogged::settings::Settings;
 use placement_model::{LogReport, Missing, Rejection, Session, State};
-use scheduler::{DownNodes, Freeze, Intent};
+use scheduler::DownNodes;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use term::TermMemory;
@@ -87,37 +85,6 @@ pub struct Renewal {
     pub acks: Vec<Option<HeartbeatAck>>,
     /// A deposed shard leader has stepped down, so a pass would start its successor.
     pub completes_handover: bool,
-}
-
-/// The controller's timeouts and limits. The default is what the server ships with.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Settings {
-    /// The timeouts of failure detection.
-    pub liveness: LivenessConfig,
-    /// The limit on repairs after many brokers have failed at once.
-    pub freeze: Freeze,
-    /// How long an unclean election waits for missing log ends.
-    pub unclean_wait_ms: Millis,
-    /// How long a change of leader waits for asynchronous replicas to report or catch up.
-    pub position_wait_ms: Millis,
-}
-
-impl Default for Settings {
-    fn default() -> Settings {
-        Settings {
-            liveness: LivenessConfig {
-                lease_ms: 4_000,
-                drift_ms: 200,
-                probe_ms: 500,
-            },
-            freeze: Freeze {
-                percent: 40,
-                window_ms: 60_000,
-            },
-            unclean_wait_ms: 30_000,
-            position_wait_ms: 3_000,
-        }
-    }
 }
 
 /// The placement controller: what the Raft leader knows about the brokers of all clusters. None of that knowledge

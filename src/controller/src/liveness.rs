@@ -21,80 +21,19 @@ mod snapshot;
 
 pub use disconnections::Disconnection;
 use disconnections::Stream;
-pub use expiry::ExpiredLease;
 use handovers::PendingHandovers;
 use placement_model::entity::{ClusterId, Liveness, Millis, NodeKey, NodeState};
+use placement_model::unlogged::liveness::{Heartbeat, HeartbeatAck, LastHeartbeat};
+use placement_model::unlogged::settings::LivenessConfig;
 use placement_model::{Session, State, mutant};
 use probes::Probe;
 pub use probes::ProbeOutcome;
-use serde::{Deserialize, Serialize};
 use snapshot::BrokerInfo;
 pub use snapshot::BrokerSnapshot;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A gap between calls of [`Sessions::tick`] longer than this, in milliseconds, means that this member stalled.
 pub const STALL_MS: u64 = 300;
-
-/// Timeouts and limits of failure detection.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LivenessConfig {
-    /// Duration of the lease that a heartbeat grants.
-    pub lease_ms: u64,
-    /// Allowance for clock drift between a broker and the center during one lease.
-    pub drift_ms: u64,
-    /// One-time grace period after the lease for a broker that still accepts connections. 0 disables probing.
-    pub probe_ms: u64,
-}
-
-/// A broker's heartbeat.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Heartbeat {
-    /// The sender.
-    pub session: Session,
-    /// Newest placement revision that the broker has applied.
-    pub applied_revision: u64,
-    /// Configuration version that the broker has applied.
-    pub config_version: u64,
-    /// The broker's resource usage, which is shown to administrators and not used for failure detection.
-    pub load: Load,
-}
-
-/// Resource usage as reported by the broker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize, utoipa::ToSchema)]
-pub struct Load {
-    /// CPU usage across all cores, in percent.
-    pub cpu_percent: u32,
-    /// Bytes used on the disk that holds its logs.
-    pub disk_used_bytes: u64,
-    /// Capacity of that disk, in bytes.
-    pub disk_total_bytes: u64,
-    /// Inbound bytes per second.
-    pub bytes_in_per_second: u64,
-    /// Outbound bytes per second.
-    pub bytes_out_per_second: u64,
-}
-
-/// The response to a heartbeat.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HeartbeatAck {
-    /// How long the broker may lead, counted from when it sent the heartbeat. With 0, the broker must not lead.
-    pub lease_ms: u64,
-    /// The broker's state.
-    pub state: NodeState,
-    /// Number of shards that the broker leads.
-    pub leaders: u32,
-    /// Newest version of the broker's configuration.
-    pub config_version: u64,
-}
-
-/// A broker's last heartbeat. Known only to the Raft leader; not replicated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LastHeartbeat {
-    /// Time since the broker's session was last renewed, in milliseconds.
-    pub silent_ms: u64,
-    /// The heartbeat.
-    pub heartbeat: Heartbeat,
-}
 
 /// Result of one liveness check: brokers to fence, probe or return to service.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]

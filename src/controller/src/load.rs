@@ -3,8 +3,9 @@
 use super::{Core, Host, NotLeader};
 use parking_lot::Mutex;
 use placement_model::entity::*;
+use placement_model::unlogged::load::{Report, Summary};
 use placement_model::{Command, NewPlan, Rejection, Session};
-use scheduler::load::{Balancer, Figures, Layout, Report, Reports, Snapshot, Summary};
+use scheduler::load::{Balancer, Figures, Layout, Reports, Snapshot};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

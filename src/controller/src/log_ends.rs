@@ -4,6 +4,7 @@
 //! A log does not shrink without a leader, so a report stays valid until the leader epoch changes.
 
 use placement_model::entity::{Node, NodeId, NodeKey, ShardId};
+use placement_model::unlogged::offsets::LogEnd;
 use placement_model::{LogReport, Recovery, Session, State};
 use std::collections::BTreeMap;
 
@@ -13,19 +14,6 @@ const SCAN_INTERVAL_MAX_MS: u64 = 1_000;
 const DECISIONS_MAX: usize = 256;
 /// How long a shard waits after a restore for brokers that received its replicas after the backup.
 const CLAIM_WAIT_MS: u64 = 5_000;
-
-/// The end of a replica's log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LogEnd {
-    /// The shard.
-    pub shard: ShardId,
-    /// Leader epoch in which the shard is leaderless.
-    pub leader_epoch: u64,
-    /// Leader epoch of the last record.
-    pub last_epoch: u64,
-    /// Offset after the last record.
-    pub end: u64,
-}
 
 /// The end of a log. A later epoch beats any number of older records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

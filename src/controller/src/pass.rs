@@ -54,9 +54,9 @@ impl<H: Host> Core<H> {
             {
                 figures.entry(cluster.id).or_insert(Figures::Awaited);
             }
-            let delays = state
-                .clusters()
-                .flat_map(|cluster| self.settings.freeze.delays(state, cluster.id));
+            let delays = state.clusters().flat_map(|cluster| {
+                scheduler::freeze_delays(self.settings.freeze, state, cluster.id)
+            });
             let mut observed = Observations {
                 expired: report.expired,
                 silent: report.silent,

@@ -5,8 +5,10 @@
 //! oldest unread record was there. A new Raft leader starts over.
 
 use super::lag_trend::LagTrend;
-use super::{Core, Extent, Host, NotLeader};
+use super::{Core, Host, NotLeader};
 use placement_model::entity::*;
+use placement_model::unlogged::consumers::{Setback, Setbacks, Verdict, Verdicts};
+use placement_model::unlogged::offsets::Extent;
 use placement_model::{State, mutant};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -30,32 +32,6 @@ const LOSS_MEMORY_MS: Millis = 300_000;
 /// A consumer group without an offset starts at the first record, wherever that is by then. It loses records only if
 /// it has not committed within this time.
 const FIRST_COMMIT_MS: Millis = 10_000;
-
-/// Why a consumer group does not keep up, worst first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Setback {
-    /// A shard with unread records and a holder has had no commit for long.
-    Stuck,
-    /// Records were lately deleted before it had committed them.
-    Skipped,
-    /// The consumer group is behind, and its lag has grown for a minute, or from one burst of writes to the next.
-    Growing,
-}
-
-/// What the Raft leader has found about a consumer group in its term.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Verdict {
-    /// The worst setback; `None` if it keeps up, as far as is known.
-    pub setback: Option<Setback>,
-    /// An estimate of the records that were deleted before it had committed them.
-    pub expired_records: u64,
-}
-
-/// The verdict on each consumer group that has been sampled.
-pub type Verdicts = BTreeMap<GroupId, Verdict>;
-
-/// All setbacks of each consumer group that has been sampled, worst first.
-pub type Setbacks = BTreeMap<GroupId, Vec<Setback>>;
 
 /// An unfinished shard of a consumer group at one moment.
 pub(super) struct ShardSample {

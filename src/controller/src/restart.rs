@@ -13,13 +13,15 @@ mod tests;
 mod turn;
 
 use super::health::timing::{REPLACEMENT_MS, SOAK_DEADLINE_PERCENT};
-use super::health::{ClusterHealth, Evidence, OutageSummary, Runs};
+use super::health::{ClusterHealth, Evidence, OutageSummary};
 use super::term::PassMemory;
 use super::{Core, Host};
 use placement_model::entity::*;
+use placement_model::unlogged::health::Runs;
+use placement_model::unlogged::intents::{Intent, IntentKind, IntentState};
 use placement_model::{Command, Session};
 use rollout::{Rollout, Trouble, is_broken};
-use scheduler::{Intent, IntentKind, IntentState, Observations};
+use scheduler::Observations;
 use std::fmt;
 use turn::{History, PreviousTurn, Stage, TurnProgress, TurnState};
 

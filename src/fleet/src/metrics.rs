@@ -6,11 +6,12 @@ mod pool;
 
 use super::controller::Controller;
 use super::service::leader::ExpiredLeases;
+use crate::service::shard_counts::count_shards;
 use controller::Host;
 use data_path::metrics::count;
 use data_path::metrics::text::{Kind, Page};
 use placement_model::entity::{Cluster, NodeState, Symptom};
-use state::placement::{PlacementReader, Scan, count_shards};
+use state::placement::{PlacementReader, Scan};
 
 const STATES: [(NodeState, &str); 5] = [
     (NodeState::Registered, "registered"),
@@ -70,9 +71,12 @@ fn troubled(
     page.family(Kind::Gauge, name, help);
     for cluster in clusters {
         let frozen = placement.read(|state| {
-            core.settings
-                .freeze
-                .frozen(state, cluster.id, core.host.log_time_ms())
+            scheduler::frozen_brokers(
+                core.settings.freeze,
+                state,
+                cluster.id,
+                core.host.log_time_ms(),
+            )
         });
         page.sample(
             name,

@@ -1,20 +1,21 @@
-//! The placement state machine. **Its decisions are part of the log's format:** every member, of every version, must get
-//! the same result from the same command. So what [`State::apply`] decides never changes, except behind a new data
+//! The placement state machine. **Its decisions are part of the log's format:** every member, of every version, must
+//! get the same result from the same command. So what [`State::apply`] decides never changes, except behind a new data
 //! format. That includes all that it calls: the queries of [`State`], the [`constraints`] and [`planner::place()`].
 //!
 //! The state says which brokers host each shard, and which one leads it. Applying a [`Command`] returns an [`Outcome`]
 //! with a [`Reply`] and the [`Key`]s of all changed records. Nothing else changes the state, and other crates only read
 //! it. Deterministic: no clock, randomness, threads or floating point.
 //!
-//! A rule that only chooses which command to propose belongs in `scheduler`, where it may change.
+//! A rule that only chooses which command to propose belongs in `scheduler`, where it may change. The module
+//! [`unlogged`] has the plain data that those rules share with other crates, and that `apply` never reads.
 
 pub mod constraints;
 pub mod entity;
 pub mod scaling;
+pub mod unlogged;
 
 mod apply;
 mod command;
-mod edit;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod mutation;
@@ -27,7 +28,6 @@ pub use apply::advance::PLAN_WINDOW;
 pub use apply::election::ELECTION_SCAN_MAX;
 pub use command::*;
 pub use constraints::{Spread, place};
-pub use edit::{BrokerEdit, LimitsChange, PartialUpdate};
 #[cfg(feature = "mutants")]
 pub use mutants::{Mutation, is_active_mutant, plant, plant_shard};
 pub use own_settings::{

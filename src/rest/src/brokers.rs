@@ -3,8 +3,8 @@
 use crate::Open;
 use crate::fields::{known_fields, object, present};
 use crate::health::IntentView;
-use controller::liveness::Load;
 use placement_model::entity::{Caps, Labels, Millis, NodeEpoch, NodeId, NodeState, Symptom};
+use placement_model::unlogged::liveness::Load;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;

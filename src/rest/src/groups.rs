@@ -5,7 +5,7 @@ use crate::fields::known_fields;
 use placement_model::entity::{
     Domain, GroupId, GroupMode, NodeId, Policy, Rules, Strictness, Unclean, is_default,
 };
-use scheduler::ShardCounts;
+use placement_model::unlogged::health::ShardCounts;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;

@@ -2,8 +2,8 @@
 
 use crate::Open;
 use placement_model::entity::{Domain, NodeId};
+use placement_model::unlogged::intents::{Intent, IntentKind, IntentState};
 use planner::FailoverLoad;
-use scheduler::{Intent, IntentKind, IntentState};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -162,7 +162,7 @@ pub struct IntentView {
     pub remedy: Option<String>,
     /// Set while it copies replicas, if the brokers report on that or copies are limited.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub copy: Option<scheduler::CopyStatus>,
+    pub copy: Option<placement_model::unlogged::intents::CopyStatus>,
 }
 
 impl From<Intent> for IntentView {

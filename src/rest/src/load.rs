@@ -2,7 +2,7 @@
 
 use crate::Open;
 use placement_model::entity::{LoadSettings, NodeEffect, NodeId, Resource, Resources, Watermark};
-use scheduler::load::Freshness;
+use placement_model::unlogged::load::Freshness;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

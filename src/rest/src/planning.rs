@@ -4,7 +4,7 @@ use crate::brokers::WEIGHT;
 use crate::health::WorstLoss;
 use crate::load::EffectView;
 use placement_model::entity::{Domain, NodeId, PlanId};
-use scheduler::WhatIf;
+use placement_model::unlogged::what_if::WhatIf;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

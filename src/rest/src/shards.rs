@@ -1,8 +1,8 @@
 //! Shards, and the explanation of their placement.
 
 use crate::Open;
-use controller::health::ShardState;
 use placement_model::entity::{InSync, NodeId, OperatorId, Resources, Role, ShardId};
+use placement_model::unlogged::health::ShardState;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -1,12 +1,12 @@
 //! Whether a shard accepts writes. The replicated state alone does not say: a broker whose lease has expired stays
 //! `Serving` until it is fenced.
 
-use crate::freeze::Freeze;
+use crate::freeze::freeze_delays;
 use placement_model::State;
 use placement_model::entity::*;
-use serde::{Deserialize, Serialize};
+use placement_model::unlogged::health::ShardCounts;
+use placement_model::unlogged::settings::Freeze;
 use std::collections::{BTreeMap, BTreeSet};
-use utoipa::ToSchema;
 
 /// The result of a write to a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,21 +29,6 @@ pub struct DownNodes {
     unreachable: BTreeSet<NodeId>,
     /// How much longer than `replace_after` each keeps its replicas.
     pub(crate) delays: BTreeMap<NodeKey, Millis>,
-}
-
-/// Shards counted by condition. `writable`, `unavailable`, `under_min_isr` and `stalled` add up to all of them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ShardCounts {
-    /// Shards that accept writes.
-    pub writable: u64,
-    /// Shards without a leader whose lease is valid, or whose leader is recovering, starting or failing.
-    pub unavailable: u64,
-    /// Shards that have a leader and refuse writes, because fewer than `min_isr` live replicas are in sync.
-    pub under_min_isr: u64,
-    /// Shards whose writes wait until the leader removes a dead replica from the in-sync set.
-    pub stalled: u64,
-    /// Shards with fewer live replicas in sync than their policy asks for.
-    pub under_replicated: u64,
 }
 
 impl DownNodes {
@@ -71,7 +56,7 @@ impl DownNodes {
     #[must_use]
     pub fn frozen_by(self, freeze: Freeze, state: &State, cluster: ClusterId) -> DownNodes {
         DownNodes {
-            delays: freeze.delays(state, cluster),
+            delays: freeze_delays(freeze, state, cluster),
             ..self
         }
     }
@@ -111,6 +96,17 @@ impl DownNodes {
         self.live_isr(shard) < usize::from(policy.replicas)
     }
 
+    /// Adds a shard to `counts`.
+    pub fn count(&self, counts: &mut ShardCounts, id: ShardId, shard: &Shard, policy: &Policy) {
+        *match self.availability(id, shard, policy) {
+            Availability::Writable => &mut counts.writable,
+            Availability::Unavailable => &mut counts.unavailable,
+            Availability::UnderMinIsr => &mut counts.under_min_isr,
+            Availability::Stalled => &mut counts.stalled,
+        } += 1;
+        counts.under_replicated += u64::from(self.is_under_replicated(shard, policy));
+    }
+
     fn live_isr(&self, shard: &Shard) -> usize {
         shard.isr().filter(|node| !self.contains(*node)).count()
     }
@@ -122,22 +118,4 @@ pub fn suspects(state: &State, cluster: ClusterId) -> impl Iterator<Item = (Node
         .nodes(cluster)
         .filter(|broker| broker.liveness == Liveness::Serving);
     serving.filter_map(|broker| Some((broker.id, broker.suspicion?)))
-}
-
-impl ShardCounts {
-    /// Counts one more shard.
-    pub fn add(&mut self, down: &DownNodes, id: ShardId, shard: &Shard, policy: &Policy) {
-        *match down.availability(id, shard, policy) {
-            Availability::Writable => &mut self.writable,
-            Availability::Unavailable => &mut self.unavailable,
-            Availability::UnderMinIsr => &mut self.under_min_isr,
-            Availability::Stalled => &mut self.stalled,
-        } += 1;
-        self.under_replicated += u64::from(down.is_under_replicated(shard, policy));
-    }
-
-    /// The total number of shards.
-    pub fn total(&self) -> u64 {
-        self.writable + self.unavailable + self.under_min_isr + self.stalled
-    }
 }

@@ -1,10 +1,11 @@
 //! Explains a shard's placement: why each replica and the leader are where they are, what rules out each other broker,
 //! and what the next move waits for. Calls the scheduler's own decision functions, so it cannot disagree with them.
 
-use crate::load::{Figures, LoadExplanation};
+use crate::load::Figures;
 use crate::targets::Targets;
 use placement_model::constraints::{TargetCheck, Usage};
 use placement_model::entity::*;
+use placement_model::unlogged::load::LoadExplanation;
 use placement_model::{Constraint, NodeEntry, Rejection, State};
 use serde::{Deserialize, Serialize};
 

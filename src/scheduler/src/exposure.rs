@@ -1,8 +1,9 @@
 //! Forecasts what further failures of brokers would do to the shards, once their failovers have ended.
 
 use crate::availability::{Availability, DownNodes};
-use crate::simulate::WhatIf;
+use crate::simulate::remove_lost;
 use placement_model::entity::*;
+use placement_model::unlogged::what_if::WhatIf;
 use placement_model::{State, mutant};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -83,7 +84,7 @@ pub fn unwritable_after(
 ) -> u64 {
     let mut brokers = Vec::from_iter(state.nodes(cluster).cloned());
     for event in events {
-        event.remove_lost(spread, &mut brokers);
+        remove_lost(event, spread, &mut brokers);
     }
     brokers.retain(|broker| broker.liveness == Liveness::Serving);
     let survivors = BTreeSet::from_iter(brokers.iter().map(|broker| broker.id));

@@ -3,60 +3,60 @@
 
 use placement_model::State;
 use placement_model::entity::*;
+use placement_model::unlogged::settings::Freeze;
 use std::collections::BTreeMap;
 
-/// The rate at which fenced brokers begin their `replace_after`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Freeze {
-    /// Percentage of a cluster's brokers, rounded up, in each window.
-    pub percent: u64,
-    /// The length of the window.
-    pub window_ms: Millis,
+/// For each broker above the rate that has replicas, how long after its fence its `replace_after` begins.
+pub fn freeze_delays(
+    freeze: Freeze,
+    state: &State,
+    cluster: ClusterId,
+) -> BTreeMap<NodeKey, Millis> {
+    let brokers = || {
+        state.node_entries(cluster).filter(|entry| {
+            !entry.node.stopping && !entry.node.run.hidden && !entry.node.is_ephemeral
+        })
+    };
+    let mut fenced: Vec<_> = brokers()
+        .filter(|entry| entry.node.liveness == Liveness::Fenced)
+        .collect();
+    fenced.sort_by_key(|entry| entry.node.since);
+    let per_window = (brokers().count() as u64 * freeze.percent)
+        .div_ceil(100)
+        .max(1) as usize;
+    let mut starts: Vec<Millis> = Vec::new();
+    let mut delays = BTreeMap::new();
+    for entry in fenced {
+        let Node {
+            id: node,
+            since,
+            draining,
+            ..
+        } = entry.node;
+        let earlier = starts.len().checked_sub(per_window);
+        let start = earlier.map_or(since, |earlier| {
+            since.max(starts[earlier] + freeze.window_ms)
+        });
+        starts.push(start);
+        if start > since && entry.node_load.replicas > 0 && !draining {
+            delays.insert(NodeKey { cluster, node }, start - since);
+        }
+    }
+    delays
 }
 
-impl Freeze {
-    /// For each broker above the rate that has replicas, how long after its fence its `replace_after` begins.
-    pub fn delays(self, state: &State, cluster: ClusterId) -> BTreeMap<NodeKey, Millis> {
-        let brokers = || {
-            state.node_entries(cluster).filter(|entry| {
-                !entry.node.stopping && !entry.node.run.hidden && !entry.node.is_ephemeral
-            })
-        };
-        let mut fenced: Vec<_> = brokers()
-            .filter(|entry| entry.node.liveness == Liveness::Fenced)
-            .collect();
-        fenced.sort_by_key(|entry| entry.node.since);
-        let per_window = (brokers().count() as u64 * self.percent)
-            .div_ceil(100)
-            .max(1) as usize;
-        let mut starts: Vec<Millis> = Vec::new();
-        let mut delays = BTreeMap::new();
-        for entry in fenced {
-            let Node {
-                id: node,
-                since,
-                draining,
-                ..
-            } = entry.node;
-            let earlier = starts.len().checked_sub(per_window);
-            let start =
-                earlier.map_or(since, |earlier| since.max(starts[earlier] + self.window_ms));
-            starts.push(start);
-            if start > since && entry.node_load.replicas > 0 && !draining {
-                delays.insert(NodeKey { cluster, node }, start - since);
-            }
-        }
-        delays
-    }
-
-    /// The brokers whose `replace_after` has not begun at log time `now`, by id.
-    pub fn frozen(self, state: &State, cluster: ClusterId, now: Millis) -> Vec<NodeId> {
-        let mut delays = self.delays(state, cluster);
-        delays.retain(|key, delay| {
-            state
-                .node(*key)
-                .is_some_and(|broker| now < broker.since + *delay)
-        });
-        delays.into_keys().map(|key| key.node).collect()
-    }
+/// The brokers whose `replace_after` has not begun at log time `now`, by id.
+pub fn frozen_brokers(
+    freeze: Freeze,
+    state: &State,
+    cluster: ClusterId,
+    now: Millis,
+) -> Vec<NodeId> {
+    let mut delays = freeze_delays(freeze, state, cluster);
+    delays.retain(|key, delay| {
+        state
+            .node(*key)
+            .is_some_and(|broker| now < broker.since + *delay)
+    });
+    delays.into_keys().map(|key| key.node).collect()
 }

@@ -3,7 +3,6 @@
 
 mod blockers;
 mod rules;
-mod status;
 
 use crate::availability::DownNodes;
 use crate::checkers::plans::first_obstacle;
@@ -14,8 +13,8 @@ use crate::targets::Targets;
 use blockers::Blocker;
 use placement_model::constraints::{Candidate, Duty};
 use placement_model::entity::*;
+use placement_model::unlogged::intents::{Intent, IntentKind, IntentState};
 use placement_model::{NodeEntry, Session, State, counted, mutant};
-pub use status::{CopyStatus, Intent, IntentKind, IntentState};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The inputs from which a cluster's intents are derived.

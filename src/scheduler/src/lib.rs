@@ -26,7 +26,7 @@ mod stability;
 mod strays;
 mod targets;
 
-pub use availability::{Availability, DownNodes, ShardCounts, suspects};
+pub use availability::{Availability, DownNodes, suspects};
 pub use caps::{above_caps, may_exceed_caps, shortage_after_loss, slots};
 pub use checkers::rules::rule_violations;
 pub use checkers::seals::overdue_seals;
@@ -35,14 +35,14 @@ pub use deletion::{Preparation, deletion_blocker, prepare_deletion};
 pub use disruption::{may_restart, replacement_worker, restart_blocker};
 pub use explain::{Explanation, Reason, explain, root_cause};
 pub use exposure::{Exposure, Loss, unwritable_after};
-pub use freeze::Freeze;
-pub use intents::{CopyStatus, Intent, IntentKind, IntentState, intents};
+pub use freeze::{freeze_delays, frozen_brokers};
+pub use intents::intents;
 pub use owners::owners;
 pub use place::place_by_load;
 pub use proposal::{PlannerInput, omitted_moves, restricted_plan};
 pub use revert::revert;
 pub use setting_checks::{check_setting, check_setting_names};
-pub use simulate::{Simulator, WhatIf};
+pub use simulate::Simulator;
 pub use stability::{
     LoadFingerprint, OWNERS_WAIT_MAX, planner_inputs, planner_inputs_of,
     planner_inputs_with_options, stable_fingerprint, unstable_brokers,

@@ -1,8 +1,9 @@
 //! Initial placement of a new group by load. The Raft leader names the result in the command.
 
-use crate::load::{Freshness, NodeUsage, Summary};
+use crate::load::{measured_resources, usage_permille};
 use placement_model::constraints::{Duty, place, place_weighted};
 use placement_model::entity::*;
+use placement_model::unlogged::load::{Freshness, NodeUsage, Summary};
 use placement_model::{Rejection, SHARDS_MAX, State};
 use std::collections::BTreeMap;
 
@@ -31,13 +32,13 @@ pub fn place_by_load(
         Resource::Memory => false,
         _ => true,
     };
-    let measured = load.map(Summary::measured).unwrap_or_default();
+    let measured = load.map(measured_resources).unwrap_or_default();
     // In tenths, so that counts decide between brokers of about the same load.
     let headrooms = load.iter().flat_map(|load| &load.nodes).map(|usage| {
         let used = measured.iter().copied().filter(matters).map(|it| {
             let is_known = usage.reports == Freshness::Fresh && usage.capacity[it] > 0;
             if is_known {
-                usage.permille()[it]
+                usage_permille(usage)[it]
             } else {
                 1_000
             }

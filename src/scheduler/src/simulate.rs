@@ -6,40 +6,22 @@ use crate::proposal::{PlannerInput, mask};
 use crate::stability::classes;
 use placement_model::constraints::{Candidate, FailureDomain};
 use placement_model::entity::*;
+use placement_model::unlogged::what_if::WhatIf;
 use placement_model::{Missing, Rejection, State};
 use planner::{self, Change, Event, FailoverSimulator, Forecast, Problem, Solution};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A hypothetical event.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum WhatIf {
-    /// A broker is lost permanently.
-    LoseNode(NodeId),
-    /// All brokers with this domain label are lost permanently.
-    LoseDomain(String),
-    /// A broker is added. In the result, added brokers follow the existing ones in event order.
-    AddNode {
-        /// Its domain label; empty makes it a domain of its own.
-        label: String,
-        /// See [`Weight`](placement_model::entity::Node::weight).
-        weight: u32,
-    },
-}
-
-impl WhatIf {
-    /// Marks the brokers that it loses as removed, and returns whether there are any.
-    pub(crate) fn remove_lost(&self, spread: Domain, brokers: &mut [Node]) -> bool {
-        let lost = brokers.iter_mut().filter(|broker| match self {
-            WhatIf::LoseNode(id) => broker.id == *id,
-            WhatIf::LoseDomain(label) => broker.domain(spread) == Some(label),
-            WhatIf::AddNode { .. } => false,
-        });
-        lost.fold(false, |_, broker| {
-            broker.liveness = Liveness::Removed;
-            true
-        })
-    }
+/// Marks the brokers that it loses as removed, and returns whether there are any.
+pub(crate) fn remove_lost(event: &WhatIf, spread: Domain, brokers: &mut [Node]) -> bool {
+    let lost = brokers.iter_mut().filter(|broker| match event {
+        WhatIf::LoseNode(id) => broker.id == *id,
+        WhatIf::LoseDomain(label) => broker.domain(spread) == Some(label),
+        WhatIf::AddNode { .. } => false,
+    });
+    lost.fold(false, |_, broker| {
+        broker.liveness = Liveness::Removed;
+        true
+    })
 }
 
 /// Refuses the loss of a failure domain that has no broker.
@@ -188,7 +170,7 @@ impl Simulator {
                     *weight,
                 ));
             }
-            event.remove_lost(self.spread, &mut brokers);
+            remove_lost(event, self.spread, &mut brokers);
         }
         brokers
     }

@@ -15,8 +15,8 @@ use fleet::service::names::{ClusterName, full_name};
 use http::Uri;
 use parking_lot::Mutex;
 use placement_model::entity::Resources;
+use placement_model::unlogged::load::{Freshness, Summary};
 use rest::health::Report;
-use scheduler::load::{Freshness, Summary};
 use serde::Serialize;
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
@@ -254,14 +254,16 @@ fn measured_peak(summary: &Summary) -> Option<u64> {
         .iter()
         .filter(|it| it.reports == Freshness::Fresh);
     let measured = fresh.filter(|it| it.capacity != Resources::default());
-    measured.map(|it| it.permille().peak()).max()
+    measured
+        .map(|it| scheduler::load::usage_permille(it).peak())
+        .max()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use placement_model::entity::{NodeId, Watermark};
-    use scheduler::load::NodeUsage;
+    use placement_model::unlogged::load::NodeUsage;
 
     #[test]
     fn only_the_last_hour_is_kept() {

@@ -98,7 +98,10 @@ fn load_view(state: &placement_model::State, status: LoadStatus) -> LoadView {
         nodes: nodes.collect(),
         hottest: hottest.collect(),
         settings: load.settings,
-        left_out: summary.left_out().into_iter().map(|(_, why)| why).collect(),
+        left_out: scheduler::load::left_out(&summary)
+            .into_iter()
+            .map(|(_, why)| why)
+            .collect(),
         waiting: summary.waiting,
     }
 }

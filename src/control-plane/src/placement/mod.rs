@@ -34,8 +34,8 @@ use fleet::service::{Page, Placement, Services, clusters};
 use http::{StatusCode, Uri};
 use names::{Named, cluster};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use placement_model::LimitsChange;
 use placement_model::entity::{ClusterId, Limits};
+use placement_model::unlogged::edit::LimitsChange;
 use rest::clusters::{Balancing, ClusterView, Clusters, CreatedCluster, NewCluster};
 use serde::de::DeserializeOwned;
 

@@ -12,13 +12,14 @@ use fleet::service::names::shard_name;
 use fleet::service::planning::{EVENTS_MAX, PlanResult, Simulation};
 use http::StatusCode;
 use placement_model::entity::{Domain, LoadEffect};
+use placement_model::unlogged::what_if::WhatIf;
 use planner::{Score, Solution};
 use rest::health::WorstLoss;
 use rest::planning::{
     Blocked, BrokerLoad, CreatedPlan, Outcome, PlacementQuality, PlanRequest, SimulationRequest,
     SimulationResult,
 };
-use scheduler::{PlannerInput, WhatIf};
+use scheduler::PlannerInput;
 
 const HINT_PLAN: &str = "send {\"spread\": \"zone\"} to plan for the groups that are spread over zones, or no body for racks";
 const HINT_SIMULATE: &str = "send {\"events\": [{\"lose_node\": 3}, {\"lose_domain\": \"rack-b\"}, {\"add_node\": \

@@ -1,7 +1,6 @@
 //! Searches and sorts the shards of a cluster, which may be too many for a client to fetch.
 
 use super::Shared;
-use controller::health::{Readiness, ShardState};
 use data_path::error::ServiceError;
 use data_path::server::http::ApiError;
 use data_path::server::http::decode::Query;
@@ -11,6 +10,7 @@ use fleet::service::names::ClusterName;
 use fleet::service::shards::Selection;
 use placement_model::State;
 use placement_model::entity::{GroupId, Shard, ShardId};
+use placement_model::unlogged::health::{Readiness, ShardState};
 use rest::shards::WorstProblem;
 use scheduler::{Availability, DownNodes};
 use std::collections::{BTreeMap, BTreeSet};

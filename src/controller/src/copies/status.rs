@@ -3,8 +3,9 @@
 use super::{Copies, MS_PER_SECOND, Running, Throughput, Work};
 use placement_model::State;
 use placement_model::entity::*;
+use placement_model::unlogged::intents::{CopyStatus, Intent, IntentKind, IntentState};
+use scheduler::Targets;
 use scheduler::load::Figures;
-use scheduler::{CopyStatus, Intent, IntentKind, IntentState, Targets};
 use std::collections::BTreeSet;
 use std::fmt;
 

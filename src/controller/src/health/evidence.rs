@@ -1,10 +1,11 @@
 //! What is known about one cluster at this moment: the replicated state and the brokers' reports.
 
-use super::reports::{Reported, Reports, ShardState};
+use super::reports::{Reported, Reports};
 use super::timing::EVIDENCE_VALID_MS;
 use super::timing::FIRST_REPORTS_MS;
 use placement_model::State;
 use placement_model::entity::*;
+use placement_model::unlogged::health::ShardState;
 
 /// A read-only view of one cluster, from which its health is judged.
 #[derive(Clone, Copy)]

@@ -3,10 +3,11 @@
 //! A broker reports the last shard of each group that it has known and that its layout lacks. Only the center can tell
 //! a lost group from a deleted one.
 
-use super::{Evidence, Readiness, ShardState, Unready};
+use super::Evidence;
 use crate::{Core, Host, NotLeader};
 use broker_contract::detail::{Detail, LostGroup};
 use placement_model::entity::*;
+use placement_model::unlogged::health::{Readiness, ShardState, Unready};
 use std::collections::BTreeMap;
 
 /// The reports of lost shards, which count as ready because no replica of a known shard is at fault.
@@ -34,31 +35,29 @@ pub(super) fn lost_shards(evidence: Evidence<'_>) -> impl Iterator<Item = Unread
         })
 }
 
-impl Readiness {
-    /// The groups that brokers have reported as lost, each with the most shards that any of them knows of.
-    pub fn lost_groups(&self) -> Vec<LostGroup> {
-        let mut groups = BTreeMap::new();
-        for Unready { shard, detail, .. } in &self.unready {
-            let Detail::Lost(name) = Detail::parse(detail) else {
-                continue;
-            };
-            let id = shard.group.0;
-            let group = groups.entry(id).or_insert(LostGroup {
-                id,
-                name: String::new(),
-                shards: 0,
-            });
-            group.shards = group.shards.max(shard.number.saturating_add(1));
-            if group.name.is_empty() {
-                name.clone_into(&mut group.name);
-            }
+/// The groups that brokers have reported as lost, each with the most shards that any of them knows of.
+pub fn lost_groups(readiness: &Readiness) -> Vec<LostGroup> {
+    let mut groups = BTreeMap::new();
+    for Unready { shard, detail, .. } in &readiness.unready {
+        let Detail::Lost(name) = Detail::parse(detail) else {
+            continue;
+        };
+        let id = shard.group.0;
+        let group = groups.entry(id).or_insert(LostGroup {
+            id,
+            name: String::new(),
+            shards: 0,
+        });
+        group.shards = group.shards.max(shard.number.saturating_add(1));
+        if group.name.is_empty() {
+            name.clone_into(&mut group.name);
         }
-        groups.into_values().collect()
     }
+    groups.into_values().collect()
 }
 
 impl<H: Host> Core<H> {
-    /// Like [`Core::readiness`], but with only the reporting brokers and the [lost groups](Readiness::lost_groups),
+    /// Like [`Core::readiness`], but with only the reporting brokers and the [`lost_groups`],
     /// which needs no scan of the shards.
     pub fn lost_shards(&self, cluster: ClusterId) -> Result<Readiness, NotLeader> {
         self.term().ok_or(NotLeader)?;

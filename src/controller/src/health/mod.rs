@@ -24,9 +24,8 @@ mod summary;
 mod tests;
 pub(super) mod timing;
 
-pub use super::copies::CopyProgress;
-pub use reports::{ShardReport, ShardState, ShardStatus};
-pub use summary::{OutageSummary, Readiness, Runs, Unready};
+pub use lost::lost_groups;
+pub use summary::{OutageSummary, has_rebuilding, unready_after_restart, warning};
 
 pub(super) use broker::{Event, ProbeResult};
 pub(super) use broker_state::{BrokerState, BrokerStates};
@@ -38,6 +37,7 @@ pub(super) use shards::Shards;
 
 use super::{Core, Host, NotLeader};
 use placement_model::entity::*;
+use placement_model::unlogged::health::{Readiness, ShardReport};
 use placement_model::{Rejection, Session, State, mutant};
 use scheduler::Observations;
 use std::collections::{BTreeMap, BTreeSet};

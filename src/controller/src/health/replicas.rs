@@ -2,9 +2,9 @@
 //! replicas have failed for good.
 
 use super::evidence::Evidence;
-use super::reports::ShardState;
 use super::timing::RECENT_MS;
 use placement_model::entity::*;
+use placement_model::unlogged::health::ShardState;
 use scheduler::Observations;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,56 +1,10 @@
 //! What brokers report about their shards. Reports are optional, and not replicated.
 
-use super::super::copies::CopyProgress;
 use broker_contract::detail::Detail;
 use placement_model::entity::*;
+use placement_model::unlogged::health::{ShardState, ShardStatus};
 use placement_model::{Session, State};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use utoipa::ToSchema;
-
-/// Whether a shard works on a broker. Later variants are worse.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum ShardState {
-    /// The replica works in its role, as leader or as follower.
-    Ready,
-    /// The replica does not work in its role yet, but is expected to.
-    Starting,
-    /// The replica cannot start to work in its role, or keeps stopping.
-    Failing,
-}
-
-/// What a broker says about one shard.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShardStatus {
-    /// The leader epoch to which the status applies.
-    pub leader_epoch: u64,
-    /// Whether the shard works on the broker.
-    pub state: ShardState,
-    /// The cause of a failure or the progress of a start, for people. [`broker_contract::detail::Detail`] parses the few texts
-    /// that have a meaning for the center.
-    pub detail: String,
-    /// Whether only an administrator can end the failure, so that another leader would not help. The old leader in a
-    /// handover sets this if its successor may be unable to catch up.
-    pub needs_administrator: bool,
-    /// For how long the broker has been stopping a leadership that it has lost; 0 if it is not doing so.
-    pub stopping_ms: Millis,
-    /// How often the shard's program has ended by itself on this broker.
-    pub restarts: u32,
-}
-
-/// A broker's report on all of its shards.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShardReport {
-    /// The number of the report, which increases whenever `shards` changes.
-    pub sequence: u64,
-    /// The newest revision that the broker has seen.
-    pub revision: u64,
-    /// The status of each shard; `None` if the statuses are those of the last report with this sequence.
-    pub shards: Option<BTreeMap<ShardId, ShardStatus>>,
-    /// The progress of the broker's learners; `None` unless the broker enforces the copy rate.
-    pub copies: Option<BTreeMap<ShardId, CopyProgress>>,
-}
 
 /// The latest report of each broker's current registration.
 #[derive(Debug, Default)]

@@ -3,12 +3,13 @@
 //! such as their database.
 
 use super::evidence::Evidence;
-use super::reports::{Reported, ShardState, ShardStatus};
+use super::reports::Reported;
 use super::shard::{Condition, Failure, ShardHealth};
 use super::summary::OutageSummary;
 use super::timing::*;
 use placement_model::entity::*;
 use placement_model::mutant;
+use placement_model::unlogged::health::{ShardState, ShardStatus};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The stops and failures of a cluster's shards, and the brokers that are blamed for them.

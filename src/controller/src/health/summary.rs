@@ -1,59 +1,15 @@
 //! Summarizes the brokers' reports and the history of failures for health and status responses. [`Readiness`] is sent
 //! between members, so this is where the controller's causes become text.
 
+use super::ClusterHealth;
 use super::evidence::Evidence;
 use super::timing::{DETAILS_MAX, EVIDENCE_VALID_MS, PATTERN_COUNT};
-use super::{ClusterHealth, ShardState};
 use broker_contract::detail::{Detail, Warning};
 use placement_model::State;
 use placement_model::entity::{Millis, Node, NodeId, NodeKey, Shard, ShardId};
+use placement_model::unlogged::health::{Readiness, ShardState, Unready};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-
-/// The state of a cluster's shards, as far as it is reported.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Readiness {
-    /// The live brokers that report. The shards that they lead are ready, unless they are listed.
-    pub reporting: BTreeSet<NodeId>,
-    /// The replicas that do not work or that have a warning, sorted by shard.
-    pub unready: Vec<Unready>,
-    /// The brokers that have handed each shard over since it last worked.
-    pub taken_from: BTreeMap<ShardId, BTreeSet<NodeId>>,
-    /// The history of the shards, which their current states do not show.
-    pub runs: Runs,
-}
-
-/// A shard that does not work on one broker.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unready {
-    /// The shard.
-    pub shard: ShardId,
-    /// The broker.
-    pub node: NodeId,
-    /// Whether the broker is the shard's leader.
-    pub leads: bool,
-    /// The replica's state, usually starting or failing. A ready replica is listed only for its
-    /// [warning](Unready::warning), and not as leading.
-    pub state: ShardState,
-    /// The cause or the progress, for people: the broker's [detail](super::ShardStatus::detail), or what the center
-    /// knows better.
-    pub detail: String,
-}
-
-/// What has happened to a cluster's shards under this leader of the center.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Runs {
-    /// How often each shard was restarted after a crash or a failure.
-    pub restarts: BTreeMap<ShardId, u32>,
-    /// The shards that keep failing after a while, each with a description.
-    pub unstable: BTreeMap<ShardId, String>,
-    /// The brokers on which shards have failed that work elsewhere.
-    pub blamed: BTreeSet<NodeId>,
-    /// Why a rolling restart does not trust the broker that it has restarted.
-    pub failed_restart: Option<String>,
-    /// The shards that were already failing before the rolling restart began. The restart does not wait for them.
-    pub already_failing: BTreeSet<ShardId>,
-}
 
 /// Where and why a shard last stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -131,115 +87,6 @@ impl fmt::Display for UnreadyCause<'_> {
     }
 }
 
-impl Unready {
-    /// A fault that the broker has found in itself although the replica works, such as a wrong clock.
-    pub fn warning(&self) -> Option<Warning<'_>> {
-        match (self.state, Detail::parse(&self.detail)) {
-            (ShardState::Ready, Detail::Warning(warning)) => Some(warning),
-            _ => None,
-        }
-    }
-
-    /// Describes the replica on `node`; `None` if the replica is not reported, or works without a warning.
-    fn of(evidence: Evidence<'_>, id: ShardId, shard: &Shard, node: NodeId) -> Option<Unready> {
-        let report = evidence.reports.brokers.get(&evidence.key(node))?;
-        let age_ms = evidence.now.saturating_sub(report.received);
-        let reported = evidence.reported(id, node)?;
-        let is_leader = shard.is_led_by(node);
-        let (state, cause) = match &shard.handover {
-            _ if is_leader && age_ms > EVIDENCE_VALID_MS => {
-                (ShardState::Failing, UnreadyCause::NoReport { age_ms })
-            }
-            Some(handover) if is_leader => {
-                (reported, UnreadyCause::AwaitsHandover(handover.from.node))
-            }
-            // Only the library is known to report each revision that it sees.
-            _ if is_leader
-                && reported == ShardState::Ready
-                && report.behind_ms() > EVIDENCE_VALID_MS
-                && evidence.broker(node).is_some_and(Node::uses_library) =>
-            {
-                (
-                    ShardState::Starting,
-                    UnreadyCause::StaleLayout {
-                        age_ms: report.behind_ms(),
-                    },
-                )
-            }
-            _ => (reported, UnreadyCause::Reported(evidence.detail(id, node))),
-        };
-        let unready = Unready {
-            shard: id,
-            node,
-            leads: is_leader && state != ShardState::Ready,
-            state,
-            detail: cause.to_string(),
-        };
-        (state != ShardState::Ready || unready.warning().is_some()).then_some(unready)
-    }
-}
-
-impl Readiness {
-    /// The shards whose leader is starting or failing.
-    pub fn unready_leaders(&self) -> impl Iterator<Item = ShardId> {
-        let leaders = self.unready.iter().filter(|replica| replica.leads);
-        leaders.map(|leader| leader.shard)
-    }
-
-    /// The worst report on a shard that is not ready. Among equally bad reports, the leader's wins.
-    pub fn worst(&self, id: ShardId) -> Option<&Unready> {
-        let rest = &self.unready[self.unready.partition_point(|report| report.shard < id)..];
-        let own = rest.iter().take_while(|report| report.shard == id);
-        own.filter(|report| report.state != ShardState::Ready)
-            .max_by_key(|report| (report.state, report.leads))
-    }
-
-    /// A shard that a broker has handed over or leads, and that does not work on its leader. A rolling restart waits
-    /// for it, so that a program that cannot start is not rolled out to every broker.
-    pub fn unready_after_restart(&self, broker: NodeId) -> Option<&Unready> {
-        let was_taken_from_broker = |id| {
-            self.taken_from
-                .get(id)
-                .is_some_and(|from| from.contains(&broker))
-        };
-        self.unready
-            .iter()
-            .filter(|unready| {
-                unready.leads && (unready.node == broker || was_taken_from_broker(&unready.shard))
-            })
-            .filter(|unready| !self.runs.already_failing.contains(&unready.shard))
-            .max_by_key(|unready| unready.state)
-    }
-
-    /// Whether a broker of the library is still rebuilding the state of an in-sync replica, and so could not take over.
-    pub fn has_rebuilding(&self, state: &State) -> bool {
-        self.unready.iter().any(
-            |&Unready {
-                 shard: id,
-                 node,
-                 state: reported,
-                 ..
-             }| {
-                let broker = state
-                    .cluster_of(id)
-                    .and_then(|cluster| state.node(NodeKey { cluster, node }));
-                reported == ShardState::Starting
-                    && broker.is_some_and(Node::uses_library)
-                    && state
-                        .shard(id)
-                        .is_some_and(|shard| shard.is_complete_on(node))
-            },
-        )
-    }
-
-    /// The [worst](Readiness::worst) report of each shard that is in this state.
-    pub fn shards(&self, state: ShardState) -> impl Iterator<Item = &Unready> {
-        let shards = self.unready.chunk_by(|one, next| one.shard == next.shard);
-        let worst = shards.filter_map(|reports| self.worst(reports[0].shard));
-        worst.filter(move |report| report.state == state)
-    }
-}
-
 impl ClusterHealth {
     /// Summarizes the cluster's shards, as far as they are on the `reporting` brokers.
     pub(super) fn summary(&self, evidence: Evidence<'_>, reporting: BTreeSet<NodeId>) -> Readiness {
@@ -255,7 +102,7 @@ impl ClusterHealth {
                 .chain(deposed.filter(|node| shard.slot(*node).is_none()))
                 .filter(|node| reporting.contains(node));
             for mut found in
-                nodes.filter_map(|node| Unready::of(evidence, cursor.shard, shard, node))
+                nodes.filter_map(|node| unready_replica(evidence, cursor.shard, shard, node))
             {
                 self.add_last_failure(evidence, &mut found);
                 let count = details.entry(found.state).or_default();
@@ -302,4 +149,93 @@ impl ClusterHealth {
             unready.detail = cause.to_string();
         }
     }
+}
+
+/// A fault that the broker has found in itself although the replica works, such as a wrong clock.
+pub fn warning(unready: &Unready) -> Option<Warning<'_>> {
+    match (unready.state, Detail::parse(&unready.detail)) {
+        (ShardState::Ready, Detail::Warning(warning)) => Some(warning),
+        _ => None,
+    }
+}
+
+/// Describes the replica on `node`; `None` if the replica is not reported, or works without a warning.
+fn unready_replica(
+    evidence: Evidence<'_>,
+    id: ShardId,
+    shard: &Shard,
+    node: NodeId,
+) -> Option<Unready> {
+    let report = evidence.reports.brokers.get(&evidence.key(node))?;
+    let age_ms = evidence.now.saturating_sub(report.received);
+    let reported = evidence.reported(id, node)?;
+    let is_leader = shard.is_led_by(node);
+    let (state, cause) = match &shard.handover {
+        _ if is_leader && age_ms > EVIDENCE_VALID_MS => {
+            (ShardState::Failing, UnreadyCause::NoReport { age_ms })
+        }
+        Some(handover) if is_leader => (reported, UnreadyCause::AwaitsHandover(handover.from.node)),
+        // Only the library is known to report each revision that it sees.
+        _ if is_leader
+            && reported == ShardState::Ready
+            && report.behind_ms() > EVIDENCE_VALID_MS
+            && evidence.broker(node).is_some_and(Node::uses_library) =>
+        {
+            (
+                ShardState::Starting,
+                UnreadyCause::StaleLayout {
+                    age_ms: report.behind_ms(),
+                },
+            )
+        }
+        _ => (reported, UnreadyCause::Reported(evidence.detail(id, node))),
+    };
+    let unready = Unready {
+        shard: id,
+        node,
+        leads: is_leader && state != ShardState::Ready,
+        state,
+        detail: cause.to_string(),
+    };
+    (state != ShardState::Ready || warning(&unready).is_some()).then_some(unready)
+}
+
+/// A shard that a broker has handed over or leads, and that does not work on its leader. A rolling restart waits
+/// for it, so that a program that cannot start is not rolled out to every broker.
+pub fn unready_after_restart(readiness: &Readiness, broker: NodeId) -> Option<&Unready> {
+    let was_taken_from_broker = |id| {
+        readiness
+            .taken_from
+            .get(id)
+            .is_some_and(|from| from.contains(&broker))
+    };
+    readiness
+        .unready
+        .iter()
+        .filter(|unready| {
+            unready.leads && (unready.node == broker || was_taken_from_broker(&unready.shard))
+        })
+        .filter(|unready| !readiness.runs.already_failing.contains(&unready.shard))
+        .max_by_key(|unready| unready.state)
+}
+
+/// Whether a broker of the library is still rebuilding the state of an in-sync replica, and so could not take over.
+pub fn has_rebuilding(readiness: &Readiness, state: &State) -> bool {
+    readiness.unready.iter().any(
+        |&Unready {
+             shard: id,
+             node,
+             state: reported,
+             ..
+         }| {
+            let broker = state
+                .cluster_of(id)
+                .and_then(|cluster| state.node(NodeKey { cluster, node }));
+            reported == ShardState::Starting
+                && broker.is_some_and(Node::uses_library)
+                && state
+                    .shard(id)
+                    .is_some_and(|shard| shard.is_complete_on(node))
+        },
+    )
 }

@@ -3,15 +3,7 @@
 use super::Sessions;
 use placement_model::Session;
 use placement_model::entity::{ClusterId, Liveness, NodeKey};
-
-/// A broker that serves according to the replicated state, and has stopped leading because its lease has expired.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ExpiredLease {
-    /// The broker.
-    pub session: Session,
-    /// Whether `fence_percent` is holding back the broker's fence. Only Raft leaders of version 0.3.0 or older do that.
-    pub frozen: bool,
-}
+use placement_model::unlogged::liveness::ExpiredLease;
 
 impl Sessions {
     /// The expired leases of a cluster.

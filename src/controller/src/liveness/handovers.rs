@@ -1,8 +1,10 @@
 //! Tracks leaders that were deposed while they still held a lease. The new leader of a shard starts only after the old
 //! leader has applied the change or lost its lease.
 
-use super::{Heartbeat, LivenessConfig, Sessions};
+use super::Sessions;
 use placement_model::entity::{ClusterId, Liveness, NodeEpoch, NodeKey};
+use placement_model::unlogged::liveness::Heartbeat;
+use placement_model::unlogged::settings::LivenessConfig;
 use placement_model::{Session, mutant};
 use std::collections::BTreeMap;
 

@@ -4,8 +4,9 @@
 //! is heard again. The delay is safe: a fence only allows a successor. It ends for a broker whose port refuses a probe,
 //! or whose next process tries to register.
 
-use super::{BrokerSession, LivenessConfig, Probe, Sessions};
+use super::{BrokerSession, Probe, Sessions};
 use placement_model::entity::{ClusterId, Liveness};
+use placement_model::unlogged::settings::LivenessConfig;
 use std::collections::BTreeSet;
 
 /// Once the center hears a broker again, the others get this many leases to reconnect.

@@ -3,6 +3,7 @@
 
 use super::*;
 use placement_model::entity::{Caps, Labels, NodeId};
+use placement_model::unlogged::liveness::Load;
 use placement_model::{Command, Registration, Reply};
 
 const CONFIG: LivenessConfig = LivenessConfig {
@@ -483,11 +484,12 @@ fn unheard_brokers(outcome: impl Fn(u32, u64) -> ProbeOutcome) -> Rig {
             others: [label].into(),
             ..Labels::default()
         };
-        let edit = placement_model::BrokerEdit {
+        let edit = placement_model::unlogged::edit::BrokerEdit {
             labels: Some(labels),
             ..Default::default()
         };
-        let command = placement_model::PartialUpdate::Broker(key(node), edit).command(&rig.state);
+        let command = placement_model::unlogged::edit::PartialUpdate::Broker(key(node), edit)
+            .command(&rig.state);
         rig.update(command.expect("a broker"), 0);
     }
     for now in (0..=20_000).step_by(100) {

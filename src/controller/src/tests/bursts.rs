@@ -1,8 +1,10 @@
 //! The warning `growing` about a consumer that reads steadily, while a job writes in bursts.
 
+use crate::LAG_INTERVAL_MS;
 use crate::progress::{ProgressTracker, ShardSample};
-use crate::{Extent, LAG_INTERVAL_MS, Setback};
 use placement_model::entity::{Consumption, GroupId};
+use placement_model::unlogged::consumers::Setback;
+use placement_model::unlogged::offsets::Extent;
 use test_random::Random;
 
 const GROUP: GroupId = GroupId(1);

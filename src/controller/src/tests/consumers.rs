@@ -1,8 +1,8 @@
 //! Random histories of one consumer group.
 
 use super::fleet::{CLUSTER, Fleet};
-use crate::liveness::Heartbeat;
 use placement_model::entity::*;
+use placement_model::unlogged::liveness::Heartbeat;
 use placement_model::{
     Command, ConsumptionChange, GroupChange, NewConsumer, OffsetCommit, Reply, Session, State,
 };

@@ -2,6 +2,7 @@
 
 use super::fixture::{CLUSTER, Fixture, key};
 use placement_model::entity::*;
+use placement_model::unlogged::settings::Freeze;
 use placement_model::*;
 use scheduler::*;
 
@@ -13,7 +14,7 @@ const FREEZE: Freeze = Freeze {
 /// The brokers whose replicas the checkers begin to replace at `now`.
 fn replaced(center: &Fixture, now: Millis) -> std::collections::BTreeSet<u32> {
     let observed = Observations {
-        delays: FREEZE.delays(&center.state, CLUSTER),
+        delays: scheduler::freeze_delays(FREEZE, &center.state, CLUSTER),
         ..Observations::default()
     };
     let mut state = center.state.clone();
@@ -36,11 +37,16 @@ fn the_freeze_delays_repairs_unless_the_broker_is_drained() {
     center.settle(10);
     assert_eq!(center.state.node_load(key(4)).leaders, 0);
     assert_eq!(
-        FREEZE.frozen(&center.state, CLUSTER, center.now),
+        scheduler::frozen_brokers(FREEZE, &center.state, CLUSTER, center.now),
         [NodeId(4)]
     );
     assert_eq!(
-        FREEZE.frozen(&center.state, CLUSTER, center.now + FREEZE.window_ms),
+        scheduler::frozen_brokers(
+            FREEZE,
+            &center.state,
+            CLUSTER,
+            center.now + FREEZE.window_ms
+        ),
         []
     );
 

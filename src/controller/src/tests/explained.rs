@@ -2,8 +2,8 @@
 
 use super::fixture::*;
 use placement_model::entity::*;
+use placement_model::unlogged::what_if::WhatIf;
 use placement_model::*;
-use scheduler::*;
 
 /// Creates shards with replicas on brokers 1, 2 and 3, led by broker 1.
 fn create_group(cluster: &mut Fixture, shards: u32, strictness: Strictness) -> GroupId {

@@ -2,6 +2,7 @@
 
 use super::fixture::{CLUSTER, Fixture, key};
 use placement_model::entity::*;
+use placement_model::unlogged::intents::{Intent, IntentKind, IntentState};
 use placement_model::*;
 use scheduler::*;
 

@@ -2,11 +2,13 @@
 
 use super::fleet::{CLUSTER, Fleet, STEP_MS, log_load, zipf};
 use placement_model::entity::*;
+use placement_model::unlogged::intents::{IntentKind, IntentState};
+use placement_model::unlogged::load::Report;
+use placement_model::unlogged::what_if::WhatIf;
 use placement_model::*;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use scheduler::load::{Report, Reports};
-use scheduler::*;
+use scheduler::load::Reports;
 
 pub(super) const MB: u64 = 1_000_000;
 pub(super) const CAPACITY: Resources = Resources {

@@ -2,6 +2,7 @@
 
 use super::fixture::{CLUSTER, Fixture, key};
 use placement_model::entity::*;
+use placement_model::unlogged::what_if::WhatIf;
 use placement_model::*;
 use planner::{self, Hold};
 use scheduler::*;

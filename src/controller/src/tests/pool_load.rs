@@ -1,8 +1,8 @@
 //! Balancing of workers that are saturated, new or in a crash loop.
 
 use super::fleet::{Fleet, Process, Random};
-use crate::health::{ShardReport, ShardState, ShardStatus};
 use placement_model::entity::*;
+use placement_model::unlogged::health::{ShardReport, ShardState, ShardStatus};
 use placement_model::*;
 
 const CAPACITY: Resources = Resources {

@@ -3,6 +3,7 @@
 use super::fleet::{CLUSTER, Fleet, Process};
 use super::load::{CAPACITY, FIRST};
 use placement_model::entity::*;
+use placement_model::unlogged::what_if::WhatIf;
 use placement_model::*;
 use scheduler::*;
 use std::collections::BTreeMap;

@@ -2,8 +2,8 @@
 
 use super::fleet::{CLUSTER, Fleet};
 use placement_model::entity::*;
+use placement_model::unlogged::intents::{Intent, IntentKind, IntentState};
 use placement_model::*;
-use scheduler::*;
 
 fn rules(require: &[&str], forbid: &[&str], leader_zones: &[&str]) -> Rules {
     let list = |items: &[&str]| items.iter().map(|it| (*it).to_owned()).collect();

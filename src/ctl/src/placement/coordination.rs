@@ -3,11 +3,11 @@
 mod answers;
 pub mod arguments;
 
+use placement_model::unlogged::intents::IntentKind;
 use rest::Entries;
 use rest::claims::{ClaimView, Released};
 use rest::fleet::{BroadcastView, Message, RestartView, Start, Started, Stop};
 use rest::services::{CheckBody, InstanceView, Nothing, ServiceView, Setting};
-use scheduler::IntentKind;
 use serde::de::DeserializeOwned;
 
 use super::super::Error;

@@ -1,10 +1,10 @@
 //! `placement-ctl group`
 
 use placement_model::entity::{GroupId, NodeId, is_default};
+use placement_model::unlogged::intents::IntentKind;
 use placement_model::{SHARDS_MAX, counted};
 use rest::groups::{BATCH_GROUPS_MAX, BATCH_SHARDS_MAX, GroupNames, GroupResults, NewGroups};
 use rest::groups::{Creation, GroupView, Groups, Update};
-use scheduler::IntentKind;
 use serde_json::json;
 
 use super::super::Error;

@@ -2,12 +2,12 @@
 
 use indicatif::{HumanBytes, HumanDuration};
 use placement_model::counted;
-use scheduler::CopyStatus;
+use placement_model::unlogged::intents::CopyStatus;
 use std::time::Duration;
 
 use clap::Args;
+use placement_model::unlogged::intents::{IntentKind, IntentState};
 use rest::health::IntentView;
-use scheduler::{IntentKind, IntentState};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::time::{Instant, sleep};

@@ -3,8 +3,8 @@
 use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
 use placement_model::entity::{LoadSettingsChange, Resource, Resources, Unit, Watermark};
+use placement_model::unlogged::load::Freshness;
 use rest::load::{EffectView, HotShardView, LoadView, UsageView};
-use scheduler::load::Freshness;
 
 use super::super::Error;
 use super::super::http::Client;

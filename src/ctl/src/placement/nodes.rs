@@ -1,9 +1,9 @@
 //! `placement-ctl broker`
 
+use placement_model::unlogged::intents::{IntentKind, IntentState};
 use rest::brokers::{BrokerPatch, BrokerView, Brokers};
 use rest::health::IntentView;
 use rest::load::{LoadView, UsageView};
-use scheduler::{IntentKind, IntentState};
 
 use super::super::Error;
 use super::super::http::Client;

@@ -6,8 +6,8 @@ use rest::groups::Update;
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use placement_model::LimitsChange;
 use placement_model::entity::{self, Domain, NodeState, Strictness};
+use placement_model::unlogged::edit::LimitsChange;
 use rest::brokers::{BrokerPatch, BrokerView, Brokers};
 use rest::clusters::{ClusterView, Settings, SettingsChange};
 use rest::groups::{GroupView, Groups};

@@ -2,9 +2,9 @@
 
 use clap::ValueEnum;
 use placement_model::entity::NodeId;
+use placement_model::unlogged::intents::IntentKind;
 use rest::moves::{MoveRequest, StartedMove};
 use rest::shards::{ExplanationView, ShardView, Shards, Transfer};
-use scheduler::IntentKind;
 
 use super::super::Error;
 use super::super::http::Client;

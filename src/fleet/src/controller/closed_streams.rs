@@ -2,10 +2,10 @@
 
 use super::BrokerRequest;
 use crate::service::Placement;
-use controller::CrashSign;
 use data_path::raft::Deadline;
 use parking_lot::Mutex;
 use placement_model::Session;
+use placement_model::unlogged::crashes::CrashSign;
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::sync::Notify;

@@ -2,10 +2,11 @@
 
 use super::{Controller, Member};
 use bytes::Bytes;
-use controller::{Core, NotLeader, Offsets};
+use controller::{Core, NotLeader};
 use futures::future::BoxFuture;
 use placement_model::Rejection;
 use placement_model::entity::ShardId;
+use placement_model::unlogged::offsets::Offsets;
 use state::machine::encode_reply;
 pub use state::placement::messages::{BrokerRequest, BrokerResponse, LoadRequest, LoadResponse};
 use state::placement::{decode_peer_message, encode_peer_message};

@@ -36,15 +36,14 @@ pub use reconcile::run_controller;
 
 use config::PlacementConfig;
 use consensus::{Handle, PendingReply, ReadError, Role};
-use controller::Turn;
-use controller::liveness::{Heartbeat, HeartbeatAck, LivenessConfig};
-use controller::{Core, Host, NotLeader, Settings};
+use controller::{Core, Host, NotLeader, Turn};
 use parking_lot::Mutex;
 use placement_model::entity::{Millis, NodeEpoch, NodeKey};
+use placement_model::unlogged::liveness::{Heartbeat, HeartbeatAck};
+use placement_model::unlogged::settings::{Freeze, LivenessConfig, Settings};
 use placement_model::{Session, State};
 use proof::Proof;
 use registry::entity::{RestartMode, RestartState};
-use scheduler::Freeze;
 use state::machine::Reply;
 use state::machine::StateReaders;
 use state::placement::PlacementReader;

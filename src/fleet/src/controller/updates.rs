@@ -3,7 +3,7 @@
 use super::Controller;
 use consensus::ProposeError;
 use controller::Host;
-use placement_model::PartialUpdate;
+use placement_model::unlogged::edit::PartialUpdate;
 use state::machine::{self, Reply};
 use state::placement::PlacementReply;
 

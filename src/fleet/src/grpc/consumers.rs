@@ -6,10 +6,10 @@ use super::translate::{
 use crate::service::consumers::{Held, Position, Progress};
 use crate::service::names::{ConsumerGroupName, any_broker};
 use crate::service::{Result, Services};
-use controller::{Extent, LATEST, Offsets};
 use data_path::error::ServiceError;
 use futures::future::join_all;
 use placement_model::entity;
+use placement_model::unlogged::offsets::{Extent, LATEST, Offsets};
 use tonic::Code;
 use wire::*;
 

@@ -5,12 +5,12 @@
 
 use super::translate;
 use crate::service::Placement;
-use controller::liveness::Heartbeat;
 use data_path::error::{Outcome, ServiceError};
 use data_path::raft::Deadline;
 use data_path::server::grpc::call::Call;
 use futures::{Stream, StreamExt, stream};
 use placement_model::Session;
+use placement_model::unlogged::liveness::Heartbeat;
 use state::auth;
 use std::pin::Pin;
 use std::sync::Arc;

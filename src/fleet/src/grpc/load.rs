@@ -6,7 +6,8 @@ use crate::service::{Result, Services};
 use data_path::error::ServiceError;
 use placement_model::State;
 use placement_model::entity::*;
-use scheduler::load::{HOTTEST_MAX, REPORT_SHARDS_MAX, Report};
+use placement_model::unlogged::load::Report;
+use scheduler::load::{HOTTEST_MAX, REPORT_SHARDS_MAX};
 
 pub(super) async fn report_load(
     services: Services<'_>,

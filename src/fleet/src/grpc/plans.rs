@@ -8,8 +8,9 @@ use crate::service::{Result, Services, WEIGHT};
 use data_path::error::ServiceError;
 use placement_model::State;
 use placement_model::entity::{self, OperatorId, PlanId, PlanState};
+use placement_model::unlogged::what_if::WhatIf as Event;
 use planner::{self, Score};
-use scheduler::{PlannerInput, WhatIf as Event};
+use scheduler::PlannerInput;
 use wire::*;
 
 pub(super) async fn move_replica(

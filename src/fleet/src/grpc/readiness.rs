@@ -3,12 +3,11 @@
 use super::translate;
 use crate::service::{Result, Services};
 use config::check_reachable;
-use controller::CrashedPeer;
-use controller::health::CopyProgress;
-use controller::health::{ShardReport, ShardState, ShardStatus};
 use data_path::error::ServiceError;
 use placement_model::NewAddress;
 use placement_model::entity::{NodeId, ShardId};
+use placement_model::unlogged::crashes::CrashedPeer;
+use placement_model::unlogged::health::{CopyProgress, ShardReport, ShardState, ShardStatus};
 
 const DETAIL_BYTES_MAX: usize = 1_024;
 const ADDRESS_BYTES_MAX: usize = 256;

@@ -221,9 +221,9 @@ pub(super) async fn transfer_leader(
     Ok(TransferLeaderResponse { shard, revision })
 }
 
-fn logs_from(logs: Vec<ShardLogEnd>) -> Result<Vec<controller::LogEnd>> {
+fn logs_from(logs: Vec<ShardLogEnd>) -> Result<Vec<placement_model::unlogged::offsets::LogEnd>> {
     let logs = logs.into_iter().map(|log| {
-        Ok(controller::LogEnd {
+        Ok(placement_model::unlogged::offsets::LogEnd {
             shard: shard_id_from(log.shard)?,
             leader_epoch: log.leader_epoch,
             last_epoch: log.last_epoch,

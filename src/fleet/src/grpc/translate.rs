@@ -3,10 +3,10 @@
 use crate::service::Result;
 use crate::service::names::{ClusterName, SessionName, ShardName, broker_id};
 use bytes::Bytes;
-use controller::liveness::{LastHeartbeat, Load};
 use data_path::error::ServiceError;
 use placement_model::State;
 use placement_model::entity::*;
+use placement_model::unlogged::liveness::{LastHeartbeat, Load};
 use rest::groups::PolicyPatch;
 use sha2::{Digest, Sha256};
 use wire::Unclean as WireUnclean;

@@ -5,7 +5,7 @@ use crate::controller::Controller;
 use data_path::metrics::count;
 use data_path::metrics::text::{Kind, Page};
 use placement_model::entity::{Cluster, NodeKey, Resource, Watermark};
-use scheduler::load::{Freshness, Summary};
+use placement_model::unlogged::load::{Freshness, Summary};
 use state::placement::PlacementReader;
 
 /// A gauge that is derived from a cluster's load.
@@ -62,7 +62,10 @@ pub(super) fn write(
     page.family(Kind::Gauge, name, help);
     for (cluster, sample) in &samples {
         for usage in &sample.summary.nodes {
-            let (node, permille) = (usage.node.to_string(), usage.permille());
+            let (node, permille) = (
+                usage.node.to_string(),
+                scheduler::load::usage_permille(usage),
+            );
             for resource in Resource::ALL
                 .into_iter()
                 .filter(|it| usage.capacity[*it] > 0)

@@ -4,7 +4,7 @@ use super::labels;
 use crate::controller::Controller;
 use data_path::metrics::text::{Kind, Page};
 use placement_model::entity::{Cluster, Resource};
-use scheduler::load::{Freshness, Summary};
+use placement_model::unlogged::load::{Freshness, Summary};
 use state::placement::PlacementReader;
 
 pub(super) fn write(

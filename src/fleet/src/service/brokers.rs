@@ -4,11 +4,12 @@ use super::leader::{ExpiredLeases, Leader};
 use super::names::{ClusterName, missing};
 use super::store::Store;
 use super::{Result, Versioned};
-use controller::liveness::LastHeartbeat;
 use data_path::audit::{audit_change, wording};
 use data_path::error::ServiceError;
 use placement_model::entity::*;
-use placement_model::{BrokerEdit, Command, NodeLoad, PartialUpdate};
+use placement_model::unlogged::edit::{BrokerEdit, PartialUpdate};
+use placement_model::unlogged::liveness::LastHeartbeat;
+use placement_model::{Command, NodeLoad};
 use rest::brokers::BrokerStatus;
 use serde_json::json;
 

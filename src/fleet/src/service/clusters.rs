@@ -4,16 +4,18 @@ use super::leader::Leader;
 use super::names::{ClusterName, full_name};
 use super::store::Store;
 use super::{Result, Versioned};
+use crate::service::shard_counts::count_shards;
 use data_path::audit::{audit_change, wording};
 use data_path::error::ServiceError;
 use data_path::members::features::Feature;
 use data_path::raft::Caller;
 use data_path::server::cluster_name::check_cluster;
 use placement_model::entity::*;
-use placement_model::{Command, ConfigChange, LimitsChange, PartialUpdate, Rejection, State};
+use placement_model::unlogged::edit::{LimitsChange, PartialUpdate};
+use placement_model::unlogged::health::ShardCounts;
+use placement_model::{Command, ConfigChange, Rejection, State};
 use rest::clusters::ChangedSettings;
-use scheduler::ShardCounts;
-use state::placement::{Scan, count_shards};
+use state::placement::Scan;
 use std::collections::BTreeMap;
 
 /// A cluster with its counts.

@@ -7,10 +7,10 @@ use super::names::{ClusterName, ConsumerGroupName, SessionName, find_group, miss
 use super::store::Store;
 use super::{Page, Result};
 use crate::controller::{BrokerRequest, BrokerResponse};
-use controller::{Extents, LATEST, Lookups, Offsets, TimeQuery};
 use data_path::audit::audit_change;
 use data_path::members::features::Feature;
 use placement_model::entity::{GroupId, Millis, NodeId, ShardId};
+use placement_model::unlogged::offsets::{Extents, LATEST, Lookups, Offsets, TimeQuery};
 use placement_model::{Command, ConsumerGroup, ConsumptionChange, Rejection, Session, State};
 use rest::consumers::{ConsumerGroupView, MovedOffset, MovedOffsets, OffsetReset, ResetTarget};
 use std::collections::{BTreeMap, BTreeSet};

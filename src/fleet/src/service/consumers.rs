@@ -7,11 +7,12 @@ use super::lookup::check_listener;
 use super::names::ConsumerGroupName;
 use super::store::Store;
 use crate::controller::{BrokerRequest, BrokerResponse};
-use controller::liveness::Heartbeat;
-use controller::{Extents, Host, LATEST};
+use controller::Host;
 use data_path::error::ServiceError;
 use data_path::members::features::Feature;
 use placement_model::entity::{GroupId, Millis, NodeId, ShardId};
+use placement_model::unlogged::liveness::Heartbeat;
+use placement_model::unlogged::offsets::{Extents, LATEST};
 use placement_model::{
     Command, ConsumptionChange, NewConsumer, OffsetCommit, Rejection, Session, ShardLeader, State,
 };

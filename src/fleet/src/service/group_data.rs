@@ -7,11 +7,12 @@ use super::load::Load;
 use super::names::{ClusterName, find_group};
 use super::store::Store;
 use crate::controller::{BrokerRequest, BrokerResponse};
-use controller::{Extent, Extents};
 use placement_model::State;
 use placement_model::entity::{ClusterId, NodeId, Resource, Resources, ShardId};
+use placement_model::unlogged::load::{Freshness, NodeUsage};
+use placement_model::unlogged::offsets::{Extent, Extents};
 use rest::groups::{GroupData, ShardData};
-use scheduler::load::{Freshness, HOTTEST_MAX, NodeUsage};
+use scheduler::load::HOTTEST_MAX;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

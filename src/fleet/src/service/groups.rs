@@ -1,23 +1,23 @@
 //! Shard groups, with their modes and rules.
 
-use super::Placement;
 use super::clashes::{check_addresses, refuse_clash};
 use super::clusters::Clusters;
 use super::leader::Leader;
 use super::load::Load;
 use super::lost_groups::{check_not_lost, check_recovered_id};
 use super::names::{ClusterName, find_group};
+use super::shard_counts::count_shards;
 use super::store::Store;
-use super::{Page, Result, Versioned};
+use super::{Page, Placement, Result, Versioned};
 use data_path::audit::{audit_change, wording};
 use data_path::error::ServiceError;
 use data_path::members::features::Feature;
 use data_path::raft::reply::FromReply;
 use placement_model::entity::*;
+use placement_model::unlogged::health::ShardCounts;
 use placement_model::{Command, GroupChange, NewGroup, Origin, Rejection, Reply, State, counted};
 use rest::groups::{Creation, PolicyPatch, Update};
-use scheduler::ShardCounts;
-use state::placement::{Scan, count_shards};
+use state::placement::Scan;
 use std::fmt::Display;
 
 /// Maximum attempts of a change that conflicts with concurrent changes.

@@ -15,15 +15,16 @@ use super::load::Load;
 use super::names::ClusterName;
 use super::shard_problems::{ProblemChecker, ShardProblem};
 use super::store::Store;
-use controller::health::ShardState;
 use data_path::error::ServiceError;
 use data_path::raft::last_known;
 use futures::future::BoxFuture;
 use placement_model::entity::{ClusterId, GroupId, Node, NodeId, NodeKey, Shard, ShardId};
+use placement_model::unlogged::health::{ShardCounts, ShardState};
+use placement_model::unlogged::intents::{Intent, IntentState};
 use planner::FailoverSimulator;
 use rest::brokers::BrokerStatus;
 use rest::health::{Report, WorstLoss};
-use scheduler::{Exposure, Intent, IntentState, Loss, ShardCounts};
+use scheduler::{Exposure, Loss};
 use state::placement::Scan;
 use std::collections::BTreeMap;
 
@@ -189,7 +190,7 @@ impl<'a> Health<'a> {
                 domains.add(state, &down, id, shard);
                 crowded += u64::from(checker.has(id, shard, ShardProblem::Crowded));
                 if let Some(group) = state.group(id.group) {
-                    counts.add(&down, id, shard, &group.policy);
+                    down.count(&mut counts, id, shard, &group.policy);
                     if checker.spread(group).is_broken(shard) {
                         *broken_spreads.entry(id.group).or_default() += 1;
                     }

@@ -5,17 +5,19 @@ use super::Result;
 use crate::controller::{BrokerRequest, BrokerResponse, Controller};
 use config::PlacementConfig;
 use controller::Host;
-use controller::health::Readiness;
-use controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
-use controller::{Extents, Offsets};
 use data_path::error::{Outcome, ServiceError};
 use data_path::raft::peers::BROKERS;
 use data_path::raft::reply::{FromReply, replies, typed};
 use data_path::raft::write::{is_between_leaders, permitted};
 use data_path::raft::{Deadline, Raft, last_known, not_applied};
 use placement_model::entity::{ClusterId, Liveness, Node, NodeEpoch, NodeId, NodeKey, ShardId};
-use placement_model::{LogReport, PartialUpdate, Rejection, State};
-use scheduler::{DownNodes, Freeze};
+use placement_model::unlogged::edit::PartialUpdate;
+use placement_model::unlogged::health::Readiness;
+use placement_model::unlogged::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
+use placement_model::unlogged::offsets::{Extents, Offsets};
+use placement_model::unlogged::settings::Freeze;
+use placement_model::{LogReport, Rejection, State};
+use scheduler::DownNodes;
 use state::machine::decode_reply;
 use state::placement::{PlacementReply, decode_peer_message, encode_peer_message};
 use std::collections::BTreeMap;
@@ -248,7 +250,7 @@ pub struct ExpiredLeases {
     /// Per expired session, whether a leader of version 0.3.0 or older is holding back its fence.
     expired: BTreeMap<(NodeId, NodeEpoch), bool>,
     freeze: Freeze,
-    /// See [`Freeze::frozen`].
+    /// See [`scheduler::frozen_brokers`].
     frozen: Vec<NodeId>,
     /// The brokers that are stopping only because a new process is to replace their crashed one.
     replaced: Vec<NodeId>,
@@ -265,7 +267,8 @@ impl ExpiredLeases {
         let expired = leases.into_iter().map(entry).collect();
         let host = &controller.core.host;
         let freeze = controller.core.settings.freeze;
-        let frozen = host.read(|state| freeze.frozen(state, cluster, host.log_time_ms()));
+        let frozen = host
+            .read(|state| scheduler::frozen_brokers(freeze, state, cluster, host.log_time_ms()));
         let replaced = host.read(|state| {
             let stopping = state
                 .nodes(cluster)

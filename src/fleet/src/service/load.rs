@@ -10,9 +10,11 @@ use data_path::audit::{audit_change, wording};
 use data_path::members::features::Feature;
 use data_path::raft::reply::{FromReply, replies, typed};
 use placement_model::entity::*;
+use placement_model::unlogged::intents::Intent;
+use placement_model::unlogged::load::{LoadExplanation, Report, Summary};
+use placement_model::unlogged::what_if::WhatIf;
 use placement_model::{Command, NewPlan, Session, State};
-use scheduler::load::{Figures, LoadExplanation, Report, Summary};
-use scheduler::{Intent, WhatIf};
+use scheduler::load::Figures;
 use state::placement::added_format;
 use std::time::Duration;
 

@@ -7,8 +7,9 @@ use super::store::Store;
 use crate::controller::BrokerRequest;
 use broker_contract::detail::LostGroup;
 use controller::Host;
-use controller::health::Readiness;
+use controller::health::lost_groups;
 use placement_model::entity::{ClusterId, Group, GroupId, Liveness, Millis, Node};
+use placement_model::unlogged::health::Readiness;
 use placement_model::{NewGroup, Rejection, State};
 use tokio::time::{Duration, Instant, sleep};
 
@@ -32,8 +33,7 @@ pub(super) struct LostGroups {
 
 impl LostGroups {
     pub(super) fn of(state: &State, cluster: ClusterId, readiness: &Readiness) -> LostGroups {
-        let (mut replaced, others): (Vec<_>, Vec<_>) = readiness
-            .lost_groups()
+        let (mut replaced, others): (Vec<_>, Vec<_>) = lost_groups(readiness)
             .into_iter()
             .partition(|lost| has_later_namesake(state, cluster, lost));
         let (nameless, mut missing): (Vec<_>, Vec<_>) = others
@@ -100,7 +100,7 @@ pub(super) async fn check_not_lost(
         let is_hidden = |lost: &&LostGroup| {
             lost.name == name && !local.read(|state| has_later_namesake(state, cluster, lost))
         };
-        if let Some(lost) = reported.lost_groups().iter().find(is_hidden) {
+        if let Some(lost) = lost_groups(&reported).iter().find(is_hidden) {
             let remedy = local.read(|state| remedy(state, cluster, lost));
             return Err(Rejection::Waiting(format!("{lost}: {remedy}")).into());
         }
@@ -141,7 +141,7 @@ pub(super) async fn check_recovered_id(
     let reported: Option<Readiness> = leader
         .ask_if_supported(cluster, BrokerRequest::LostShards(cluster))
         .await?;
-    let mut namesakes = reported.map_or_else(Vec::new, |reported| reported.lost_groups());
+    let mut namesakes = reported.map_or_else(Vec::new, |reported| lost_groups(&reported));
     namesakes.retain(|lost| lost.name == name);
     match namesakes.last() {
         Some(newest) if namesakes.iter().all(|lost| lost.id != id.0) => {

@@ -26,6 +26,7 @@ pub mod plans;
 pub mod readiness;
 pub mod recovery;
 pub mod registration;
+pub(crate) mod shard_counts;
 pub mod shard_problems;
 pub mod shards;
 pub mod store;

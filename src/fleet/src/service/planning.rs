@@ -10,9 +10,10 @@ use data_path::audit::audit_change;
 use data_path::error::ServiceError;
 use data_path::raft::not_applied;
 use placement_model::entity::{self, ClusterId, Domain, LoadEffect, Millis};
+use placement_model::unlogged::what_if::WhatIf;
 use placement_model::{Command, LoadPlan, Missing, Rejection, State};
 use planner::{self, Forecast, Solution};
-use scheduler::{PlannerInput, Simulator, WhatIf};
+use scheduler::{PlannerInput, Simulator};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
@@ -39,7 +40,7 @@ pub struct Simulation {
     pub outline: PlannerInput,
     /// The predicted outcome.
     pub forecast: Forecast,
-    /// See [`State::unwritable_after`].
+    /// See [`scheduler::unwritable_after`].
     pub unwritable: u64,
     /// The predicted load, if it was asked for and the reports are fresh.
     pub load: Option<LoadEffect>,

@@ -5,10 +5,11 @@ use super::leader::Leader;
 use super::names::{ClusterName, SessionName};
 use super::store::Store;
 use crate::controller::BrokerRequest;
-use controller::health::{Readiness, ShardReport};
-use controller::{CrashReport, CrashSign, CrashedPeer, Offsets};
 use data_path::members::features::Feature;
 use placement_model::entity::{ConfigScope, ShardId};
+use placement_model::unlogged::crashes::{CrashReport, CrashSign, CrashedPeer};
+use placement_model::unlogged::health::{Readiness, ShardReport};
+use placement_model::unlogged::offsets::Offsets;
 use placement_model::{
     BATCH_MAX, Command, ConfigChange, LAST_OUTAGE, NewAddress, Rejection, Session,
 };

@@ -6,11 +6,11 @@ use super::shards::{Selection, shard_at};
 use super::store::Store;
 use super::{Page, Result, Versioned};
 use crate::controller::BrokerRequest;
-use controller::LogEnd;
 use data_path::audit::{audit_change, wording};
 use data_path::error::ServiceError;
 use futures::{StreamExt, TryStreamExt, stream};
 use placement_model::entity::{NodeEpoch, NodeId, NodeKey, Shard, ShardId};
+use placement_model::unlogged::offsets::LogEnd;
 use placement_model::{Command, LogReport, Rejection, State};
 use scheduler::StrayAction;
 

@@ -6,7 +6,6 @@ use super::leader::Leader;
 use super::names::{ClusterName, SessionName, is_in_cluster};
 use super::store::{Dependents, Store};
 use crate::controller::BrokerRequest;
-use controller::CrashSign;
 use data_path::audit::Line;
 use data_path::error::ServiceError;
 use data_path::members::features::Feature;
@@ -14,6 +13,7 @@ use data_path::raft::Caller;
 use placement_model::entity::{
     Caps, ClusterId, IdentityClaim, Liveness, Node, NodeEpoch, NodeId, NodeKey,
 };
+use placement_model::unlogged::crashes::CrashSign;
 use placement_model::{Command, Rejection, Session, State};
 use registry::entity::Owner;
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Problems that a single shard can have.
 
-use controller::health::{Readiness, ShardState};
 use placement_model::Spread;
 use placement_model::entity::{Group, GroupId, Shard, ShardId};
+use placement_model::unlogged::health::{Readiness, ShardState};
 use scheduler::{Availability, DownNodes};
 
 /// A way in which a shard violates its group's policy.

@@ -6,14 +6,14 @@ use super::names::{ClusterName, SessionName, ShardName, find_group};
 use super::shard_problems::{ProblemChecker, ShardProblem};
 use super::store::Store;
 use super::{Page, Result, Versioned};
-use controller::health::Readiness;
 use data_path::audit::audit_change;
 use data_path::error::ServiceError;
 use data_path::members::features::Feature;
 use placement_model::entity::{ClusterId, GroupId, Move, NodeId, NodeKey, Shard, ShardId};
+use placement_model::unlogged::health::Readiness;
+use placement_model::unlogged::load::LoadExplanation;
 use placement_model::{Command, LogReport, Missing, NewPlan, Rejection, Session, State};
 use scheduler::Explanation;
-use scheduler::load::LoadExplanation;
 use state::placement::Scan;
 use std::time::Duration;
 

@@ -33,7 +33,7 @@ pub struct Observations {
     pub unheard: BTreeMap<NodeKey, Millis>,
     /// Leaderless shards whose election waits for the log ends of their replicas.
     pub compared: BTreeSet<ShardId>,
-    /// How much longer than `replace_after` each broker keeps its replicas; see [`crate::Freeze`].
+    /// How much longer than `replace_after` each broker keeps its replicas; see [`crate::freeze_delays`].
     pub delays: BTreeMap<NodeKey, Millis>,
     /// Brokers ready to serve: they send heartbeats and have applied their registration or, if fenced, their failover.
     pub caught_up: Vec<Session>,

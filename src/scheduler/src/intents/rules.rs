@@ -1,11 +1,12 @@
 //! The status of repairing rule violations and of relieving full brokers.
 
+use super::IntentContext;
 use super::blockers::{Blocker, SHARDS_MAX, first_of_all, label_remedy, space};
-use super::{Intent, IntentContext, IntentKind};
 use crate::checkers::relief::{relief_candidates, relief_kind, relieving_transfer};
 use crate::checkers::rules::repairs_leader;
 use crate::targets::{Obstacle, Targets};
 use placement_model::entity::*;
+use placement_model::unlogged::intents::{Intent, IntentKind};
 use placement_model::{Constraint, Violation};
 
 /// A relief counts as blocked if no replica has started to leave it for this many report intervals.

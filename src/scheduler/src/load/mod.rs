@@ -42,10 +42,11 @@ pub use balancer::Balancer;
 pub use layout::Layout;
 pub use ledger::Figures;
 pub(crate) use ledger::Ledger;
-pub use reports::{Freshness, REPORT_SHARDS_MAX, Report, Reports};
+pub use reports::{REPORT_SHARDS_MAX, Reports};
 pub(crate) use sizes::{SIZES, Unknown};
 pub use snapshot::Snapshot;
-pub use summary::{HOTTEST_MAX, HotShard, LoadExplanation, NodeUsage, Summary};
+pub(crate) use summary::measured_resources;
+pub use summary::{HOTTEST_MAX, left_out, overload, usage_permille};
 
 /// A utilization of 100 %.
 const FULL: u64 = 1_000_000;

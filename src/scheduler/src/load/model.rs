@@ -1,12 +1,12 @@
 //! The placement that the load planner changes, with the load of each broker and the constraints on each change.
 
 use super::layout::Class;
-use super::reports::Freshness;
 use super::scale::Scale;
 use super::sizes::{Room, SIZES, clearly_below};
 use super::snapshot::Snapshot;
 use placement_model::constraints::{Candidate, DomainLimit, Duty, Spare, racks};
 use placement_model::entity::*;
+use placement_model::unlogged::load::Freshness;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 

@@ -2,10 +2,9 @@
 
 use placement_model::Rejection;
 use placement_model::entity::*;
-use serde::{Deserialize, Serialize};
+use placement_model::unlogged::load::{Freshness, Report};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use utoipa::ToSchema;
 
 /// Most shards in one report.
 pub const REPORT_SHARDS_MAX: usize = 65_536;
@@ -19,56 +18,6 @@ const OVERLOAD_MAX: u64 = 10;
 const WARM_UP_REPORTS: usize = 3;
 /// A report is stale after this many intervals.
 const STALE_INTERVALS: u64 = 3;
-
-/// What a broker reports.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Report {
-    /// What it can sustain; 0 for a resource that it does not measure.
-    pub capacity: Resources,
-    /// What is used of each size, by anything; 0 for the rates.
-    pub used: Resources,
-    /// The load that each replica puts on it.
-    pub shards: Vec<(ShardId, Resources)>,
-    /// Whether the shards that are not listed have the load that was last reported, or none.
-    pub is_partial: bool,
-}
-
-/// The state of a broker's reports.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Freshness {
-    /// Decisions can be based on them.
-    Fresh,
-    /// There are too few yet.
-    WarmingUp,
-    /// The last plausible one is too old.
-    Stale,
-    /// This process of the broker has sent none to this leader of the center.
-    Missing,
-}
-
-impl Freshness {
-    /// Its name in the APIs and in metric labels.
-    pub fn name(self) -> &'static str {
-        match self {
-            Freshness::Fresh => "fresh",
-            Freshness::WarmingUp => "warming_up",
-            Freshness::Stale => "stale",
-            Freshness::Missing => "missing",
-        }
-    }
-
-    /// Why the load of a broker with such reports is not known.
-    pub(super) fn problem(self, node: NodeId) -> Option<String> {
-        let problem = match self {
-            Freshness::Fresh => return None,
-            Freshness::WarmingUp => "has sent too few load reports yet",
-            Freshness::Stale => "has stopped sending plausible load reports",
-            Freshness::Missing => "has not reported its load",
-        };
-        Some(format!("broker {node} {problem}"))
-    }
-}
 
 /// The latest reports of one cluster. A clone shares the shards, so it is cheap.
 #[derive(Clone, Debug, Default)]
@@ -245,4 +194,15 @@ fn check_plausible(report: &Report, total: Resources, shards: usize) -> Result<(
         }
     }
     Ok(())
+}
+
+/// Why the load of a broker with such reports is not known.
+pub(super) fn unknown_load(reports: Freshness, node: NodeId) -> Option<String> {
+    let problem = match reports {
+        Freshness::Fresh => return None,
+        Freshness::WarmingUp => "has sent too few load reports yet",
+        Freshness::Stale => "has stopped sending plausible load reports",
+        Freshness::Missing => "has not reported its load",
+    };
+    Some(format!("broker {node} {problem}"))
 }

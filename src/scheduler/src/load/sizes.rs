@@ -2,10 +2,11 @@
 //! away. Only the crossings of disks are replicated.
 
 use super::percent_of;
-use super::reports::{Freshness, Reading, Reports};
+use super::reports::{Reading, Reports};
 use super::smoothing::ReportCursors;
 use super::snapshot::{BrokerLoad, START_INTERVALS, Snapshot};
 use placement_model::entity::*;
+use placement_model::unlogged::load::Freshness;
 use placement_model::{Command, mutant};
 use std::collections::BTreeMap;
 

@@ -1,10 +1,11 @@
 //! The placement and the smoothed load of a cluster at one moment: the only input of every load decision.
 
 use super::layout::Layout;
-use super::reports::{Freshness, Reports};
+use super::reports::{Reports, unknown_load};
 use super::sizes::Space;
 use super::smoothing::Measured;
 use placement_model::entity::*;
+use placement_model::unlogged::load::Freshness;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -159,7 +160,7 @@ impl Snapshot {
         };
         let goes_on =
             fresh > too_few && self.tenure >= START_INTERVALS * self.settings().report_interval_ms;
-        let problem = serving.find_map(|(node, broker)| broker.reports.problem(node.id));
+        let problem = serving.find_map(|(node, broker)| unknown_load(broker.reports, node.id));
         problem.filter(|_| !goes_on)
     }
 
@@ -167,6 +168,6 @@ impl Snapshot {
     pub(super) fn starting(&self) -> Option<String> {
         let mut brokers = self.layout.nodes.iter().zip(&self.brokers);
         let (node, broker) = brokers.find(|(_, broker)| broker.is_starting)?;
-        broker.reports.problem(node.id)
+        unknown_load(broker.reports, node.id)
     }
 }

@@ -3,128 +3,60 @@
 use super::bound::Bound;
 use super::model::Model;
 use super::permille;
-use super::reports::Freshness;
+use super::reports::unknown_load;
 use super::scale::Scale;
 use super::sizes::{Room, SIZES};
 use super::snapshot::Snapshot;
 use placement_model::entity::*;
-use serde::{Deserialize, Serialize};
+use placement_model::unlogged::load::{Freshness, HotShard, LoadExplanation, NodeUsage, Summary};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 /// Most shards that a summary lists.
 pub const HOTTEST_MAX: usize = 1_000;
 /// A CPU cannot be used beyond its capacity, so it counts as overloaded above this utilization.
 const CPU_SATURATED_PERCENT: u64 = 90;
 
-/// The load of a cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Summary {
-    /// Why no load decision can be made now.
-    pub waiting: Option<String>,
-    /// The highest utilization of any resource on any broker, in thousandths.
-    pub peak_permille: u64,
-    /// A highest utilization that no placement can beat; 0 while `waiting`.
-    pub lower_bound_permille: u64,
-    /// The serving brokers, by id.
-    pub nodes: Vec<NodeUsage>,
-    /// The shards that use most of their leader, hottest first.
-    pub hottest: Vec<HotShard>,
-    /// The number of shards that are too hot for any broker.
-    pub too_hot: u64,
+/// The resources for which any broker states a capacity.
+pub(crate) fn measured_resources(summary: &Summary) -> Vec<Resource> {
+    let is_measured = |it: &Resource| summary.nodes.iter().any(|usage| usage.capacity[*it] > 0);
+    Resource::ALL.into_iter().filter(is_measured).collect()
 }
 
-/// The load of a broker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeUsage {
-    /// The broker.
-    pub node: NodeId,
-    /// The state of its reports.
-    pub reports: Freshness,
-    /// The highest watermark that its disk or its memory is above.
-    pub watermark: Watermark,
-    /// What it can sustain; 0 if it did not say.
-    pub capacity: Resources,
-    /// The sizes that it reported, and the smoothed rates of its shards.
-    pub used: Resources,
-}
-
-/// A shard with its load.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HotShard {
-    /// The shard.
-    pub shard: ShardId,
-    /// Its leader.
-    pub leader: NodeId,
-    /// Its load on the leader.
-    pub load: Resources,
-    /// The resource of the leader that it uses most.
-    pub resource: Resource,
-    /// How much of that it uses, in thousandths.
-    pub permille: u64,
-    /// Whether it exceeds the capacity of every broker that may hold it.
-    pub too_hot: bool,
-}
-
-/// The part that load plays in a shard's placement.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LoadExplanation {
-    /// The shard's load.
-    pub load: ShardLoad,
-    /// Whether it exceeds the capacity of every broker that may hold it.
-    pub too_hot: bool,
-    /// Whether it stays where it is because a plan has moved it recently.
-    pub cooling: bool,
-    /// For each broker with reports: its utilization, and what the shard adds or would add.
-    pub nodes: BTreeMap<NodeId, String>,
-}
-
-impl Summary {
-    /// The resources for which any broker states a capacity.
-    pub(crate) fn measured(&self) -> Vec<Resource> {
-        let is_measured = |it: &Resource| self.nodes.iter().any(|usage| usage.capacity[*it] > 0);
-        Resource::ALL.into_iter().filter(is_measured).collect()
-    }
-
-    /// The brokers whose load is not fully known although others report theirs, each with a sentence that says why.
-    pub fn left_out(&self) -> Vec<(&NodeUsage, String)> {
-        let measured = self.measured();
-        let problems = self.nodes.iter().filter_map(|usage| {
-            let problem = usage.reports.problem(usage.node).or_else(|| {
-                let lacking = measured.iter().filter(|it| usage.capacity[**it] == 0);
-                let names: Vec<&str> = lacking.map(|it| it.name()).collect();
-                let (node, names) = (usage.node, names.join(" and "));
-                (!names.is_empty())
-                    .then(|| format!("broker {node} reports no capacity for {names}"))
-            });
-            Some((usage, problem?))
+/// The brokers whose load is not fully known although others report theirs, each with a sentence that says why.
+pub fn left_out(summary: &Summary) -> Vec<(&NodeUsage, String)> {
+    let measured = measured_resources(summary);
+    let problems = summary.nodes.iter().filter_map(|usage| {
+        let problem = unknown_load(usage.reports, usage.node).or_else(|| {
+            let lacking = measured.iter().filter(|it| usage.capacity[**it] == 0);
+            let names: Vec<&str> = lacking.map(|it| it.name()).collect();
+            let (node, names) = (usage.node, names.join(" and "));
+            (!names.is_empty()).then(|| format!("broker {node} reports no capacity for {names}"))
         });
-        problems.collect()
-    }
+        Some((usage, problem?))
+    });
+    problems.collect()
 }
 
-impl NodeUsage {
-    /// The most utilized of the resources that it has too little of, and that utilization in percent.
-    pub fn overload(&self, settings: &LoadSettings) -> Option<(Resource, u64)> {
-        let permille = self.permille();
-        let percent = Resources::from_fn(|resource| permille[resource].div_ceil(10));
-        let excessive = percent.only(|resource| {
-            percent[resource]
-                > match resource {
-                    Resource::Cpu => CPU_SATURATED_PERCENT,
-                    Resource::Memory => settings.high_watermark_percent.into(),
-                    _ => 100,
-                }
-        });
-        (excessive.peak() > 0).then(|| (excessive.dominant(), excessive.peak()))
-    }
+/// The most utilized of the resources that a broker has too little of, and that utilization in percent.
+pub fn overload(usage: &NodeUsage, settings: &LoadSettings) -> Option<(Resource, u64)> {
+    let permille = usage_permille(usage);
+    let percent = Resources::from_fn(|resource| permille[resource].div_ceil(10));
+    let excessive = percent.only(|resource| {
+        percent[resource]
+            > match resource {
+                Resource::Cpu => CPU_SATURATED_PERCENT,
+                Resource::Memory => settings.high_watermark_percent.into(),
+                _ => 100,
+            }
+    });
+    (excessive.peak() > 0).then(|| (excessive.dominant(), excessive.peak()))
+}
 
-    /// The utilization of each resource, in thousandths; 0 where the capacity is unknown.
-    pub fn permille(&self) -> Resources {
-        let utilization = Scale::new(self.capacity).utilization(self.used);
-        // Rounded, so that an exact share does not show as one thousandth less.
-        Resources::from_fn(|it| permille(utilization[it] + 500))
-    }
+/// The utilization of each resource, in thousandths; 0 where the capacity is unknown.
+pub fn usage_permille(usage: &NodeUsage) -> Resources {
+    let utilization = Scale::new(usage.capacity).utilization(usage.used);
+    // Rounded, so that an exact share does not show as one thousandth less.
+    Resources::from_fn(|it| permille(utilization[it] + 500))
 }
 
 impl Snapshot {
@@ -155,7 +87,7 @@ impl Snapshot {
             waiting,
             peak_permille: nodes
                 .iter()
-                .map(|it| it.permille().peak())
+                .map(|it| usage_permille(it).peak())
                 .max()
                 .unwrap_or(0),
             lower_bound_permille: bound.as_ref().map_or(0, |bound| permille(bound.lowest)),

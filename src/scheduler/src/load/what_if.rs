@@ -3,13 +3,13 @@
 use super::bound::Bound;
 use super::model::Model;
 use super::plan::effect;
-use super::reports::Freshness;
 use super::search::minimize_peak;
 use super::sizes::Space;
 use super::snapshot::{BrokerLoad, Snapshot};
-use crate::simulate::domain_labels;
-use crate::simulate::{WhatIf, added_broker, unknown_domain};
+use crate::simulate::{added_broker, domain_labels, remove_lost, unknown_domain};
 use placement_model::entity::*;
+use placement_model::unlogged::load::Freshness;
+use placement_model::unlogged::what_if::WhatIf;
 use placement_model::{Missing, Rejection};
 
 impl Snapshot {
@@ -37,7 +37,7 @@ impl Snapshot {
     }
 
     fn happen(&mut self, spread: Domain, event: &WhatIf) -> Result<(), Rejection> {
-        if event.remove_lost(spread, &mut self.layout.nodes) {
+        if remove_lost(event, spread, &mut self.layout.nodes) {
             return Ok(());
         }
         match event {

@@ -1,20 +1,20 @@
 //! Requests about brokers that a follower forwards to the Raft leader, and the responses. They are never stored.
+//! `Core` in the crate `controller` answers them.
 #![expect(missing_docs, reason = "the requests describe the responses")]
 
-#[cfg(doc)]
-use controller::Core;
-use controller::LogEnd;
-use controller::health::{Readiness, ShardReport};
-use controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
-use controller::{
-    ConsumerActivity, CrashSign, Extents, Lookups, Offsets, Setbacks, TimeQuery, Verdicts,
-};
 use placement_model::entity::{
     ClusterId, Domain, GroupId, LoadEffect, Millis, NodeId, Resources, ShardId,
 };
-use placement_model::{LogReport, NewPlan, PartialUpdate, Rejection, Session};
-use scheduler::load::{LoadExplanation, Report, Summary};
-use scheduler::{Intent, WhatIf};
+use placement_model::unlogged::consumers::{ConsumerActivity, Setbacks, Verdicts};
+use placement_model::unlogged::crashes::CrashSign;
+use placement_model::unlogged::edit::PartialUpdate;
+use placement_model::unlogged::health::{Readiness, ShardReport};
+use placement_model::unlogged::intents::Intent;
+use placement_model::unlogged::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
+use placement_model::unlogged::load::{LoadExplanation, Report, Summary};
+use placement_model::unlogged::offsets::{Extents, LogEnd, Lookups, Offsets, TimeQuery};
+use placement_model::unlogged::what_if::WhatIf;
+use placement_model::{LogReport, NewPlan, Rejection, Session};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A request that only the leader can handle.
@@ -22,55 +22,55 @@ use std::collections::{BTreeMap, BTreeSet};
 pub enum BrokerRequest {
     /// Renews leases.
     Heartbeats(Vec<Heartbeat>),
-    /// See [`Core::contacts`].
+    /// See `Core::contacts`.
     Contacts(ClusterId),
-    /// See [`Core::record_log_ends`].
+    /// See `Core::record_log_ends`.
     ReportLogEnds(Session, Vec<LogEnd>),
-    /// See [`Core::log_ends`].
+    /// See `Core::log_ends`.
     LogEnds(ShardId),
-    /// See [`Core::expired_leases`]. A leader of version 0.1.0 sends an empty response.
+    /// See `Core::expired_leases`. A leader of version 0.1.0 sends an empty response.
     ExpiredLeases(ClusterId),
     /// Sent only once every member supports load reports.
     Load(LoadRequest),
-    /// See [`Core::record_shards`]. To this and the following requests, version 0.2.0 sends an empty response.
+    /// See `Core::record_shards`. To this and the following requests, version 0.2.0 sends an empty response.
     ReportShards(Session, ShardReport),
-    /// See [`Core::readiness`]; if `complete`, after [`Core::reports_due_in`].
+    /// See `Core::readiness`; if `complete`, after `Core::reports_due_in`.
     Readiness { cluster: ClusterId, complete: bool },
     /// The same, from a member that can decode [`Readiness::runs`].
     ReadinessWithRuns { cluster: ClusterId, complete: bool },
-    /// See [`Core::record_extents`].
+    /// See `Core::record_extents`.
     ReportExtents(Session, Extents),
-    /// See [`Core::extents`].
+    /// See `Core::extents`.
     Extents(BTreeSet<GroupId>),
     /// Replaces `ReportExtents`. To this and the next five requests, version 0.5.0 sends an empty response.
     ReportOffsets(Session, Offsets),
-    /// See [`Core::offsets`].
+    /// See `Core::offsets`.
     Offsets(ShardId),
-    /// The heartbeats of consumers; see [`Core::record_polls`].
+    /// The heartbeats of consumers; see `Core::record_polls`.
     Polls(Vec<Heartbeat>, Vec<(NodeId, Millis)>),
-    /// See [`Core::extents_of`].
+    /// See `Core::extents_of`.
     ExtentsOf(Vec<ShardId>),
-    /// See [`Core::offsets_at`].
+    /// See `Core::offsets_at`.
     OffsetsAt(TimeQuery, Millis),
-    /// See [`Core::consumer_activity`].
+    /// See `Core::consumer_activity`.
     ConsumerActivity(Vec<GroupId>),
-    /// See [`Core::scaling_verdict`].
+    /// See `Core::scaling_verdict`.
     ScalingVerdict(ShardId),
-    /// See [`Core::newer_bytes`].
+    /// See `Core::newer_bytes`.
     NewerBytes(ClusterId, ShardId),
-    /// See [`Core::awaited`]. Version 0.5.0 sends an empty response.
+    /// See `Core::awaited`. Version 0.5.0 sends an empty response.
     Awaited(Session),
-    /// See [`Core::lost_shards`]. Version 0.6.0 sends an empty response.
+    /// See `Core::lost_shards`. Version 0.6.0 sends an empty response.
     LostShards(ClusterId),
-    /// See [`Core::record_crash_sign`]. Version 0.6.0 sends an empty response.
+    /// See `Core::record_crash_sign`. Version 0.6.0 sends an empty response.
     Crash(CrashSign),
-    /// See [`Core::verdicts`]. Version 0.6.0 sends an empty response.
+    /// See `Core::verdicts`. Version 0.6.0 sends an empty response.
     Verdicts(Vec<GroupId>),
     /// Asks for the registrations that obey the limits on copies. Version 0.6.0 sends an empty response.
     CopyLimiters,
     /// Asks for the load of some shards on their leaders. Version 0.6.0 sends an empty response.
     LeaderLoads(ClusterId, Vec<ShardId>),
-    /// See [`Core::setbacks`]. Version 0.7.0 sends an empty response.
+    /// See `Core::setbacks`. Version 0.7.0 sends an empty response.
     Setbacks(Vec<GroupId>),
     /// Asks whether the leader takes the next request. Version 0.3.0 sends an empty response.
     TakesUpdates,
@@ -119,9 +119,9 @@ pub enum LoadRequest {
     Plan(ClusterId),
     /// Simulates events, whose labels name this kind of failure domain.
     Simulate(ClusterId, Domain, Vec<WhatIf>),
-    /// See [`Core::within_watermarks`].
+    /// See `Core::within_watermarks`.
     WithinWatermarks(NewPlan),
-    /// See [`Core::intents`]; as of this revision or a later one. A leader of version 0.2.0 sends an empty response.
+    /// See `Core::intents`; as of this revision or a later one. A leader of version 0.2.0 sends an empty response.
     Intents(ClusterId, u64),
 }
 

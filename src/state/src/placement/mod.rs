@@ -23,7 +23,7 @@ pub use journal::{Entry, Page};
 pub use raise::{raise_revision, skip_ids};
 pub use reader::PlacementReader;
 pub use recent::{Delta, Interest, Subject};
-pub use scan::{Scan, count_shards};
+pub use scan::Scan;
 pub use store::{BrokerStatus, Store};
 
 use placement_model::Reply;

@@ -1,9 +1,7 @@
 //! Incremental scan over the shards of a cluster, so that the apply thread never waits for a whole scan.
 
-use super::PlacementReader;
 use placement_model::State;
 use placement_model::entity::{ClusterId, GroupId, Shard, ShardId};
-use scheduler::{DownNodes, ShardCounts};
 
 /// Most shards visited per step; less than a millisecond of work.
 const VISITED_MAX: usize = 20_000;
@@ -69,18 +67,4 @@ impl Scan {
         }
         false
     }
-}
-
-/// Counts the shards of a scan by availability. Commands may be applied between its steps.
-pub fn count_shards(published: &PlacementReader, mut scan: Scan, down: &DownNodes) -> ShardCounts {
-    let mut counts = ShardCounts::default();
-    while published.read(|state| {
-        scan.step(state, usize::MAX, |id, shard| {
-            if let Some(group) = state.group(id.group) {
-                counts.add(down, id, shard, &group.policy);
-            }
-            false
-        })
-    }) {}
-    counts
 }

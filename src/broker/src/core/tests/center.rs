@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use controller::health::{ShardReport, ShardState, ShardStatus};
-use controller::liveness::Heartbeat;
-use controller::{Core as Controller, Host, LogEnd, Pass, Settings};
+use controller::{Core as Controller, Host, Pass};
 use parking_lot::Mutex;
 use placement_client::cluster::{self as view, IsrMember, Layout};
 use placement_model::entity::*;
+use placement_model::unlogged::health::{ShardReport, ShardState, ShardStatus};
+use placement_model::unlogged::liveness::Heartbeat;
+use placement_model::unlogged::offsets::LogEnd;
+use placement_model::unlogged::settings::Settings;
 use placement_model::{Command, IsrReport, Registration, ReplicaReport, Reply, Session, State};
 use scheduler::StrayAction;
 
@@ -170,7 +172,7 @@ impl Center {
         let copies = status.copies.iter().map(|copy| {
             (
                 shard_id(copy.shard.number),
-                controller::health::CopyProgress {
+                placement_model::unlogged::health::CopyProgress {
                     copied_bytes: copy.copied_bytes,
                     total_bytes: copy.total_bytes,
                     write_rate: copy.write_bytes_per_second,

@@ -3,8 +3,8 @@
 use super::Checked;
 use super::center::{GROUP, shard_id};
 use super::world::World;
-use controller::liveness::Heartbeat;
 use placement_model::entity::{ClusterId, GroupId, NodeKey, ShardId};
+use placement_model::unlogged::liveness::Heartbeat;
 use placement_model::{Command, NewConsumer, OffsetCommit, Session};
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
 //! Copy rates, and the status that the center derives from the brokers' reports.
 
 use placement_model::entity::Limits;
+use placement_model::unlogged::intents::{Intent, IntentKind, IntentState};
 use placement_model::{COPY_RATE, Command, MOVES_PAUSED};
-use scheduler::{Intent, IntentKind, IntentState};
 
 use super::center::{CLUSTER, node_key};
 use super::world::World;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use controller::{CrashReport, CrashSign, CrashedPeer};
 use placement_client::cluster::IsrMember;
 use placement_model::Session;
 use placement_model::entity::NodeId;
+use placement_model::unlogged::crashes::{CrashReport, CrashSign, CrashedPeer};
 
 use super::Checked;
 use super::center::{GROUP, node_key, session, shard_id};

@@ -2,8 +2,8 @@
 
 use fleet::service::brokers::BrokerInfo;
 use placement_model::entity::*;
+use placement_model::unlogged::intents::Intent;
 use rest::brokers::{BrokerView, SuspectView};
-use scheduler::Intent;
 
 pub(super) fn broker_view(info: BrokerInfo<'_>, intents: &[Intent]) -> BrokerView {
     let BrokerInfo {

@@ -89,9 +89,12 @@ impl RegistryController {
         })?;
         // Read last, so that it covers every handover that has finished by now.
         let readiness = core.readiness(cluster).ok()?;
-        let unready = returned.and_then(|broker| readiness.unready_after_restart(broker));
-        let has_rebuilding =
-            next.is_some() && self.placement.read(|state| readiness.has_rebuilding(state));
+        let unready = returned
+            .and_then(|broker| controller::health::unready_after_restart(&readiness, broker));
+        let has_rebuilding = next.is_some()
+            && self
+                .placement
+                .read(|state| controller::health::has_rebuilding(&readiness, state));
         (restart.is_forced() || unready.is_none() && !has_rebuilding).then_some(command)
     }
 }

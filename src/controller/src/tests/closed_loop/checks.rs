@@ -5,7 +5,7 @@ use super::events::Event;
 use super::search::{fair_share, greedy_peaks};
 use crate::tests::fleet::{CLUSTER, Fleet, Process};
 use placement_model::entity::*;
-use scheduler::{Intent, IntentKind, IntentState};
+use placement_model::unlogged::intents::{Intent, IntentKind, IntentState};
 use std::collections::BTreeMap;
 
 /// The center may act on old figures for this long: the slowest report, three intervals, and the next sample.

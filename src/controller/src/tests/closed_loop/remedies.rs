@@ -3,8 +3,8 @@
 use super::events::add_broker_with;
 use crate::tests::fleet::{Fleet, Process};
 use placement_model::entity::*;
+use placement_model::unlogged::intents::{Intent, IntentState};
 use placement_model::{Command, GroupChange};
-use scheduler::{Intent, IntentState};
 
 /// Time for a remedy to show in the reports and in the status.
 const EFFECT_SECONDS: u64 = 60;

@@ -1,7 +1,7 @@
 //! Shards that their brokers report as failing or starting.
 
 use super::*;
-use crate::health::ShardState;
+use placement_model::unlogged::health::ShardState;
 
 /// Runs the fleet, with a report from every broker in each second.
 fn run(fleet: &mut Fleet, seconds: u64, state: impl Fn(ShardId, NodeId) -> ShardState) {
@@ -139,7 +139,7 @@ fn replicas_on_a_failed_disk_are_replaced_unless_the_shard_fails_everywhere() {
     cordon(&mut fleet, true);
     run(&mut fleet, 10, state);
     let repair = fleet
-        .intent(scheduler::IntentKind::Repair)
+        .intent(placement_model::unlogged::intents::IntentKind::Repair)
         .expect("a repair");
     assert!(
         repair

@@ -104,8 +104,9 @@ fn a_saturated_cpu_is_an_overload_until_it_is_balanced() {
         load.leader.cpu = if id.number < 4 { 25 * UNIT } else { 12 * UNIT };
     }
     fleet.run(30);
-    let overload =
-        |fleet: &mut Fleet| fleet.sample().summary().nodes[0].overload(&LoadSettings::default());
+    let overload = |fleet: &mut Fleet| {
+        scheduler::load::overload(&fleet.sample().summary().nodes[0], &LoadSettings::default())
+    };
     assert_eq!(overload(&mut fleet), Some((Resource::Cpu, 100)));
     set_balance(&mut fleet, Balance::Automatic);
     fleet.run(60);

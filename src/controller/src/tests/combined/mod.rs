@@ -12,6 +12,7 @@ mod unknown;
 use super::fleet::{CLUSTER, Fleet, Process, log_load};
 use super::load::{CAPACITY, FIRST, MB, brokers};
 use placement_model::entity::*;
+use placement_model::unlogged::intents::{Intent, IntentKind, IntentState};
 use placement_model::*;
 use scheduler::*;
 

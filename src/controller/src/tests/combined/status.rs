@@ -1,7 +1,8 @@
 //! Status is true.
 
 use super::*;
-use crate::health::{CopyProgress, ShardReport};
+use placement_model::unlogged::health::{CopyProgress, ShardReport};
+use placement_model::unlogged::what_if::WhatIf;
 
 #[test]
 fn a_drain_without_room_is_blocked_until_there_is_some() {

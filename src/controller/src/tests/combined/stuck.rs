@@ -1,6 +1,7 @@
 //! One stuck broker or resource does not stop the rest.
 
 use super::*;
+use placement_model::unlogged::what_if::WhatIf;
 
 #[test]
 fn shards_are_swapped_between_full_disks_and_full_networks() {

@@ -1,11 +1,11 @@
 //! What the simulated brokers really have, and what they tell the center.
 
 use super::{CLUSTER, Fleet};
-use controller::health::{ShardReport, ShardState, ShardStatus};
-use controller::liveness::{Heartbeat, Load};
 use placement_model::entity::*;
+use placement_model::unlogged::health::{ShardReport, ShardState, ShardStatus};
+use placement_model::unlogged::liveness::{Heartbeat, Load};
+use placement_model::unlogged::load::Report;
 use placement_model::*;
-use scheduler::load::Report;
 use std::collections::BTreeMap;
 
 /// A broker that slows its clients down still exceeds its capacity by this many percent.

@@ -8,11 +8,13 @@ pub use brokers::{Machine, Process};
 pub use loads::{log_load, zipf};
 pub use test_random::Random;
 
-use controller::{Core, Host, Settings, Turn};
+use controller::{Core, Host, Turn};
 use placement_model::entity::*;
+use placement_model::unlogged::intents::{Intent, IntentKind};
+use placement_model::unlogged::load::Report;
+use placement_model::unlogged::settings::Settings;
 use placement_model::*;
-use scheduler::load::{Report, Snapshot};
-use scheduler::*;
+use scheduler::load::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 

@@ -7,8 +7,8 @@ mod world;
 
 use super::closed_loop::seeds;
 use super::fleet::Process;
-use crate::health::ShardState;
 use placement_model::entity::*;
+use placement_model::unlogged::health::ShardState;
 use placement_model::{Mutation, plant};
 use world::{Fault, World};
 

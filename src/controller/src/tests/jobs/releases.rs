@@ -34,7 +34,7 @@ impl World {
             self.run(1)?;
             let readiness = self.fleet.core.readiness(CLUSTER).expect("it leads");
             if self.fleet.core.phase(broker) == Phase::Passed
-                && readiness.unready_after_restart(broker.node.node).is_none()
+                && crate::health::unready_after_restart(&readiness, broker.node.node).is_none()
             {
                 break;
             }

@@ -1,10 +1,10 @@
 //! The processes of the jobs, and what their workers report about them.
 
 use super::Checked;
-use crate::health::ShardState;
 use crate::tests::fleet::{CLUSTER, Fleet};
 use placement_model::Command;
 use placement_model::entity::*;
+use placement_model::unlogged::health::ShardState;
 use std::collections::BTreeMap;
 
 const CAPACITY: Resources = Resources {

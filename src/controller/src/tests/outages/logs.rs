@@ -1,8 +1,8 @@
 //! The logs of the replicas. A leader appends one record per tick, and keeps its ISR as a broker does.
 
 use super::world::{Fault, World};
-use crate::LogEnd;
 use placement_model::entity::*;
+use placement_model::unlogged::offsets::LogEnd;
 use placement_model::{Command, IsrReport, ReplicaReport};
 use std::collections::BTreeMap;
 

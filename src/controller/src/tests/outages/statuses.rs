@@ -5,8 +5,9 @@ use super::events::Event;
 use super::world::{Process, World};
 use crate::tests::fleet::CLUSTER;
 use placement_model::entity::*;
+use placement_model::unlogged::intents::{Intent, IntentKind, IntentState};
 use placement_model::{Command, ConfigChange, MOVES_PAUSED};
-use scheduler::{Exposure, Intent, IntentKind, IntentState};
+use scheduler::Exposure;
 use std::collections::BTreeMap;
 
 /// Time for the center to name the broker that holds up some work.

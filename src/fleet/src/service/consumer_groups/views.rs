@@ -1,7 +1,8 @@
 //! Describes consumer groups, with their lag and their warnings.
 
-use controller::{ConsumerActivity, Extents, Setback, Setbacks, Verdicts};
 use placement_model::entity::ShardId;
+use placement_model::unlogged::consumers::{ConsumerActivity, Setback, Setbacks, Verdicts};
+use placement_model::unlogged::offsets::Extents;
 use placement_model::{ConsumerGroup, Session, State};
 use rest::Open;
 use rest::consumers::{ConsumedShardView, ConsumerGroupView, ConsumerView, LagWarning};

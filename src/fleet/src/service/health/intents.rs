@@ -8,12 +8,12 @@ use crate::service::leader::ExpiredLeases;
 use crate::service::load::Load;
 use crate::service::names::shard_name;
 use crate::service::store::Store;
-use controller::health::{Readiness, ShardState, Unready};
 use placement_model::Session;
 use placement_model::entity::{ClusterId, Liveness, Millis, NodeId, NodeKey, ShardId};
+use placement_model::unlogged::health::{Readiness, ShardState, Unready};
+use placement_model::unlogged::intents::{Intent, IntentKind, IntentState};
 use registry::entity::{Entry, Key, Restart, RestartState};
 use scheduler::load::Figures;
-use scheduler::{Intent, IntentKind, IntentState};
 
 use std::ops::Bound;
 
@@ -126,7 +126,7 @@ async fn statuses(
     {
         let request = BrokerRequest::Awaited(broker);
         restart.reason = load.leader.ask_if_supported(cluster, request).await?;
-        let unready = readiness.unready_after_restart(broker.node.node);
+        let unready = controller::health::unready_after_restart(&readiness, broker.node.node);
         if let (Some(reason), Some(unready)) = (&mut restart.reason, unready) {
             *reason += "; ";
             *reason += &store.local().read(|state| describe(state, unready));
@@ -187,7 +187,9 @@ fn add_readiness(state: &placement_model::State, intent: &mut Intent, readiness:
             .filter(|worst| worst.leads || Some(worst.node) == it.to)
     }));
     let restarted = intent.node.filter(|_| kind == IntentKind::RollingRestart);
-    awaited.extend(restarted.and_then(|broker| readiness.unready_after_restart(broker)));
+    awaited.extend(
+        restarted.and_then(|broker| controller::health::unready_after_restart(readiness, broker)),
+    );
     // The next broker also waits for the followers to rejoin their ISRs.
     let is_behind = |report: &&Unready| {
         let shard = state.shard(report.shard);

@@ -4,8 +4,8 @@ use super::problems::{listed, warning};
 use crate::service::names::shard_name;
 use placement_model::State;
 use placement_model::entity::{ClusterId, Resource};
+use placement_model::unlogged::load::{Freshness, Summary};
 use rest::health::Problem;
-use scheduler::load::{Freshness, Summary};
 
 /// `summary` is the last sample of the cluster's load, if there is one.
 pub(super) fn problems(
@@ -29,7 +29,7 @@ pub(super) fn problems(
     let settings = state.load_settings(cluster);
     let overloaded = |of_memory: bool| {
         let findings = reporting().filter_map(|usage| {
-            let (resource, percent) = usage.overload(&settings)?;
+            let (resource, percent) = scheduler::load::overload(usage, &settings)?;
             let finding = format!(
                 "broker {} is at {percent} % of its capacity for {}",
                 usage.node,
@@ -48,8 +48,7 @@ pub(super) fn problems(
     // A cluster in which no broker reports is simply balanced by counts.
     let expects_reports =
         by_load || state.load_settings(cluster).enabled && reporting().next().is_some();
-    let left_out = summary
-        .left_out()
+    let left_out = scheduler::load::left_out(summary)
         .into_iter()
         .filter(|(it, _)| it.reports != Freshness::WarmingUp);
     let effect = match summary.waiting {

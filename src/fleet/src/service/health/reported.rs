@@ -3,17 +3,18 @@
 use super::problems::{NAMED_MAX, warning};
 use crate::service::lost_groups::{self, LostGroups};
 use broker_contract::detail::{Direction, Warning};
-use controller::health::Readiness;
 use placement_model::State;
 use placement_model::entity::{ClusterId, NodeId, NodeKey};
+use placement_model::unlogged::health::Readiness;
 use rest::health::Problem;
 
 const BROKER_WARNING: &str = "broker_warning";
 
 pub(super) fn problems(state: &State, cluster: ClusterId, readiness: &Readiness) -> Vec<Problem> {
     let reports = readiness.unready.iter();
-    let mut warnings =
-        Vec::from_iter(reports.filter_map(|report| Some((report.node, report.warning()?))));
+    let mut warnings = Vec::from_iter(
+        reports.filter_map(|report| Some((report.node, controller::health::warning(report)?))),
+    );
     // Only a broker with an in-sync replica has a status that can carry a warning.
     let reporting = readiness.reporting.iter().copied();
     let voters = Vec::from_iter(

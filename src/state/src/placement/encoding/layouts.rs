@@ -5,18 +5,21 @@
 
 use super::macros::{enums, structs};
 use crate::placement::messages::*;
-use controller::health::{CopyProgress, Runs};
-use controller::health::{Readiness, ShardReport, ShardState, ShardStatus, Unready};
-use controller::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, Load};
-use controller::{
-    ConsumerActivity, CrashReport, CrashSign, CrashedPeer, Extent, LogEnd, Offsets, Setback,
-    TimeQuery, Verdict,
-};
 use placement_model::entity::*;
+use placement_model::unlogged::consumers::{ConsumerActivity, Setback, Verdict};
+use placement_model::unlogged::crashes::{CrashReport, CrashSign, CrashedPeer};
+use placement_model::unlogged::edit::{BrokerEdit, LimitsChange, PartialUpdate};
+use placement_model::unlogged::health::{
+    CopyProgress, Readiness, Runs, ShardReport, ShardState, ShardStatus, Unready,
+};
+use placement_model::unlogged::intents::{CopyStatus, Intent, IntentKind, IntentState};
+use placement_model::unlogged::liveness::{
+    ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, Load,
+};
+use placement_model::unlogged::load::{Freshness, HotShard, LoadExplanation, NodeUsage, Summary};
+use placement_model::unlogged::offsets::{Extent, LogEnd, Offsets, TimeQuery};
+use placement_model::unlogged::what_if::WhatIf;
 use placement_model::*;
-use scheduler::CopyStatus;
-use scheduler::load::{Freshness, HotShard, LoadExplanation, NodeUsage, Summary};
-use scheduler::*;
 
 // Entities and records.
 structs! {

@@ -5,8 +5,8 @@ use super::macros::{enums, structs};
 use super::{Decoded, Encodable, Reader, Writer, decode, encode};
 use crate::versioned::V1;
 use placement_model::entity::*;
+use placement_model::unlogged::load::Report;
 use placement_model::{Command, GroupChange, NewGroup, Origin, Registration, Session};
-use scheduler::load::Report;
 
 /// A released command that is another one with more fields.
 #[derive(Clone)]

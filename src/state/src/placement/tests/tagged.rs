@@ -3,8 +3,8 @@
 use super::*;
 use crate::machine::{Machine, encode_placement};
 use consensus::StateMachine;
+use placement_model::unlogged::load::Report;
 use placement_model::{Origin, Record};
-use scheduler::load::Report;
 
 fn adoption() -> NewGroup {
     NewGroup {

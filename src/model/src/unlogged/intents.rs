@@ -1,6 +1,6 @@
 //! The types in which the status of long-running work is reported.
 
-use placement_model::entity::NodeId;
+use crate::entity::NodeId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -1,0 +1,37 @@
+//! The signs that a broker has crashed.
+
+use crate::command::Session;
+use crate::entity::{NodeEpoch, NodeId};
+
+/// A sign that a broker's process has ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CrashSign {
+    /// These brokers have closed their heartbeat streams.
+    Disconnected(Vec<Session>),
+    /// A new process has the directory of this run; see `Disconnection::is_restarted` in `controller`.
+    Restarted(Session),
+    /// A broker has lost its peers.
+    Reported(CrashReport),
+}
+
+/// A broker's report on the peers whose streams have closed, and whose ports refuse it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CrashReport {
+    /// The broker that reports.
+    pub reporter: Session,
+    /// The reporter neither acknowledges nor confirms a leadership that those peers have lost up to this revision.
+    pub revision: u64,
+    /// The peers.
+    pub crashed: Vec<CrashedPeer>,
+}
+
+/// A broker in a [`CrashReport`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CrashedPeer {
+    /// The broker's id in the reporter's cluster.
+    pub node: NodeId,
+    /// The epoch of its registration.
+    pub epoch: NodeEpoch,
+    /// It commits and answers nothing without the reporter, in the shards whose ISR has the reporter.
+    pub always_confirms: bool,
+}

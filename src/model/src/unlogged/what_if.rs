@@ -1,0 +1,20 @@
+//! The events whose effect an administrator can simulate.
+
+use crate::entity::NodeId;
+use serde::{Deserialize, Serialize};
+
+/// A hypothetical event.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WhatIf {
+    /// A broker is lost permanently.
+    LoseNode(NodeId),
+    /// All brokers with this domain label are lost permanently.
+    LoseDomain(String),
+    /// A broker is added. In the result, added brokers follow the existing ones in event order.
+    AddNode {
+        /// Its domain label; empty makes it a domain of its own.
+        label: String,
+        /// See [`Weight`](crate::entity::Node::weight).
+        weight: u32,
+    },
+}
