@@ -6,6 +6,6 @@ set -euo pipefail
 [[ " $* " == *" --test "* ]] || exec "$@"
 case $CARGO_PKG_NAME in
   # Their tests are all computation.
-  consensus | controller | placement-broker | planner | storage) exec "$@" -C opt-level=s ;;
+  broker-log | consensus | controller | placement-broker | planner | storage) exec "$@" -C opt-level=s ;;
   *) exec "$@" -C opt-level=0 -C debug-assertions ;;
 esac

@@ -1,6 +1,7 @@
 #!/bin/bash
 # Compares the Rust API of these crates with that of a release, for `make semver-test`. A crate that the release lacks
-# is not compared. The release's sources are unpacked into TARGET_DIRECTORY/semver-baseline.
+# is not compared. The release's sources are unpacked into TARGET_DIRECTORY/semver-baseline, and ours are copied to
+# TARGET_DIRECTORY/semver-current.
 # Usage: tests/release/semver.sh TARGET_DIRECTORY COMMIT CRATE...
 set -euo pipefail
 
@@ -9,12 +10,31 @@ if [[ $# -lt 3 ]]; then
   exit 2
 fi
 cd "$(dirname "$0")/../.."
-baseline=$1/semver-baseline commit=$2
+baseline=$1/semver-baseline current=$1/semver-current commit=$2
 read -r -a cargo <<<"${CARGO:-cargo}"
 
-rm -rf "$baseline"
-mkdir -p "$baseline"
+# The tool sees no item that a crate re-exports from another one. So this makes broker-log a private module of
+# placement-broker in the sources at $1, and its items are compared under the paths that builders use.
+fold_broker_log() {
+  local broker=$1/src/broker storage=$1/src/broker-log dependency
+  [[ -d $storage ]] || return 0
+  find "$broker/src" -name '*.rs' -exec sed -i -E 's/\bbroker_log::/crate::&/g' {} +
+  cp -r "$storage/src" "$broker/src/broker_log"
+  mv "$broker/src/broker_log/lib.rs" "$broker/src/broker_log/mod.rs"
+  find "$broker/src/broker_log" -name '*.rs' -exec sed -i -E 's/\bcrate::/&broker_log::/g' {} +
+  echo 'mod broker_log;' >>"$broker/src/lib.rs"
+  while read -r dependency; do
+    grep -q "^${dependency%%[. ]*}[. ]" "$broker/Cargo.toml" ||
+      sed -i "/^\[dependencies\]/a $dependency" "$broker/Cargo.toml"
+  done < <(sed -n '/^\[dependencies\]/,/^$/{/=/p}' "$storage/Cargo.toml")
+}
+
+rm -rf "$baseline" "$current"
+mkdir -p "$baseline" "$current"
+git ls-files -z --cached --others --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -x -C "$current"
 git archive "$commit" | tar -x -C "$baseline"
+fold_broker_log "$baseline"
+fold_broker_log "$current"
 # The tool skips hidden modules, so the two that are not public get that mark.
 sed -i -E 's/pub mod (peer|internal) /#[doc(hidden)] &/' "$baseline/src/protocol/src/lib.rs"
 
@@ -23,4 +43,5 @@ while read -r crate; do
   [[ " ${*:3} " != *" $crate "* ]] || packages+=(--package "$crate")
 done < <(sed -nE 's/^name = "(.*)"$/\1/p' "$baseline/Cargo.lock")
 # As a minor release: between versions 0.x the tool would allow every break.
-"${cargo[@]}" semver-checks --baseline-root "$baseline" --release-type minor --default-features "${packages[@]}"
+CARGO_TARGET_DIR=$1 "${cargo[@]}" semver-checks --manifest-path "$current/Cargo.toml" --baseline-root "$baseline" \
+  --release-type minor --default-features "${packages[@]}"

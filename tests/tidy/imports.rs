@@ -39,6 +39,7 @@ const BROKER_CORE: Layers = Layers {
             "payload",
             "report",
             "timing",
+            "unpack",
         ],
         &["context", "node"],
         &["shard"],

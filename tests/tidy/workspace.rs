@@ -12,8 +12,14 @@ use crate::tree::Tree;
 const DIRECTION: &[(&str, &[&str])] = &[
     (
         "placement-broker",
-        &["broker-contract", "network", "placement-client"],
+        &[
+            "broker-contract",
+            "broker-log",
+            "network",
+            "placement-client",
+        ],
     ),
+    ("broker-log", &["placement-client"]),
     ("storage", &[]),
     ("protocol", &[]),
     ("planner", &[]),

@@ -10,9 +10,10 @@
 
 use std::fmt;
 use std::ops::RangeInclusive;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use broker_contract::detail::{self, Direction};
+pub(crate) use broker_log::clock::unix_ms;
 
 /// Clocks agree if they are at most this far apart.
 pub(crate) const TOLERANCE_MS: u64 = 10_000;
@@ -23,10 +24,6 @@ const WARNING_MS: u64 = 30_000;
 /// One tick advances the reference clock by at most this much, because a virtual machine's monotonic clock can jump
 /// too.
 const TICK_MS_MAX: u64 = 1_000;
-
-pub(crate) fn unix_ms() -> u64 {
-    UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
-}
 
 /// The reference clock against which the wall clock is checked: the center's time, extrapolated between its responses.
 /// The caller passes in all readings.

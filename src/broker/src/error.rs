@@ -3,6 +3,7 @@
 use placement_client::Outcome;
 
 use crate::cause::{BELOW_MIN_ISR, OVERLOADED};
+use crate::producer_table;
 
 /// Why a request failed. Only after [`Error::OutcomeUnknown`] can this attempt at an append have taken effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -91,6 +92,18 @@ impl Error {
                 },
             ) => Error::Invalid(message),
             (_, error) => Error::Unavailable(error.to_string()),
+        }
+    }
+
+    /// Converts the error with which a table of producers has refused a batch.
+    pub(crate) fn of_sequence(error: producer_table::Error) -> Error {
+        match error {
+            producer_table::Error::OutOfSequence(next) => Error::OutOfSequence(next),
+            producer_table::Error::Forgotten => Error::Forgotten,
+            producer_table::Error::StaleEpoch => Error::StaleEpoch,
+            producer_table::Error::Reused { producer, number } => Error::Invalid(format!(
+                "producer {producer} has used the sequence {number} for a different batch"
+            )),
         }
     }
 

@@ -75,41 +75,34 @@
 //! has the rules without the runtime.
 
 mod backoff;
-mod batch;
 mod cause;
 mod clock;
-pub mod conformance;
 pub mod core;
 mod error;
-mod file_log;
 mod pool;
 mod producer;
-mod producer_table;
 mod relay;
 mod runtime;
 mod state_machine;
-mod storage;
 
-pub use batch::{Appended, NewBatch, Sequence, StoredBatch};
+use broker_log::{auxiliary, batch, producer_table, storage};
+
 pub use broker_contract::retention::Limit as RetentionLimit;
+#[doc(inline)]
+pub use broker_log::{
+    APPEND_BYTES_MAX, Appended, BATCHES_IN_FLIGHT_MAX, Directory, Extent, FileLog, Log, NewBatch,
+    ProducerTable, ReadJob, Record, Retention, Sequence, StoredBatch, SyncJob, WriteOnce,
+    conformance,
+};
 pub use bytes::Bytes;
 pub use error::Error;
-pub use file_log::{FileLog, WriteOnce};
 pub use placement_client as client;
 pub use placement_client::cluster::ShardId;
 pub use producer::{Delivery, Producer, Written};
-pub use producer_table::ProducerTable;
 pub use runtime::{Anywhere, Appender, Broker, Exit, Options, Running};
 pub use state_machine::{Snapshot, StateMachine};
-pub use storage::{Directory, Extent, Log, ReadJob, Record, Retention, SyncJob};
 
 pub use crate::core::Batch;
-
-/// The most bytes in one append, with 24 counted for each record's header.
-pub const APPEND_BYTES_MAX: usize = 32 << 20;
-
-/// How many of each producer's latest batches a shard recognizes when they are repeated.
-pub const BATCHES_IN_FLIGHT_MAX: usize = 5;
 
 /// Compiles the examples of the guide.
 #[cfg(doctest)]

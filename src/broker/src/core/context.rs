@@ -20,7 +20,6 @@ use super::node::reads::BackgroundReads;
 use super::node::syncs::Syncs;
 use super::node::totals::Totals;
 use crate::Log;
-use crate::producer_table::UnknownProducers;
 
 /// The state that exists once for a broker. Every call of a replica borrows it, and it refers to no replica.
 pub(crate) struct Context {
@@ -60,6 +59,16 @@ pub(crate) struct Context {
     pub(crate) reads: BackgroundReads,
     pub(crate) syncs: Syncs,
     pub(crate) totals: Totals,
+}
+
+/// What a shard does with a batch of a producer that it does not know.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum UnknownProducers {
+    /// The producer must begin at 0, and must not be one that the shard may have evicted.
+    #[default]
+    MustBeNew,
+    /// The batch is appended whatever its sequence number, as in Kafka.
+    Accept,
 }
 
 /// How strictly the lag limit applies.

@@ -25,6 +25,7 @@ mod mutation;
 mod payload;
 mod report;
 mod timing;
+mod unpack;
 
 // What exists once for a broker.
 mod context;
@@ -62,7 +63,7 @@ use std::ops::RangeInclusive;
 
 use placement_client::cluster::IsrMember;
 
-pub(crate) use context::serves_without_center;
+pub(crate) use context::{UnknownProducers, serves_without_center};
 pub use event::{Batch, Event};
 pub(crate) use leader::{Chance, ChunkOutcome, Deletion};
 pub(crate) use leases::Observation;
@@ -79,11 +80,10 @@ pub(crate) use node::settings::Settings;
 pub(crate) use payload::{AppenderSlot, Payload};
 pub(crate) use replica::Feed;
 pub use report::{Report, Verdict};
-pub(crate) use shard::log::{floor_id, staged_id};
 pub use status::Status;
 
 use crate::Log;
-use crate::producer_table::UnknownProducers;
+use crate::auxiliary::{floor_for, staged_for};
 use assertions::CHECKS_BOOKKEEPING;
 use condition::Warning;
 use context::{Context, LagPolicy};
@@ -91,7 +91,6 @@ use key::{Key, key};
 use leader::VERIFY_BYTES;
 use replica::Replica;
 use scrubber::Scrubber;
-use shard::log::{floor_for, staged_for};
 use timing::SCAN_MS;
 
 /// The replicas of one registration of a broker.

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use crate::batch::{Content, Header, Numbering};
+use crate::batch::{Content, Header, Numbering, appended_at, sequence_of};
 use crate::core::Entry;
-use crate::{Appended, Batch, Error, NewBatch, Record, Sequence, ShardId};
+use crate::{Batch, Error, NewBatch, Record, Sequence, ShardId};
 
 /// What a [`Request`] asks for. Each but the last is the call of [`Broker`](crate::Broker) with that name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
@@ -126,10 +126,7 @@ impl Request {
     /// The request that appends a batch.
     pub(crate) fn write(shard: ShardId, batch: NewBatch) -> Request {
         let sequence = batch.header.sequence;
-        let unplaced = Appended {
-            offset: 0,
-            time_ms: 0,
-        };
+        let unplaced = appended_at(0, 0);
         let encoded = batch.into_record(0, 0, unplaced).value;
         let mut request = Request::new(Operation::Write, shard, 0).with_payload(encoded);
         request.set_sequence(sequence);
@@ -150,11 +147,10 @@ impl Request {
         let header = Header::decode(&self.payload)
             .filter(|header| header.content != Content::Snapshot)
             .ok_or_else(|| Error::Invalid("a relayed batch is malformed".to_owned()))?;
-        let sequence = self.sequence.map(|encoded| Sequence {
-            producer: u128::from(encoded.producer_high) << u64::BITS
-                | u128::from(encoded.producer_low),
-            number: encoded.number,
-            numbering: encoded.numbering(),
+        let sequence = self.sequence.map(|encoded| {
+            let producer =
+                u128::from(encoded.producer_high) << u64::BITS | u128::from(encoded.producer_low);
+            sequence_of(producer, encoded.number, encoded.numbering())
         });
         let bytes = self.payload.to_vec();
         Ok(NewBatch { header, bytes }.sequence(sequence))

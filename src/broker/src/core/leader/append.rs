@@ -8,8 +8,9 @@
 //! The append is then [pending](crate::core::shard::pending) until the commit offset passes it.
 
 use super::Leading;
-use crate::batch::{Content, Header};
+use crate::batch::{Content, Header, appended_at};
 use crate::cause::{LacksBatches, Unavailable};
+use crate::core::context::UnknownProducers;
 use crate::core::event::Event;
 use crate::core::key::key;
 use crate::core::mutation::mutant;
@@ -19,7 +20,6 @@ use crate::core::node::settings::Settings;
 use crate::core::payload::{AppenderSlot, Payload};
 use crate::core::shard::pending::Receipt;
 use crate::core::timing::RETRY_MS;
-use crate::producer_table::UnknownProducers;
 use crate::relay::is_relay_producer;
 use crate::storage::{HEADER_BYTES, bytes_of};
 use crate::{APPEND_BYTES_MAX, Appended, Error, Record};
@@ -219,7 +219,7 @@ impl Leading<'_> {
             .storage
             .producers(self.log.id())
             .unwrap_or_default();
-        table.check_epoch(sequence)?;
+        table.check_epoch(sequence).map_err(Error::of_sequence)?;
         let sequence = *header.sequence.insert(table.unwrapped(sequence));
         // The repeat of a relayed write is never appended again.
         let is_accepted = self.context.unknown_producers == UnknownProducers::Accept
@@ -228,7 +228,9 @@ impl Leading<'_> {
         let checked = if is_accepted {
             Ok(None)
         } else {
-            table.check(sequence, header.span.into())
+            table
+                .check(sequence, header.span.into())
+                .map_err(Error::of_sequence)
         };
         match checked {
             Ok(Some(first)) => Ok(Some(first)),
@@ -270,10 +272,7 @@ impl Leading<'_> {
                 (values.into_iter().map(record).collect(), None)
             }
             Payload::Batch(batch, slot) => {
-                let appended = Appended {
-                    offset,
-                    time_ms: stamp.batch_ms,
-                };
+                let appended = appended_at(offset, stamp.batch_ms);
                 let record = batch.into_record(epoch, stamp.retention_ms, appended);
                 (vec![record], Some(Receipt { appended, slot }))
             }

@@ -6,7 +6,7 @@ use placement_model::{Command, GroupChange, IsrReport, LeaderChoice, MoveRequest
 use super::center::{CLUSTER, GROUP, session, shard_id};
 use super::pressure::ensure;
 use super::world::{BROKERS, CENTER, LOAD, Machine, SHARDS, World, WrongClock};
-use super::{Checked, MUTANT, Mutation};
+use super::{Checked, Mutation, plant};
 use crate::core::key;
 use crate::{Log, ShardId};
 
@@ -142,7 +142,7 @@ impl World {
 #[test]
 fn logs_that_cannot_repair_keep_their_records_while_each_is_corrupt() {
     assert_eq!(corrupt_every_basic_log(), Ok(()));
-    MUTANT.set(Some(Mutation::DiscardsDamagedLog));
+    plant(Some(Mutation::DiscardsDamagedLog));
     assert!(
         corrupt_every_basic_log()
             .unwrap_err()

@@ -102,6 +102,19 @@ thread_local! {
     pub(crate) static MUTANT: Cell<Option<Mutation>> = const { Cell::new(None) };
 }
 
+/// Plants a mutant on this thread, in this crate or in the storage.
+fn plant(mutant: Option<Mutation>) {
+    use broker_log::mutation::{self, Mutation as InStorage};
+    MUTANT.set(mutant);
+    mutation::MUTANT.set(match mutant {
+        Some(Mutation::KeepsTruncatedBatches) => Some(InStorage::KeepsTruncatedBatches),
+        Some(Mutation::ForgetsCopiedProducers) => Some(InStorage::ForgetsCopiedProducers),
+        Some(Mutation::TakesForgottenForNew) => Some(InStorage::TakesForgottenForNew),
+        Some(Mutation::AllowsGaps) => Some(InStorage::AllowsGaps),
+        _ => None,
+    });
+}
+
 type Checked = Result<(), String>;
 
 /// What the group of a run is.
@@ -402,7 +415,7 @@ fn every_mutant_is_found() {
         }
         let group = group_for(mutant);
         let simulate = |seed| play(seed, group);
-        MUTANT.set(Some(mutant));
+        plant(Some(mutant));
         let caught = |seed| {
             std::panic::catch_unwind(|| simulate(seed))
                 .unwrap_or(Err("an invariant fails".to_owned()))
@@ -413,7 +426,7 @@ fn every_mutant_is_found() {
             continue;
         };
         println!("{mutant:?}: {:.120}", violation);
-        MUTANT.set(None);
+        plant(None);
         assert_eq!(simulate(seed).err(), None);
     }
     assert_eq!(survivors, []);

@@ -364,7 +364,10 @@ impl World {
         request: Request,
         result: Result<Appended, Error>,
     ) -> Checked {
-        if let Ok(Appended { offset, time_ms }) = result {
+        if let Ok(Appended {
+            offset, time_ms, ..
+        }) = result
+        {
             self.history
                 .note(request.shard, offset, request.values.clone())?;
             self.check_time((request.shard, offset), time_ms)?;

@@ -5,9 +5,9 @@ use super::disk::Stored;
 use super::pressure::ensure;
 use super::states::RESIZE;
 use super::world::{BROKERS, CENTER, LOAD, SHARDS, STEP_MS, World};
-use super::{Checked, MUTANT, Mutation};
+use super::{Checked, Mutation, plant};
+use crate::auxiliary::staged_for;
 use crate::batch::Content;
-use crate::core::shard::log::staged_for;
 use crate::state_machine::{Assembly, Phase};
 use crate::{Log, Record, ShardId};
 
@@ -325,7 +325,7 @@ impl World {
 #[test]
 fn follower_whose_applier_waits_joins_the_isr_as_rebuilding() -> Checked {
     let is_reported = |mutant| -> Result<bool, String> {
-        MUTANT.set(mutant);
+        plant(mutant);
         let mut world = World::new(0);
         world.states.is_active = true;
         world.history.expires = true;

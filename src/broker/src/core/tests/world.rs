@@ -126,6 +126,7 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn new(seed: u64) -> World {
+        broker_log::mutation::HAS_SMALL_TABLES.set(true);
         World {
             center: Center::new(),
             machines: (1..=BROKERS)

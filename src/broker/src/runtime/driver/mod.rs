@@ -31,10 +31,11 @@ use self::lost_groups::LostGroups;
 use self::meters::Meters;
 use self::outage::Tenure;
 use self::state::{Outlet, State};
+use crate::batch::appended_at;
+use crate::clock;
 use crate::core::{Core, Event, Lane, Read, Reader, Report};
 use crate::pool::Unfinished;
 use crate::state_machine::Binding;
-use crate::{Appended, clock};
 
 /// The most reports about single shards that are in flight. They share a connection with the heartbeats.
 const REPORTS_MAX: usize = 64;
@@ -134,8 +135,9 @@ impl Driver {
         for event in events.into_iter().flatten() {
             match event {
                 // The caller of a plain append takes only the offset.
-                Event::Appended(ticket, result) => state
-                    .complete_append(ticket, result.map(|offset| Appended { offset, time_ms: 0 })),
+                Event::Appended(ticket, result) => {
+                    state.complete_append(ticket, result.map(|offset| appended_at(offset, 0)))
+                }
                 Event::BatchAppended(ticket, appended) => {
                     state.complete_append(ticket, Ok(appended))
                 }

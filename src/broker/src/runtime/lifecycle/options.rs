@@ -11,7 +11,7 @@ use placement_client::broker::Registration;
 use placement_client::cluster::{NewGroup, Resources};
 
 use super::duties::LeaderTask;
-use crate::producer_table::UnknownProducers;
+use crate::core::UnknownProducers;
 use crate::runtime::api::relay::OnCall;
 use crate::state_machine::Binding;
 use crate::{Broker, Error, ShardId, StateMachine};

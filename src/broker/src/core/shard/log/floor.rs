@@ -4,7 +4,7 @@
 //! records begin. The storage keeps the floor as the start of a second, empty log, which needs no new format.
 
 use super::ReplicaLog;
-use super::auxiliary::{floor_id, is_aliased};
+use crate::auxiliary::{floor_id, is_aliased};
 use crate::core::context::Context;
 use crate::core::key::key;
 use crate::{Error, ShardId};

@@ -6,7 +6,6 @@
 //!
 //! A failing call of the storage is only recorded here. The replica's role reacts to the failure afterwards.
 
-mod auxiliary;
 mod floor;
 mod reads;
 mod repair;
@@ -16,7 +15,6 @@ mod staging;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
-pub(crate) use self::auxiliary::{floor_for, floor_id, staged_for, staged_id};
 use self::floor::Floor;
 use self::repair::Repair;
 pub(crate) use self::repair::RepairStep;

@@ -4,8 +4,8 @@
 //! whole snapshot and is synced, it is *installed*: the replica's own log is discarded, and gets the staged records.
 //! A crash before that leaves the old log, and after it the installation begins again.
 
-use super::auxiliary::{is_aliased, staged_id};
 use super::{ReplicaLog, Tip, producers_at, reset};
+use crate::auxiliary::{is_aliased, staged_id};
 use crate::core::context::Context;
 use crate::core::node::outbox::Lane;
 use crate::core::node::reads::{Fetched, Read, Reader};

@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use self::attempts::Writes;
 use self::connections::Connections;
 use super::Broker;
-use crate::batch::Content;
+use crate::batch::{Content, appended_at};
 use crate::cause::Unknown;
 use crate::relay::{Effect, Operation, Request, Response};
 use crate::runtime::driver::calls::stopped;
@@ -147,7 +147,7 @@ impl Anywhere {
         let Response {
             offset, time_ms, ..
         } = self.write(shard, batch).await?;
-        Ok(Appended { offset, time_ms })
+        Ok(appended_at(offset, time_ms))
     }
 
     /// Like [`Broker::propose`]. A command needs a sequence only if your client may repeat it.

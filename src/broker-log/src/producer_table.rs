@@ -13,20 +13,26 @@ use bytes::{Buf, BufMut};
 use prost::encoding::{decode_varint, encode_varint};
 
 use crate::batch::{Content, Numbering};
-use crate::core::mutant;
-use crate::{Appended, BATCHES_IN_FLIGHT_MAX, Error, Record, Sequence};
+use crate::mutation::{has_small_tables, mutant};
+use crate::{Appended, BATCHES_IN_FLIGHT_MAX, Record, Sequence};
 
-/// How many producers are kept. Beyond that, the one whose last batch is the oldest is evicted.
-const PRODUCERS_MAX: usize = if cfg!(test) { 16 } else { 10_000 };
 /// A producer is evicted once another one has appended a batch this much later than its last.
 const IDLE_MS: u64 = 7 * 24 * 3_600_000;
 /// The producer of a snapshot's held chunks. Their sequence number is their own offset plus that of the first chunk of
 /// their run, so the table knows the runs without a read from the disk. This producer is never evicted.
 const HELD_CHUNKS: u128 = 0xffff_ffff_ffff_ffff_9d3c_51e7_a6b8_042f;
-/// Beyond this many ranges of evicted producer ids, the closest two are merged.
-const FORGOTTEN_RANGES_MAX: usize = if cfg!(test) { 4 } else { 256 };
 /// The version of the table's encoding, which is its first byte.
 const VERSION: u8 = 1;
+
+/// How many producers are kept. Beyond that, the one whose last batch is the oldest is evicted.
+fn producers_max() -> usize {
+    if has_small_tables() { 16 } else { 10_000 }
+}
+
+/// Beyond this many ranges of evicted producer ids, the closest two are merged.
+fn forgotten_ranges_max() -> usize {
+    if has_small_tables() { 4 } else { 256 }
+}
 
 /// The last batches of each producer of one shard. Only a [`Log`](crate::Log) that keeps batches needs it.
 #[derive(Clone, Debug, Default, Eq)]
@@ -37,13 +43,17 @@ pub struct ProducerTable {
     /// Sorted ranges that cover the id of every evicted producer, whose first batch could otherwise be appended again.
     forgotten: Vec<RangeInclusive<u128>>,
     /// The append time of the last batch.
-    pub(crate) time_ms: u64,
+    #[doc(hidden)]
+    pub time_ms: u64,
     /// The offset after the last batch, or the end of the log after a truncation below that.
-    pub(crate) end: u64,
+    #[doc(hidden)]
+    pub end: u64,
     /// Whether the log feeds a state machine, so that only a snapshot can replace its records.
-    pub(crate) has_state: bool,
+    #[doc(hidden)]
+    pub has_state: bool,
     /// How many offsets the table has not seen, because their records were lost.
-    pub(crate) missing: u64,
+    #[doc(hidden)]
+    pub missing: u64,
     /// The producers of the batches that [`ProducerTable::commit`] has yet to pass, by offset.
     unsettled: BTreeMap<u64, u128>,
     /// Each producer's last batch that `commit` has passed, by offset, with its time. The first is evicted next.
@@ -74,14 +84,22 @@ impl Entry {
     }
 }
 
-/// What a shard does with a batch of a producer that it does not know.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum UnknownProducers {
-    /// The producer must begin at 0, and must not be one that the shard may have evicted.
-    #[default]
-    MustBeNew,
-    /// The batch is appended whatever its sequence number, as in Kafka.
-    Accept,
+/// Why a batch is neither its producer's next one nor a known repeat.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Error {
+    /// An earlier batch is missing. Contains the producer's next sequence number.
+    OutOfSequence(u64),
+    /// The batch or its producer is too old to check.
+    Forgotten,
+    /// A later epoch of the Kafka producer has written.
+    StaleEpoch,
+    /// The sequence number was used for a different batch.
+    Reused {
+        /// The producer's id.
+        producer: u128,
+        /// The sequence number.
+        number: u64,
+    },
 }
 
 /// Compares what is stored, and not the indexes.
@@ -148,7 +166,8 @@ impl ProducerTable {
                 continue;
             };
             while let Some((&last, &(oldest, last_ms))) = self.by_age.first_key_value()
-                && (self.by_age.len() > PRODUCERS_MAX || time_ms.saturating_sub(last_ms) > IDLE_MS)
+                && (self.by_age.len() > producers_max()
+                    || time_ms.saturating_sub(last_ms) > IDLE_MS)
             {
                 self.by_age.remove(&last);
                 self.evict(oldest, last);
@@ -232,12 +251,14 @@ impl ProducerTable {
     }
 
     /// The sequence that marks a chunk at `offset` as held, in the run that begins at `first`.
-    pub(crate) fn held_chunk(first: u64, offset: u64) -> Sequence {
+    #[doc(hidden)]
+    pub fn held_chunk(first: u64, offset: u64) -> Sequence {
         Sequence::new(HELD_CHUNKS, first + offset)
     }
 
     /// If the record before the offset `end` is an uncommitted held chunk, the offset at which its run begins.
-    pub(crate) fn held_from(&self, end: u64) -> Option<u64> {
+    #[doc(hidden)]
+    pub fn held_from(&self, end: u64) -> Option<u64> {
         let entries = self.producers.get(&HELD_CHUNKS)?;
         let index = entries
             .binary_search_by_key(&end, |entry| entry.appended.offset + 1)
@@ -253,7 +274,7 @@ impl ProducerTable {
         }
         let ranges = &mut self.forgotten;
         // Merging the closest two ranges rejects the fewest new producers.
-        if ranges.len() > FORGOTTEN_RANGES_MAX
+        if ranges.len() > forgotten_ranges_max()
             && let Some(index) = (1..ranges.len())
                 .min_by_key(|index| ranges[*index].start() - ranges[index - 1].end())
         {
@@ -269,7 +290,8 @@ impl ProducerTable {
     }
 
     /// Whether the table has a batch of a producer.
-    pub(crate) fn knows(&self, producer: u128) -> bool {
+    #[doc(hidden)]
+    pub fn knows(&self, producer: u128) -> bool {
         self.producers
             .get(&producer)
             .is_some_and(|entries| !entries[0].is_placeholder())
@@ -283,7 +305,8 @@ impl ProducerTable {
 
     /// Checks the sequence of a batch that takes `span` offsets. Returns the result of the first append if the batch is
     /// a repeat, and `None` if it is its producer's next batch.
-    pub(crate) fn check(&self, sequence: Sequence, span: u64) -> Result<Option<Appended>, Error> {
+    #[doc(hidden)]
+    pub fn check(&self, sequence: Sequence, span: u64) -> Result<Option<Appended>, Error> {
         let Sequence {
             producer,
             number,
@@ -315,9 +338,7 @@ impl ProducerTable {
         {
             Some(entry) if (entry.number, entry.span) == (number, span) => Ok(Some(entry.appended)),
             Some(_) if numbering == Numbering::Kafka => Err(out_of_sequence),
-            Some(_) => Err(Error::Invalid(format!(
-                "producer {producer} has used the sequence {number} for a different batch"
-            ))),
+            Some(_) => Err(Error::Reused { producer, number }),
             None => Err(Error::Forgotten),
         }
     }
@@ -431,7 +452,7 @@ mod tests {
         ));
         assert!(matches!(
             table.check(Sequence::new(1, 99_995), 2),
-            Err(Error::Invalid(_))
+            Err(Error::Reused { .. })
         ));
         assert_eq!(
             table.check(Sequence::new(1, 99_990), 1),

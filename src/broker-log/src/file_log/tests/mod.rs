@@ -163,7 +163,7 @@ fn expired_segment_is_deleted_once_it_is_committed() {
     );
 }
 
-fn values(log: &mut FileLog, offset: u64) -> Vec<crate::Bytes> {
+fn values(log: &mut FileLog, offset: u64) -> Vec<bytes::Bytes> {
     let records = log.read(ONE, offset, 1_000).unwrap();
     records.into_iter().map(|record| record.value).collect()
 }

@@ -16,6 +16,9 @@ use super::{FileLog, SUBDIRECTORY, Shards, apply};
 use crate::storage::is_full;
 use crate::{Directory, ShardId};
 
+/// Builders filter the lines by this target, which has the name of the crate that they depend on.
+const LOG_TARGET: &str = "placement_broker::file_log::recovery";
+
 /// The extension of the corrupt files that are kept after a loss.
 pub(super) const CORRUPT_EXTENSION: &str = "damaged";
 
@@ -26,7 +29,7 @@ pub(super) fn open(directory: &Directory, mode: WriteOnce) -> io::Result<FileLog
     };
     let mut recovery = Recovery::read(directory, mode)?;
     if is_full(&error) && recovery.replay.is_complete {
-        log::warn!("{}: the disk is full", recovery.path.display());
+        log::warn!(target: LOG_TARGET, "{}: the disk is full", recovery.path.display());
         recovery.resume()
     } else if is_corruption(&error) {
         // A segment may end in a bad sector, so write the replayed records to new segments.
@@ -62,7 +65,9 @@ impl Recovery {
         if !replay.is_complete {
             if stored.is_some() {
                 log::error!(
-                    "{}: the write-ahead log is corrupt, so the replicas must catch up before they lead",
+                    target: LOG_TARGET,
+                    "{}: the write-ahead log is corrupt, so the replicas must catch up before \
+                     they lead",
                     path.display()
                 );
             }
@@ -127,9 +132,14 @@ impl Recovery {
         }
         let wal = Wal::open(&self.path, self.manifest.salt, generation)?;
         if self.manifest.writes_once {
-            log::info!("{}: large batches are written once", self.path.display());
+            log::info!(
+                target: LOG_TARGET,
+                "{}: large batches are written once",
+                self.path.display()
+            );
         } else if self.has_written_once {
             log::info!(
+                target: LOG_TARGET,
                 "{}: all records are written twice, and version 0.6.0 can open the log again",
                 self.path.display()
             );
@@ -147,6 +157,7 @@ impl Recovery {
     fn resume(mut self) -> io::Result<FileLog> {
         if self.has_written_once && !self.manifest.writes_once {
             log::warn!(
+                target: LOG_TARGET,
                 "{}: version 0.6.0 cannot open the log before a start with free space",
                 self.path.display()
             );
@@ -237,7 +248,7 @@ fn keep_corrupt_files(paths: impl Iterator<Item = PathBuf>, manifest: &Manifest)
         if !kept.exists()
             && let Err(error) = fs::hard_link(&path, &kept)
         {
-            log::warn!("cannot keep {}: {error}", kept.display());
+            log::warn!(target: LOG_TARGET, "cannot keep {}: {error}", kept.display());
         }
     }
 }

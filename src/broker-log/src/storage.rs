@@ -13,9 +13,9 @@ use crate::batch::Header;
 use crate::{ProducerTable, ShardId};
 
 /// The bytes that a record takes besides its value.
-pub(crate) const HEADER_BYTES: usize = 24;
+pub const HEADER_BYTES: usize = 24;
 /// The error text for a [`Log`] that returns no record at an offset within its extent.
-pub(crate) const NO_RECORD: &str = "a read returned no record";
+pub const NO_RECORD: &str = "a read returned no record";
 /// The file that holds the broker epoch of the last run, if that run closed its log.
 const CLEAN_SHUTDOWN_FILE: &str = "stopped";
 const EPOCH_DIGITS_MAX: usize = 20;
@@ -28,7 +28,7 @@ pub struct Record {
     pub epoch: u64,
     /// When the leader appended the record, in Unix milliseconds.
     pub time_ms: u64,
-    /// The value that was passed to [`Broker::append`](crate::Broker::append), or an encoded batch.
+    /// The value that was passed to `Broker::append`, or an encoded batch.
     pub value: Bytes,
     /// Whether the value encodes a whole batch. Only a log that [keeps batches](Log::keeps_batches) sees such a record.
     pub is_batch: bool,
@@ -61,21 +61,24 @@ impl Record {
         self.header().map_or(self.time_ms, Header::lookup_ms)
     }
 
-    pub(crate) fn header(&self) -> Option<Header> {
+    #[doc(hidden)]
+    pub fn header(&self) -> Option<Header> {
         self.is_batch.then(|| Header::decode(&self.value))?
     }
 
-    pub(crate) fn bytes(&self) -> u64 {
+    #[doc(hidden)]
+    pub fn bytes(&self) -> u64 {
         (HEADER_BYTES + self.value.len()) as u64
     }
 }
 
-pub(crate) fn bytes_of(records: &[Record]) -> u64 {
+/// The bytes that `records` take in a log.
+pub fn bytes_of(records: &[Record]) -> u64 {
     records.iter().map(Record::bytes).sum()
 }
 
 /// Pairs each of the consecutive `records` with its offsets. `offset` is any offset of the first record.
-pub(crate) fn numbered(
+pub fn numbered(
     mut offset: u64,
     records: &[Record],
 ) -> impl Iterator<Item = (Range<u64>, &Record)> {
@@ -89,7 +92,7 @@ pub(crate) fn numbered(
 }
 
 /// The offset after the consecutive `records`, the first of which contains `offset`.
-pub(crate) fn end_of(offset: u64, records: &[Record]) -> u64 {
+pub fn end_of(offset: u64, records: &[Record]) -> u64 {
     numbered(offset, records)
         .last()
         .map_or(offset, |(offsets, _)| offsets.end)
@@ -135,10 +138,12 @@ pub struct Retention {
 
 impl Retention {
     /// A time after every real time that is still positive for a log that stores times with a sign.
-    pub(crate) const END_OF_TIME_MS: u64 = i64::MAX as u64;
+    #[doc(hidden)]
+    pub const END_OF_TIME_MS: u64 = i64::MAX as u64;
 
     /// A retention that expires the records before `keep_from` that are older than `oldest_ms`.
-    pub(crate) fn older_than(oldest_ms: u64, keep_from: u64) -> Retention {
+    #[doc(hidden)]
+    pub fn older_than(oldest_ms: u64, keep_from: u64) -> Retention {
         Retention {
             keep_from,
             oldest_ms,
@@ -292,7 +297,7 @@ pub trait Log: Send + 'static {
     /// log* that the library keeps beside a shard's own: a temporary copy for a state machine, or an empty log whose
     /// start marks a deletion. Store and [list](Log::shards) it like any other.
     ///
-    /// Return `true` if you use state machines or [`delete_before`](crate::Broker::delete_before), so that
+    /// Return `true` if you use state machines or `Broker::delete_before`, so that
     /// [`conformance::check`](crate::conformance::check) tests such numbers. Any other log sees one only if it lists
     /// that number, if the shard has a state machine, or after a `delete_before` for the shard on any broker.
     fn keeps_auxiliary_logs(&self) -> bool {
@@ -317,11 +322,13 @@ pub trait Log: Send + 'static {
     }
 }
 
-pub(crate) fn corrupt(cause: impl Into<String>) -> io::Error {
+/// The error with which a [`Log`] reports corrupt data.
+pub fn corrupt(cause: impl Into<String>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, cause.into())
 }
 
-pub(crate) fn is_full(error: &io::Error) -> bool {
+/// Whether an error says that the disk or a quota is full.
+pub fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded
@@ -332,11 +339,12 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
 #[derive(Clone, Debug)]
 pub struct Directory {
     path: PathBuf,
-    pub(crate) identity: DataDirectory,
+    #[doc(hidden)]
+    pub identity: DataDirectory,
 }
 
 impl Directory {
-    /// Opens a directory, and creates it if necessary. [`Broker::start`](crate::Broker::start) does that itself.
+    /// Opens a directory, and creates it if necessary. `Broker::start` does that itself.
     ///
     /// # Errors
     /// If the directory cannot be created or read, or if another process has locked it.
@@ -371,7 +379,8 @@ impl Directory {
     }
 
     /// The broker epoch of the last run if it shut down cleanly, and otherwise 0.
-    pub(crate) fn clean_shutdown(&self) -> u64 {
+    #[doc(hidden)]
+    pub fn clean_shutdown(&self) -> u64 {
         fs::read_to_string(self.path.join(CLEAN_SHUTDOWN_FILE))
             .unwrap_or_default()
             .trim()
@@ -381,7 +390,8 @@ impl Directory {
 
     /// Marks the run with the broker `epoch` as cleanly shut down, or removes the mark with 0. The file is overwritten
     /// in place, which works on a full disk.
-    pub(crate) fn set_clean_shutdown(&self, epoch: u64) -> io::Result<()> {
+    #[doc(hidden)]
+    pub fn set_clean_shutdown(&self, epoch: u64) -> io::Result<()> {
         let write = || {
             let mut file = File::options()
                 .write(true)
@@ -401,6 +411,7 @@ impl Directory {
     }
 }
 
-pub(crate) fn sync_path(path: &Path) -> io::Result<()> {
+/// Makes a file durable, or the entries of a directory.
+pub fn sync_path(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }

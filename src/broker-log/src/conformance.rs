@@ -5,7 +5,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 
-use crate::core::{floor_id, staged_id};
+use crate::auxiliary::{floor_id, staged_id};
 use crate::storage::{end_of, numbered};
 use crate::{
     Appended, Directory, Log, NewBatch, ProducerTable, Record, Retention, Sequence, ShardId,
@@ -207,7 +207,7 @@ fn next_sequence(log: &impl Log, id: ShardId) -> u64 {
         .unwrap_or_default()
         .check(Sequence::new(0, u64::MAX), 1)
     {
-        Err(crate::Error::OutOfSequence(next)) => next,
+        Err(crate::producer_table::Error::OutOfSequence(next)) => next,
         _ => u64::MAX,
     }
 }

@@ -1,16 +1,17 @@
 //! Kafka's rules for the [sequences](Sequence::kafka) of its producers. The table stores them like any others: each
 //! epoch of a producer has an id of its own, and its numbers go on counting where Kafka's begin again.
 
-use super::ProducerTable;
+use super::{Error, ProducerTable};
+use crate::Sequence;
 use crate::batch::Numbering;
-use crate::{Error, Sequence};
 
 /// Kafka's sequence numbers count modulo this.
 pub(super) const PERIOD: u64 = 1 << 31;
 
 impl ProducerTable {
     /// Replaces a number that wraps with the count that is nearest to the producer's next one.
-    pub(crate) fn unwrapped(&self, sequence: Sequence) -> Sequence {
+    #[doc(hidden)]
+    pub fn unwrapped(&self, sequence: Sequence) -> Sequence {
         if sequence.numbering != Numbering::Kafka || !self.knows(sequence.producer) {
             return sequence;
         }
@@ -25,7 +26,8 @@ impl ProducerTable {
     }
 
     /// Checks that no later epoch of a Kafka producer has written, and that a new epoch begins at 0.
-    pub(crate) fn check_epoch(&self, sequence: Sequence) -> Result<(), Error> {
+    #[doc(hidden)]
+    pub fn check_epoch(&self, sequence: Sequence) -> Result<(), Error> {
         if sequence.numbering != Numbering::Kafka {
             return Ok(());
         }

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
 
-use crate::{Batch, Error, Record};
+use crate::Record;
 
 /// Encodes a missing timestamp or sequence number in a [`Header`].
 const ABSENT: u64 = u64::MAX;
@@ -22,11 +22,14 @@ pub struct Sequence {
     /// The sequence number: how many offsets the producer's earlier batches have taken in this shard.
     pub number: u64,
     /// The rules by which the leader checks the sequence. They are not stored with the batch.
-    pub(crate) numbering: Numbering,
+    #[doc(hidden)]
+    pub numbering: Numbering,
 }
 
+/// How a producer counts its sequence numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, prost::Enumeration)]
-pub(crate) enum Numbering {
+pub enum Numbering {
+    /// See [`Sequence::new`].
     Plain = 0,
     /// See [`Sequence::kafka`].
     Kafka = 1,
@@ -43,8 +46,8 @@ impl Sequence {
     }
 
     /// The sequence of a producer that counts as Kafka's do. Its numbers begin again at 0 after 2^31 - 1, and with each
-    /// `epoch`. Once an epoch has written to a shard, earlier ones get [`Error::StaleEpoch`] there. A used number with
-    /// another count of offsets gets [`Error::OutOfSequence`].
+    /// `epoch`. Once an epoch has written to a shard, earlier ones get `Error::StaleEpoch` there. A used number with
+    /// another count of offsets gets `Error::OutOfSequence`.
     pub fn kafka(producer: u64, epoch: u16, number: u32) -> Sequence {
         Sequence {
             producer: u128::from(epoch) << u64::BITS | u128::from(producer),
@@ -66,7 +69,8 @@ pub struct Appended {
 
 /// What the values of a batch are. The discriminant is stored in the batch's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
-pub(crate) enum Content {
+pub enum Content {
+    /// A builder's records.
     Records = 0,
     /// A command for the shard's state machine.
     Command = 1,
@@ -76,19 +80,24 @@ pub(crate) enum Content {
 
 /// The fixed-size prefix of a batch's record. The leader sets `offset` and `time_ms` when it appends the batch.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Header {
-    pub(crate) content: Content,
+pub struct Header {
+    /// What the values are.
+    pub content: Content,
     /// The number of offsets that the batch takes.
-    pub(crate) span: u32,
-    pub(crate) offset: u64,
-    pub(crate) time_ms: u64,
+    pub span: u32,
+    /// The batch's first offset.
+    pub offset: u64,
+    /// The leader's Unix time at the append.
+    pub time_ms: u64,
     /// The time given to [`NewBatch::timestamp`], which replaces `time_ms` in lookups by time.
     timestamp_ms: Option<u64>,
-    pub(crate) sequence: Option<Sequence>,
+    /// The sequence, if the append is idempotent.
+    pub sequence: Option<Sequence>,
 }
 
 impl Header {
-    pub(crate) const BYTES: usize = 53;
+    /// The size of the encoding.
+    pub const BYTES: usize = 53;
 
     fn encode(self, mut bytes: &mut [u8]) {
         let sequence = self.sequence.unwrap_or(Sequence::new(0, ABSENT));
@@ -101,7 +110,8 @@ impl Header {
         bytes.put_u64(sequence.number);
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Header> {
+    /// Decodes the start of a batch's record; `None` if that is too short, or has an unknown content.
+    pub fn decode(bytes: &[u8]) -> Option<Header> {
         let mut bytes = bytes.get(..Header::BYTES)?;
         Some(Header {
             content: i32::from(bytes.get_u8()).try_into().ok()?,
@@ -114,22 +124,26 @@ impl Header {
         })
     }
 
-    pub(crate) fn end(self) -> u64 {
+    /// The offset after the batch.
+    pub fn end(self) -> u64 {
         self.offset + u64::from(self.span)
     }
 
-    pub(crate) fn lookup_ms(self) -> u64 {
+    /// The time by which lookups find the batch.
+    pub fn lookup_ms(self) -> u64 {
         self.timestamp_ms.unwrap_or(self.time_ms)
     }
 }
 
-/// Records that are committed together or not at all. See [`Broker::append_batch`](crate::Broker::append_batch).
+/// Records that are committed together or not at all. See `Broker::append_batch`.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct NewBatch {
-    pub(crate) header: Header,
+    #[doc(hidden)]
+    pub header: Header,
     /// The value of the batch's record. The first [`Header::BYTES`] bytes stay zero until the batch is appended.
-    pub(crate) bytes: Vec<u8>,
+    #[doc(hidden)]
+    pub bytes: Vec<u8>,
 }
 
 impl NewBatch {
@@ -152,14 +166,15 @@ impl NewBatch {
     }
 
     /// A batch of one value that takes `offsets` offsets, such as compressed records. Only
-    /// [`read_batches`](crate::Broker::read_batches) returns such a batch.
+    /// `Broker::read_batches` returns such a batch.
     pub fn opaque(value: impl AsRef<[u8]>, offsets: u32) -> NewBatch {
         let mut batch = NewBatch::new(&[value]);
         batch.header.span = offsets;
         batch
     }
 
-    pub(crate) fn of(content: Content, value: &[u8]) -> NewBatch {
+    #[doc(hidden)]
+    pub fn of(content: Content, value: &[u8]) -> NewBatch {
         let mut batch = NewBatch::new(&[value]);
         batch.header.content = content;
         batch
@@ -172,7 +187,7 @@ impl NewBatch {
         self
     }
 
-    /// Sets the Unix time that [lookups](crate::Broker::offset_at) use for the batch, such as the highest that its
+    /// Sets the Unix time that `Broker::offset_at` uses for the batch, such as the highest that its
     /// producer gave to any of its records. Retention ignores this time.
     pub fn timestamp(mut self, time_ms: u64) -> NewBatch {
         self.header.timestamp_ms = Some(time_ms);
@@ -181,7 +196,8 @@ impl NewBatch {
 
     /// Encodes the batch as the record that the log stores. `retention_ms` becomes [`Record::time_ms`], by which the
     /// record expires, and may differ from the append time in the header.
-    pub(crate) fn into_record(
+    #[doc(hidden)]
+    pub fn into_record(
         mut self,
         epoch: u64,
         retention_ms: u64,
@@ -197,7 +213,7 @@ impl NewBatch {
     }
 }
 
-/// A committed batch, or one record of [`Broker::append`](crate::Broker::append).
+/// A committed batch, or one record of `Broker::append`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StoredBatch {
@@ -214,7 +230,8 @@ pub struct StoredBatch {
 
 impl StoredBatch {
     /// Decodes a record of the log. `offset` is any of the record's offsets.
-    pub(crate) fn of(offset: u64, record: Record) -> StoredBatch {
+    #[doc(hidden)]
+    pub fn of(offset: u64, record: Record) -> StoredBatch {
         let Record { epoch, time_ms, .. } = record;
         let Some(header) = record.header() else {
             return StoredBatch {
@@ -238,63 +255,24 @@ impl StoredBatch {
         }
     }
 
-    pub(crate) fn records(self) -> impl Iterator<Item = Record> {
+    #[doc(hidden)]
+    pub fn records(self) -> impl Iterator<Item = Record> {
         self.values
             .into_iter()
             .map(move |value| Record::new(self.epoch, self.time_ms, value))
     }
 }
 
-impl Batch {
-    /// Decodes the records that the log has returned for a read at `offset`.
-    pub(crate) fn into_batches(self, mut offset: u64) -> Batch<StoredBatch> {
-        let batches = self.records.into_iter().map(|record| {
-            let batch = StoredBatch::of(offset, record);
-            offset = batch.offsets.end;
-            batch
-        });
-        Batch {
-            records: batches.collect(),
-            committed: self.committed,
-            is_last: self.is_last,
-        }
+/// The sequence with these parts, as a relayed request carries them.
+pub fn sequence_of(producer: u128, number: u64, numbering: Numbering) -> Sequence {
+    Sequence {
+        producer,
+        number,
+        numbering,
     }
+}
 
-    /// Expands the records that the log has returned for a read at `offset` to one record for each offset. Stops after
-    /// about `bytes`, or before the first opaque batch.
-    pub(crate) fn unpack(self, offset: u64, bytes: usize) -> Result<Batch, Error> {
-        if !self.records.iter().any(|record| record.is_batch) {
-            return Ok(self);
-        }
-        let Batch {
-            records: batches,
-            committed,
-            is_last,
-        } = self.into_batches(offset);
-        let first = batches[0].offsets.clone();
-        let mut taken_bytes = 0;
-        let records: Vec<Record> = batches
-            .into_iter()
-            .take_while(|batch| {
-                batch.offsets.start + batch.values.len() as u64 == batch.offsets.end
-            })
-            .flat_map(StoredBatch::records)
-            .skip((offset - first.start) as usize)
-            .take_while(|record| {
-                let has_room = taken_bytes < bytes.max(1) as u64;
-                taken_bytes += record.bytes();
-                has_room
-            })
-            .collect();
-        if records.is_empty() {
-            return Err(Error::Invalid(format!(
-                "the offsets {first:?} are an opaque batch, which needs `read_batches`"
-            )));
-        }
-        Ok(Batch {
-            is_last: is_last && offset + records.len() as u64 == committed.end,
-            records,
-            committed,
-        })
-    }
+/// The result of appending a batch at `offset` and at the Unix time `time_ms`.
+pub fn appended_at(offset: u64, time_ms: u64) -> Appended {
+    Appended { offset, time_ms }
 }
