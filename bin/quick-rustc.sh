@@ -5,7 +5,7 @@ set -euo pipefail
 
 [[ " $* " == *" --test "* ]] || exec "$@"
 case $CARGO_PKG_NAME in
-  # Their tests are all computation.
-  broker-log | consensus | controller | placement-broker | planner | storage) exec "$@" -C opt-level=s ;;
+  # Their simulations would take three to nine times as long.
+  broker-log | controller | placement-broker | planner) exec "$@" -C opt-level=s ;;
   *) exec "$@" -C opt-level=0 -C debug-assertions ;;
 esac

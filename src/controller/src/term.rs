@@ -19,8 +19,8 @@ use placement_model::entity::{ClusterId, GroupId, Millis};
 use scheduler::LoadFingerprint;
 use std::collections::BTreeMap;
 
-/// The memory of one term, with a lock for each kind of work. The order of the fields is the order of locking, after the
-/// state and before the sessions.
+/// The memory of one term, with a lock for each kind of work. The order of the fields is the order of locking, after
+/// the state and before the sessions.
 #[derive(Default)]
 pub(crate) struct TermMemory {
     /// A pass holds this lock throughout, and the others only briefly.
