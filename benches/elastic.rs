@@ -181,16 +181,17 @@ async fn keep_polling(mut consumer: placement_client::Consumer) {
 
 /// The median times of a roll, which is a split into one shard, and of the heartbeat of a consumer with all shards.
 async fn sealed_costs(center: &Cluster, client: &Client, sealed: u32) -> Result<()> {
-    let mut service =
-        wire::consumer_service_client::ConsumerServiceClient::connect(center.urls().remove(0))
-            .await?;
-    let consumer = wire::Consumer {
+    let mut service = native_api::consumer_service_client::ConsumerServiceClient::connect(
+        center.urls().remove(0),
+    )
+    .await?;
+    let consumer = native_api::Consumer {
         cluster: Some(name()),
         group: GROUP.to_owned(),
         name: "timed".to_owned(),
         incarnation: vec![1; 16].into(),
     };
-    let mut request = wire::ConsumeRequest {
+    let mut request = native_api::ConsumeRequest {
         consumer: Some(consumer),
         ..Default::default()
     };

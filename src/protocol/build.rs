@@ -18,7 +18,7 @@ const ETCD: [&str; 4] = [
 /// The pinned files hide the current ones of the same name.
 const INCLUDES: [&str; 2] = ["pinned", "proto"];
 
-/// The native client API of version 0.3.0. The crate `wire` has the current one.
+/// The native client API of version 0.3.0. The crate `native-api` has the current one.
 const NATIVE: [&str; 5] = [
     "pinned/placement/v1/coordination.proto",
     "pinned/placement/v1/kv.proto",

@@ -32,10 +32,10 @@ const DIRECTION: &[(&str, &[&str])] = &[
     ("network", &[]),
     ("input", &[]),
     ("broker-contract", &["input"]),
-    ("wire", &["protocol"]),
+    ("native-api", &["protocol"]),
     (
         "placement-client",
-        &["input", "network", "protocol", "wire"],
+        &["input", "network", "protocol", "native-api"],
     ),
     ("registry", &["placement-model"]),
     ("consensus", &["storage"]),
@@ -59,7 +59,7 @@ const DIRECTION: &[(&str, &[&str])] = &[
             "rest",
             "state",
             "storage",
-            "wire",
+            "native-api",
         ],
     ),
     (

@@ -1,10 +1,10 @@
 //! Keeps a request from a member that would ignore a part of it.
 
+use native_api::GetApiLevelRequest;
+use native_api::placement_service_client::PlacementServiceClient;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
-use wire::GetApiLevelRequest;
-use wire::placement_service_client::PlacementServiceClient;
 
 /// An API level, and the first version that has it.
 #[derive(Clone, Copy)]

@@ -9,6 +9,7 @@ use crate::server::http::Limits;
 use crate::server::http::reference::Api;
 use crate::watch::WatchService;
 use crate::{Grpc, Http, kv, lease, watch};
+use native_api::kv_service_server::KvServiceServer;
 use protocol::etcdserverpb::kv_server::KvServer;
 use protocol::etcdserverpb::lease_server::LeaseServer;
 use protocol::etcdserverpb::watch_server::WatchServer;
@@ -16,7 +17,6 @@ use protocol::v3electionpb::election_server::ElectionServer;
 use protocol::v3lockpb::lock_server::LockServer;
 use std::sync::Arc;
 use tonic::service::Routes;
-use wire::kv_service_server::KvServiceServer;
 
 pub fn grpc(
     front: &Arc<Frontend>,

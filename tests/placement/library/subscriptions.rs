@@ -4,13 +4,13 @@ use std::time::SystemTime;
 
 use anyhow::{Context, Result, ensure};
 use harness::{binary, wait};
+use native_api::consumer_service_client::ConsumerServiceClient;
 use placement_client::cluster::cluster;
 use placement_client::{Client, Code, Consumer, Seek, StartAt, Subscription};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::time::{Duration, timeout};
-use wire::consumer_service_client::ConsumerServiceClient;
 
 use super::DEADLINE;
 use super::tiny::{self, Fleet};
@@ -145,8 +145,8 @@ fn three_programs_share_six_topics() -> Result<()> {
         let mut requests = Vec::new();
         for topic in 0..6 {
             rig.ctl(&format!("group create t{topic} --shards 1"))?;
-            requests.extend((0..3).map(|program| wire::ConsumeRequest {
-                consumer: Some(wire::Consumer {
+            requests.extend((0..3).map(|program| native_api::ConsumeRequest {
+                consumer: Some(native_api::Consumer {
                     cluster: Some(cluster("tiny", "main")),
                     group: format!("t{topic}"),
                     name: "billing".to_owned(),

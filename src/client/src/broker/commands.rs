@@ -5,12 +5,12 @@ use crate::Error;
 use crate::client::{CallOptions, Client};
 use crate::cluster::NodeState;
 use crate::registry::{Broadcast, Entry, Event, RegistryWatcher, Update, entry, receipt};
+use native_api::coordination_service_client::CoordinationServiceClient;
+use native_api::{AcknowledgeRequest, Session};
 use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use wire::coordination_service_client::CoordinationServiceClient;
-use wire::{AcknowledgeRequest, Session};
 
 /// The center's limits for a receipt.
 const RESULT_BYTES_MAX: usize = 1024;

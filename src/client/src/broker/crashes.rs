@@ -4,8 +4,8 @@ use super::Broker;
 use crate::Error;
 use crate::client::CallOptions;
 use crate::cluster::IsrMember;
-use wire::shard_service_client::ShardServiceClient;
-use wire::{CrashedBroker, ReportCrashesRequest};
+use native_api::shard_service_client::ShardServiceClient;
+use native_api::{CrashedBroker, ReportCrashesRequest};
 
 /// The center's limit for one report.
 const CRASHED_MAX: usize = 1_024;

@@ -33,7 +33,7 @@ pub(super) struct Origin {
 }
 
 impl Origin {
-    pub(super) fn new(client: Client, session: &wire::Session) -> Arc<Origin> {
+    pub(super) fn new(client: Client, session: &native_api::Session) -> Arc<Origin> {
         let cluster = session.cluster.clone().unwrap_or_default();
         let session = format!(
             "{}/{}/{}/{}",

@@ -5,10 +5,10 @@ use super::load_report::{LoadReport, is_always_recorded};
 use crate::client::{CallOptions, Client};
 use crate::cluster::{Resource, ShardId, scheduling};
 use crate::{Code, Error};
+use native_api::{Amounts, GroupLoad, ReportLoadRequest, Session};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
-use wire::{Amounts, GroupLoad, ReportLoadRequest, Session};
 
 /// The interval until the center has named one, which is also its default.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -133,7 +133,7 @@ impl LoadReporter {
         let capacities = report.capacities();
         let message = ReportLoadRequest {
             session: Some(self.session.clone()),
-            capacity: Some(wire::resources(capacities)),
+            capacity: Some(native_api::resources(capacities)),
             disk_used_bytes: report.disk_used_bytes,
             memory_used_bytes: report.memory_used_bytes,
             groups: columns(shards),
@@ -186,11 +186,11 @@ fn columns(shards: &[(ShardId, Amounts)]) -> Vec<GroupLoad> {
         let group = groups.entry(id.group).or_default();
         group.group = id.group;
         group.numbers.push(id.number);
-        for (column, amount) in wire::columns(group).into_iter().zip(load) {
+        for (column, amount) in native_api::columns(group).into_iter().zip(load) {
             column.push(*amount);
         }
     }
-    for column in groups.values_mut().flat_map(wire::columns) {
+    for column in groups.values_mut().flat_map(native_api::columns) {
         if column.iter().all(|amount| *amount == 0) {
             column.clear();
         }

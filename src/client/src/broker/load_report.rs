@@ -1,8 +1,8 @@
 //! What a broker says about its load.
 
 use crate::cluster::{Resource, Resources, ShardId};
+use native_api::Amounts;
 use std::collections::HashMap;
-use wire::Amounts;
 
 /// A broker's capacities and the load of its replicas. The methods take every [`Resource`]; the public fields hold
 /// those that [`Resources`] has.

@@ -60,12 +60,12 @@ use crate::cluster::{ClusterName, ClusterView, IsrMember, Load, NodeState};
 use crate::level::Level;
 use crate::{Code, Error};
 use heartbeat::{Heartbeater, Report};
+use native_api::placement_service_client::PlacementServiceClient;
+use native_api::{RegisterNodeResponse, Session};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::time::sleep;
-use wire::placement_service_client::PlacementServiceClient;
-use wire::{RegisterNodeResponse, Session};
 
 /// Initial and maximum backoff between requests for the cluster's UUID.
 const UUID_BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));

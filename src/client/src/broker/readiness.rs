@@ -4,11 +4,11 @@ use super::Broker;
 use crate::Error;
 use crate::client::{CallOptions, Client};
 use crate::cluster::ShardStatus;
+use native_api::ShardId;
+use native_api::shard_service_client::ShardServiceClient;
+use native_api::{ReportShardsRequest, Session};
 use std::time::Duration;
 use tokio::time::Instant;
-use wire::ShardId;
-use wire::shard_service_client::ShardServiceClient;
-use wire::{ReportShardsRequest, Session};
 
 /// An unchanged report is repeated after this time, for a new leader of the center.
 const REPEAT_AFTER: Duration = Duration::from_millis(800);
@@ -49,9 +49,9 @@ pub struct ShardReporter {
     session: Session,
     sequence: u64,
     is_asynchronous: bool,
-    copies: Option<Vec<wire::CopyProgress>>,
+    copies: Option<Vec<native_api::CopyProgress>>,
     shards: Vec<ShardStatus>,
-    restarts: Vec<wire::ShardRestarts>,
+    restarts: Vec<native_api::ShardRestarts>,
     /// The time without the center that has yet to be reported.
     outage: Duration,
     /// When the center last confirmed that it has `shards`.
@@ -90,7 +90,7 @@ impl ShardReporter {
     /// Sets the learners for the next reports, and declares that the broker enforces the
     /// [copy rate](crate::cluster::Layout::copy_rate) and the pause of moves.
     pub fn set_copies(&mut self, copies: Vec<CopyProgress>) {
-        let convert = |copy: CopyProgress| wire::CopyProgress {
+        let convert = |copy: CopyProgress| native_api::CopyProgress {
             shard: Some(copy.shard),
             copied_bytes: copy.copied_bytes,
             total_bytes: copy.total_bytes,
@@ -102,7 +102,7 @@ impl ShardReporter {
     /// Sets for the next reports how often the program of each shard has ended by itself on this broker.
     pub fn set_restarts(&mut self, counts: impl IntoIterator<Item = (ShardId, u32)>) {
         let restarted = counts.into_iter().filter(|(_, count)| *count > 0);
-        let restarts = Vec::from_iter(restarted.map(|(shard, count)| wire::ShardRestarts {
+        let restarts = Vec::from_iter(restarted.map(|(shard, count)| native_api::ShardRestarts {
             shard: Some(shard),
             count,
         }));

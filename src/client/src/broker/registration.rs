@@ -4,7 +4,7 @@ use super::DataDirectory;
 use crate::cluster::{Caps, ClusterName, Labels};
 use crate::identity::identity;
 use crate::{Error, random};
-use wire::{RegisterNodeRequest, RegisterNodeResponse, Session};
+use native_api::{RegisterNodeRequest, RegisterNodeResponse, Session};
 
 /// One incarnation of a broker. Create it once at process start and keep it: it identifies this incarnation.
 #[derive(Clone, Debug)]

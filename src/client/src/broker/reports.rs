@@ -7,12 +7,12 @@ use crate::client::CallOptions;
 use crate::cluster::current_placement;
 use crate::cluster::{IsrMember, ShardId, ShardLogEnd, placement};
 use bytes::Bytes;
+use native_api::shard_service_client::ShardServiceClient;
 use protocol::placement::v1::kv_service_client::KvServiceClient;
 use protocol::placement::v1::{
     ReportLogEndsRequest, ReportRecoveredRequest, ReportReplicaRequest, ReportStrayReplicasRequest,
     SetRequest,
 };
-use wire::shard_service_client::ShardServiceClient;
 
 /// Maximum logs per request.
 const LOGS_PER_REQUEST_MAX: usize = 1_000;
@@ -75,19 +75,19 @@ impl Broker {
         lookups: &mut Vec<TimeLookup>,
     ) -> Result<bool, Error> {
         let found = std::mem::take(lookups).into_iter().filter_map(|lookup| {
-            Some(wire::TimeLookup {
+            Some(native_api::TimeLookup {
                 shard: Some(lookup.shard),
                 time_ms: lookup.time_ms,
                 offset: lookup.offset?,
             })
         });
-        let shards = shards.into_iter().map(|offsets| wire::ShardExtent {
+        let shards = shards.into_iter().map(|offsets| native_api::ShardExtent {
             shard: Some(offsets.shard),
             start: offsets.committed.start,
             end: offsets.committed.end,
             follower_lag: offsets.follower_lag.into_iter().collect(),
         });
-        let request = wire::ReportExtentsRequest {
+        let request = native_api::ReportExtentsRequest {
             session: Some(self.session.clone()),
             shards: shards.collect(),
             found: found.collect(),
@@ -134,7 +134,7 @@ impl Broker {
         shard_epoch: u64,
         isr: Vec<IsrMember>,
     ) -> Result<u64, Error> {
-        self.propose_isr(wire::ReportIsrRequest {
+        self.propose_isr(native_api::ReportIsrRequest {
             leader: None,
             shard: Some(shard),
             leader_epoch,
@@ -157,7 +157,7 @@ impl Broker {
         shard_epoch: u64,
         isr: Vec<IsrMember>,
     ) -> Result<u64, Error> {
-        self.propose_isr(wire::ReportIsrRequest {
+        self.propose_isr(native_api::ReportIsrRequest {
             leader: None,
             shard: Some(shard),
             leader_epoch,
@@ -168,7 +168,7 @@ impl Broker {
         .await
     }
 
-    async fn propose_isr(&self, mut message: wire::ReportIsrRequest) -> Result<u64, Error> {
+    async fn propose_isr(&self, mut message: native_api::ReportIsrRequest) -> Result<u64, Error> {
         message.leader = Some(self.session.clone());
         let pending = self.client.call(
             CallOptions::AT_MOST_ONCE,
@@ -242,8 +242,8 @@ impl Broker {
         pending.await.map(drop)
     }
 
-    fn led(&self, shard: ShardId, leader_epoch: u64) -> wire::LedShard {
-        wire::LedShard {
+    fn led(&self, shard: ShardId, leader_epoch: u64) -> native_api::LedShard {
+        native_api::LedShard {
             leader: Some(self.session.clone()),
             shard: Some(shard),
             leader_epoch,
@@ -259,7 +259,7 @@ impl Broker {
         shard_epoch: u64,
         end: u64,
     ) -> Result<(), Error> {
-        let message = wire::SealShardRequest {
+        let message = native_api::SealShardRequest {
             shard: Some(self.led(shard, leader_epoch)),
             shard_epoch,
             end,
@@ -303,7 +303,7 @@ impl Broker {
         leader_epoch: u64,
         newer_bytes: u64,
     ) -> Result<(), Error> {
-        let message = wire::ExpireShardRequest {
+        let message = native_api::ExpireShardRequest {
             shard: Some(self.led(shard, leader_epoch)),
             newer_bytes,
         };

@@ -4,9 +4,9 @@ use super::{ClusterName, Shard};
 use crate::client::CallOptions;
 use crate::level::Level;
 use crate::{Client, Error};
+use native_api::shard_service_client::ShardServiceClient;
+use native_api::{GetShardRequest, ReshardRequest};
 use std::sync::Arc;
-use wire::shard_service_client::ShardServiceClient;
-use wire::{GetShardRequest, ReshardRequest};
 
 pub(super) const FEATURE: &str = "an elastic group";
 
@@ -59,11 +59,11 @@ pub struct Lineage {
 }
 
 fn range(
-    wire::KeyRange {
+    native_api::KeyRange {
         number,
         first,
         last,
-    }: wire::KeyRange,
+    }: native_api::KeyRange,
 ) -> KeyRange {
     KeyRange {
         number,
@@ -73,7 +73,7 @@ fn range(
 }
 
 impl KeyRanges {
-    pub(super) fn new(ranges: &[wire::KeyRange]) -> KeyRanges {
+    pub(super) fn new(ranges: &[native_api::KeyRange]) -> KeyRanges {
         KeyRanges(ranges.iter().copied().map(range).collect())
     }
 
@@ -92,12 +92,12 @@ impl std::ops::Deref for KeyRanges {
     }
 }
 
-pub(super) fn split_shard(shard: wire::Shard) -> (Shard, Option<Lineage>) {
+pub(super) fn split_shard(shard: native_api::Shard) -> (Shard, Option<Lineage>) {
     let lineage = shard.lineage.map(|lineage| Lineage {
         phase: match lineage.phase() {
-            wire::ShardPhase::Open => Phase::Open,
-            wire::ShardPhase::Sealing => Phase::Sealing,
-            wire::ShardPhase::Sealed => Phase::Sealed,
+            native_api::ShardPhase::Open => Phase::Open,
+            native_api::ShardPhase::Sealing => Phase::Sealing,
+            native_api::ShardPhase::Sealed => Phase::Sealed,
         },
         range: range(lineage.range.unwrap_or_default()),
         parents: lineage.parents,

@@ -6,8 +6,8 @@ use super::{ClusterName, Group, NewGroup, Policy, placement};
 use crate::client::{CallOptions, Client};
 use crate::level::Level;
 use crate::{Code, Error};
+use native_api::{CreateGroupsRequest, DeleteGroupsRequest, GroupResult};
 use protocol::placement::v1::{CreateClusterRequest, DeleteGroupRequest};
-use wire::{CreateGroupsRequest, DeleteGroupsRequest, GroupResult};
 
 impl Client {
     /// Creates a cluster if it does not exist. The first broker registration also creates it.

@@ -3,10 +3,10 @@
 use super::GroupSettings;
 use super::elastic::{KeyRanges, Lineage, key_hash, split_shard};
 use super::excerpt::ChangeLog;
+use native_api::{WatchClusterResponse, change::Change};
 use prost::Message;
 use protocol::placement::v1::{Config, Group, Node, Shard, ShardId};
 use std::collections::{BTreeMap, HashMap};
-use wire::{WatchClusterResponse, change::Change};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The broker setting behind [`Layout::copy_rate`].
@@ -126,7 +126,7 @@ impl Layout {
 
     fn apply_and_note(&mut self, change: Change, log: &mut ChangeLog) {
         match &change {
-            Change::Shard(wire::Shard { id: Some(id), .. }) | Change::RemovedShard(id) => {
+            Change::Shard(native_api::Shard { id: Some(id), .. }) | Change::RemovedShard(id) => {
                 log.note_shard(*id)
             }
             Change::Group(group) if self.differs_only_in_ranges(group) => {}
@@ -135,7 +135,7 @@ impl Layout {
         self.apply(change);
     }
 
-    fn differs_only_in_ranges(&self, group: &wire::Group) -> bool {
+    fn differs_only_in_ranges(&self, group: &native_api::Group) -> bool {
         let (group, settings) = split_group(group.clone());
         let settings = Some(&settings).filter(|settings| settings.version > 0);
         self.groups.get(&group.id) == Some(&group) && self.settings.get(&group.id) == settings
@@ -205,7 +205,7 @@ impl Layout {
     }
 }
 
-pub(super) fn split_group(group: wire::Group) -> (Group, GroupSettings) {
+pub(super) fn split_group(group: native_api::Group) -> (Group, GroupSettings) {
     let settings = GroupSettings {
         version: group.settings_version.unwrap_or_default(),
         values: group.settings.into_iter().collect(),
@@ -284,10 +284,10 @@ impl PendingUpdate {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use wire::Group;
+    use native_api::Group;
 
     fn message(revision: u64, changes: Vec<Change>) -> WatchClusterResponse {
-        let change = |change| wire::Change {
+        let change = |change| native_api::Change {
             change: Some(change),
         };
         WatchClusterResponse {
@@ -299,7 +299,7 @@ mod tests {
     }
 
     fn shard(number: u32, leader: u32) -> Change {
-        Change::Shard(wire::Shard {
+        Change::Shard(native_api::Shard {
             id: Some(ShardId { group: 1, number }),
             leader,
             ..Default::default()

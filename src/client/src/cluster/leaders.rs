@@ -5,13 +5,13 @@ use super::{KeyRanges, key_hash};
 use crate::backoff::Backoff;
 use crate::client::{CallOptions, Client};
 use crate::{Code, Error};
+use native_api::shard_service_client::ShardServiceClient;
+use native_api::{WatchLeadersRequest, WatchLeadersResponse};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 use tonic::Streaming;
-use wire::shard_service_client::ShardServiceClient;
-use wire::{WatchLeadersRequest, WatchLeadersResponse};
 
 /// A member confirms the table every two seconds. One that is silent for this long hangs or is cut off.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(4);

@@ -15,6 +15,7 @@ pub use elastic::{KeyRange, KeyRanges, Lineage, Phase, key_hash};
 pub use excerpt::Excerpt;
 pub use layout::{COPY_RATE, Layout, MOVES_PAUSED, RESTART_SOAK, shard_of};
 pub use leaders::Leaders;
+pub use native_api::Resource;
 pub use new_group::NewGroup;
 pub use protocol::placement::v1::{
     Caps, ClusterName, Config, GetLoadResponse, Group, GroupMode, IsrMember, Labels, Load,
@@ -25,7 +26,6 @@ pub(crate) use scheduling::scheduling;
 pub use scheduling::{BrokerLoad, is_assignment_group};
 pub use settings::{GroupChange, GroupSettings};
 pub use tables::LeaderTables;
-pub use wire::Resource;
 
 use crate::Error;
 use crate::backoff::Backoff;
@@ -77,8 +77,8 @@ pub(crate) fn placement(channel: Channel) -> PlacementServiceClient<Channel> {
 /// Like [`placement`], with the fields that the pinned messages lack.
 pub(crate) fn current_placement(
     channel: Channel,
-) -> wire::placement_service_client::PlacementServiceClient<Channel> {
-    wire::placement_service_client::PlacementServiceClient::new(channel)
+) -> native_api::placement_service_client::PlacementServiceClient<Channel> {
+    native_api::placement_service_client::PlacementServiceClient::new(channel)
         .max_decoding_message_size(RESPONSE_BYTES_MAX)
 }
 
@@ -176,7 +176,7 @@ impl Follower {
     async fn run(self) {
         let mut backoff = Backoff::new(1);
         loop {
-            let message = wire::WatchClusterRequest {
+            let message = native_api::WatchClusterRequest {
                 elastic: true,
                 cluster: Some(self.cluster.clone()),
                 after_revision: self.layout.borrow().revision,
@@ -208,7 +208,7 @@ impl Follower {
     }
 
     /// Applies the stream's messages until it ends. Returns whether there were any.
-    async fn read(&self, mut stream: Streaming<wire::WatchClusterResponse>) -> bool {
+    async fn read(&self, mut stream: Streaming<native_api::WatchClusterResponse>) -> bool {
         let mut update = PendingUpdate::default();
         let mut received = false;
         while let Ok(Some(message)) = stream.message().await {

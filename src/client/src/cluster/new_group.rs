@@ -5,10 +5,10 @@ use super::{ClusterName, Group, GroupMode, Policy, Rules, scheduling};
 use crate::Error;
 use crate::client::{CallOptions, Client};
 use crate::level::Level;
+use native_api::placement_service_client::PlacementServiceClient;
+use native_api::{CreateGroupRequest, CreateGroupResponse, CreateGroupWithRulesRequest};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
-use wire::placement_service_client::PlacementServiceClient;
-use wire::{CreateGroupRequest, CreateGroupResponse, CreateGroupWithRulesRequest};
 
 /// A group to create with [`Client::create`].
 #[derive(Clone, Debug, PartialEq)]

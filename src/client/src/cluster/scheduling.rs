@@ -3,13 +3,13 @@
 use super::{ClusterName, GetLoadResponse, Group, LoadSettings, NewGroup, Policy, Resource, Rules};
 use crate::Error;
 use crate::client::{CallOptions, Client, RESPONSE_BYTES_MAX};
+use native_api::Amounts;
+use native_api::scheduling_service_client::SchedulingServiceClient;
 use protocol::placement::v1::scheduling_service_client::SchedulingServiceClient as PinnedClient;
 use protocol::placement::v1::{
     GetLoadRequest, GetRulesRequest, GroupMode, SetLoadSettingsRequest, SetRulesRequest,
 };
 use tonic::transport::Channel;
-use wire::Amounts;
-use wire::scheduling_service_client::SchedulingServiceClient;
 
 pub(crate) fn scheduling(channel: Channel) -> SchedulingServiceClient<Channel> {
     SchedulingServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
@@ -154,7 +154,7 @@ impl Client {
     /// # Errors
     /// As [`Client::load`].
     pub async fn broker_loads(&self, cluster: &ClusterName) -> Result<Vec<BrokerLoad>, Error> {
-        let message = wire::GetLoadRequest {
+        let message = native_api::GetLoadRequest {
             cluster: Some(cluster.clone()),
             limit: 1,
         };
@@ -166,8 +166,8 @@ impl Client {
         let loads = pending.await?.nodes.into_iter().map(|usage| BrokerLoad {
             broker: usage.node,
             is_fresh: usage.reports == "fresh",
-            capacity: wire::amounts(usage.capacity.unwrap_or_default()),
-            used: wire::amounts(usage.used.unwrap_or_default()),
+            capacity: native_api::amounts(usage.capacity.unwrap_or_default()),
+            used: native_api::amounts(usage.used.unwrap_or_default()),
         });
         Ok(loads.collect())
     }

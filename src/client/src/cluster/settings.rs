@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use wire::{GetGroupRequest, UpdateGroupRequest};
+use native_api::{GetGroupRequest, UpdateGroupRequest};
 
 use super::layout::split_group;
 use super::{ClusterName, Policy, current_placement};

@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tonic::transport::Channel;
 
 use futures::{Stream, StreamExt, stream};
+use native_api::shard_service_client::ShardServiceClient;
+use native_api::{FollowLeadersRequest, FollowLeadersResponse, GroupLeaders};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Request, Response, Status};
-use wire::shard_service_client::ShardServiceClient;
-use wire::{FollowLeadersRequest, FollowLeadersResponse, GroupLeaders};
 
 use super::leaders::{SILENCE_MAX, Table, receive};
 use super::{ClusterName, Leaders};

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use native_api::{ConsumeRequest, ConsumeResponse, HeldShard};
 use tokio::time::Instant;
-use wire::{ConsumeRequest, ConsumeResponse, HeldShard};
 
 use crate::Error;
 

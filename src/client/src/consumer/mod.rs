@@ -7,11 +7,11 @@ mod subscription;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use native_api::HeldShard;
+use native_api::consumer_service_client::ConsumerServiceClient;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tonic::transport::Channel;
-use wire::HeldShard;
-use wire::consumer_service_client::ConsumerServiceClient;
 
 use crate::client::{CallOptions, RESPONSE_BYTES_MAX};
 use crate::cluster::ClusterName;

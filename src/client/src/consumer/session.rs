@@ -3,12 +3,12 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, timeout};
-use wire::{
+use native_api::{
     CommitOffsetRequest, CommitOffsetsRequest, ConsumeManyRequest, ConsumeManyResponse,
     ConsumeRequest, ConsumerFailure, LeaveConsumerGroupsRequest, SeekOffsetRequest,
 };
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, timeout};
 
 use super::membership::{Membership, Memberships};
 use super::subscription::millis;
@@ -34,7 +34,7 @@ pub(super) struct Session {
     client: Client,
     calls: Calls,
     /// By topic.
-    pub(super) identities: Vec<wire::Consumer>,
+    pub(super) identities: Vec<native_api::Consumer>,
     /// Has a receiver while a poll waits.
     pub(super) state: watch::Sender<Memberships>,
     /// Brings the next heartbeat forward.
@@ -98,12 +98,17 @@ impl Session {
             alias += &format!("/{}", SUBSCRIPTIONS.fetch_add(1, Relaxed));
         }
         let identities =
-            Vec::from_iter(subscription.groups.into_iter().map(|group| wire::Consumer {
-                cluster: Some(subscription.cluster.clone()),
-                group,
-                name: subscription.name.clone(),
-                incarnation: incarnation.to_vec().into(),
-            }));
+            Vec::from_iter(
+                subscription
+                    .groups
+                    .into_iter()
+                    .map(|group| native_api::Consumer {
+                        cluster: Some(subscription.cluster.clone()),
+                        group,
+                        name: subscription.name.clone(),
+                        incarnation: incarnation.to_vec().into(),
+                    }),
+            );
         let topics = identities.iter().map(|identity| {
             Membership::new(ConsumeRequest {
                 consumer: Some(identity.clone()),

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use wire::JoinOptions;
-use wire::join_options::Start;
+use native_api::JoinOptions;
+use native_api::join_options::Start;
 
 use crate::cluster::ClusterName;
 

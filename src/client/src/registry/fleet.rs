@@ -4,13 +4,13 @@ use super::{Broadcast, Entry, Event, Filter, Registry, Restart, Update, coordina
 use crate::broker::Broker;
 use crate::client::CallOptions;
 use crate::{Error, cluster};
+use native_api::coordination_service_client::CoordinationServiceClient;
 use protocol::placement::v1::{
     AcknowledgeRequest, AddCounterRequest, Kind, PublishRequest, Session, StartRestartRequest,
     StopRestartRequest,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
-use wire::coordination_service_client::CoordinationServiceClient;
 
 impl Registry {
     /// Adds to a counter and returns the new value. Counters start at 0.
@@ -87,7 +87,7 @@ impl Registry {
     /// # Errors
     /// As [`Registry::list`].
     pub async fn broadcast_results(&self, id: u64) -> Result<BTreeMap<u32, String>, Error> {
-        let message = wire::ListRegistryRequest {
+        let message = native_api::ListRegistryRequest {
             cluster: self.name(),
             filter: Some(by_id(Kind::Broadcast, id)),
             ..Default::default()
@@ -102,7 +102,7 @@ impl Registry {
             },
         );
         let receipts = match pending.await?.entries.pop().and_then(|found| found.entry) {
-            Some(wire::entry::Entry::Broadcast(broadcast)) => broadcast.receipts,
+            Some(native_api::entry::Entry::Broadcast(broadcast)) => broadcast.receipts,
             _ => Vec::new(),
         };
         let answered = receipts

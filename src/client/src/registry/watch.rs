@@ -5,6 +5,7 @@ use crate::Error;
 use crate::backoff::Backoff;
 use crate::client::{CallOptions, RESPONSE_BYTES_MAX};
 use crate::members::MemberCursor;
+use native_api::WatchRegistryRequest;
 use protocol::codec::Contiguous;
 use protocol::placement::v1::WatchRegistryResponse;
 use protocol::placement::v1::registry_event::Event as Wire;
@@ -13,7 +14,6 @@ use tokio::time::sleep;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
-use wire::WatchRegistryRequest;
 
 const WATCH_PATH: &str = "/placement.v1.CoordinationService/WatchRegistry";
 

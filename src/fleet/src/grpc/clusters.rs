@@ -4,8 +4,8 @@ use super::translate::{self, cluster_from, narrow};
 use crate::service::names::any_broker;
 use crate::service::{Result, Services};
 use data_path::error::ServiceError;
+use native_api::*;
 use std::collections::BTreeMap;
-use wire::*;
 
 pub(super) async fn get_api_level(
     _: Services<'_>,

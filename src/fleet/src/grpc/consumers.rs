@@ -8,10 +8,10 @@ use crate::service::names::{ConsumerGroupName, any_broker};
 use crate::service::{Result, Services};
 use data_path::error::ServiceError;
 use futures::future::join_all;
+use native_api::*;
 use placement_model::entity;
 use placement_model::unlogged::offsets::{Extent, LATEST, Offsets};
 use tonic::Code;
-use wire::*;
 
 const PARTS_MAX: usize = 1_000;
 

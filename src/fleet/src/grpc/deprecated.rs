@@ -4,7 +4,7 @@ use super::translate::cluster_from;
 use super::{groups, load, plans};
 use crate::service::{Result, Services};
 use data_path::error::ServiceError;
-use wire::*;
+use native_api::*;
 
 pub(super) async fn create_group_with_rules(
     services: Services<'_>,

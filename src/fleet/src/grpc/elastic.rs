@@ -3,8 +3,8 @@
 use super::translate::{cluster_from, session_from, shard_from, shard_id_from};
 use crate::service::elastic::Led;
 use crate::service::{Result, Services};
+use native_api::*;
 use rest::elastic::Resharding;
-use wire::*;
 
 fn led_from(led: LedShard) -> Result<Led> {
     Ok(Led {

@@ -5,10 +5,10 @@ use crate::service::names::any_broker;
 use crate::service::{Result, Services};
 use data_path::error::Outcome;
 use data_path::error::ServiceError;
+use native_api::*;
 use placement_model::State;
 use placement_model::entity::{self, NodeId};
 use rest::groups::{Creation, Update};
-use wire::*;
 
 pub(super) async fn create_group(
     services: Services<'_>,

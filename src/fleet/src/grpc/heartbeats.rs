@@ -9,13 +9,13 @@ use data_path::error::{Outcome, ServiceError};
 use data_path::raft::Deadline;
 use data_path::server::grpc::call::Call;
 use futures::{Stream, StreamExt, stream};
+use native_api::{HeartbeatRequest, HeartbeatResponse};
 use placement_model::Session;
 use placement_model::unlogged::liveness::Heartbeat;
 use state::auth;
 use std::pin::Pin;
 use std::sync::Arc;
 use tonic::{Code, Status, Streaming};
-use wire::{HeartbeatRequest, HeartbeatResponse};
 
 /// The response stream of `Heartbeat`.
 pub type Heartbeats = Pin<Box<dyn Stream<Item = Result<HeartbeatResponse, Status>> + Send>>;
@@ -103,7 +103,7 @@ impl HeartbeatStream {
         };
         let deadline = Deadline::after(self.placement.raft.limits.request_timeout);
         let services = self.placement.services(deadline);
-        let is_same = |(named, known): (&wire::Session, Session)| named.epoch == known.epoch;
+        let is_same = |(named, known): (&native_api::Session, Session)| named.epoch == known.epoch;
         let keeps_session = is_loading
             && request
                 .session

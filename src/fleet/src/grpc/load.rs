@@ -11,12 +11,12 @@ use scheduler::load::{HOTTEST_MAX, REPORT_SHARDS_MAX};
 
 pub(super) async fn report_load(
     services: Services<'_>,
-    mut request: wire::ReportLoadRequest,
-) -> Result<wire::ReportLoadResponse> {
+    mut request: native_api::ReportLoadRequest,
+) -> Result<native_api::ReportLoadResponse> {
     let report = report_from(&mut request)?;
     let session = translate::session_from(request.session)?;
     let receipt = services.load().report(&session, report).await?;
-    Ok(wire::ReportLoadResponse {
+    Ok(native_api::ReportLoadResponse {
         interval_ms: translate::narrow(receipt.interval),
         needs_full: receipt.needs_full,
         recorded: receipt
@@ -29,8 +29,8 @@ pub(super) async fn report_load(
 
 pub(super) async fn get_load(
     services: Services<'_>,
-    request: wire::GetLoadRequest,
-) -> Result<wire::GetLoadResponse> {
+    request: native_api::GetLoadRequest,
+) -> Result<native_api::GetLoadResponse> {
     let hottest = match request.limit as usize {
         0 => None,
         limit @ ..=HOTTEST_MAX => Some(limit),
@@ -42,15 +42,15 @@ pub(super) async fn get_load(
 
 pub(super) async fn set_load_settings(
     services: Services<'_>,
-    request: wire::SetLoadSettingsRequest,
-) -> Result<wire::SetLoadSettingsResponse> {
+    request: native_api::SetLoadSettingsRequest,
+) -> Result<native_api::SetLoadSettingsResponse> {
     let settings = (request.settings).ok_or(ServiceError::Invalid("settings are required"))?;
     let (cluster, change) = (cluster_from(request.cluster)?, settings_from(settings));
     let revision = services.load().change_settings(&cluster, change).await?;
-    Ok(wire::SetLoadSettingsResponse { revision })
+    Ok(native_api::SetLoadSettingsResponse { revision })
 }
 
-fn report_from(request: &mut wire::ReportLoadRequest) -> Result<Report> {
+fn report_from(request: &mut native_api::ReportLoadRequest) -> Result<Report> {
     let capacity = request
         .capacity
         .ok_or(ServiceError::Invalid("capacity is required"))?;
@@ -62,7 +62,7 @@ fn report_from(request: &mut wire::ReportLoadRequest) -> Result<Report> {
     }
     let mut shards = Vec::with_capacity(count);
     for group in &mut request.groups {
-        let columns = wire::columns(group).map(std::mem::take);
+        let columns = native_api::columns(group).map(std::mem::take);
         if columns
             .iter()
             .any(|column| !column.is_empty() && column.len() != group.numbers.len())
@@ -84,7 +84,7 @@ fn report_from(request: &mut wire::ReportLoadRequest) -> Result<Report> {
         }));
     }
     Ok(Report {
-        capacity: Resources::from_fn(|resource| wire::amounts(capacity)[resource as usize]),
+        capacity: Resources::from_fn(|resource| native_api::amounts(capacity)[resource as usize]),
         used: Resources {
             disk: request.disk_used_bytes,
             memory: request.memory_used_bytes,
@@ -95,13 +95,13 @@ fn report_from(request: &mut wire::ReportLoadRequest) -> Result<Report> {
     })
 }
 
-fn resources(amount: Resources) -> Option<wire::Resources> {
-    Some(wire::resources(
+fn resources(amount: Resources) -> Option<native_api::Resources> {
+    Some(native_api::resources(
         Resource::ALL.map(|resource| amount[resource]),
     ))
 }
 
-fn settings_from(settings: wire::LoadSettings) -> LoadSettingsChange {
+fn settings_from(settings: native_api::LoadSettings) -> LoadSettingsChange {
     LoadSettingsChange {
         enabled: settings.enabled,
         low_watermark_percent: settings.low_watermark_percent,
@@ -115,8 +115,8 @@ fn settings_from(settings: wire::LoadSettings) -> LoadSettingsChange {
     }
 }
 
-fn settings(settings: LoadSettings) -> wire::LoadSettings {
-    wire::LoadSettings {
+fn settings(settings: LoadSettings) -> native_api::LoadSettings {
+    native_api::LoadSettings {
         enabled: Some(settings.enabled),
         low_watermark_percent: Some(settings.low_watermark_percent),
         high_watermark_percent: Some(settings.high_watermark_percent),
@@ -129,15 +129,15 @@ fn settings(settings: LoadSettings) -> wire::LoadSettings {
     }
 }
 
-fn summary(_: &State, LoadStatus { load, summary, .. }: LoadStatus) -> wire::GetLoadResponse {
-    let nodes = summary.nodes.iter().map(|usage| wire::NodeUsage {
+fn summary(_: &State, LoadStatus { load, summary, .. }: LoadStatus) -> native_api::GetLoadResponse {
+    let nodes = summary.nodes.iter().map(|usage| native_api::NodeUsage {
         node: usage.node.0,
         reports: usage.reports.name().to_owned(),
         watermark: usage.watermark.name().to_owned(),
         capacity: resources(usage.capacity),
         used: resources(usage.used),
     });
-    let hottest = summary.hottest.iter().map(|hot| wire::HotShard {
+    let hottest = summary.hottest.iter().map(|hot| native_api::HotShard {
         shard: Some(shard_id(hot.shard)),
         leader: hot.leader.0,
         load: resources(hot.load),
@@ -145,7 +145,7 @@ fn summary(_: &State, LoadStatus { load, summary, .. }: LoadStatus) -> wire::Get
         permille: hot.permille,
         too_hot: hot.too_hot,
     });
-    wire::GetLoadResponse {
+    native_api::GetLoadResponse {
         by_load: load.by_load,
         peak_permille: summary.peak_permille,
         lower_bound_permille: summary.lower_bound_permille,
@@ -156,14 +156,14 @@ fn summary(_: &State, LoadStatus { load, summary, .. }: LoadStatus) -> wire::Get
     }
 }
 
-pub(super) fn effect(effect: &LoadEffect) -> wire::LoadEffect {
-    let nodes = effect.nodes.iter().map(|broker| wire::NodeEffect {
+pub(super) fn effect(effect: &LoadEffect) -> native_api::LoadEffect {
+    let nodes = effect.nodes.iter().map(|broker| native_api::NodeEffect {
         node: broker.node.map_or(0, |node| node.0),
         capacity: resources(broker.capacity),
         before: resources(broker.before),
         after: resources(broker.after),
     });
-    wire::LoadEffect {
+    native_api::LoadEffect {
         before_permille: effect.before_permille,
         after_permille: effect.after_permille,
         lower_bound_permille: effect.lower_bound_permille,
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn the_wire_lists_the_resources_in_the_order_of_the_model() {
-        let on_wire: Vec<_> = wire::Resource::ALL
+        let on_wire: Vec<_> = native_api::Resource::ALL
             .iter()
             .map(|resource| resource.name())
             .collect();

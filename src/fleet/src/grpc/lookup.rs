@@ -11,9 +11,9 @@ use crate::service::{Placement, Result, Services};
 use data_path::error::ServiceError;
 use data_path::server::grpc::feed::Source;
 use futures::StreamExt;
+use native_api::*;
 use std::sync::Arc;
 use tonic::Streaming;
-use wire::*;
 
 pub(super) async fn locate(services: Services<'_>, request: LocateKeyRequest) -> Result<Location> {
     let view = |found: &Located<'_>| {

@@ -26,16 +26,16 @@ use data_path::server::grpc::rpc::Rpc;
 use data_path::server::grpc::streaming::Streamed;
 use futures::StreamExt;
 use heartbeats::Heartbeats;
+use native_api::consumer_service_server::{ConsumerService, ConsumerServiceServer};
+use native_api::placement_service_server::{PlacementService, PlacementServiceServer};
+use native_api::scheduling_service_server::{SchedulingService, SchedulingServiceServer};
+use native_api::shard_service_server::{ShardService, ShardServiceServer};
+use native_api::*;
 use protocol::Encoded;
 use std::sync::Arc;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 use watch::WatchOptions;
-use wire::consumer_service_server::{ConsumerService, ConsumerServiceServer};
-use wire::placement_service_server::{PlacementService, PlacementServiceServer};
-use wire::scheduling_service_server::{SchedulingService, SchedulingServiceServer};
-use wire::shard_service_server::{ShardService, ShardServiceServer};
-use wire::*;
 
 pub fn add_services(routes: Routes, front: &Arc<Frontend>, placement: &Arc<Placement>) -> Routes {
     let bytes_max = front.raft.limits.message_bytes_max();

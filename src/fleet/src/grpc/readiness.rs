@@ -15,8 +15,8 @@ const CRASHED_MAX: usize = 1_024;
 
 pub(super) async fn report_shards(
     services: Services<'_>,
-    mut request: wire::ReportShardsRequest,
-) -> Result<wire::ReportShardsResponse> {
+    mut request: native_api::ReportShardsRequest,
+) -> Result<native_api::ReportShardsResponse> {
     let addresses = request
         .shards
         .iter_mut()
@@ -64,7 +64,7 @@ pub(super) async fn report_shards(
             .record_outage(&session, request.served_without_center_ms)
             .await?;
     }
-    Ok(wire::ReportShardsResponse {
+    Ok(native_api::ReportShardsResponse {
         needs_full,
         time_ms: services.store().raft.handle.wall_ms(),
     })
@@ -72,8 +72,8 @@ pub(super) async fn report_shards(
 
 pub(super) async fn report_crashes(
     services: Services<'_>,
-    request: wire::ReportCrashesRequest,
-) -> Result<wire::ReportCrashesResponse> {
+    request: native_api::ReportCrashesRequest,
+) -> Result<native_api::ReportCrashesResponse> {
     if request.crashed.len() > CRASHED_MAX {
         return Err(ServiceError::Invalid(
             "a report has at most 1024 crashed brokers",
@@ -89,11 +89,11 @@ pub(super) async fn report_crashes(
         .readiness()
         .report_crashes(&session, request.revision, crashed.collect())
         .await?;
-    Ok(wire::ReportCrashesResponse {})
+    Ok(native_api::ReportCrashesResponse {})
 }
 
 /// Takes the address out of a status. A bad one fails only its shard: the others depend on the same report.
-fn address_from(status: &mut wire::ShardStatus) -> Result<NewAddress> {
+fn address_from(status: &mut native_api::ShardStatus) -> Result<NewAddress> {
     let mut address = std::mem::take(&mut status.address);
     let checked = match address.len() {
         0 => Ok(()),
@@ -101,7 +101,7 @@ fn address_from(status: &mut wire::ShardStatus) -> Result<NewAddress> {
         _ => Err("it has more than 256 bytes"),
     };
     if let Err(reason) = checked {
-        status.set_state(wire::ShardState::Failing);
+        status.set_state(native_api::ShardState::Failing);
         status.detail = format!("cannot publish the address {address:.64}: {reason}");
         address.clear();
     }
@@ -112,16 +112,16 @@ fn address_from(status: &mut wire::ShardStatus) -> Result<NewAddress> {
     })
 }
 
-fn status_from(status: wire::ShardStatus) -> Result<(ShardId, ShardStatus)> {
+fn status_from(status: native_api::ShardStatus) -> Result<(ShardId, ShardStatus)> {
     let state = match status.state() {
-        wire::ShardState::Unspecified => {
+        native_api::ShardState::Unspecified => {
             return Err(ServiceError::Invalid(
                 "a shard's state must be starting, ready or failing",
             ));
         }
-        wire::ShardState::Starting => ShardState::Starting,
-        wire::ShardState::Ready => ShardState::Ready,
-        wire::ShardState::Failing => ShardState::Failing,
+        native_api::ShardState::Starting => ShardState::Starting,
+        native_api::ShardState::Ready => ShardState::Ready,
+        native_api::ShardState::Failing => ShardState::Failing,
     };
     if status.detail.len() > DETAIL_BYTES_MAX {
         return Err(ServiceError::Invalid(

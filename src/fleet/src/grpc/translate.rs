@@ -4,12 +4,12 @@ use crate::service::Result;
 use crate::service::names::{ClusterName, SessionName, ShardName, broker_id};
 use bytes::Bytes;
 use data_path::error::ServiceError;
+use native_api::Unclean as WireUnclean;
 use placement_model::State;
 use placement_model::entity::*;
 use placement_model::unlogged::liveness::{LastHeartbeat, Load};
 use rest::groups::PolicyPatch;
 use sha2::{Digest, Sha256};
-use wire::Unclean as WireUnclean;
 
 pub(super) fn incarnation_from(bytes: &[u8]) -> std::result::Result<u128, ServiceError> {
     bytes
@@ -40,17 +40,17 @@ pub(super) fn narrow(count: impl TryInto<u32>) -> u32 {
 }
 
 /// The kind and the name of a required cluster.
-pub(super) fn cluster_parts(cluster: Option<wire::ClusterName>) -> Result<(String, String)> {
+pub(super) fn cluster_parts(cluster: Option<native_api::ClusterName>) -> Result<(String, String)> {
     let cluster = cluster.ok_or(ServiceError::Invalid("cluster is required"))?;
     Ok((cluster.kind, cluster.name))
 }
 
-pub fn cluster_from(cluster: Option<wire::ClusterName>) -> Result<ClusterName> {
+pub fn cluster_from(cluster: Option<native_api::ClusterName>) -> Result<ClusterName> {
     let (kind, name) = cluster_parts(cluster)?;
     ClusterName::full(kind, name)
 }
 
-pub fn session_from(session: Option<wire::Session>) -> Result<SessionName> {
+pub fn session_from(session: Option<native_api::Session>) -> Result<SessionName> {
     let session = session.ok_or(ServiceError::Invalid("session is required"))?;
     Ok(SessionName {
         broker: broker_id(session.node)?,
@@ -60,7 +60,7 @@ pub fn session_from(session: Option<wire::Session>) -> Result<SessionName> {
 }
 
 pub(super) fn shard_from(
-    cluster: Option<wire::ClusterName>,
+    cluster: Option<native_api::ClusterName>,
     group: String,
     number: u32,
 ) -> Result<ShardName> {
@@ -72,8 +72,8 @@ pub(super) fn shard_from(
     })
 }
 
-pub(super) fn limits(limits: &Limits) -> wire::Limits {
-    wire::Limits {
+pub(super) fn limits(limits: &Limits) -> native_api::Limits {
+    native_api::Limits {
         node_in: limits.node_in,
         node_out: limits.node_out,
         rack_in: limits.rack_in,
@@ -83,7 +83,7 @@ pub(super) fn limits(limits: &Limits) -> wire::Limits {
     }
 }
 
-pub(super) fn limits_from(limits: &wire::Limits) -> Limits {
+pub(super) fn limits_from(limits: &native_api::Limits) -> Limits {
     Limits {
         node_in: limits.node_in,
         node_out: limits.node_out,
@@ -94,7 +94,7 @@ pub(super) fn limits_from(limits: &wire::Limits) -> Limits {
     }
 }
 
-pub(super) fn labels_from(labels: wire::Labels) -> Labels {
+pub(super) fn labels_from(labels: native_api::Labels) -> Labels {
     Labels {
         rack: labels.rack,
         zone: labels.zone,
@@ -103,41 +103,41 @@ pub(super) fn labels_from(labels: wire::Labels) -> Labels {
     }
 }
 
-pub(super) fn caps_from(caps: wire::Caps) -> Caps {
+pub(super) fn caps_from(caps: native_api::Caps) -> Caps {
     Caps {
         replicas: caps.replicas,
         leaders: caps.leaders,
     }
 }
 
-pub(super) fn node_state(state: NodeState) -> wire::NodeState {
+pub(super) fn node_state(state: NodeState) -> native_api::NodeState {
     match state {
-        NodeState::Registered => wire::NodeState::Registered,
-        NodeState::Serving => wire::NodeState::Serving,
-        NodeState::Draining => wire::NodeState::Draining,
-        NodeState::Fenced => wire::NodeState::Fenced,
-        NodeState::Removed => wire::NodeState::Removed,
+        NodeState::Registered => native_api::NodeState::Registered,
+        NodeState::Serving => native_api::NodeState::Serving,
+        NodeState::Draining => native_api::NodeState::Draining,
+        NodeState::Fenced => native_api::NodeState::Fenced,
+        NodeState::Removed => native_api::NodeState::Removed,
     }
 }
 
-pub(super) fn liveness(liveness: Liveness) -> wire::NodeState {
+pub(super) fn liveness(liveness: Liveness) -> native_api::NodeState {
     match liveness {
-        Liveness::Registered => wire::NodeState::Registered,
-        Liveness::Serving => wire::NodeState::Serving,
-        Liveness::Fenced => wire::NodeState::Fenced,
-        Liveness::Removed => wire::NodeState::Removed,
+        Liveness::Registered => native_api::NodeState::Registered,
+        Liveness::Serving => native_api::NodeState::Serving,
+        Liveness::Fenced => native_api::NodeState::Fenced,
+        Liveness::Removed => native_api::NodeState::Removed,
     }
 }
 
 /// Converts a broker. The caller adds its load and last heartbeat.
-pub(super) fn node(node: &Node) -> wire::Node {
+pub(super) fn node(node: &Node) -> native_api::Node {
     let Labels {
         rack,
         zone,
         host,
         others,
     } = node.labels.clone();
-    wire::Node {
+    native_api::Node {
         id: node.id.0,
         alias: node.alias.clone(),
         epoch: node.epoch,
@@ -145,14 +145,14 @@ pub(super) fn node(node: &Node) -> wire::Node {
         addresses: node.addresses.clone(),
         peer_key: node.peer_key.clone(),
         listeners: node.listeners.clone().into_iter().collect(),
-        labels: Some(wire::Labels {
+        labels: Some(native_api::Labels {
             rack,
             zone,
             host,
             others: others.into_iter().collect(),
         }),
         weight: node.weight,
-        caps: Some(wire::Caps {
+        caps: Some(native_api::Caps {
             replicas: node.caps.replicas,
             leaders: node.caps.leaders,
         }),
@@ -164,7 +164,7 @@ pub(super) fn node(node: &Node) -> wire::Node {
         process_id: node.run.process_id,
         started_ms: node.run.started,
         hidden: node.run.hidden,
-        ..wire::Node::default()
+        ..native_api::Node::default()
     }
 }
 
@@ -176,7 +176,7 @@ fn incarnation_digest(incarnation: Incarnation) -> Bytes {
 }
 
 /// Adds the broker's last heartbeat.
-pub(super) fn add_contact(node: &mut wire::Node, contact: &LastHeartbeat) {
+pub(super) fn add_contact(node: &mut native_api::Node, contact: &LastHeartbeat) {
     node.last_contact_ms = Some(narrow(contact.silent_ms));
     node.applied_revision = contact.heartbeat.applied_revision;
     node.config_version = contact.heartbeat.config_version;
@@ -187,7 +187,7 @@ pub(super) fn add_contact(node: &mut wire::Node, contact: &LastHeartbeat) {
         bytes_in_per_second,
         bytes_out_per_second,
     } = contact.heartbeat.load;
-    node.load = Some(wire::Load {
+    node.load = Some(native_api::Load {
         cpu_percent,
         disk_used_bytes,
         disk_total_bytes,
@@ -196,7 +196,7 @@ pub(super) fn add_contact(node: &mut wire::Node, contact: &LastHeartbeat) {
     });
 }
 
-pub(super) fn load_from(load: Option<wire::Load>) -> Load {
+pub(super) fn load_from(load: Option<native_api::Load>) -> Load {
     let load = load.unwrap_or_default();
     Load {
         cpu_percent: load.cpu_percent,
@@ -207,18 +207,18 @@ pub(super) fn load_from(load: Option<wire::Load>) -> Load {
     }
 }
 
-pub(super) fn policy(policy: &Policy, mode: GroupMode) -> wire::Policy {
+pub(super) fn policy(policy: &Policy, mode: GroupMode) -> native_api::Policy {
     let spread = match policy.spread {
-        Domain::Rack => wire::Domain::Rack,
-        Domain::Host => wire::Domain::Host,
-        Domain::Zone => wire::Domain::Zone,
+        Domain::Rack => native_api::Domain::Rack,
+        Domain::Host => native_api::Domain::Host,
+        Domain::Zone => native_api::Domain::Zone,
     };
     let unclean = match policy.unclean {
         Unclean::Ask => WireUnclean::Ask,
         Unclean::Never => WireUnclean::Never,
         Unclean::Allow => WireUnclean::Allow,
     };
-    wire::Policy {
+    native_api::Policy {
         replicas: policy.replicas.into(),
         min_isr: match mode {
             GroupMode::Replicated => policy.min_isr.into(),
@@ -232,31 +232,31 @@ pub(super) fn policy(policy: &Policy, mode: GroupMode) -> wire::Policy {
 }
 
 pub(super) fn domain_from(domain: i32) -> Result<Domain> {
-    match wire::Domain::try_from(domain) {
-        Ok(wire::Domain::Rack) => Ok(Domain::Rack),
-        Ok(wire::Domain::Host) => Ok(Domain::Host),
-        Ok(wire::Domain::Zone) => Ok(Domain::Zone),
+    match native_api::Domain::try_from(domain) {
+        Ok(native_api::Domain::Rack) => Ok(Domain::Rack),
+        Ok(native_api::Domain::Host) => Ok(Domain::Host),
+        Ok(native_api::Domain::Zone) => Ok(Domain::Zone),
         Err(_) => Err(ServiceError::Invalid("unknown failure domain")),
     }
 }
 
-pub(super) fn balance(balance: Balance) -> wire::Balance {
+pub(super) fn balance(balance: Balance) -> native_api::Balance {
     match balance {
-        Balance::Automatic => wire::Balance::Automatic,
-        Balance::Manual => wire::Balance::Manual,
+        Balance::Automatic => native_api::Balance::Automatic,
+        Balance::Manual => native_api::Balance::Manual,
     }
 }
 
 pub(super) fn balance_from(balance: i32) -> Result<Balance> {
-    match wire::Balance::try_from(balance) {
-        Ok(wire::Balance::Automatic) => Ok(Balance::Automatic),
-        Ok(wire::Balance::Manual) => Ok(Balance::Manual),
+    match native_api::Balance::try_from(balance) {
+        Ok(native_api::Balance::Automatic) => Ok(Balance::Automatic),
+        Ok(native_api::Balance::Manual) => Ok(Balance::Manual),
         Err(_) => Err(ServiceError::Invalid("balance must be automatic or manual")),
     }
 }
 
 /// Converts a policy, in which 0 selects the default.
-pub(super) fn policy_from(policy: wire::Policy) -> Result<PolicyPatch> {
+pub(super) fn policy_from(policy: native_api::Policy) -> Result<PolicyPatch> {
     let too_large = |_| ServiceError::Invalid("replicas, min_isr and priority must be at most 255");
     let byte = |number: u32| u8::try_from(number).map_err(too_large);
     Ok(PolicyPatch {
@@ -278,13 +278,13 @@ pub(super) fn policy_from(policy: wire::Policy) -> Result<PolicyPatch> {
     })
 }
 
-pub fn group(state: &State, group: &Group) -> wire::Group {
+pub fn group(state: &State, group: &Group) -> native_api::Group {
     let mode = match group.options.mode {
-        GroupMode::Replicated => wire::GroupMode::Replicated,
-        GroupMode::Assignment => wire::GroupMode::Assignment,
+        GroupMode::Replicated => native_api::GroupMode::Replicated,
+        GroupMode::Assignment => native_api::GroupMode::Assignment,
     };
     let rules = group.options.rules.clone();
-    wire::Group {
+    native_api::Group {
         name: group.name.clone(),
         id: group.id.0,
         policy: Some(policy(&group.policy, group.options.mode)),
@@ -293,7 +293,7 @@ pub fn group(state: &State, group: &Group) -> wire::Group {
         mode: Some(mode.into()),
         settings: group.settings.values.clone().into_iter().collect(),
         settings_version: Some(group.settings.version),
-        rules: Some(wire::Rules {
+        rules: Some(native_api::Rules {
             require: rules.require,
             forbid: rules.forbid,
             leader_zones: rules.leader_zones,
@@ -301,14 +301,14 @@ pub fn group(state: &State, group: &Group) -> wire::Group {
     }
 }
 
-pub(crate) fn shard_id(id: ShardId) -> wire::ShardId {
-    wire::ShardId {
+pub(crate) fn shard_id(id: ShardId) -> native_api::ShardId {
+    native_api::ShardId {
         group: id.group.0,
         number: id.number,
     }
 }
 
-pub(super) fn shard_id_from(id: Option<wire::ShardId>) -> Result<ShardId> {
+pub(super) fn shard_id_from(id: Option<native_api::ShardId>) -> Result<ShardId> {
     let id = id.ok_or(ServiceError::Invalid("shard is required"))?;
     Ok(ShardId {
         group: GroupId(id.group),
@@ -316,11 +316,11 @@ pub(super) fn shard_id_from(id: Option<wire::ShardId>) -> Result<ShardId> {
     })
 }
 
-pub fn shard(id: ShardId, shard: &Shard) -> wire::Shard {
+pub fn shard(id: ShardId, shard: &Shard) -> native_api::Shard {
     let (leader, leader_node_epoch) = shard
         .acting_leader()
         .map_or((0, 0), |leader| (leader.node.0, leader.epoch));
-    wire::Shard {
+    native_api::Shard {
         id: Some(shard_id(id)),
         replicas: numbers(shard.replicas()),
         learners: numbers(shard.learners()),
@@ -336,22 +336,22 @@ pub fn shard(id: ShardId, shard: &Shard) -> wire::Shard {
     }
 }
 
-pub(super) fn range((number, KeyRange { first, last }): (u32, KeyRange)) -> wire::KeyRange {
-    wire::KeyRange {
+pub(super) fn range((number, KeyRange { first, last }): (u32, KeyRange)) -> native_api::KeyRange {
+    native_api::KeyRange {
         number,
         first,
         last,
     }
 }
 
-pub(super) fn lineage(id: ShardId, shard: &Shard) -> Option<wire::Lineage> {
+pub(super) fn lineage(id: ShardId, shard: &Shard) -> Option<native_api::Lineage> {
     let lineage = shard.lineage.as_ref()?;
     let phase = match lineage.phase {
-        Phase::Open => wire::ShardPhase::Open,
-        Phase::Sealing(..) => wire::ShardPhase::Sealing,
-        Phase::Sealed(_) => wire::ShardPhase::Sealed,
+        Phase::Open => native_api::ShardPhase::Open,
+        Phase::Sealing(..) => native_api::ShardPhase::Sealing,
+        Phase::Sealed(_) => native_api::ShardPhase::Sealed,
     };
-    Some(wire::Lineage {
+    Some(native_api::Lineage {
         range: Some(range((id.number, lineage.range))),
         parents: lineage.parents.clone(),
         phase: phase.into(),
@@ -363,15 +363,15 @@ pub(super) fn numbers(nodes: impl Iterator<Item = NodeId>) -> Vec<u32> {
     nodes.map(|node| node.0).collect()
 }
 
-pub fn config(broker: Option<NodeId>, config: &Config) -> wire::Config {
-    wire::Config {
+pub fn config(broker: Option<NodeId>, config: &Config) -> native_api::Config {
+    native_api::Config {
         node: broker.map_or(0, |broker| broker.0),
         version: config.version,
         values: config.values.clone().into_iter().collect(),
     }
 }
 
-pub(super) fn operator(operator: &Operator) -> wire::Operator {
+pub(super) fn operator(operator: &Operator) -> native_api::Operator {
     let (state, reason) = match &operator.progress {
         Progress::Running => ("running", ""),
         Progress::Done => ("done", ""),
@@ -394,7 +394,7 @@ pub(super) fn operator(operator: &Operator) -> wire::Operator {
         Step::TransferLeader => "transfer leader",
         Step::RemoveReplica => "remove replica",
     };
-    wire::Operator {
+    native_api::Operator {
         id: operator.id.0,
         shard: Some(shard_id(operator.shard)),
         kind: kind.to_owned(),

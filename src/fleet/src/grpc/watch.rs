@@ -16,6 +16,7 @@ use data_path::raft::Caller;
 use data_path::server::grpc::call::Call;
 use data_path::server::grpc::feed::{Source, feed};
 use data_path::server::grpc::streaming::Streamed;
+use native_api::change::Change;
 use placement_model::entity::{ClusterId, ConfigScope, GroupId, NodeEpoch, NodeId, NodeKey, Shard};
 use placement_model::{COPY_RATE, LAST_CRASH, LAST_OUTAGE, MOVES_PAUSED, RESTART_SOAK, State};
 use protocol::Encoded;
@@ -26,7 +27,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use wire::change::Change;
 
 /// Approximate number of changes per message. The changes of one command stay together unless there are very many.
 const CHANGES_MAX: usize = 1_000;
@@ -102,7 +102,7 @@ enum Stage {
 pub(super) async fn admit(
     service: &Placement,
     call: &Call,
-    request: &wire::WatchClusterRequest,
+    request: &native_api::WatchClusterRequest,
 ) -> Result<ClusterId> {
     if *service.controller.freshness.borrow() == Freshness::Frozen {
         return Err(ServiceError::Behind { leader: None });
@@ -410,7 +410,7 @@ impl WatchOptions {
                 }
             }
             Subject::Node(key) => response.add(match state.node(key) {
-                Some(node) if is_key_revoked(state, users, key) => Change::Node(wire::Node {
+                Some(node) if is_key_revoked(state, users, key) => Change::Node(native_api::Node {
                     peer_key: REVOKED_PEER_KEY.to_owned(),
                     ..translate::node(node)
                 }),

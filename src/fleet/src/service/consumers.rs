@@ -10,14 +10,14 @@ use crate::controller::{BrokerRequest, BrokerResponse};
 use controller::Host;
 use data_path::error::ServiceError;
 use data_path::members::features::Feature;
+use native_api::JoinOptions;
+use native_api::join_options::Start;
 use placement_model::entity::{GroupId, Millis, NodeId, ShardId};
 use placement_model::unlogged::liveness::Heartbeat;
 use placement_model::unlogged::offsets::{Extents, LATEST};
 use placement_model::{
     Command, ConsumptionChange, NewConsumer, OffsetCommit, Rejection, Session, ShardLeader, State,
 };
-use wire::JoinOptions;
-use wire::join_options::Start;
 
 #[derive(Clone, Copy)]
 pub struct Consumers<'a> {

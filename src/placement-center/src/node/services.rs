@@ -22,13 +22,13 @@ use data_path::server::origin::Origins;
 use data_path::watch::WatchService;
 use fleet::controller::Controller;
 use fleet::service::Placement;
+use native_api::coordination_service_server::CoordinationServiceServer;
 use protocol::etcdserverpb::auth_server::AuthServer;
 use protocol::etcdserverpb::cluster_server::ClusterServer;
 use protocol::etcdserverpb::maintenance_server::MaintenanceServer;
 use state::watch::Hub;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
-use wire::coordination_service_server::CoordinationServiceServer;
 
 /// What the services are built on.
 pub(crate) struct Parts {

@@ -6,9 +6,9 @@ use crate::registry::service::{Registry, discovery};
 use data_path::error::ServiceError;
 use fleet::grpc::translate::{cluster_from, limit_from, session_from};
 use fleet::service::{Result, Services};
+use native_api::*;
 use registry::entity::RestartMode;
 use registry::entity::{Ack, Process};
-use wire::*;
 
 pub(super) async fn acquire(
     services: Services<'_>,

@@ -13,11 +13,11 @@ use data_path::server::grpc::rpc::Rpc;
 use data_path::server::grpc::streaming::Streamed;
 use fleet::grpc::translate::cluster_from;
 use fleet::service::Placement;
+use native_api::coordination_service_server::CoordinationService;
+use native_api::*;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
-use wire::coordination_service_server::CoordinationService;
-use wire::*;
 
 native_service! {
     impl CoordinationService for Grpc<Placement> {

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use data_path::error::ServiceError;
 use data_path::raft::Caller;
 use fleet::service::names::{any_broker, broker_id};
+use native_api::{Kind, check, owner, receipt, restart};
 use registry::Event;
 use registry::entity::*;
-use wire::{Kind, check, owner, receipt, restart};
 
 /// Each kind of entry on the wire and in the registry.
 const KINDS: [(Kind, filter::Kind); 9] = [
@@ -40,7 +40,7 @@ pub(super) fn purpose_from(kind: i32) -> Result<Purpose, ServiceError> {
     }
 }
 
-pub(super) fn filter_from(filter: Option<wire::Filter>) -> Result<Filter, ServiceError> {
+pub(super) fn filter_from(filter: Option<native_api::Filter>) -> Result<Filter, ServiceError> {
     let filter = filter.unwrap_or_default();
     Ok(Filter {
         kinds: (filter.kinds.into_iter().map(kind_from)).collect::<Result<_, _>>()?,
@@ -50,7 +50,7 @@ pub(super) fn filter_from(filter: Option<wire::Filter>) -> Result<Filter, Servic
     })
 }
 
-pub(super) fn owner_from(owner: wire::Owner) -> Result<Owner, ServiceError> {
+pub(super) fn owner_from(owner: native_api::Owner) -> Result<Owner, ServiceError> {
     match owner.owner {
         Some(owner::Owner::Node(node)) => Ok(Owner::Node(broker_id(node.node)?, node.epoch)),
         Some(owner::Owner::Lease(lease)) => Ok(Owner::Lease(lease)),
@@ -58,18 +58,18 @@ pub(super) fn owner_from(owner: wire::Owner) -> Result<Owner, ServiceError> {
     }
 }
 
-fn owner(owner: Owner) -> wire::Owner {
+fn owner(owner: Owner) -> native_api::Owner {
     let owner = match owner {
-        Owner::Node(node, epoch) => owner::Owner::Node(wire::NodeOwner {
+        Owner::Node(node, epoch) => owner::Owner::Node(native_api::NodeOwner {
             node: node.0,
             epoch,
         }),
         Owner::Lease(lease) => owner::Owner::Lease(lease),
     };
-    wire::Owner { owner: Some(owner) }
+    native_api::Owner { owner: Some(owner) }
 }
 
-pub(super) fn holder_from(holder: Option<wire::Holder>) -> Result<Holder, ServiceError> {
+pub(super) fn holder_from(holder: Option<native_api::Holder>) -> Result<Holder, ServiceError> {
     let holder = holder.ok_or(ServiceError::Invalid("holder is required"))?;
     let owner = holder
         .owner
@@ -83,7 +83,7 @@ pub(super) fn holder_from(holder: Option<wire::Holder>) -> Result<Holder, Servic
 }
 
 /// Converts a process identity. Its address defaults to the client's IP address.
-fn identity_from(identity: wire::Identity) -> Result<Identity, ServiceError> {
+fn identity_from(identity: native_api::Identity) -> Result<Identity, ServiceError> {
     let incarnation = incarnation_from(&identity.incarnation)?;
     let client_address = || Caller::current()?.client.address;
     let address = if identity.address.is_empty() && incarnation != 0 {
@@ -120,12 +120,12 @@ fn incarnation(incarnation: Incarnation) -> Bytes {
     }
 }
 
-fn holder(holder: &Holder) -> wire::Holder {
-    wire::Holder {
+fn holder(holder: &Holder) -> native_api::Holder {
+    native_api::Holder {
         owner: Some(owner(holder.owner)),
         id: holder.id.clone(),
         value: holder.value.clone(),
-        identity: holder.identity.is_reported().then(|| wire::Identity {
+        identity: holder.identity.is_reported().then(|| native_api::Identity {
             address: holder.identity.address.clone(),
             process_id: holder.identity.process.id,
             started_ms: holder.identity.process.started,
@@ -134,9 +134,9 @@ fn holder(holder: &Holder) -> wire::Holder {
     }
 }
 
-pub(super) fn claim(purpose: Purpose, name: &str, claim: &Claim) -> wire::Claim {
+pub(super) fn claim(purpose: Purpose, name: &str, claim: &Claim) -> native_api::Claim {
     let waiting = claim.waiting.iter().map(|waiter| holder(&waiter.holder));
-    wire::Claim {
+    native_api::Claim {
         kind: kind(filter::Kind::Claim(purpose)),
         name: name.to_owned(),
         holder: Some(holder(&claim.holder)),
@@ -146,7 +146,7 @@ pub(super) fn claim(purpose: Purpose, name: &str, claim: &Claim) -> wire::Claim 
     }
 }
 
-pub(super) fn check_from(check: wire::Check) -> Result<Check, ServiceError> {
+pub(super) fn check_from(check: native_api::Check) -> Result<Check, ServiceError> {
     let probe = match check.check {
         Some(check::Check::Tcp(check::Tcp {})) => Probe::Tcp,
         Some(check::Check::Http(http)) => discovery::http_probe(http.path, http.status)?,
@@ -157,10 +157,10 @@ pub(super) fn check_from(check: wire::Check) -> Result<Check, ServiceError> {
     discovery::check(probe, (check.interval_ms, check.timeout_ms), thresholds)
 }
 
-fn check(check: &Check) -> wire::Check {
+fn check(check: &Check) -> native_api::Check {
     // These values arrived as `u32`, so they fit.
     let ms = |time: Millis| u32::try_from(time).unwrap_or(u32::MAX);
-    wire::Check {
+    native_api::Check {
         check: Some(match &check.probe {
             Probe::Tcp => check::Check::Tcp(check::Tcp {}),
             Probe::Http { path, status } => check::Check::Http(check::Http {
@@ -178,8 +178,8 @@ fn check(check: &Check) -> wire::Check {
     }
 }
 
-fn service(name: &str, service: &Service) -> wire::Service {
-    wire::Service {
+fn service(name: &str, service: &Service) -> native_api::Service {
+    native_api::Service {
         name: name.to_owned(),
         check: service.check.as_ref().map(check),
         protect_percent: u32::from(service.protect),
@@ -190,13 +190,13 @@ fn service(name: &str, service: &Service) -> wire::Service {
     }
 }
 
-fn instance(service: &str, id: &str, instance: &Instance) -> wire::Instance {
+fn instance(service: &str, id: &str, instance: &Instance) -> native_api::Instance {
     let health = match instance.health {
-        Health::Initial => wire::Health::Initial,
-        Health::Healthy => wire::Health::Healthy,
-        Health::Unhealthy => wire::Health::Unhealthy,
+        Health::Initial => native_api::Health::Initial,
+        Health::Healthy => native_api::Health::Healthy,
+        Health::Unhealthy => native_api::Health::Unhealthy,
     };
-    wire::Instance {
+    native_api::Instance {
         service: service.to_owned(),
         id: id.to_owned(),
         epoch: instance.epoch,
@@ -213,21 +213,21 @@ fn instance(service: &str, id: &str, instance: &Instance) -> wire::Instance {
     }
 }
 
-fn broadcast(id: u64, broadcast: &Broadcast) -> wire::Broadcast {
+fn broadcast(id: u64, broadcast: &Broadcast) -> native_api::Broadcast {
     let receipts = broadcast.receipts.iter().map(|receipt| {
         let (state, error) = match &receipt.ack {
             None => (receipt::State::Pending, ""),
             Some(Ack::Applied | Ack::Answered(_)) => (receipt::State::Applied, ""),
             Some(Ack::Failed(error)) => (receipt::State::Failed, error.as_str()),
         };
-        wire::Receipt {
+        native_api::Receipt {
             node: receipt.node.0,
             state: state.into(),
             error: error.to_owned(),
             result: receipt.result().to_owned(),
         }
     });
-    wire::Broadcast {
+    native_api::Broadcast {
         id,
         subject: broadcast.subject.clone(),
         payload: broadcast.payload.clone(),
@@ -238,7 +238,7 @@ fn broadcast(id: u64, broadcast: &Broadcast) -> wire::Broadcast {
     }
 }
 
-fn restart(id: u64, restart: &Restart) -> wire::Restart {
+fn restart(id: u64, restart: &Restart) -> native_api::Restart {
     let (state, reason) = match &restart.state {
         RestartState::Running { .. } | RestartState::Queued => (restart::State::Running, ""),
         RestartState::Done => (restart::State::Done, ""),
@@ -249,7 +249,7 @@ fn restart(id: u64, restart: &Restart) -> wire::Restart {
         _ => (0, 0, 0),
     };
     let numbers = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
-    wire::Restart {
+    native_api::Restart {
         id,
         state: state.into(),
         reason: reason.to_owned(),
@@ -263,10 +263,10 @@ fn restart(id: u64, restart: &Restart) -> wire::Restart {
 }
 
 /// Converts an entry together with its key.
-pub(super) fn entry(key: &Key, entry: &Entry) -> wire::Entry {
-    use wire::entry::Entry as Wire;
+pub(super) fn entry(key: &Key, entry: &Entry) -> native_api::Entry {
+    use native_api::entry::Entry as Wire;
     let received = match (key, entry) {
-        (Key::Node(node), Entry::Presence(presence)) => Some(Wire::Node(wire::Presence {
+        (Key::Node(node), Entry::Presence(presence)) => Some(Wire::Node(native_api::Presence {
             node: node.0,
             epoch: presence.epoch,
             up: presence.up,
@@ -279,7 +279,7 @@ pub(super) fn entry(key: &Key, entry: &Entry) -> wire::Entry {
         (Key::Instance(service, id), Entry::Instance(known)) => {
             Some(Wire::Instance(instance(service, id, known)))
         }
-        (Key::Counter(name), Entry::Counter(value)) => Some(Wire::Counter(wire::Counter {
+        (Key::Counter(name), Entry::Counter(value)) => Some(Wire::Counter(native_api::Counter {
             name: name.clone(),
             value: *value,
         })),
@@ -290,14 +290,14 @@ pub(super) fn entry(key: &Key, entry: &Entry) -> wire::Entry {
         // Unreachable: the registry stores each kind of entry under its own kind of key.
         _ => None,
     };
-    wire::Entry { entry: received }
+    native_api::Entry { entry: received }
 }
 
 /// Converts a change into a watch event.
-pub(super) fn event(event: &Event) -> wire::RegistryEvent {
-    use wire::registry_event::Event as Wire;
+pub(super) fn event(event: &Event) -> native_api::RegistryEvent {
+    use native_api::registry_event::Event as Wire;
     let key = &event.entry_key.key;
-    wire::RegistryEvent {
+    native_api::RegistryEvent {
         revision: event.revision,
         event: Some(match &event.after {
             Some(after) => Wire::Set(entry(key, after)),
@@ -306,8 +306,8 @@ pub(super) fn event(event: &Event) -> wire::RegistryEvent {
     }
 }
 
-pub(super) fn entry_id(key: &Key) -> wire::EntryId {
-    wire::EntryId {
+pub(super) fn entry_id(key: &Key) -> native_api::EntryId {
+    native_api::EntryId {
         kind: kind(filter::Kind::of(key)),
         name: filter::name_of(key),
         instance: match key {
@@ -318,6 +318,6 @@ pub(super) fn entry_id(key: &Key) -> wire::EntryId {
 }
 
 /// Parses an entry id into a key.
-pub(super) fn key_from(id: wire::EntryId) -> Result<Key, ServiceError> {
+pub(super) fn key_from(id: native_api::EntryId) -> Result<Key, ServiceError> {
     kind_from(id.kind)?.key(&id.name, &id.instance)
 }

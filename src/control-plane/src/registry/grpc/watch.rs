@@ -9,13 +9,13 @@ use data_path::error::ServiceError;
 use data_path::server::grpc::call::Call;
 use data_path::server::grpc::feed::{Source, feed};
 use data_path::server::grpc::streaming::Streamed;
+use native_api::{RegistryEvent, WatchRegistryResponse, registry_event};
 use registry::Event;
 use registry::entity::{ClusterId, Entry, Key, NodeId};
 use state::registry::{Follower, Part, Payload, RegistryFilter, RegistryReader};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use wire::{RegistryEvent, WatchRegistryResponse, registry_event};
 
 /// Approximate size limit of a message.
 const MESSAGE_BYTES: usize = 256 * 1024;

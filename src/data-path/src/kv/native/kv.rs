@@ -10,6 +10,12 @@ use crate::server::grpc::call::Call;
 use crate::server::grpc::rpc::Rpc;
 use crate::server::grpc::streaming::{Streamed, streamed};
 use bytes::Bytes;
+use native_api::kv_service_server::KvService as Service;
+use native_api::{
+    DeleteRequest, DeleteResponse, ExistsRequest, ExistsResponse, GetRequest, GetResponse,
+    ListPrefixRequest, ListPrefixResponse, PipelineRequest, PipelineResponse, SetRequest,
+    SetResponse,
+};
 use protocol::etcdserverpb::request_op::Request::RequestDeleteRange;
 use protocol::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse, RangeResponse};
 use state::auth::AccessRequest;
@@ -17,12 +23,6 @@ use state::{kv, machine};
 use std::sync::Arc;
 use storage::View;
 use tonic::{Request, Response, Status, Streaming};
-use wire::kv_service_server::KvService as Service;
-use wire::{
-    DeleteRequest, DeleteResponse, ExistsRequest, ExistsResponse, GetRequest, GetResponse,
-    ListPrefixRequest, ListPrefixResponse, PipelineRequest, PipelineResponse, SetRequest,
-    SetResponse,
-};
 
 impl KvService {
     pub async fn list(

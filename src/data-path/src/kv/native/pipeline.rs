@@ -15,6 +15,8 @@ use crate::raft::fence;
 use crate::server::grpc::call::Call;
 use bytes::Bytes;
 use futures::Stream;
+use native_api::operation::Operation as Kind;
+use native_api::{Operation, OperationResult, PipelineRequest, PipelineResponse};
 use queue::{Queue, Slot, WriteKind, failed};
 use reads::Reads;
 use std::pin::Pin;
@@ -25,8 +27,6 @@ use timer::Timer;
 use tokio::time::Instant;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::{Code, Status, Streaming};
-use wire::operation::Operation as Kind;
-use wire::{Operation, OperationResult, PipelineRequest, PipelineResponse};
 
 use super::translate;
 

@@ -4,6 +4,10 @@ use crate::error::ServiceError;
 use crate::kv::grpc::range_stream::successor;
 use crate::raft::reply::replies;
 use bytes::Bytes;
+use native_api::{
+    Consistency, DeleteRequest, DeleteResponse, ExistsRequest, ExistsResponse, GetRequest,
+    GetResponse, Item, ListPrefixRequest, ListPrefixResponse, SetRequest, SetResponse,
+};
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::response_op::Response;
@@ -15,10 +19,6 @@ use protocol::mvccpb::KeyValue;
 use state::kv::prefix_end;
 use state::kv::{self, PageRequest};
 use state::machine::{self, Reply};
-use wire::{
-    Consistency, DeleteRequest, DeleteResponse, ExistsRequest, ExistsResponse, GetRequest,
-    GetResponse, Item, ListPrefixRequest, ListPrefixResponse, SetRequest, SetResponse,
-};
 
 /// Default keys per page.
 const PAGE_KEYS_DEFAULT: u32 = 1000;

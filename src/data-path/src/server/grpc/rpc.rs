@@ -307,7 +307,7 @@ mod tests {
     fn every_rpc_has_a_row() {
         let mut count = 0;
         for set in [
-            wire::FILE_DESCRIPTOR_SET,
+            native_api::FILE_DESCRIPTOR_SET,
             tonic_health::pb::FILE_DESCRIPTOR_SET,
             tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET,
             tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET,

@@ -61,7 +61,7 @@ async fn a_node_with_a_leader_is_healthy() {
 async fn health_check_knows_every_service() {
     let node = Fixture::start().await;
     let mut client = HealthClient::new(node.channel().await);
-    let api = DescriptorPool::decode(wire::FILE_DESCRIPTOR_SET).unwrap();
+    let api = DescriptorPool::decode(native_api::FILE_DESCRIPTOR_SET).unwrap();
     assert!(api.services().len() > 10);
     for service in api.services() {
         let response = client.check(health(service.full_name())).await;

@@ -7,6 +7,9 @@ use crate::kv::native::translate;
 use crate::raft::Raft;
 use crate::raft::reply::typed;
 use crate::raft::{PendingWrite, permitted};
+use native_api as pb;
+use native_api::operation_result::Result as Answer;
+use native_api::{OperationError, OperationResult};
 use state::auth::AccessRequest;
 use state::kv;
 use state::machine::Reply;
@@ -15,9 +18,6 @@ use std::pin::Pin;
 use std::task::{Context as TaskContext, Poll};
 use storage::View;
 use tokio::time::Instant;
-use wire as pb;
-use wire::operation_result::Result as Answer;
-use wire::{OperationError, OperationResult};
 
 /// Maximum results per message.
 const RESULTS_MAX: usize = 256;

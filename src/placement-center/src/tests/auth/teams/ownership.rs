@@ -3,11 +3,11 @@
 use super::Teams;
 use crate::testing::audit::{is_recorded, record};
 use crate::testing::bounded;
+use native_api::coordination_service_client::CoordinationServiceClient;
+use native_api::placement_service_client::PlacementServiceClient;
+use native_api::*;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
-use wire::coordination_service_client::CoordinationServiceClient;
-use wire::placement_service_client::PlacementServiceClient;
-use wire::*;
 
 fn cluster(name: &str) -> Option<ClusterName> {
     Some(ClusterName {

@@ -2,11 +2,11 @@
 
 use super::rig::{Rig, cluster};
 use crate::testing::{bounded, error_of};
+use native_api::placement_service_client::PlacementServiceClient;
+use native_api::scheduling_service_client::SchedulingServiceClient;
+use native_api::*;
 use placement_model::entity::{ClusterId, GroupId};
 use std::time::Duration;
-use wire::placement_service_client::PlacementServiceClient;
-use wire::scheduling_service_client::SchedulingServiceClient;
-use wire::*;
 
 fn forbidding(label: &str) -> Option<Rules> {
     Some(Rules {
