@@ -29,7 +29,7 @@ impl<H: Host> Core<H> {
     }
 
     /// Why an open shard is neither split nor merged; `None` before its first sample.
-    pub fn scaling_verdict(&self, id: ShardId) -> Result<Option<String>, NotLeader> {
+    pub fn scaling_status(&self, id: ShardId) -> Result<Option<String>, NotLeader> {
         self.term().ok_or(NotLeader)?;
         Ok(self
             .memory()

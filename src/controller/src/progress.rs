@@ -1,13 +1,13 @@
 //! Judges whether consumer groups keep up, from samples of their offsets and from what retention deletes.
 //!
 //! A sampled lag says little: that of a consumer which reads to the end every few seconds can rise from sample to
-//! sample for minutes. So the verdicts rest on times: how long a shard has gone without a commit, and how long ago its
+//! sample for minutes. So the statuses rest on times: how long a shard has gone without a commit, and how long ago its
 //! oldest unread record was there. A new Raft leader starts over.
 
 use super::lag_trend::LagTrend;
 use super::{Core, Host, NotLeader};
 use placement_model::entity::*;
-use placement_model::unlogged::consumers::{Setback, Setbacks, Verdict, Verdicts};
+use placement_model::unlogged::consumers::{LagStatus, LagStatuses, Setback, Setbacks};
 use placement_model::unlogged::offsets::Extent;
 use placement_model::{State, mutant};
 use std::collections::BTreeMap;
@@ -299,8 +299,8 @@ impl GroupProgress {
             .filter_map(|(setback, applies)| applies.then_some(setback))
     }
 
-    fn verdict(&self, now: Millis) -> Verdict {
-        Verdict {
+    fn status(&self, now: Millis) -> LagStatus {
+        LagStatus {
             setback: self.setbacks(now).next(),
             expired_records: self.expired_records,
         }
@@ -309,16 +309,16 @@ impl GroupProgress {
 
 impl<H: Host> Core<H> {
     /// Whether some consumer groups keep up.
-    pub fn verdicts(&self, groups: &[GroupId]) -> Result<Verdicts, NotLeader> {
+    pub fn lag_statuses(&self, groups: &[GroupId]) -> Result<LagStatuses, NotLeader> {
         self.term().ok_or(NotLeader)?;
         let now = self.host.now_ms();
         let memory = self.memory();
         let ProgressTracker(known) = &memory.extents.lock().progress;
-        let verdict = |group: &GroupId| Some((*group, known.get(group)?.verdict(now)));
-        Ok(groups.iter().filter_map(verdict).collect())
+        let status = |group: &GroupId| Some((*group, known.get(group)?.status(now)));
+        Ok(groups.iter().filter_map(status).collect())
     }
 
-    /// Every reason why some consumer groups do not keep up. A [`Verdict`] has only the worst.
+    /// Every reason why some consumer groups do not keep up. A [`LagStatus`] has only the worst.
     pub fn setbacks(&self, groups: &[GroupId]) -> Result<Setbacks, NotLeader> {
         self.term().ok_or(NotLeader)?;
         let now = self.host.now_ms();

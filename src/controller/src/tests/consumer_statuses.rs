@@ -293,9 +293,9 @@ impl World {
     }
 
     fn is_named(&self, consumer: &Consumer) -> bool {
-        let verdicts = self.core.verdicts(&[consumer.group]).unwrap();
+        let lag_statuses = self.core.lag_statuses(&[consumer.group]).unwrap();
         let extents = self.core.extents(&[TOPIC].into()).unwrap();
-        verdicts.values().any(|verdict| verdict.setback.is_some())
+        lag_statuses.values().any(|status| status.setback.is_some())
             || extents
                 .iter()
                 .any(|(id, extent)| extent.has_expired(self.offset(consumer, id.number as usize)))
@@ -318,10 +318,10 @@ impl World {
         if is_named || calm < RECOVERY {
             consumer.unnamed_loss = None;
         }
-        let verdicts = self.core.verdicts(&[consumer.group]).unwrap();
-        let counted = verdicts
+        let lag_statuses = self.core.lag_statuses(&[consumer.group]).unwrap();
+        let counted = lag_statuses
             .values()
-            .map(|verdict| verdict.expired_records)
+            .map(|status| status.expired_records)
             .sum::<u64>();
         ensure!(
             counted <= consumer.lost,
@@ -362,7 +362,7 @@ impl World {
         };
         ensure!(
             !keeps_up || consumer.lost > 0,
-            "names one that keeps up at {now} ms, as {verdicts:?}: {consumer:?}"
+            "names one that keeps up at {now} ms, as {lag_statuses:?}: {consumer:?}"
         );
         Ok(())
     }

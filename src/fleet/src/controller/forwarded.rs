@@ -82,7 +82,7 @@ impl Controller {
                     Response::ConsumerActivity(core.consumer_activity(groups)?)
                 }
                 Request::Setbacks(groups) => Response::Setbacks(core.setbacks(groups)?),
-                Request::Verdicts(groups) => Response::Verdicts(core.verdicts(groups)?),
+                Request::LagStatuses(groups) => Response::LagStatuses(core.lag_statuses(groups)?),
                 Request::CopyLimiters => Response::CopyLimiters(self.known_copy_limiters()),
                 Request::LeaderLoads(cluster, shards) => {
                     let sample = core.last_sample(*cluster);
@@ -92,7 +92,7 @@ impl Controller {
                 }
                 Request::Offsets(id) => Response::Offsets(core.offsets(*id)?),
                 Request::Extents(groups) => Response::Extents(core.extents(groups)?),
-                Request::ScalingVerdict(id) => Response::ScalingVerdict(core.scaling_verdict(*id)?),
+                Request::ScalingStatus(id) => Response::ScalingStatus(core.scaling_status(*id)?),
                 Request::NewerBytes(cluster, id) => {
                     Response::NewerBytes(core.newer_bytes(*cluster, *id)?)
                 }

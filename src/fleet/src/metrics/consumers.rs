@@ -24,7 +24,7 @@ pub(super) fn write(
     let extents = core.extents(&topics).unwrap_or_default();
     let observed = Observed {
         activity: core.consumer_activity(&groups).unwrap_or_default(),
-        verdicts: core.verdicts(&groups).unwrap_or_default(),
+        lag_statuses: core.lag_statuses(&groups).unwrap_or_default(),
         setbacks: core.setbacks(&groups).unwrap_or_default(),
     };
     let all = placement.read(|state| {
@@ -58,7 +58,7 @@ pub(super) fn write(
     let help = "1 if a consumer group has the warning in the label, 0 if it has none; reported by the leader.";
     page.family(Kind::Gauge, name, help);
     for (cluster, view) in &all {
-        let Some(cluster) = cluster.filter(|_| observed.verdicts.contains_key(&view.id)) else {
+        let Some(cluster) = cluster.filter(|_| observed.lag_statuses.contains_key(&view.id)) else {
             continue;
         };
         let warnings = view.warnings.iter().filter_map(|warning| warning.known());

@@ -259,12 +259,14 @@ impl ConsumerGroups<'_> {
         let mut observed = Observed::default();
         for request in [
             BrokerRequest::ConsumerActivity(groups.clone()),
-            BrokerRequest::Verdicts(groups.clone()),
+            BrokerRequest::LagStatuses(groups.clone()),
             BrokerRequest::Setbacks(groups),
         ] {
             match self.leader.ask_once(&request).await? {
                 Some(BrokerResponse::ConsumerActivity(activity)) => observed.activity = activity,
-                Some(BrokerResponse::Verdicts(verdicts)) => observed.verdicts = verdicts,
+                Some(BrokerResponse::LagStatuses(lag_statuses)) => {
+                    observed.lag_statuses = lag_statuses
+                }
                 Some(BrokerResponse::Setbacks(setbacks)) => observed.setbacks = setbacks,
                 _ => {}
             }

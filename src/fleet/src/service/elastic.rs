@@ -269,9 +269,9 @@ impl Elastic<'_> {
             Phase::Sealed(_) => "it is sealed".to_owned(),
             Phase::Sealing(_, change) => format!("it is sealing because {}", change.reason),
             Phase::Open => {
-                let verdict: Result<Option<String>> =
-                    self.leader.ask(BrokerRequest::ScalingVerdict(id)).await;
-                verdict
+                let status: Result<Option<String>> =
+                    self.leader.ask(BrokerRequest::ScalingStatus(id)).await;
+                status
                     .ok()
                     .flatten()
                     .unwrap_or_else(|| "its load is unknown".to_owned())

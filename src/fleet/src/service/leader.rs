@@ -34,7 +34,7 @@ replies! { BrokerResponse, Placement:
     Vec<ExpiredLease> { BrokerResponse::ExpiredLeases(expired) => expired }
     Extents { BrokerResponse::Extents(extents) => extents }
     Offsets { BrokerResponse::Offsets(offsets) => offsets }
-    Option<String> { BrokerResponse::ScalingVerdict(text) => text }
+    Option<String> { BrokerResponse::ScalingStatus(text) => text }
     String { BrokerResponse::Awaited(text) => text }
     u64 { BrokerResponse::NewerBytes(bytes) => bytes }
     Readiness { BrokerResponse::Readiness(readiness) => readiness }
@@ -201,7 +201,7 @@ impl Leader<'_> {
                 BrokerRequest::Extents(_) => BrokerResponse::Extents(Extents::new()),
                 BrokerRequest::Offsets(_) => BrokerResponse::Offsets(Offsets::default()),
                 BrokerRequest::ConsumerActivity(_)
-                | BrokerRequest::Verdicts(_)
+                | BrokerRequest::LagStatuses(_)
                 | BrokerRequest::Setbacks(_) => return Ok(None),
                 BrokerRequest::Contacts(_) => BrokerResponse::Contacts(Vec::new()),
                 BrokerRequest::ExpiredLeases(_) => BrokerResponse::ExpiredLeases(Vec::new()),

@@ -25,15 +25,15 @@ pub enum Setback {
 
 /// What the Raft leader has found about a consumer group in its term.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Verdict {
+pub struct LagStatus {
     /// The worst setback; `None` if it keeps up, as far as is known.
     pub setback: Option<Setback>,
     /// An estimate of the records that were deleted before it had committed them.
     pub expired_records: u64,
 }
 
-/// The verdict on each consumer group that has been sampled.
-pub type Verdicts = BTreeMap<GroupId, Verdict>;
+/// The status of each consumer group that has been sampled.
+pub type LagStatuses = BTreeMap<GroupId, LagStatus>;
 
 /// All setbacks of each consumer group that has been sampled, worst first.
 pub type Setbacks = BTreeMap<GroupId, Vec<Setback>>;

@@ -5,7 +5,7 @@
 use placement_model::entity::{
     ClusterId, Domain, GroupId, LoadEffect, Millis, NodeId, Resources, ShardId,
 };
-use placement_model::unlogged::consumers::{ConsumerActivity, Setbacks, Verdicts};
+use placement_model::unlogged::consumers::{ConsumerActivity, LagStatuses, Setbacks};
 use placement_model::unlogged::crashes::CrashSign;
 use placement_model::unlogged::edit::PartialUpdate;
 use placement_model::unlogged::health::{Readiness, ShardReport};
@@ -54,8 +54,8 @@ pub enum BrokerRequest {
     OffsetsAt(TimeQuery, Millis),
     /// See `Core::consumer_activity`.
     ConsumerActivity(Vec<GroupId>),
-    /// See `Core::scaling_verdict`.
-    ScalingVerdict(ShardId),
+    /// See `Core::scaling_status`.
+    ScalingStatus(ShardId),
     /// See `Core::newer_bytes`.
     NewerBytes(ClusterId, ShardId),
     /// See `Core::awaited`. Version 0.5.0 sends an empty response.
@@ -64,8 +64,8 @@ pub enum BrokerRequest {
     LostShards(ClusterId),
     /// See `Core::record_crash_sign`. Version 0.6.0 sends an empty response.
     Crash(CrashSign),
-    /// See `Core::verdicts`. Version 0.6.0 sends an empty response.
-    Verdicts(Vec<GroupId>),
+    /// See `Core::lag_statuses`. Version 0.6.0 sends an empty response.
+    LagStatuses(Vec<GroupId>),
     /// Asks for the registrations that obey the limits on copies. Version 0.6.0 sends an empty response.
     CopyLimiters,
     /// Asks for the load of some shards on their leaders. Version 0.6.0 sends an empty response.
@@ -94,10 +94,10 @@ pub enum BrokerResponse {
     Lookups(Lookups),
     OffsetsAt(BTreeMap<u32, u64>),
     ConsumerActivity(ConsumerActivity),
-    ScalingVerdict(Option<String>),
+    ScalingStatus(Option<String>),
     NewerBytes(u64),
     Awaited(String),
-    Verdicts(Verdicts),
+    LagStatuses(LagStatuses),
     Setbacks(Setbacks),
     CopyLimiters(Vec<Session>),
     LeaderLoads(BTreeMap<ShardId, Resources>),

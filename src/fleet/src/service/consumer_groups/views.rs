@@ -1,7 +1,7 @@
 //! Describes consumer groups, with their lag and their warnings.
 
 use placement_model::entity::ShardId;
-use placement_model::unlogged::consumers::{ConsumerActivity, Setback, Setbacks, Verdicts};
+use placement_model::unlogged::consumers::{ConsumerActivity, LagStatuses, Setback, Setbacks};
 use placement_model::unlogged::offsets::Extents;
 use placement_model::{ConsumerGroup, Session, State};
 use rest::Open;
@@ -11,8 +11,8 @@ use rest::consumers::{ConsumedShardView, ConsumerGroupView, ConsumerView, LagWar
 #[derive(Default)]
 pub struct Observed {
     pub activity: ConsumerActivity,
-    pub verdicts: Verdicts,
-    /// Empty under a leader of version 0.7.0, whose verdicts have only the worst setback.
+    pub lag_statuses: LagStatuses,
+    /// Empty under a leader of version 0.7.0, whose lag statuses have only the worst setback.
     pub setbacks: Setbacks,
 }
 
@@ -23,7 +23,7 @@ pub fn views<'a>(
     extents: &Extents,
     Observed {
         activity,
-        verdicts,
+        lag_statuses,
         setbacks,
     }: &Observed,
 ) -> Vec<ConsumerGroupView> {
@@ -63,9 +63,9 @@ pub fn views<'a>(
                 && member.lag != Some(0)
                 && !member.evicted
         };
-        let verdict = verdicts.get(&group.id);
+        let lag_status = lag_statuses.get(&group.id);
         let has = |setback| {
-            verdict.is_some_and(|verdict| verdict.setback == Some(setback))
+            lag_status.is_some_and(|lag_status| lag_status.setback == Some(setback))
                 || setbacks
                     .get(&group.id)
                     .is_some_and(|all| all.contains(&setback))
@@ -95,7 +95,7 @@ pub fn views<'a>(
             lag,
             warning: warnings.first().cloned(),
             warnings,
-            expired_records: verdict.map(|verdict| verdict.expired_records),
+            expired_records: lag_status.map(|lag_status| lag_status.expired_records),
             poll_limit_ms: Some(group.consumption.poll_limit),
             expiry_ms: group.consumption.expiry,
             lag_history: Vec::new(),

@@ -6,7 +6,7 @@
 use super::macros::{enums, structs};
 use crate::placement::messages::*;
 use placement_model::entity::*;
-use placement_model::unlogged::consumers::{ConsumerActivity, Setback, Verdict};
+use placement_model::unlogged::consumers::{ConsumerActivity, LagStatus, Setback};
 use placement_model::unlogged::crashes::{CrashReport, CrashSign, CrashedPeer};
 use placement_model::unlogged::edit::{BrokerEdit, LimitsChange, PartialUpdate};
 use placement_model::unlogged::health::{
@@ -246,7 +246,7 @@ structs! {
     Extent { start, end, overrun };
     Offsets { extents, lags, found };
     ConsumerActivity { polls, lags };
-    Verdict { setback, expired_records };
+    LagStatus { setback, expired_records };
     TimeQuery { group, only, time };
     LogEnd { shard, leader_epoch, last_epoch, end };
     ShardStatus { leader_epoch, state, detail, needs_administrator, stopping_ms } since 4 { 1: restarts };
@@ -282,19 +282,19 @@ enums! {
         4 ExpiredLeases(cluster), 5 Load(request), 6 ReportShards(session, report), 7 Readiness { cluster, complete },
         8 @ 3 TakesUpdates, 9 @ 3 Update(update, signature), 10 @ 4 ReadinessWithRuns { cluster, complete },
         11 @ 4 ReportExtents(session, extents), 12 @ 4 Extents(groups),
-        13 @ 4 ScalingVerdict(id), 14 @ 4 NewerBytes(cluster, id),
+        13 @ 4 ScalingStatus(id), 14 @ 4 NewerBytes(cluster, id),
         15 @ 5 ReportOffsets(session, offsets), 16 @ 5 Offsets(id), 17 @ 5 Polls(heartbeats, polls),
         18 @ 5 ExtentsOf(shards), 19 @ 5 OffsetsAt(query, waited), 20 @ 5 ConsumerActivity(groups),
         21 @ 5 Awaited(session), 22 @ 5 LostShards(cluster), 23 @ 5 Crash(sign),
-        24 @ 5 Verdicts(groups), 25 @ 5 CopyLimiters, 26 @ 5 LeaderLoads(cluster, shards), 27 @ 5 Setbacks(groups),
+        24 @ 5 LagStatuses(groups), 25 @ 5 CopyLimiters, 26 @ 5 LeaderLoads(cluster, shards), 27 @ 5 Setbacks(groups),
     }
     BrokerResponse {
         0 Heartbeats(acks), 1 Contacts(heartbeats), 2 Reported, 3 LogEnds(reports), 4 ExpiredLeases(leases),
         5 Load(response), 6 ShardsReported(is_recorded), 7 Readiness(readiness),
         8 @ 3 TakesUpdates, 9 @ 3 Updated(reply), 10 @ 4 Extents(extents),
-        11 @ 4 ScalingVerdict(text), 12 @ 4 NewerBytes(bytes), 13 @ 5 Offsets(offsets), 14 @ 5 Lookups(lookups),
+        11 @ 4 ScalingStatus(text), 12 @ 4 NewerBytes(bytes), 13 @ 5 Offsets(offsets), 14 @ 5 Lookups(lookups),
         15 @ 5 OffsetsAt(offsets), 16 @ 5 ConsumerActivity(activity), 17 @ 5 Awaited(text),
-        18 @ 5 Verdicts(verdicts), 19 @ 5 CopyLimiters(sessions), 20 @ 5 LeaderLoads(loads), 21 @ 5 Setbacks(setbacks),
+        18 @ 5 LagStatuses(statuses), 19 @ 5 CopyLimiters(sessions), 20 @ 5 LeaderLoads(loads), 21 @ 5 Setbacks(setbacks),
     }
     LoadRequest {
         0 Report(session, report), 1 Summary(cluster, limit), 2 Explain(cluster, id), 3 Plan(cluster),

@@ -143,8 +143,8 @@ fn formats_3_to_5_get_no_further_variants_or_fields() {
     /// an older version.
     const OPTIONAL: [&str; 5] = [
         "22 @ 5 LostShards(cluster), 23 @ 5 Crash(sign)",
-        "24 @ 5 Verdicts(groups), 25 @ 5 CopyLimiters, 26 @ 5 LeaderLoads(cluster, shards)",
-        "18 @ 5 Verdicts(verdicts), 19 @ 5 CopyLimiters(sessions), 20 @ 5 LeaderLoads(loads)",
+        "24 @ 5 LagStatuses(groups), 25 @ 5 CopyLimiters, 26 @ 5 LeaderLoads(cluster, shards)",
+        "18 @ 5 LagStatuses(statuses), 19 @ 5 CopyLimiters(sessions), 20 @ 5 LeaderLoads(loads)",
         "27 @ 5 Setbacks(groups)",
         "21 @ 5 Setbacks(setbacks)",
     ];
