@@ -239,9 +239,8 @@ impl<H: Host> Core<H> {
         let now = self.host.now_ms();
         self.host.read(|state| {
             self.memory()
-                .pass
-                .lock()
                 .log_ends
+                .lock()
                 .record(state, session, logs, now)
         });
         Ok(())
@@ -252,7 +251,7 @@ impl<H: Host> Core<H> {
         self.term().ok_or(NotLeader)?;
         Ok(self
             .host
-            .read(|state| self.memory().pass.lock().log_ends.of(state, shard)))
+            .read(|state| self.memory().log_ends.lock().of(state, shard)))
     }
 
     /// The status of the work in a cluster, with what this member knows about the load.

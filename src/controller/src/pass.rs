@@ -5,11 +5,11 @@ use super::liveness::{BrokerSnapshot, LivenessReport};
 use super::restart::{self, Restart, Turn};
 use super::term::{PassMemory, TermMemory};
 use super::{Core, Host, elections, failover, failsafe};
-use placement_model::entity::{ClusterId, Liveness, Millis, NodeKey};
+use placement_model::entity::{Liveness, Millis, NodeKey};
 use placement_model::{BATCH_MAX, Command, LeaderChoice, Session, State, mutant};
 use scheduler::Observations;
 use scheduler::load::Figures;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// The result of [`Core::pass`].
 #[derive(Debug)]
@@ -116,8 +116,6 @@ impl<H: Host> Core<H> {
         let mut pass_memory = memory.pass.lock();
         let PassMemory {
             health,
-            restarts,
-            log_ends,
             copies,
             elections,
             failsafe,
@@ -132,13 +130,14 @@ impl<H: Host> Core<H> {
             }
         }
         let log_time = self.host.log_time_ms();
+        let mut log_ends = memory.log_ends.lock();
         copies.update(state, &observed, now);
         let wait_ms = self.settings.position_wait_ms;
         let inputs = elections::Inputs {
             vacant: &failsafe.find_vacancies(state, now),
             state,
             observed: &observed,
-            log_ends,
+            log_ends: &log_ends,
             reports: &health.reports,
             now,
             wait_ms,
@@ -146,14 +145,7 @@ impl<H: Host> Core<H> {
         };
         let elections = elections.decide(&inputs);
         observed.compared = elections.compared;
-        let findings = self.evaluate_clusters(
-            state,
-            health,
-            restarts,
-            &mut observed,
-            &elections.slow,
-            turns,
-        );
+        let findings = self.evaluate_clusters(state, health, &mut observed, &elections.slow, turns);
         // The suspicions come first, so that no election repeats a choice that has just failed.
         let mut commands = findings.suspicions;
         let is_heard_after = |key, time| self.sessions.lock().is_heard_after(key, time);
@@ -181,7 +173,7 @@ impl<H: Host> Core<H> {
         commands.extend(unclean.into_iter().map(Command::ApproveUnclean));
         let inputs = failsafe::Inputs {
             state,
-            log_ends,
+            log_ends: &log_ends,
             unresponsive: &observed.silent,
             applied_revision: &|key| self.sessions.lock().applied_revision(key),
             now,
@@ -225,12 +217,13 @@ impl<H: Host> Core<H> {
         &self,
         state: &State,
         health: &mut Health,
-        restarts: &mut BTreeMap<ClusterId, Restart>,
         observed: &mut Observations,
         slow: &BTreeSet<NodeKey>,
         turns: &[Turn],
     ) -> Findings {
         let mut findings = Findings::default();
+        let memory = self.memory();
+        let mut restarts = memory.restarts.lock();
         restarts.retain(|cluster, _| state.cluster(*cluster).is_some());
         for cluster in state.clusters().map(|cluster| cluster.id) {
             let (health, evidence) = health.of(state, cluster, self.host.now_ms());

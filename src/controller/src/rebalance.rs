@@ -159,9 +159,8 @@ impl<H: Host> Core<H> {
         let before = plan.moves.len();
         let holds_jobs = self
             .memory()
-            .pass
-            .lock()
             .restarts
+            .lock()
             .get(&plan.cluster)
             .is_some_and(Restart::holds_jobs);
         let avoided = self.exclusions(plan.cluster).brokers;

@@ -14,7 +14,6 @@ mod turn;
 
 use super::health::timing::{REPLACEMENT_MS, SOAK_DEADLINE_PERCENT};
 use super::health::{ClusterHealth, Evidence, OutageSummary};
-use super::term::PassMemory;
 use super::{Core, Host};
 use placement_model::entity::*;
 use placement_model::unlogged::health::Runs;
@@ -349,7 +348,7 @@ impl Restart {
 impl<H: Host> Core<H> {
     /// The phase that the last pass has found for the turn of a registration.
     pub fn phase(&self, broker: Session) -> Phase {
-        match self.memory().pass.lock().restarts.get(&broker.node.cluster) {
+        match self.memory().restarts.lock().get(&broker.node.cluster) {
             Some(restart) if restart.turn.broker == broker => restart.phase.clone(),
             _ => Phase::default(),
         }
@@ -357,12 +356,9 @@ impl<H: Host> Core<H> {
 
     /// The status of a balancing of jobs that a stopped restart holds back.
     pub(super) fn paused_balancing(&self, cluster: ClusterId) -> Option<Intent> {
-        let (id, job) = self.host.read(|state| {
+        let (id, job) = self.with_health(cluster, |health, evidence| {
             let memory = self.memory();
-            let PassMemory {
-                health, restarts, ..
-            } = &mut *memory.pass.lock();
-            let (health, evidence) = health.of(state, cluster, self.host.now_ms());
+            let restarts = memory.restarts.lock();
             let restart = restarts
                 .get(&cluster)
                 .filter(|restart| restart.has_ended && restart.holds_jobs())?;

@@ -23,8 +23,12 @@ use std::collections::BTreeMap;
 /// the state and before the sessions.
 #[derive(Default)]
 pub(crate) struct TermMemory {
-    /// A pass holds this lock throughout, and the others only briefly.
+    /// A pass holds this lock throughout, and so does a scan of a cluster's health.
     pub pass: Mutex<PassMemory>,
+    /// The log ends of leaderless shards, which must not wait for a scan of the health.
+    pub log_ends: Mutex<LogEnds>,
+    /// The rolling restarts, whose phases an async task polls.
+    pub restarts: Mutex<BTreeMap<ClusterId, Restart>>,
     /// The signs of crashes, which must not wait for a pass.
     pub crashes: Mutex<Crashes>,
     /// The consumers' polls, which arrive with their heartbeats.
@@ -52,8 +56,6 @@ impl TermMemory {
 #[derive(Default)]
 pub(crate) struct PassMemory {
     pub health: Health,
-    pub restarts: BTreeMap<ClusterId, Restart>,
-    pub log_ends: LogEnds,
     pub copies: Copies,
     pub elections: Elections,
     pub failsafe: Failsafe,

@@ -264,7 +264,7 @@ impl<H: Host> Core<H> {
             });
             health.summary(evidence, live.map(|(node, _)| node).collect())
         });
-        if let Some(restart) = self.memory().pass.lock().restarts.get(&cluster) {
+        if let Some(restart) = self.memory().restarts.lock().get(&cluster) {
             restart.annotate(&mut readiness.runs);
         }
         Ok(readiness)
