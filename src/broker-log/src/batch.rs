@@ -138,6 +138,7 @@ impl Header {
 /// Records that are committed together or not at all. See `Broker::append_batch`.
 #[derive(Clone, Debug)]
 #[must_use]
+#[non_exhaustive]
 pub struct NewBatch {
     #[doc(hidden)]
     pub header: Header,
@@ -147,6 +148,12 @@ pub struct NewBatch {
 }
 
 impl NewBatch {
+    /// A batch that another broker has relayed. Its `bytes` begin with room for the header.
+    #[doc(hidden)]
+    pub fn from_parts(header: Header, bytes: Vec<u8>) -> NewBatch {
+        NewBatch { header, bytes }
+    }
+
     /// A batch in which each of the `values` takes one offset.
     pub fn new(values: &[impl AsRef<[u8]>]) -> NewBatch {
         let sizes = values

@@ -153,7 +153,7 @@ impl Request {
             sequence_of(producer, encoded.number, encoded.numbering())
         });
         let bytes = self.payload.to_vec();
-        Ok(NewBatch { header, bytes }.sequence(sequence))
+        Ok(NewBatch::from_parts(header, bytes).sequence(sequence))
     }
 }
 
