@@ -235,7 +235,8 @@ test-all: ## run every suite and print a table of the results; it resumes, and A
 	@MAKE="$(MAKE)" tests/all.sh "$(TARGET_DIR)/test-all" $(ARGS)
 
 stress-test: test-tools ## run what make test leaves out: longer tests, the documentation's examples, sweeps, scale and memory
-	@$(if $(ARGS),,$(SUITES) Rust $(call rust_suite,5,--filterset '$(call listed,slow) & not $(call listed,stress)') \
+	@$(if $(ARGS),,export PLACEMENT_TEST_SMALL_WAL=1 && $(SUITES) \
+	    Rust $(call rust_suite,5,--filterset '$(call listed,slow) & not $(call listed,stress)') \
 	    Python $(call quote,$(UNITTEST) --only '$(call patterns,slow)') $(call documentation_suite))
 	@$(SUITES) Rust $(call rust_suite,2,--filterset '$(call listed,stress)$(if $(ARGS), | $(call listed,slow))' $(ARGS))
 
