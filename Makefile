@@ -234,7 +234,7 @@ clean: ## remove the build output
 test-all: ## run every suite and print a table of the results; it resumes, and ARGS="suite ..." selects some
 	@MAKE="$(MAKE)" tests/all.sh "$(TARGET_DIR)/test-all" $(ARGS)
 
-stress-test: test-tools ## run what make test leaves out: longer tests, the documentation's examples, sweeps, scale and memory
+stress-test: test-tools ## run what make test leaves out: longer tests, doc tests, sweeps, scale and memory
 	@$(if $(ARGS),,export PLACEMENT_TEST_SMALL_WAL=1 && $(SUITES) \
 	    Rust $(call rust_suite,5,--filterset '$(call listed,slow) & not $(call listed,stress)') \
 	    Python $(call quote,$(UNITTEST) --only '$(call patterns,slow)') $(call documentation_suite))
