@@ -52,6 +52,8 @@ inspect() {
   for other in 1 2 3 4 5; do
     ((other == format)) || skip+=(--skip "::format_${other}_")
   done
+  # Later brokers of format 5 serve without the center, relay requests, and write large batches once.
+  [[ $("$1" --version) == *" 0.6."* ]] || skip+=(--skip _version_0_6_)
 }
 
 selects_only_the_library() {

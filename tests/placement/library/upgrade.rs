@@ -147,7 +147,7 @@ fn format_4_brokers_never_get_a_batch() -> Result<()> {
 
 #[test]
 #[ignore = "needs a released broker: make upgrade-test"]
-fn format_5_replica_of_the_release_stops_only_its_shards_without_the_center() -> Result<()> {
+fn format_5_version_0_6_replica_stops_only_its_shards_without_the_center() -> Result<()> {
     let data = TempDir::new_in(binary::scratch()?)?;
     let (mut fleet, client) = start(&data, &[3])?;
     fleet.center.ctl().run("broker cordon 3")?;

@@ -131,7 +131,7 @@ fn each_version_restores_the_snapshots_and_results_of_the_other() -> Result<()> 
 
 #[test]
 #[ignore = "needs a released store: make upgrade-test"]
-fn format_5_leader_is_redirected_to_until_it_is_upgraded() -> Result<()> {
+fn format_5_version_0_6_leader_is_redirected_to_until_it_is_upgraded() -> Result<()> {
     let data = TempDir::new_in(binary::scratch()?)?;
     let (mut fleet, client) = start(&data, &released_program("OLD_STORE")?)?;
     let current = binary::example("tiny_store")?;

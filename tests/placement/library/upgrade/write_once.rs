@@ -15,7 +15,8 @@ const RECORD_BYTES: usize = 500_000;
 
 #[test]
 #[ignore = "needs a released broker: make upgrade-test"]
-fn format_5_broker_replicates_large_records_and_refuses_pointers_to_them() -> Result<()> {
+fn format_5_version_0_6_broker_replicates_large_records_and_refuses_pointers_to_them() -> Result<()>
+{
     let data = TempDir::new_in(binary::scratch()?)?;
     let (mut fleet, client) = start(&data, &[2])?;
     fleet.add_topic(TOPIC)?;
