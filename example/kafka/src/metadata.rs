@@ -80,10 +80,21 @@ pub fn live_brokers(layout: &Layout) -> Vec<MetadataResponseBroker> {
     brokers
 }
 
+/// The brokers to which clients should connect. A silent one stays live for seconds after it has lost its shards, or
+/// for good if only its peers cannot reach it.
+fn responsive_brokers(layout: &Layout) -> Vec<MetadataResponseBroker> {
+    let mut brokers = live_brokers(layout);
+    brokers.retain(|broker| {
+        let id = broker.node_id.0 as u32;
+        !layout.is_silent(id) || leads(layout, id)
+    });
+    brokers
+}
+
 /// kafkajs uses up its five retries on a dead broker. So this waits briefly for the shards of the brokers that refuse
 /// connections to fail over, and returns those brokers.
 async fn await_failovers(view: &ClusterView) -> Vec<BrokerId> {
-    let brokers = live_brokers(&view.layout());
+    let brokers = responsive_brokers(&view.layout());
     let probes = brokers.iter().map(async |broker| {
         let connecting = TcpStream::connect((broker.host.as_str(), broker.port as u16));
         let result = timeout(PROBE_TIME, connecting).await;
@@ -150,7 +161,7 @@ pub async fn describe(
         };
         topic.with_name(Some(name))
     });
-    let mut brokers = live_brokers(&layout);
+    let mut brokers = responsive_brokers(&layout);
     brokers.retain(|broker| {
         !dead.contains(&broker.node_id) || leads(&layout, broker.node_id.0 as u32)
     });

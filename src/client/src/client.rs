@@ -1,12 +1,14 @@
 //! The client and its request loop: member selection, deadlines, retries and login.
 
+mod attempt_errors;
+
 use crate::backoff::{Backoff, after, share};
 use crate::login::{Login, Token};
 use crate::members::{MemberCursor, Members};
 use crate::retry::{self, RetryDecision, classify};
 use crate::{Error, Options};
+use attempt_errors::AttemptErrors;
 use protocol::etcdserverpb::auth_client::AuthClient;
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -37,7 +39,7 @@ pub struct Client {
 }
 
 struct Shared {
-    members: Members,
+    members: Arc<Members>,
     login: Option<Login>,
     deadline: Duration,
     /// The highest revision seen in a response.
@@ -63,6 +65,8 @@ pub(crate) struct CallOptions {
     only: Option<MemberCursor>,
     /// Goes on to the next member if one is too old to have the call.
     skips_older: bool,
+    /// Gives an attempt up when its member [hangs](Members::hangs).
+    leaves_hung: bool,
 }
 
 impl CallOptions {
@@ -75,11 +79,18 @@ impl CallOptions {
         time: None,
         only: None,
         skips_older: false,
+        leaves_hung: true,
     };
     /// A call that must take effect at most once.
     pub(crate) const AT_MOST_ONCE: CallOptions = CallOptions {
         idempotent: false,
+        leaves_hung: false,
         ..CallOptions::IDEMPOTENT
+    };
+    /// An at-most-once call for which a shard waits. An unknown outcome costs less than waiting for a hung member.
+    pub(crate) const URGENT_WRITE: CallOptions = CallOptions {
+        leaves_hung: true,
+        ..CallOptions::AT_MOST_ONCE
     };
     /// A streaming call. Requires a member that has a leader.
     pub(crate) const STREAM: CallOptions = CallOptions {
@@ -90,6 +101,7 @@ impl CallOptions {
     /// A call that blocks in a queue and keeps its position when retried.
     pub(crate) const BLOCKING: CallOptions = CallOptions {
         waits: true,
+        leaves_hung: false,
         ..CallOptions::IDEMPOTENT
     };
 
@@ -106,6 +118,7 @@ impl CallOptions {
         CallOptions {
             only: Some(member),
             waits: true,
+            leaves_hung: false,
             ..self
         }
     }
@@ -152,7 +165,7 @@ impl Client {
     pub(crate) fn with(members: Members, login: Option<Login>, deadline: Duration) -> Client {
         Client {
             shared: Arc::new(Shared {
-                members,
+                members: Arc::new(members),
                 login,
                 deadline,
                 seen: AtomicI64::new(0),
@@ -189,7 +202,7 @@ impl Client {
     }
 
     /// The members and their rotation.
-    pub(crate) fn rotation(&self) -> &Members {
+    pub(crate) fn rotation(&self) -> &Arc<Members> {
         &self.shared.members
     }
 
@@ -292,10 +305,17 @@ impl Client {
                 options.idempotent && !options.waits && members.len() > 1,
             );
             let request = request(message.clone(), options, token, time);
-            let status = match timeout(time, call(member.channel(), request)).await {
-                Ok(Ok(response)) => return Ok((cursor, response.into_inner())),
-                Ok(Err(status)) => member.connector.explain(status),
-                Err(_) => Status::deadline_exceeded("request timed out"),
+            let status = tokio::select! {
+                biased;
+                result = timeout(time, call(member.channel(), request)) => match result {
+                    Ok(Ok(response)) => {
+                        member.mark_heard();
+                        return Ok((cursor, response.into_inner()));
+                    }
+                    Ok(Err(status)) => member.connector.explain(status),
+                    Err(_) => Status::deadline_exceeded("request timed out"),
+                },
+                () = members.hangs(cursor), if options.leaves_hung => hung(),
             };
             errors.add(member.address.url(), &status);
             let decision = classify(&status);
@@ -436,6 +456,11 @@ fn request<Q>(message: Q, options: CallOptions, token: &Token, time: Duration) -
     request
 }
 
+/// The status of an attempt or a stream whose member [hangs](Members::hangs).
+pub(crate) fn hung() -> Status {
+    Status::unavailable("the member hangs or is unreachable, while another one responds")
+}
+
 pub(crate) fn refused(status: &Status) -> Error {
     if status
         .metadata()
@@ -447,54 +472,6 @@ pub(crate) fn refused(status: &Status) -> Error {
     Error::Refused {
         code: status.code(),
         message: status.message().to_owned(),
-    }
-}
-
-/// The last failure of each member, for the error message.
-#[derive(Default)]
-struct AttemptErrors {
-    last_errors: BTreeMap<String, String>,
-    /// Each member's last failure other than a timeout.
-    causes: BTreeMap<String, String>,
-    leader: Option<String>,
-}
-
-impl AttemptErrors {
-    fn add(&mut self, member: &str, status: &Status) {
-        let mut text = retry::text(status);
-        let is_timeout = matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled);
-        // The last attempt gets whatever time is left. Its timeout must not hide why the earlier ones failed.
-        if !is_timeout {
-            self.causes.insert(member.to_owned(), text.clone());
-        } else if let Some(cause) = self.causes.get(member) {
-            text = format!("{text}, and before that: {cause}");
-        }
-        self.last_errors.insert(member.to_owned(), text);
-        if let Some(leader) = retry::leader(status) {
-            self.leader = Some(leader.to_owned());
-        }
-    }
-
-    fn message(&self) -> String {
-        let last_errors = self.last_errors.iter();
-        let lines: Vec<String> = last_errors
-            .map(|(member, text)| format!("{member}: {text}"))
-            .collect();
-        lines.join("; ")
-    }
-
-    fn unavailable(self) -> Error {
-        Error::Unavailable {
-            message: self.message(),
-            leader: self.leader,
-        }
-    }
-
-    fn unknown(self) -> Error {
-        Error::OutcomeUnknown {
-            message: self.message(),
-            leader: self.leader,
-        }
     }
 }
 

@@ -1,10 +1,16 @@
 //! The configured members of the center, and which one currently receives requests.
 
+mod hangs;
+
 use crate::endpoint::Address;
+use hangs::{Liveness, QUIET_MAX};
 use network::Connector;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::error::Elapsed;
 use tonic::transport::{Channel, Endpoint};
 
 /// Members in rotation order. All requests go to one member until it fails, which reuses its connection and keeps reads
@@ -15,6 +21,9 @@ pub(crate) struct Members {
     cursor: AtomicUsize,
     /// The member to which a broker's heartbeats have last failed over.
     selected: watch::Sender<usize>,
+    /// How long a member for which something waits may be quiet before it is probed.
+    quiet_max: Mutex<Duration>,
+    probes: Mutex<JoinSet<Result<(), Elapsed>>>,
 }
 
 #[derive(Debug)]
@@ -24,6 +33,7 @@ pub(crate) struct Member {
     pub(crate) connector: Connector,
     /// Created on first use, because that needs a runtime.
     channel: OnceLock<Channel>,
+    liveness: Liveness,
 }
 
 impl Member {
@@ -33,16 +43,18 @@ impl Member {
             endpoint,
             connector,
             channel: OnceLock::new(),
+            liveness: Liveness::default(),
         }
     }
 
     /// A channel that connects on demand and reconnects after a failure.
     pub(crate) fn channel(&self) -> Channel {
-        let open = || {
-            self.endpoint
-                .connect_with_connector_lazy(self.connector.clone())
-        };
-        self.channel.get_or_init(open).clone()
+        self.channel.get_or_init(|| self.new_channel()).clone()
+    }
+
+    fn new_channel(&self) -> Channel {
+        self.endpoint
+            .connect_with_connector_lazy(self.connector.clone())
     }
 }
 
@@ -53,7 +65,11 @@ pub(crate) struct MemberCursor(usize);
 
 impl MemberCursor {
     pub(crate) fn next(self) -> MemberCursor {
-        MemberCursor(self.0.wrapping_add(1))
+        self.plus(1)
+    }
+
+    fn plus(self, distance: usize) -> MemberCursor {
+        MemberCursor(self.0.wrapping_add(distance))
     }
 }
 
@@ -69,6 +85,8 @@ impl Members {
             all,
             cursor,
             selected: watch::Sender::new(0),
+            quiet_max: Mutex::new(QUIET_MAX),
+            probes: Mutex::default(),
         }
     }
 
@@ -91,10 +109,23 @@ impl Members {
         self.selected.send_replace(cursor % self.all.len());
     }
 
-    /// Returns when another member is [selected](Members::select).
-    pub(crate) async fn passed_over(&self, MemberCursor(cursor): MemberCursor) {
+    /// Returns when another member is [selected](Members::select), or this one [hangs](Members::hangs). A slow center
+    /// can cause the former, so only streams that are cheap to resume wait for this.
+    pub(crate) async fn passed_over(self: &Arc<Self>, cursor: MemberCursor) {
         let mut selected = self.selected.subscribe();
-        while selected.changed().await.is_ok() && *selected.borrow() == cursor % self.all.len() {}
+        let index = cursor.0 % self.len();
+        tokio::select! {
+            () = async { while selected.changed().await.is_ok() && *selected.borrow() == index {} } => {}
+            () = self.hangs(cursor) => {}
+        }
+    }
+
+    /// Switches to the member `other` if the current one is `hung`.
+    fn leave(&self, hung: MemberCursor, other: MemberCursor) {
+        let distance = other.0.wrapping_sub(hung.0);
+        let _ = self.cursor.fetch_update(Relaxed, Relaxed, |cursor| {
+            (cursor % self.len() == hung.0 % self.len()).then(|| cursor.wrapping_add(distance))
+        });
     }
 
     /// Advances past a failed member, unless another request already has.

@@ -101,6 +101,9 @@ impl Producer {
     /// A record is retried for `time`, and one attempt may take as long. `deliver` returns the offset of the batch's
     /// first record, or the broker's error. If it cannot connect, it returns [`Error::Unavailable`]; if it gets no
     /// response, [`Error::OutcomeUnknown`].
+    ///
+    /// An attempt has an unknown outcome a second after another broker took over its shard, or at once if the center
+    /// has replaced its leader for being [silent](Leaders::is_silent).
     pub fn new<F>(
         leaders: Leaders,
         time: Duration,

@@ -19,7 +19,7 @@ const BATCH_BYTES_MAX: usize = 1 << 20;
 const BACKOFF_MIN: Duration = Duration::from_millis(5);
 const BACKOFF_MAX: Duration = Duration::from_millis(250);
 /// How long an attempt still waits after the leader has changed. A deposed leader still acknowledges the records that
-/// its successor commits.
+/// its successor commits. One that the center has replaced for its silence gets no such time.
 const DEPOSED_GRACE: Duration = Duration::from_secs(1);
 /// The same for an attempt with a sequence, which is safe to repeat.
 const IDEMPOTENT_GRACE: Duration = Duration::from_millis(100);
@@ -290,7 +290,9 @@ impl Sender {
             while [node, Some(0)].contains(&leaders.shard(shard).map(|now| now.node))
                 && leaders.changed().await.is_ok()
             {}
-            sleep(sequence.map_or(DEPOSED_GRACE, |_| IDEMPOTENT_GRACE)).await;
+            if !node.is_some_and(|node| leaders.is_silent(node)) {
+                sleep(sequence.map_or(DEPOSED_GRACE, |_| IDEMPOTENT_GRACE)).await;
+            }
         };
         async move {
             let address = address

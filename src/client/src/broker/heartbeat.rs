@@ -70,6 +70,7 @@ struct Stream {
 impl Heartbeater {
     /// Sends heartbeats until the center no longer knows this registration, and returns that error.
     pub(super) async fn run(mut self) -> Error {
+        self.client.rotation().expect_heartbeats(self.interval);
         let mut current = None;
         loop {
             let mut report = self.report.clone();
@@ -120,6 +121,7 @@ impl Heartbeater {
             while let Ok(Some((url, outcome))) = timeout_at(next, attempts.next()).await {
                 match outcome {
                     Ok(Ok((stream, response))) => {
+                        rotation.at(stream.member).1.mark_heard();
                         if stream.member != first {
                             rotation.select(stream.member);
                         }

@@ -171,7 +171,7 @@ impl Broker {
     async fn propose_isr(&self, mut message: native_api::ReportIsrRequest) -> Result<u64, Error> {
         message.leader = Some(self.session.clone());
         let pending = self.client.call(
-            CallOptions::AT_MOST_ONCE,
+            CallOptions::URGENT_WRITE,
             message,
             |channel, request| async move { current_placement(channel).report_isr(request).await },
         );
@@ -195,7 +195,7 @@ impl Broker {
             replica: Some(replica),
         };
         let pending = self.client.call(
-            CallOptions::AT_MOST_ONCE,
+            CallOptions::URGENT_WRITE,
             message,
             |channel, request| async move { placement(channel).report_replica(request).await },
         );
@@ -235,7 +235,7 @@ impl Broker {
             leader_epoch,
         };
         let pending = self.client.call(
-            CallOptions::AT_MOST_ONCE,
+            CallOptions::URGENT_WRITE,
             message,
             |channel, request| async move { placement(channel).report_recovered(request).await },
         );

@@ -15,6 +15,10 @@ pub const COPY_RATE: &str = "placement.copy_rate";
 pub const RESTART_SOAK: &str = "placement.restart_soak_ms";
 /// The broker setting behind [`Layout::are_moves_paused`].
 pub const MOVES_PAUSED: &str = "placement.moves_paused";
+/// The setting of a broker in which the center records its last crash: the epoch of that run, and the evidence.
+const LAST_CRASH: &str = "placement.last_crash";
+/// The kinds of evidence in [`LAST_CRASH`] behind [`Layout::is_silent`].
+const SILENCES: [&str; 2] = ["silent", "cut_off"];
 
 /// A cluster's brokers, groups and shards.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -98,6 +102,19 @@ impl Layout {
             .get(&0)
             .and_then(|config| config.values.get(MOVES_PAUSED))
             .is_some_and(|value| value == "true")
+    }
+
+    /// Whether the center takes a broker's leaderships away because it is silent, or cut off from its followers. Such a
+    /// broker still counts as serving. Only a view of the [whole cluster](crate::Client::follow) knows this of all
+    /// brokers.
+    pub fn is_silent(&self, node: u32) -> bool {
+        let config = self.configs.get(&node);
+        let record = config.and_then(|config| config.values.get(LAST_CRASH)?.split_once(' '));
+        record
+            .zip(self.nodes.get(&node))
+            .is_some_and(|((epoch, evidence), broker)| {
+                epoch.parse() == Ok(broker.epoch) && SILENCES.contains(&evidence)
+            })
     }
 
     /// The highest configuration version, which a broker confirms once it has applied it.
@@ -313,6 +330,25 @@ mod tests {
             shards: 2,
             ..Group::default()
         })
+    }
+
+    #[test]
+    fn silence_counts_only_for_the_current_registration() {
+        for (record, is_silent) in [
+            ("5 silent", true),
+            ("5 cut_off", true),
+            ("4 silent", false),
+            ("5 heard", false),
+            ("5 refused", false),
+        ] {
+            let (mut layout, mut node, mut config) = <(Layout, Node, Config)>::default();
+            node.epoch = 5;
+            config.values.insert(LAST_CRASH.into(), record.into());
+            layout.nodes.insert(1, node);
+            layout.configs.insert(1, config);
+            assert_eq!(layout.is_silent(1), is_silent, "{record}");
+            assert!(!layout.is_silent(2));
+        }
     }
 
     #[test]

@@ -3,7 +3,8 @@
 use super::{ClusterName, ShardLeader, shard_of};
 use super::{KeyRanges, key_hash};
 use crate::backoff::Backoff;
-use crate::client::{CallOptions, Client};
+use crate::client::{CallOptions, Client, hung};
+use crate::members::Member;
 use crate::{Code, Error};
 use native_api::shard_service_client::ShardServiceClient;
 use native_api::{WatchLeadersRequest, WatchLeadersResponse};
@@ -13,7 +14,8 @@ use tokio::time::{sleep, timeout};
 use tonic::Status;
 use tonic::Streaming;
 
-/// A member confirms the table every two seconds. One that is silent for this long hangs or is cut off.
+/// A member confirms the table every two seconds. One that is silent for this long hangs or is cut off, even if it
+/// passes probes.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(4);
 
 /// The leaders of a group, updated in the background while any clone exists. While the center is unreachable, the last
@@ -28,12 +30,17 @@ pub(super) struct Table {
     /// A new table that is not complete yet.
     next: Option<(Vec<ShardLeader>, KeyRanges)>,
     ranges: KeyRanges,
+    /// See [`Leaders::is_silent`].
+    silent: Vec<u32>,
     trouble: Option<Error>,
 }
 
 impl Table {
     /// Returns whether readers can see a change.
     pub(super) fn apply(&mut self, mut message: WatchLeadersResponse) -> bool {
+        if !message.leaders.is_empty() {
+            self.silent = message.silent_nodes;
+        }
         if message.reset {
             self.next = Some((Vec::new(), KeyRanges::new(&message.ranges)));
         }
@@ -128,6 +135,12 @@ impl Leaders {
         self.0.borrow().leader(number)
     }
 
+    /// Whether the center took broker `node` for [silent](super::Layout::is_silent) when this table last changed. A
+    /// request to a leader that was replaced for that reason is not worth waiting for.
+    pub fn is_silent(&self, node: u32) -> bool {
+        self.0.borrow().silent.contains(&node)
+    }
+
     /// Calls `read` with the leaders of all shards, by number; with none for an elastic group. Updates wait meanwhile.
     pub fn read<T>(&self, read: impl FnOnce(&[ShardLeader]) -> T) -> T {
         let table = self.0.borrow();
@@ -165,10 +178,14 @@ async fn follow(client: &Client, request: &WatchLeadersRequest, table: &watch::S
             .await
         {
             Ok((cursor, stream)) => {
-                let message = read(stream, table, &mut backoff).await;
+                let members = client.rotation();
+                let status = tokio::select! {
+                    status = read(members.at(cursor).1, stream, table, &mut backoff) => status,
+                    () = members.hangs(cursor) => hung(),
+                };
                 client.advance(cursor);
                 Error::Unavailable {
-                    message,
+                    message: crate::retry::text(&status),
                     leader: None,
                 }
             }
@@ -181,15 +198,17 @@ async fn follow(client: &Client, request: &WatchLeadersRequest, table: &watch::S
 
 /// Applies the stream's messages, and returns why it has ended.
 async fn read(
+    member: &Member,
     mut stream: Streaming<WatchLeadersResponse>,
     table: &watch::Sender<Table>,
     backoff: &mut Backoff,
-) -> String {
+) -> Status {
     loop {
         let message = match receive(&mut stream).await {
             Ok(message) => message,
-            Err(status) => return crate::retry::text(&status),
+            Err(status) => return status,
         };
+        member.mark_heard();
         if table.send_if_modified(|table| table.apply(message)) {
             backoff.reset();
         }

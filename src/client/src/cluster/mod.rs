@@ -30,6 +30,7 @@ pub use tables::LeaderTables;
 use crate::Error;
 use crate::backoff::Backoff;
 use crate::client::{CallOptions, Client, RESPONSE_BYTES_MAX};
+use crate::members::Member;
 use excerpt::ChangeLog;
 use layout::PendingUpdate;
 use protocol::placement::v1::placement_service_client::PlacementServiceClient;
@@ -192,12 +193,13 @@ impl Follower {
             {
                 Ok((cursor, stream)) => {
                     self.trouble.send_replace(None);
-                    // Heartbeats notice a member that hangs seconds before the connection's keep-alive does.
+                    let members = self.client.rotation();
                     tokio::select! {
-                        has_received = self.read(stream) => if has_received {
+                        has_received = self.read(members.at(cursor).1, stream) => if has_received {
                             backoff.reset();
                         },
-                        () = self.client.rotation().passed_over(cursor), if self.node != 0 => continue,
+                        () = members.passed_over(cursor), if self.node != 0 => continue,
+                        () = members.hangs(cursor), if self.node == 0 => continue,
                     }
                     self.client.advance(cursor);
                 }
@@ -208,11 +210,12 @@ impl Follower {
     }
 
     /// Applies the stream's messages until it ends. Returns whether there were any.
-    async fn read(&self, mut stream: Streaming<native_api::WatchClusterResponse>) -> bool {
+    async fn read(&self, member: &Member, mut stream: Streaming<native_api::WatchClusterResponse>) -> bool {
         let mut update = PendingUpdate::default();
         let mut received = false;
         while let Ok(Some(message)) = stream.message().await {
             received = true;
+            member.mark_heard();
             self.layout.send_if_modified(|layout| {
                 let mut changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
                 update.push(layout, &mut changes, message)

@@ -14,8 +14,9 @@ use tonic::{Code, Request, Response, Status};
 use super::leaders::{SILENCE_MAX, Table, receive};
 use super::{ClusterName, Leaders};
 use crate::backoff::Backoff;
-use crate::client::CallOptions;
+use crate::client::{CallOptions, hung};
 use crate::level::Level;
+use crate::members::Member;
 use crate::{Client, Error};
 
 const NAMES_PER_REQUEST: usize = 1_000;
@@ -115,7 +116,12 @@ impl Shared {
             {
                 Ok((cursor, stream)) => {
                     backoff.reset();
-                    let message = crate::retry::text(&self.read(stream).await);
+                    let members = client.rotation();
+                    let status = tokio::select! {
+                        status = self.read(members.at(cursor).1, stream) => status,
+                        () = members.hangs(cursor) => hung(),
+                    };
+                    let message = crate::retry::text(&status);
                     client.advance(cursor);
                     // A first lookup goes on waiting, for the next member.
                     self.fail(
@@ -203,13 +209,18 @@ impl Shared {
     }
 
     /// Applies the stream's messages, and returns why it has ended.
-    async fn read(&self, mut stream: tonic::Streaming<FollowLeadersResponse>) -> Status {
+    async fn read(
+        &self,
+        member: &Member,
+        mut stream: tonic::Streaming<FollowLeadersResponse>,
+    ) -> Status {
         let mut swept = Instant::now();
         loop {
             let message = match receive(&mut stream).await {
                 Ok(message) => message,
                 Err(status) => return status,
             };
+            member.mark_heard();
             let State { tables, unsent, .. } = &mut *self.lock();
             for GroupLeaders {
                 group,

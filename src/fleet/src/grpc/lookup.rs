@@ -109,6 +109,7 @@ fn table(update: Update<ShardLeader>) -> WatchLeadersResponse {
             .map(super::translate::range)
             .collect(),
         leaders: update.leaders,
+        silent_nodes: update.silent.iter().map(|node| node.0).collect(),
         revision: update.next.after,
     }
 }

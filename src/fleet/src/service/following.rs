@@ -6,8 +6,8 @@ use super::names::{ClusterName, find_group};
 use super::{Placement, Result};
 use data_path::error::ServiceError;
 use data_path::raft::Deadline;
-use placement_model::entity::{ClusterId, GroupId, KeyRange, NodeId, ShardId};
-use placement_model::{ShardLeader, State};
+use placement_model::entity::{ClusterId, GroupId, KeyRange, NodeId, NodeKey, ShardId};
+use placement_model::{CrashEvidence, ShardLeader, State};
 use state::placement::Subject;
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
@@ -38,6 +38,8 @@ pub struct Update<T> {
     /// With `reset`, those of an elastic group.
     pub ranges: Vec<(u32, KeyRange)>,
     pub leaders: Vec<T>,
+    /// With `leaders`, the [`silent_brokers`].
+    pub silent: Vec<NodeId>,
     pub next: Position,
 }
 
@@ -113,10 +115,27 @@ impl Follower {
                     shards,
                     ranges: state.ranges(group).filter(|_| reset).collect(),
                     leaders: leaders.collect(),
+                    silent: match numbers[..] {
+                        [] => Vec::new(),
+                        _ => silent_brokers(state, cluster),
+                    },
                     next: Position { after, rest },
                 })
             })
     }
+}
+
+/// The brokers that lose their leaderships for their silence. A crashed one is not among them: its clients' connections
+/// close, unless the sign was false and it still responds.
+pub(super) fn silent_brokers(state: &State, cluster: ClusterId) -> Vec<NodeId> {
+    let is_silent = |&node: &NodeId| {
+        matches!(
+            state.crash_evidence(NodeKey { cluster, node }),
+            Some(CrashEvidence::Silent | CrashEvidence::CutOff)
+        )
+    };
+    let brokers = state.nodes(cluster).map(|broker| broker.id);
+    brokers.filter(is_silent).collect()
 }
 
 /// The shards in a group's table, from the number `first` on. That of an elastic group fits one page.

@@ -1,6 +1,7 @@
 //! Follows the leaders of many groups for one stream. The work is proportional to the changes, except after a change of
 //! a broker, which may concern every group.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use futures::{Stream, StreamExt};
@@ -8,8 +9,8 @@ use placement_model::entity::{ClusterId, GroupId, KeyRange, ShardId};
 use placement_model::{ShardLeader, State};
 use tokio::time::Instant;
 
-use super::following::table_numbers;
 use super::following::{CONFIRM_INTERVAL, Changes, PAGE, Position, Update, await_change, confirm};
+use super::following::{silent_brokers, table_numbers};
 use super::lookup::check_listener;
 use super::names::ClusterName;
 use super::{Placement, Result};
@@ -213,6 +214,7 @@ impl Subscription {
     ) -> Vec<(String, Update<T>)> {
         let mut updates = Vec::new();
         let mut room = PAGE;
+        let silent = LazyCell::new(|| silent_brokers(state, cluster));
         while room > 0
             && let Some(mut unsent) = self.unsent.pop_front()
         {
@@ -245,6 +247,7 @@ impl Subscription {
                 shards: unsent.shards,
                 ranges: std::mem::take(&mut unsent.ranges),
                 leaders,
+                silent: silent.to_vec(),
                 next,
             };
             updates.push((unsent.name.clone(), update));

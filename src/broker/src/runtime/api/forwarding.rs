@@ -4,7 +4,8 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use placement_client::cluster::{IsrMember, Layout};
-use tokio::time::Instant;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
 
 use super::Broker;
 use super::membership::is_live;
@@ -37,7 +38,8 @@ impl Broker {
     ///
     /// The call retries [what was not applied](Error::may_retry) for `time`, except in a sealed shard. An attempt that
     /// takes as long has an unknown outcome, and so has a cancelled call. So has an attempt whose leader is fenced, has
-    /// restarted, or has not responded a second after another broker took over its shard.
+    /// restarted, was replaced for being [silent](Layout::is_silent), or has not responded a second after another
+    /// broker took over its shard.
     ///
     /// The attempts of one call run one after another, and concurrent calls have no order.
     ///
@@ -84,7 +86,7 @@ impl Broker {
     }
 
     /// Returns once the broker at `address` is no longer expected to respond: its registration has ended, or `shard`
-    /// has had another leader for a while. Never returns without an address.
+    /// has another leader, and the former one is silent or has had its grace. Never returns without an address.
     async fn await_replacement(&self, address: Option<String>, shard: Option<ShardId>) {
         let Some(address) = address.as_deref() else {
             return std::future::pending().await;
@@ -98,8 +100,37 @@ impl Broker {
             if let Some(shard) = shard
                 && self.has_other_leader(shard, address).await
             {
-                return self.pause(DEPOSED_GRACE).await;
+                // A lookup sets timers, and the caller's thread may have no runtime.
+                let mut grace = JoinSet::new();
+                let broker = self.clone();
+                let silence = async move {
+                    if broker.await_silence(shard, first).await.is_none() {
+                        std::future::pending::<()>().await;
+                    }
+                };
+                grace.spawn_on(
+                    async { timeout(DEPOSED_GRACE, silence).await },
+                    &self.0.requests.runtime,
+                );
+                grace.join_next().await;
+                return;
             }
         }
+    }
+
+    /// Waits until the center says that it has taken `shard` from the `former` leader for its silence. `None` if the
+    /// center cannot say. The broker's own view lacks the evidence about other brokers, but a table of leaders has it.
+    async fn await_silence(&self, shard: ShardId, former: Option<IsrMember>) -> Option<()> {
+        let (handle, former) = (&self.0, former?.node);
+        let group = handle.view.layout().groups.get(&shard.group)?.name.clone();
+        let tables = handle
+            .tables
+            .get_or_init(|| handle.center.leader_tables(handle.cluster.clone(), None));
+        let mut leaders = tables.group(&group).await.ok()?;
+        // A table that still names the former leader can have evidence from before its last return.
+        while leaders.shard(shard.number)?.node == former || !leaders.is_silent(former) {
+            leaders.changed().await.ok()?;
+        }
+        Some(())
     }
 }

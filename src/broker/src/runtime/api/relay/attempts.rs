@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use placement_client::cluster::IsrMember;
+use placement_client::cluster::{IsrMember, Layout};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -15,6 +15,7 @@ use crate::backoff::Backoff;
 use crate::cause::{Unavailable, Unknown};
 use crate::relay::{Effect, Next, Operation, Request, Response, Retries, relay_producer};
 use crate::runtime::api::appends::REJECTION_TIME;
+use crate::runtime::api::membership::is_live;
 use crate::{APPEND_BYTES_MAX, Error, NewBatch, Sequence, ShardId, clock};
 
 /// The most bytes of the writes in progress. Further writes are refused as overload.
@@ -175,7 +176,9 @@ impl Anywhere {
                 continue;
             }
             failures += 1;
-            hint = broker.next_to_ask(&error, failures);
+            hint = broker
+                .next_to_ask(&error, failures)
+                .filter(|node| !self.is_futile(&broker.follow_cluster().layout(), *node));
             if timeout(backoff.next_delay(), broker.leader_changed(shard, known))
                 .await
                 .is_ok()
@@ -185,7 +188,15 @@ impl Anywhere {
         }
     }
 
-    /// Sends the request to broker `node`, and gives up when the leader is no longer the `known` one.
+    /// Whether a hint at broker `node` leads to one that is silent or fenced in the layout of the `whole` cluster. A new
+    /// leader gives such a hint until its own view has caught up. Without a lease, the layout may be the stale one.
+    fn is_futile(&self, whole: &Layout, node: u32) -> bool {
+        let is_fenced = whole.nodes.get(&node).is_some_and(|named| !is_live(named));
+        (is_fenced || whole.is_silent(node)) && self.broker.has_lease()
+    }
+
+    /// Sends the request to broker `node`. Gives up when the leader is no longer the `known` one, or when `node` came
+    /// from a hint that turns out to be futile.
     async fn attempt(
         &self,
         node: u32,
@@ -197,8 +208,17 @@ impl Anywhere {
             Operation::WaitFor => Duration::MAX,
             _ => ATTEMPT_TIME_MIN.max(self.time.saturating_sub(delivery.began.elapsed())),
         };
+        let is_hinted = known.is_none_or(|leader| leader.node != node);
+        let futile = async {
+            let mut whole = self.broker.follow_cluster().clone();
+            let found = whole.wait_for(|layout| self.is_futile(layout, node));
+            found.await.is_ok()
+        };
         let replaced = async {
-            self.broker.leader_changed(request.shard, known).await;
+            tokio::select! {
+                () = self.broker.leader_changed(request.shard, known) => {}
+                true = futile, if is_hinted => {}
+            }
             sleep(DEPOSED_GRACE).await;
         };
         tokio::select! {
