@@ -40,7 +40,7 @@ start_broker() {
         return 1
     fi
     nohup "$broker" serve --node "$node" --rack "$rack" --listen "127.0.0.1:$((9200 + node))" \
-        --data "$demo/broker$node" --always-confirm --serve-without-center "${capacities[@]}" \
+        --data "$demo/broker$node" --fail-over-fast "${capacities[@]}" \
         >>"$demo/broker$node.out" 2>&1 </dev/null &
     echo $! >"$(pid_file "$node")"
     echo "broker $node in rack $rack: pid $!, output in $demo/broker$node.out"

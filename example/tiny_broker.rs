@@ -81,8 +81,7 @@ async fn main() -> anyhow::Result<()> {
     let options = Options::new(registration, flags.data)
         .replication(&flags.replication)
         .bind(flags.bind_replication.unwrap_or(flags.replication))
-        .serve_without_center()
-        .always_confirm();
+        .fail_over_fast();
     let open = FileLog::opener(flags.write_once);
     let (broker, running) = Broker::start(center, options, open).await?;
     let listener = TcpListener::bind(&flags.listen).await?;

@@ -136,8 +136,7 @@ async fn main() -> anyhow::Result<()> {
     let options = Options::new(registration.address(&flags.listen), flags.data)
         .replication(&flags.replication)
         .bind(flags.bind_replication.unwrap_or(flags.replication))
-        .serve_without_center()
-        .always_confirm()
+        .fail_over_fast()
         .state_machine(|_group| true, Store::default);
     let open = FileLog::opener(flags.write_once);
     let (broker, running) = Broker::start(center, options, open).await?;

@@ -71,6 +71,9 @@ pub struct Serve {
     /// lease.
     #[arg(long)]
     always_confirm: bool,
+    /// Replace a broker that is silent for a second. Includes --serve-without-center and --always-confirm.
+    #[arg(long)]
+    fail_over_fast: bool,
     /// Join the cluster with this UUID although the data belongs to another cluster or broker.
     #[arg(long, value_name = "UUID")]
     adopt: Option<String>,
@@ -122,6 +125,9 @@ impl Serve {
         }
         if self.always_confirm {
             options = options.always_confirm();
+        }
+        if self.fail_over_fast {
+            options = options.fail_over_fast();
         }
         if self.not_durable {
             options = options.not_durable();

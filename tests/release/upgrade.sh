@@ -81,6 +81,6 @@ for release in "${releases[@]}"; do
   else
     skip+=(--skip upgrade::sequences::)
   fi
-  OLD_BROKER=$broker OLD_STORE=$store cargo_test --test system -- --ignored --nocapture "${skip[@]}" \
-    "${selection[@]:-library::upgrade::}"
+  OLD=$server OLD_BROKER=$broker OLD_STORE=$store cargo_test --test system -- --ignored --nocapture \
+    "${skip[@]}" "${selection[@]:-library::upgrade::}"
 done

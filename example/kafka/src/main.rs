@@ -91,8 +91,7 @@ async fn main() -> anyhow::Result<()> {
         .rack(&flags.rack);
     let options = Options::new(registration, &flags.data)
         .replication(&flags.replication)
-        .serve_without_center()
-        .always_confirm()
+        .fail_over_fast()
         .accept_unknown_producers();
     let coordinator = Arc::<Coordinator>::default();
     let options = groups::configure(options, flags.replicas, Arc::clone(&coordinator));

@@ -218,11 +218,13 @@ impl<H: Host> Core<H> {
         Ok(self.leading()?.contacts(cluster, self.host.now_ms()))
     }
 
-    /// The brokers of a cluster that are not fenced yet, although their lease has expired or they have crashed.
-    /// Statuses count them as down.
+    /// The brokers of a cluster that are not fenced yet, although their lease has expired, or they have crashed or
+    /// are silent. Statuses count them as down.
     pub fn expired_leases(&self, cluster: ClusterId) -> Result<Vec<ExpiredLease>, NotLeader> {
         let mut down = self.leading()?.expired_leases(cluster, self.host.now_ms());
-        for session in self.memory().crashes.lock().crashed(cluster) {
+        let memory = self.memory();
+        let crashes = memory.crashes.lock();
+        for session in (crashes.crashed(cluster)).chain(crashes.silences.silent(cluster)) {
             if down.iter().all(|lease| lease.session != session) {
                 down.push(ExpiredLease {
                     session,

@@ -19,6 +19,7 @@ mod isolation;
 mod probes;
 mod snapshot;
 
+use crate::crashes::silence::SILENT_HEARTBEATS;
 pub use disconnections::Disconnection;
 use disconnections::Stream;
 use handovers::PendingHandovers;
@@ -310,6 +311,14 @@ impl Sessions {
             report.expired.push(session);
         }
         report
+    }
+
+    /// Whether a broker has missed [`SILENT_HEARTBEATS`]. That time counts from the start of this term at the earliest,
+    /// and only up to the last tick, because this member may have stalled since.
+    pub(super) fn is_silent(&self, key: NodeKey, now: u64) -> bool {
+        let limit_ms = SILENT_HEARTBEATS * self.config.heartbeat_ms;
+        let broker = self.brokers.get(&key);
+        broker.is_some_and(|broker| self.last_tick.unwrap_or(now) >= broker.renewed_at + limit_ms)
     }
 
     /// Whether a heartbeat has renewed a broker's session after `time`.

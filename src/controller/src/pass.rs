@@ -1,5 +1,6 @@
 //! One reconcile pass of the controller: from what the Raft leader has observed to the commands that are due.
 
+use super::crashes::silence::Hearing;
 use super::health::Health;
 use super::liveness::{BrokerSnapshot, LivenessReport};
 use super::restart::{self, Restart, Turn};
@@ -87,6 +88,10 @@ impl<H: Host> Core<H> {
                 &mut observed,
                 self.host.now_ms(),
             );
+            self.with_hearing(|hearing| {
+                let silences = &mut memory.crashes.lock().silences;
+                silences.evaluate(state, hearing, &mut observed, self.host.now_ms());
+            });
             let mut pass = self.decide(&memory, state, observed, &turns);
             pass.crash_probes = crash_probes;
             pass.probes.extend(report.probes.into_iter().map(|session| {
@@ -148,13 +153,11 @@ impl<H: Host> Core<H> {
         let findings = self.evaluate_clusters(state, health, &mut observed, &elections.slow, turns);
         // The suspicions come first, so that no election repeats a choice that has just failed.
         let mut commands = findings.suspicions;
-        let is_heard_after = |key, time| self.sessions.lock().is_heard_after(key, time);
-        commands.extend(
-            memory
-                .crashes
-                .lock()
-                .decide(state, &observed, &is_heard_after, now),
-        );
+        self.with_hearing(|hearing| {
+            let mut crashes = memory.crashes.lock();
+            commands.extend(crashes.decide(state, &observed, hearing.is_heard_after, now));
+            commands.extend(crashes.silences.decide(state, &observed, hearing, now));
+        });
         let choices = [elections.choices, findings.stuck_elections].concat();
         commands.extend(
             choices
@@ -210,6 +213,15 @@ impl<H: Host> Core<H> {
                 .filter(|_| self.settings.liveness.probe_ms > 0)
                 .collect(),
         }
+    }
+
+    /// Lets `work` look up the brokers' last heartbeats. Each lookup locks the sessions anew, so that none waits long.
+    fn with_hearing(&self, work: impl FnOnce(&Hearing<'_>)) {
+        let now = self.host.now_ms();
+        work(&Hearing {
+            is_silent: &|key| self.sessions.lock().is_silent(key, now),
+            is_heard_after: &|key, time| self.sessions.lock().is_heard_after(key, time),
+        });
     }
 
     /// Updates the states of each cluster's brokers, fails shards over, and advances the rolling restarts.

@@ -29,7 +29,7 @@ pub(crate) struct TermMemory {
     pub log_ends: Mutex<LogEnds>,
     /// The rolling restarts, whose phases an async task polls.
     pub restarts: Mutex<BTreeMap<ClusterId, Restart>>,
-    /// The signs of crashes, which must not wait for a pass.
+    /// The signs of crashes and of silence, which must not wait for a pass.
     pub crashes: Mutex<Crashes>,
     /// The consumers' polls, which arrive with their heartbeats.
     pub consumers: Mutex<Consumers>,

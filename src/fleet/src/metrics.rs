@@ -157,6 +157,9 @@ fn counters(page: &mut Page, placement: &PlacementReader, controller: &Controlle
     let name = "placement_fenced_total";
     let help = "Brokers fenced for missed heartbeats; counted on the leader.";
     page.counter(name, help, count(&counters.fenced));
+    let name = "placement_false_signs_total";
+    let help = "Brokers taken for crashed or silent that returned without a restart; counted on the leader.";
+    page.counter(name, help, count(&counters.false_signs));
     let name = "placement_steps_total";
     let help = "Commands issued by the placement controller; counted on the leader.";
     page.counter(name, help, count(&counters.commands));

@@ -59,6 +59,10 @@ pub enum Mutation {
     LeadsUnheard,
     /// A durable broker stays eligible whatever data directory it returns with.
     DirectoryUnchecked,
+    /// A follower's report deposes a leader that the center hears.
+    OneReportSuffices,
+    /// A leader that the center hears loses a shard although one of its followers hears it too.
+    AnyFollowersSuffice,
     /// A disk without a report has room for anything.
     UnknownIsEmpty,
     /// No plan is made while a broker is away.

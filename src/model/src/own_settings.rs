@@ -15,12 +15,12 @@ pub const RESTART_SOAK: &str = "placement.restart_soak_ms";
 /// The setting of a broker in which the center records for how many milliseconds it has last served without the center.
 /// Each change leaves an event, for which data format 5 has no command of its own.
 pub const LAST_OUTAGE: &str = "placement.served_without_center_ms";
-/// The setting of a broker in which the center records its last crash: the epoch of that run, and the evidence. Each
-/// change leaves an event, like that of [`LAST_OUTAGE`].
+/// The setting of a broker in which the center records its last crash or silence: the epoch of that run, and the
+/// evidence. Each change leaves an event, like that of [`LAST_OUTAGE`].
 pub const LAST_CRASH: &str = "placement.last_crash";
 const DEFAULT_SOAK_MS: u32 = 30_000;
 
-/// Why the center takes a broker for crashed before its lease has expired, or no longer does.
+/// Why the center takes a broker for down before its lease has expired, or no longer does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CrashEvidence {
     /// The broker's port refuses the center and another broker.
@@ -29,14 +29,28 @@ pub enum CrashEvidence {
     Restarted,
     /// The broker has sent a heartbeat after it was taken for crashed.
     Refuted,
+    /// Neither the center nor another broker hears the broker.
+    Silent,
+    /// The center hears the broker, but its followers do not.
+    CutOff,
+    /// The broker is neither silent nor cut off any more.
+    Heard,
 }
 
 impl CrashEvidence {
+    /// Whether the evidence says that the broker cannot serve its shards.
+    pub fn is_unresponsive(self) -> bool {
+        !matches!(self, CrashEvidence::Refuted | CrashEvidence::Heard)
+    }
+
     fn name(self) -> &'static str {
         match self {
             CrashEvidence::Refused => "refused",
             CrashEvidence::Restarted => "restarted",
             CrashEvidence::Refuted => "refuted",
+            CrashEvidence::Silent => "silent",
+            CrashEvidence::CutOff => "cut_off",
+            CrashEvidence::Heard => "heard",
         }
     }
 
@@ -52,6 +66,13 @@ impl CrashEvidence {
             CrashEvidence::Refuted => {
                 "has not crashed, since it sends heartbeats again: check its firewall and its proxies"
             }
+            CrashEvidence::Silent => {
+                "is silent: it has missed two heartbeats, and another broker does not hear it either"
+            }
+            CrashEvidence::CutOff => {
+                "is cut off: it sends heartbeats, but is silent to the brokers that share its shards"
+            }
+            CrashEvidence::Heard => "is heard again, without a restart",
         }
     }
 
@@ -62,6 +83,9 @@ impl CrashEvidence {
             CrashEvidence::Refused,
             CrashEvidence::Restarted,
             CrashEvidence::Refuted,
+            CrashEvidence::Silent,
+            CrashEvidence::CutOff,
+            CrashEvidence::Heard,
         ]
         .into_iter();
         Some((

@@ -13,7 +13,7 @@ use super::crashes::center_with_long_leases;
 use super::in_process::start_with;
 
 /// The flags of the example broker for the options that the README names.
-const OPTIONS: [&str; 2] = ["--always-confirm", "--serve-without-center"];
+const OPTIONS: [&str; 1] = ["--fail-over-fast"];
 
 /// What the reader of [`deliver`] has got.
 static RECEIVED: Mutex<Vec<Bytes>> = Mutex::new(Vec::new());
@@ -80,7 +80,7 @@ async fn delivery_goes_on_without_the_center_and_deletes_afterwards() -> Result<
     let mut server = Server::center()?;
     let center = placement_client::Client::new([server.url()])?;
     let (brokers, _running) = start_with(&center, &server.dir().join("brokers"), |options| {
-        let options = options.serve_without_center().always_confirm();
+        let options = options.fail_over_fast();
         options.group(NewGroup::new("queues", 1))
     })
     .await?;
@@ -154,9 +154,7 @@ fn brokers_of_the_demo_fail_over_at_once() -> Result<()> {
 fn readmes_name_the_options() -> Result<()> {
     for path in ["README.md", "README.zh-CN.md"] {
         let text = document(path)?;
-        for option in ["`always_confirm`", "`serve_without_center`"] {
-            ensure!(text.contains(option), "{path} does not name {option}");
-        }
+        ensure!(text.contains("`fail_over_fast`"), "{path} lacks the option");
     }
     Ok(())
 }

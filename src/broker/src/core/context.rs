@@ -17,6 +17,7 @@ use super::node::crashes::Crashes;
 use super::node::lease::Leases;
 use super::node::outbox::Outboxes;
 use super::node::reads::BackgroundReads;
+use super::node::silences::{Presence, Silences};
 use super::node::syncs::Syncs;
 use super::node::totals::Totals;
 use crate::Log;
@@ -43,6 +44,10 @@ pub(crate) struct Context {
     pub(crate) revision: u64,
     /// Since the last layout, a replica may have lost its leader, a follower or a learner.
     pub(crate) has_lost_peers: bool,
+    /// The followers that this broker has sent the state of a shard since it last had its lease.
+    pub(crate) called_followers: BTreeSet<u32>,
+    /// The [brokers to connect to](super::Core::upstreams) have changed since the driver last cleared this.
+    pub(crate) has_new_upstreams: bool,
     /// The shards that this broker hands over with appends in flight, each with the last revision in which it led.
     pub(crate) resigning: BTreeMap<Key, u64>,
     /// The bytes that leaders may still read in this scan to verify their logs.
@@ -57,6 +62,7 @@ pub(crate) struct Context {
     pub(crate) leases: Leases,
     pub(crate) outboxes: Outboxes,
     pub(crate) reads: BackgroundReads,
+    pub(crate) silences: Silences,
     pub(crate) syncs: Syncs,
     pub(crate) totals: Totals,
 }
@@ -130,6 +136,8 @@ impl Context {
             sequence: 0,
             revision: 0,
             has_lost_peers: false,
+            called_followers: BTreeSet::new(),
+            has_new_upstreams: false,
             resigning: BTreeMap::new(),
             verify_bytes: 0,
             events: Vec::new(),
@@ -141,6 +149,7 @@ impl Context {
             leases: Leases::default(),
             outboxes: Outboxes::default(),
             reads: BackgroundReads::default(),
+            silences: Silences::default(),
             syncs: Syncs::default(),
             totals: Totals::default(),
         }
@@ -176,9 +185,12 @@ impl Context {
             && !mutant!(KeepsOutliers)
     }
 
-    /// Whether a follower is to leave the ISRs because it seems to have crashed, although it is within the lag limit.
-    pub(crate) fn drops_crashed(&self, node: u32) -> bool {
-        self.lag_policy == LagPolicy::Adaptive && self.crashes.has_crashed(node)
+    /// How a follower is heard, as far as that may take it out of the ISRs within the lag limit.
+    pub(crate) fn presence(&self, node: u32) -> Presence {
+        if self.lag_policy == LagPolicy::Adaptive && self.crashes.has_crashed(node) {
+            return Presence::Crashed;
+        }
+        self.silences.presence(node)
     }
 
     pub(crate) fn peer(&self, node: u32) -> Peer {

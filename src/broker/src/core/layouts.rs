@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use placement_client::cluster::{Layout, Policy, is_assignment_group};
+use placement_client::cluster::{IsrMember, Layout, Policy, is_assignment_group};
 
 use super::Core;
 use super::context::Peer;
@@ -75,13 +75,15 @@ impl Core {
             .collect()
     }
 
-    /// Finds the brokers that this one follows or leads, and the shards with learners. With `changed`, it only adds
-    /// those of the changed replicas.
-    fn find_peers(&mut self, changed: Option<&[ShardId]>) {
+    /// Finds the brokers that this one follows, leads or watches, and the shards with learners. With `changed`, it only
+    /// adds those of the changed replicas.
+    pub(super) fn find_peers(&mut self, changed: Option<&[ShardId]>) {
         let context = &mut self.context;
         let mut followers = context.contacts.followers();
+        let mut neighbors = context.silences.neighbors();
         if changed.is_none() {
             followers.clear();
+            neighbors.clear();
             self.followed.clear();
             context.copy_rate.shards.clear();
         }
@@ -92,12 +94,23 @@ impl Core {
                 .flat_map(|leader| leader.followers());
             followers.extend(progress.map(|progress| progress.node()));
             self.followed.extend(replica.followed());
+            if replica.is_assigned() && context.silences.limit_ms.is_some() {
+                let shard = &replica.assignment.shard;
+                neighbors.extend(shard.replicas.iter().chain(&shard.learners));
+            }
             if replica.is_assigned() && !replica.assignment.shard.learners.is_empty() {
                 context.copy_rate.shards.insert(key(replica.log.id()));
             }
         });
         followers.retain(|node| context.peer(*node).is_live);
         context.contacts.set_followers(followers);
+        neighbors.remove(&context.me.node);
+        let members = neighbors.into_iter().filter_map(|node| {
+            let peer = context.peers.get(&node).filter(|peer| !peer.is_removed)?;
+            let epoch = peer.epoch;
+            Some(IsrMember { node, epoch })
+        });
+        context.silences.set_neighbors(members);
     }
 }
 

@@ -52,6 +52,10 @@ impl Core {
     pub(crate) fn set_lease(&mut self, lease: Lease) {
         let context = &mut self.context;
         let previous = std::mem::replace(&mut context.leases.own, lease);
+        if lease == Lease::Held {
+            context.leases.has_missed_election = false;
+            context.has_new_upstreams |= !std::mem::take(&mut context.called_followers).is_empty();
+        }
         if previous.allows_confirmations() == lease.allows_confirmations() {
             return;
         }
@@ -115,15 +119,17 @@ impl Core {
 
     /// The broker that has replaced this one as the leader of a shard, if only a peer has said so.
     pub(crate) fn successor(&self, id: ShardId) -> Option<u32> {
-        self.replicas.get(&key(id))?.leader()?.successor()
+        let replica = self.replicas.get(&key(id))?;
+        replica.followed().or_else(|| replica.leader()?.successor())
     }
 
-    /// Whether this broker alone has lost the center: it has heard of its fence, its peers have their leases, or it has
-    /// lost its followers too.
+    /// Whether this broker alone has lost the center: it has heard of its fence, its peers have their leases, it has
+    /// missed an election, or it has lost its followers too.
     pub(crate) fn is_cut_off(&self) -> bool {
         let context = &self.context;
         !context.peer(context.me.node).is_live
             || context.leases.is_cut_off(context.now_ms)
+            || context.leases.has_missed_election
             || context.contacts.is_isolated()
     }
 }

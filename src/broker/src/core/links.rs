@@ -1,12 +1,14 @@
 //! Builds the messages for other brokers from the replicas that are queued on a link, and hands the parts of a received
 //! message to their replicas.
 
+use std::collections::BTreeSet;
+
 use placement_client::cluster::IsrMember;
 
 use super::Core;
 use super::key::key;
 use super::message::{
-    Envelope, LEVEL, MESSAGE_BYTES, Message, PATCH_BYTES, Sender, Update, entry_bytes,
+    Departure, Envelope, LEVEL, MESSAGE_BYTES, Message, PATCH_BYTES, Sender, Update, entry_bytes,
 };
 use super::node::lease::Lease;
 use super::node::outbox::{Lane, Link};
@@ -45,6 +47,7 @@ impl Core {
             keeps_batches: context.storage.keeps_batches(),
             has_lease: context.leases.own == Lease::Held,
             always_confirms: context.leases.options.always_confirms,
+            is_deaf: context.silences.is_deaf_to(node),
             ..Envelope::default()
         };
         let mut bytes = 0;
@@ -109,6 +112,7 @@ impl Core {
             departures,
             has_lease,
             always_confirms,
+            is_deaf,
         } = message.0;
         if to != self.context.me {
             return;
@@ -116,6 +120,7 @@ impl Core {
         self.settings.keeps_batches.insert(from.node, keeps_batches);
         self.settings.levels.insert(from.node, level);
         self.context.crashes.record_message(from, always_confirms);
+        self.context.silences.record_message(from, is_deaf);
         if !positions.is_empty() {
             self.context
                 .contacts
@@ -124,6 +129,7 @@ impl Core {
         if has_lease {
             self.context.leases.record_leased_peer(self.context.now_ms);
         }
+        self.adopt_states(from, &departures);
         for departure in departures {
             if let Some(mut leading) =
                 leading(&mut self.replicas, &mut self.context, departure.shard)
@@ -162,6 +168,34 @@ impl Core {
         }
         self.admit_waiting();
         self.schedule_copies();
+    }
+
+    /// Follows `leader` in the shards whose election this broker has missed.
+    fn adopt_states(&mut self, leader: IsrMember, departures: &[Departure]) {
+        let mut has_adopted = false;
+        for departure in departures {
+            if let Some(state) = &departure.state
+                && let Some(replica) = self.replicas.get_mut(&key(departure.shard))
+            {
+                has_adopted |= replica.adopt(leader, state, &mut self.context);
+            }
+        }
+        if has_adopted {
+            self.context.leases.has_missed_election = true;
+            self.context.has_new_upstreams = true;
+            self.find_peers(None);
+        }
+    }
+
+    /// The brokers to which this one needs a connection: its leaders, and the followers that it
+    /// [calls](super::leader::Leading::call_missing_followers).
+    pub(crate) fn upstreams(&self) -> BTreeSet<u32> {
+        &self.followed | &self.context.called_followers
+    }
+
+    /// Whether [`Core::upstreams`] has changed without a layout, since the last call.
+    pub(crate) fn take_upstream_change(&mut self) -> bool {
+        std::mem::take(&mut self.context.has_new_upstreams)
     }
 
     /// Takes over the retention that a leader applies in place of the center's, for all replicas of the group.

@@ -1,7 +1,7 @@
 //! The messages between brokers, in protobuf. Brokers of different versions exchange them, so tags are never reused.
 
 use bytes::Bytes;
-use placement_client::cluster::IsrMember;
+use placement_client::cluster::{IsrMember, Shard};
 use prost::Message as _;
 
 use crate::storage::HEADER_BYTES;
@@ -70,6 +70,23 @@ pub(crate) struct Envelope {
     /// Whether the sender has its ISR confirm each answer about the end of a log, even under its lease.
     #[prost(bool, tag = "10")]
     pub(super) always_confirms: bool,
+    /// As in a [`Beat`].
+    #[prost(bool, tag = "11")]
+    pub(super) is_deaf: bool,
+}
+
+/// Tells a neighbor that the sender's process runs. Beats have a connection of their own.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct Beat {
+    /// The registration that the beat is for.
+    #[prost(message, required, tag = "1")]
+    pub(crate) to: IsrMember,
+    /// The silence that the sender wants to be allowed, from which the interval of its beats follows.
+    #[prost(uint64, tag = "2")]
+    pub(super) limit_ms: u64,
+    /// The sender misses the receiver's beats, and all its other messages.
+    #[prost(bool, tag = "3")]
+    pub(super) is_deaf: bool,
 }
 
 /// What the header of a message says about its sender.
@@ -133,7 +150,7 @@ pub(crate) struct Position {
     pub(super) floor: Option<u64>,
 }
 
-/// Tells a leader that a replica no longer follows it.
+/// Tells a leader that a replica no longer follows it, or tells any replica of an election that it has missed.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Departure {
     #[prost(message, required, tag = "1")]
@@ -147,6 +164,9 @@ pub(crate) struct Departure {
     /// The number that orders this message among the sender's positions.
     #[prost(uint64, tag = "4")]
     pub(super) sequence: u64,
+    /// The center's state of the shard, if the sender leads it without the center. Version 0.7.0 ignores it.
+    #[prost(message, optional, boxed, tag = "5")]
+    pub(super) state: Option<Box<Shard>>,
 }
 
 /// A leader's records or instruction.

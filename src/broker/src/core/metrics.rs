@@ -29,6 +29,9 @@ pub(crate) struct Snapshot {
     pub(crate) unsynced_bytes: u64,
     pub(crate) uncommitted_bytes: u64,
     pub(crate) followers: BTreeMap<u32, Lag>,
+    /// `None` unless this broker watches for silence.
+    pub(crate) silent_peers: Option<u64>,
+    pub(crate) false_silences: u64,
 }
 
 impl Core {
@@ -38,6 +41,8 @@ impl Core {
             totals: context.totals,
             waiting_bytes: context.admission.waiting_bytes(),
             unsynced_bytes: self.unsynced_bytes(),
+            silent_peers: (context.silences.limit_ms).map(|_| self.silent_peers().len() as u64),
+            false_silences: context.silences.false_signs,
             ..Snapshot::default()
         };
         for replica in self

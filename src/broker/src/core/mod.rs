@@ -68,7 +68,7 @@ pub use event::{Batch, Event};
 pub(crate) use leader::{Chance, ChunkOutcome, Deletion};
 pub(crate) use leases::Observation;
 pub use message::Message;
-pub(crate) use message::{Entry, Envelope};
+pub(crate) use message::{Beat, Entry, Envelope};
 pub(crate) use metrics::Snapshot;
 pub(crate) use mutation::mutant;
 pub(crate) use node::authority::Authority;
@@ -77,6 +77,7 @@ pub(crate) use node::outbox::Lane;
 pub use node::outbox::Link;
 pub(crate) use node::reads::{Fetched, Read, Reader};
 pub(crate) use node::settings::Settings;
+pub(crate) use node::silences::{BEATS_PER_LIMIT, Change};
 pub(crate) use payload::{AppenderSlot, Payload};
 pub(crate) use replica::Feed;
 pub use report::{Report, Verdict};
@@ -184,6 +185,16 @@ impl Core {
         let now_ms = self.context.now_ms;
         let elapsed_ms = now_ms - std::mem::replace(&mut self.scanned_ms, now_ms);
         self.tick_syncs(elapsed_ms);
+        let Context {
+            silences, peers, ..
+        } = &mut self.context;
+        let should_run = |node| {
+            let peer = peers.get(&node);
+            peer.is_some_and(|peer| peer.is_live && !peer.is_stopping)
+        };
+        if silences.tick(elapsed_ms, should_run) {
+            self.leave_lost_peers();
+        }
         let context = &mut self.context;
         context.contacts.tick(elapsed_ms);
         context.crashes.begin_scan();

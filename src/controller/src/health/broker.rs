@@ -13,6 +13,8 @@ pub enum Event {
     /// The broker's lease has expired, or it has crashed. The time is when the broker began to serve, and tells one
     /// loss from the next.
     LeaseLost(Millis),
+    /// A peer reports the broker as silent.
+    Silent,
     /// A scan has found a symptom. The symptom is confirmed once every scan has found it for [`confirm_ms`].
     Shows(Symptom),
     /// A scan has not found the symptom.
@@ -36,6 +38,8 @@ pub struct BrokerHealth {
     dropouts: Vec<Millis>,
     /// The time in the last [`Event::LeaseLost`]. That event repeats until the broker is fenced, and must count once.
     last_lost_service: Option<Millis>,
+    /// When a peer last reported the broker as silent, unless a scan has found since that none does.
+    silent_at: Option<Millis>,
     /// The symptoms that the last scan has found, each with the time since which every scan has found it.
     showing: BTreeMap<Symptom, Millis>,
     /// The last probation for each symptom. An ended probation is kept, so that the next can be twice as long.
@@ -98,6 +102,7 @@ impl BrokerHealth {
                     self.drop_out(now);
                 }
             }
+            Event::Silent => self.silent_at = Some(now),
             Event::Shows(symptom) => {
                 let fault_since = *self.showing.entry(symptom).or_insert(now);
                 if now >= fault_since + confirm_ms(symptom) {
@@ -107,7 +112,8 @@ impl BrokerHealth {
             Event::Clears(symptom) => {
                 let was_brief =
                     self.showing.remove(&symptom).is_some() && !self.has_symptom(symptom, now);
-                if was_brief && symptom == Symptom::Lagging && self.catch_up.is_some() {
+                let has_no_excuse = self.catch_up.is_some() && self.silent_at.is_none();
+                if was_brief && symptom == Symptom::Lagging && has_no_excuse {
                     self.drop_out(now);
                 }
             }
@@ -171,6 +177,11 @@ impl BrokerHealth {
     pub(super) fn record_progress(&mut self, epoch: NodeEpoch, counts: NodeLoad, now: Millis) {
         if std::mem::replace(&mut self.epoch, epoch) != epoch {
             self.catch_up = None;
+        }
+        // A short silence takes a broker out of its ISRs. It gets time to catch up, and has not flapped.
+        if self.silent_at.take_if(|time| *time < now).is_some() {
+            self.catch_up = None;
+            self.showing.remove(&Symptom::Lagging);
         }
         if counts.replicas == counts.leaders && self.showing.contains_key(&Symptom::Lagging) {
             // The broker lagged until it followed no shard, so nothing can show that it has recovered.

@@ -83,6 +83,9 @@ impl Brokers {
             .filter(is_own)
             .filter_map(|key| state.node(key))
             .collect();
+        for key in observed.reported_silent.iter().filter(|key| is_own(key)) {
+            self.record(key.node, Event::Silent, now);
+        }
         let is_scan_due = self
             .last_scan
             .is_none_or(|last| now >= last + REPORT_INTERVAL_MS);

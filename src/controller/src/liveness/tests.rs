@@ -7,6 +7,7 @@ use placement_model::unlogged::liveness::Load;
 use placement_model::{Command, Registration, Reply};
 
 const CONFIG: LivenessConfig = LivenessConfig {
+    heartbeat_ms: 500,
     lease_ms: 3_000,
     drift_ms: 200,
     probe_ms: 1_000,

@@ -63,6 +63,8 @@ pub struct Counters {
     pub heartbeats: AtomicU64,
     /// Brokers fenced by the controller.
     pub fenced: AtomicU64,
+    /// Brokers that were taken for crashed, silent or cut off, and were then heard again.
+    pub false_signs: AtomicU64,
     /// Commands proposed by the controller and the balancer.
     pub commands: AtomicU64,
     /// Reconcile passes over the placement state.
@@ -161,6 +163,7 @@ impl Controller {
     ) -> Controller {
         let liveness = LivenessConfig {
             lease_ms: millis(config.lease),
+            heartbeat_ms: millis(config.heartbeat),
             drift_ms: millis(config.drift),
             probe_ms: millis(config.probe),
         };

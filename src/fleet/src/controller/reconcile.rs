@@ -247,6 +247,8 @@ impl Controller {
             (Command::SetConfig(change), _)
                 if let Some((key, evidence)) = CrashEvidence::recorded_by(change) =>
             {
+                let is_false_sign = !evidence.is_unresponsive();
+                (self.counters.false_signs).fetch_add(is_false_sign.into(), Relaxed);
                 log::warn!("broker {} {}", broker_label(key), evidence.describe())
             }
             (Command::SetSuspicion(key, verdict), _) => log_verdict(*key, *verdict),

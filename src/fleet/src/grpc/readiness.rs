@@ -74,22 +74,28 @@ pub(super) async fn report_crashes(
     services: Services<'_>,
     request: native_api::ReportCrashesRequest,
 ) -> Result<native_api::ReportCrashesResponse> {
-    if request.crashed.len() > CRASHED_MAX {
+    let crashed = peers_from(&request.crashed)?;
+    let silent = request.silent.map(|silent| peers_from(&silent.brokers));
+    let session = translate::session_from(request.session)?;
+    services
+        .readiness()
+        .report_crashes(&session, request.revision, crashed, silent.transpose()?)
+        .await?;
+    Ok(native_api::ReportCrashesResponse {})
+}
+
+fn peers_from(brokers: &[native_api::CrashedBroker]) -> Result<Vec<CrashedPeer>> {
+    if brokers.len() > CRASHED_MAX {
         return Err(ServiceError::Invalid(
-            "a report has at most 1024 crashed brokers",
+            "a report has at most 1024 crashed brokers, and as many silent ones",
         ));
     }
-    let crashed = request.crashed.iter().map(|broker| CrashedPeer {
+    let peers = brokers.iter().map(|broker| CrashedPeer {
         node: NodeId(broker.node),
         epoch: broker.epoch,
         always_confirms: broker.always_confirms,
     });
-    let session = translate::session_from(request.session)?;
-    services
-        .readiness()
-        .report_crashes(&session, request.revision, crashed.collect())
-        .await?;
-    Ok(native_api::ReportCrashesResponse {})
+    Ok(peers.collect())
 }
 
 /// Takes the address out of a status. A bad one fails only its shard: the others depend on the same report.

@@ -60,22 +60,29 @@ impl ShardReports<'_> {
         Ok(!is_recorded)
     }
 
-    /// Passes a broker's report on its crashed peers to the Raft leader. If that fails, the broker's next one follows.
+    /// Passes a broker's report on its crashed and its silent peers to the Raft leader. If that fails, the broker's
+    /// next one follows.
     pub async fn report_crashes(
         self,
         session: &SessionName,
         revision: u64,
         crashed: Vec<CrashedPeer>,
+        silent: Option<Vec<CrashedPeer>>,
     ) -> Result<()> {
-        let sign = CrashSign::Reported(CrashReport {
-            reporter: self.store.session(session).await?,
+        let reporter = self.store.session(session).await?;
+        let report = |crashed| CrashReport {
+            reporter,
             revision,
             crashed,
-        });
-        self.leader
-            .ask_once(&BrokerRequest::Crash(sign))
-            .await
-            .map(drop)
+        };
+        let silent = silent.map(|silent| CrashSign::Silent(report(silent)));
+        for sign in [CrashSign::Reported(report(crashed))]
+            .into_iter()
+            .chain(silent)
+        {
+            self.leader.ask_once(&BrokerRequest::Crash(sign)).await?;
+        }
+        Ok(())
     }
 
     /// Records that a broker replicates asynchronously, as soon as the center has the data format for that.

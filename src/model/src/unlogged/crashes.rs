@@ -1,9 +1,9 @@
-//! The signs that a broker has crashed.
+//! The signs that a broker has crashed or is silent.
 
 use crate::command::Session;
 use crate::entity::{NodeEpoch, NodeId};
 
-/// A sign that a broker's process has ended.
+/// A sign that a broker's process has ended, or does not respond.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CrashSign {
     /// These brokers have closed their heartbeat streams.
@@ -12,9 +12,11 @@ pub enum CrashSign {
     Restarted(Session),
     /// A broker has lost its peers.
     Reported(CrashReport),
+    /// These are all the peers that are silent to a broker. Version 0.7.0 cannot decode this sign.
+    Silent(CrashReport),
 }
 
-/// A broker's report on the peers whose streams have closed, and whose ports refuse it.
+/// A broker's report on the peers that it has lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CrashReport {
     /// The broker that reports.

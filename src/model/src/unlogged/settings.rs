@@ -20,6 +20,7 @@ impl Default for Settings {
         Settings {
             liveness: LivenessConfig {
                 lease_ms: 4_000,
+                heartbeat_ms: 500,
                 drift_ms: 200,
                 probe_ms: 500,
             },
@@ -38,6 +39,8 @@ impl Default for Settings {
 pub struct LivenessConfig {
     /// Duration of the lease that a heartbeat grants.
     pub lease_ms: u64,
+    /// The interval at which brokers send heartbeats.
+    pub heartbeat_ms: u64,
     /// Allowance for clock drift between a broker and the center during one lease.
     pub drift_ms: u64,
     /// One-time grace period after the lease for a broker that still accepts connections. 0 disables probing.

@@ -111,6 +111,7 @@ pub(super) fn awaits_leader(state: &State, observed: &Observations, key: NodeKey
         };
         let may_be_dead = broker.liveness != Liveness::Serving
             || observed.unheard.contains_key(&key)
+            || observed.silent.contains(&key)
             || observed.crashed.iter().any(|crashed| crashed.node == key);
         may_be_dead && state.node_load(key).leaders > 0
     });

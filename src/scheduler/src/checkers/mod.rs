@@ -27,8 +27,14 @@ pub struct Observations {
     pub expired: Vec<Session>,
     /// Brokers that have crashed by all signs, although their lease has yet to expire. They also count as silent.
     pub crashed: Vec<Session>,
-    /// Serving brokers that have sent no heartbeat for half a lease. They are given nothing.
+    /// Serving brokers that have sent no heartbeat for half a lease, or for less if a peer misses them too. They are
+    /// given nothing.
     pub silent: BTreeSet<NodeKey>,
+    /// Serving brokers that a peer reports as silent, whoever is at fault.
+    pub reported_silent: BTreeSet<NodeKey>,
+    /// Brokers that send heartbeats, but have lost leaderships because their followers do not hear them. They are given
+    /// nothing either.
+    pub cut_off: BTreeSet<NodeKey>,
     /// Serving brokers that are silent, or have sent no heartbeat in this term, each with the time since its last one.
     pub unheard: BTreeMap<NodeKey, Millis>,
     /// Leaderless shards whose election waits for the log ends of their replicas.
@@ -76,7 +82,7 @@ impl Observations {
             .iter()
             .filter(|session| is_alive(state, **session))
             .map(|session| session.node)
-            .chain(self.silent.iter().copied());
+            .chain(self.silent.iter().chain(&self.cut_off).copied());
         (targets.down).extend(expired.filter(|it| it.cluster == cluster).map(|it| it.node));
         targets
     }

@@ -150,7 +150,7 @@ impl Leading<'_> {
         let mut in_sync = self.leader.in_sync_followers(self.assignment);
         let awaits_follower = self.context.now_ms < self.leader.since_ms + RETRY_MS
             && in_sync.any(|progress| {
-                progress.matched.is_none() && !self.context.drops_crashed(progress.node())
+                progress.matched.is_none() && !self.context.presence(progress.node()).is_lost()
             });
         let fits = self.assignment.shard.isr.iter().all(|&node| {
             let in_flight = self.pending.charged_bytes(node);

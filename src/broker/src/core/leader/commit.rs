@@ -30,6 +30,9 @@ impl Leading<'_> {
             return;
         }
         let awaited = self.leader.followers.iter().filter(|progress| {
+            if mutant!(CommitsWithoutSilent) && self.context.presence(progress.node()).is_lost() {
+                return false;
+            }
             self.leader
                 .is_in_maximal_isr(progress.node(), self.assignment)
                 || self.is_joining(progress)

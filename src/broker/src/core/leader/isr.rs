@@ -2,11 +2,12 @@
 //!
 //! A follower that does not keep up always leaves, because commits would wait for it. A corrupt or slow follower still
 //! stores new records, so it leaves only if the shard stays writable without it.
-//! So does one that seems to have crashed, since a firewall in front of the leader gives the same signs.
+//! So does one that seems to have crashed or is silent, since a fault of the leader's network gives the same signs.
 
 use crate::core::mutation::mutant;
+use crate::core::node::silences::Presence;
 
-/// Crashed followers leave only if the ISR keeps this many members, so that the leader still has a successor.
+/// Crashed or silent followers leave only if the ISR keeps this many members, so that the leader still has a successor.
 const MEMBERS_WITH_SUCCESSOR: usize = 2;
 
 /// What the decision needs to know of the leader and its shard.
@@ -21,6 +22,8 @@ pub(crate) struct LeaderStatus {
     pub(crate) keeps_unresponsive_followers: bool,
     /// Nothing waits for the followers, so the shard waits for its turn to drop a crashed one.
     pub(crate) keeps_crashed_followers: bool,
+    /// Nothing waits for the followers, and a silent one may be back before anything does.
+    pub(crate) keeps_silent_followers: bool,
 }
 
 /// Where the center's last state of the shard lists a follower.
@@ -48,8 +51,7 @@ pub(crate) struct FollowerStatus {
     pub(crate) is_corrupt: bool,
     /// The follower keeps taking much longer than the other replicas.
     pub(crate) is_slow: bool,
-    /// The follower's stream has closed, and its port refuses connections.
-    pub(crate) is_crashed: bool,
+    pub(crate) presence: Presence,
     /// The center lists the registration that the leader has heard from as live.
     pub(crate) is_live: bool,
     /// The follower's broker is shutting down.
@@ -69,8 +71,12 @@ pub(crate) enum Membership {
     KeptSlow,
     /// A member that seems to have crashed, and without which too few would remain, or whose turn has not come.
     KeptCrashed,
+    /// A silent member for which nothing waits, or without which too few would remain that are heard.
+    KeptSilent,
     /// Excluded because the follower seems to have crashed.
     Crashed,
+    /// Excluded because the follower is silent.
+    Silent,
     /// Excluded for exceeding the lag limit.
     Lagging,
     /// Excluded because the follower cannot write.
@@ -93,9 +99,9 @@ impl Membership {
     pub(crate) fn is_member(self) -> bool {
         use Membership::*;
         match self {
-            InSync | KeptUnresponsive | KeptCorrupt | KeptSlow | KeptCrashed => true,
-            Crashed | Lagging | Failing | Corrupt | Slow | Incomplete | Fenced | Stopping
-            | NotReplica => false,
+            InSync | KeptUnresponsive | KeptCorrupt | KeptSlow | KeptCrashed | KeptSilent => true,
+            Crashed | Silent | Lagging | Failing | Corrupt | Slow | Incomplete | Fenced
+            | Stopping | NotReplica => false,
         }
     }
 }
@@ -105,14 +111,21 @@ pub(crate) fn decide(
     leader: LeaderStatus,
     followers: &[FollowerStatus],
 ) -> impl Iterator<Item = (u32, Membership)> + Clone {
-    let candidates = followers
-        .iter()
-        .filter(move |follower| by_progress(leader, follower).is_member() && !follower.is_crashed);
+    let candidates = followers.iter().filter(move |follower| {
+        by_progress(leader, follower).is_member() && !follower.presence.is_lost()
+    });
     let suffices_with_leader = |follower_count: usize| 1 + follower_count >= leader.min_isr;
 
-    let has_enough = 1 + candidates.clone().count() >= leader.min_isr.max(MEMBERS_WITH_SUCCESSOR);
+    let members_min = leader.min_isr.max(MEMBERS_WITH_SUCCESSOR);
+    let has_enough = 1 + candidates.clone().count() >= members_min;
     let drops_crashed =
         (has_enough || mutant!(DropsEveryCrashed)) && !leader.keeps_crashed_followers;
+
+    // The followers of a leader that is cut off fall silent one after another, and only all together can replace it.
+    let heard = candidates
+        .clone()
+        .filter(|follower| follower.presence == Presence::Heard || mutant!(CountsOverdueFollowers));
+    let drops_silent = 1 + heard.count() >= members_min && !leader.keeps_silent_followers;
 
     let intact = candidates.clone().filter(|follower| !follower.is_corrupt);
     let drops_corrupt = suffices_with_leader(intact.count()) && !leader.is_corrupt;
@@ -122,17 +135,18 @@ pub(crate) fn decide(
     let drops_slow = suffices_with_leader(dependable.count()) && !leader.is_stopping;
 
     followers.iter().map(move |follower| {
-        let membership = match by_progress(leader, follower) {
-            excluded if !excluded.is_member() => excluded,
-            _ if follower.is_crashed && (drops_crashed || follower.listing != Listing::InIsr) => {
-                Membership::Crashed
-            }
-            _ if follower.is_crashed => Membership::KeptCrashed,
+        let is_outside = follower.listing != Listing::InIsr;
+        let membership = match (by_progress(leader, follower), follower.presence) {
+            (excluded, _) if !excluded.is_member() => excluded,
+            (_, Presence::Crashed) if drops_crashed || is_outside => Membership::Crashed,
+            (_, Presence::Crashed) => Membership::KeptCrashed,
+            (_, Presence::Silent) if drops_silent || is_outside => Membership::Silent,
+            (_, Presence::Silent) => Membership::KeptSilent,
             _ if follower.is_corrupt && drops_corrupt => Membership::Corrupt,
             _ if follower.is_slow && drops_slow => Membership::Slow,
             _ if follower.is_corrupt => Membership::KeptCorrupt,
             _ if follower.is_slow => Membership::KeptSlow,
-            member => member,
+            (member, _) => member,
         };
         (follower.node, membership)
     })
@@ -170,11 +184,13 @@ mod tests {
             is_stopping: false,
             keeps_unresponsive_followers: false,
             keeps_crashed_followers: false,
+            keeps_silent_followers: false,
         };
         for word in words.split_whitespace() {
             match word {
                 "corrupt" => status.is_corrupt = true,
                 "stopping" => status.is_stopping = true,
+                "unhurried" => status.keeps_silent_followers = true,
                 "idle" => status.keeps_unresponsive_followers = true,
                 _ => panic!("unknown word {word}"),
             }
@@ -192,7 +208,7 @@ mod tests {
             is_failing: false,
             is_corrupt: false,
             is_slow: false,
-            is_crashed: false,
+            presence: Presence::Heard,
             is_live: true,
             is_stopping: false,
         };
@@ -205,7 +221,9 @@ mod tests {
                 "failing" => status.is_failing = true,
                 "corrupt" => status.is_corrupt = true,
                 "slow" => status.is_slow = true,
-                "crashed" => status.is_crashed = true,
+                "crashed" => status.presence = Presence::Crashed,
+                "silent" => status.presence = Presence::Silent,
+                "overdue" => status.presence = Presence::Overdue,
                 "fenced" => status.is_live = false,
                 "stopping" => status.is_stopping = true,
                 _ => panic!("unknown word {word}"),
@@ -253,6 +271,15 @@ mod tests {
             (1, "", ["crashed", "lagging"], [KeptCrashed, Lagging]),
             (2, "", ["crashed", "slow"], [Crashed, KeptSlow]),
             (3, "", ["outside crashed", ""], [Crashed, InSync]),
+            (2, "", ["crashed", "overdue"], [Crashed, InSync]),
+            // A silent follower also stays while nothing waits for it, or the others may be about to fall silent.
+            (2, "", ["silent", ""], [Silent, InSync]),
+            (3, "", ["silent", ""], [KeptSilent, InSync]),
+            (2, "unhurried", ["silent", ""], [KeptSilent, InSync]),
+            (1, "", ["silent", "overdue"], [KeptSilent, InSync]),
+            (1, "", ["silent", "crashed"], [KeptSilent, KeptCrashed]),
+            (2, "", ["silent", "slow"], [Silent, KeptSlow]),
+            (3, "", ["outside silent", ""], [Silent, InSync]),
             // Of a corrupt and a slow follower, only one can leave.
             (2, "", ["corrupt", "slow"], [Corrupt, KeptSlow]),
             (2, "corrupt", ["corrupt", "slow"], [KeptCorrupt, Slow]),

@@ -270,6 +270,7 @@ impl Leading<'_> {
             }
         }
         self.tick_rounds();
+        self.call_missing_followers();
         self.verify_log();
         self.probe_followers();
         self.advance_commit();

@@ -281,7 +281,7 @@ impl Progress {
         self.is_live(context)
             && !context.peer(self.node()).is_stopping
             && !self.is_failing()
-            && !context.drops_crashed(self.node())
+            && !context.presence(self.node()).is_lost()
     }
 
     /// Whether the shard has had batches, which the follower cannot keep. Such a follower is sent nothing, so it

@@ -12,7 +12,7 @@ use crate::core::mutation::mutant;
 use crate::core::report::{Report, Subject, Verdict};
 use crate::core::shard::assignment::Assignment;
 use crate::core::shard::log::ReplicaLog;
-use crate::core::timing::RETRY_MS;
+use crate::core::timing::{RETRY_MS, SCAN_MS};
 
 /// A learner that is at most this far behind has caught up.
 const CAUGHT_UP_MS: u64 = 1_000;
@@ -92,7 +92,7 @@ impl Leading<'_> {
                 if CHECKS_BOOKKEEPING {
                     self.assert_proposal(members);
                 }
-                if self.is_idle() && self.awaits_crashed_follower() {
+                if self.is_idle() && self.awaits_lost_follower() {
                     self.context.crashes.record_idle_drop();
                 }
                 self.leader.proposals.proposed = members.iter().map(|member| member.node).collect();
@@ -133,14 +133,15 @@ impl Leading<'_> {
             && !self.awaits_floor()
     }
 
-    fn awaits_crashed_follower(&self) -> bool {
+    fn awaits_lost_follower(&self) -> bool {
         let mut isr = self.assignment.shard.isr.iter();
-        isr.any(|node| self.context.drops_crashed(*node))
+        isr.any(|node| self.context.presence(*node).is_lost())
     }
 
-    /// Drops a crashed follower without waiting for the next scan, because a request has begun to wait for it.
+    /// Drops a crashed or silent follower without waiting for the next scan, because a request has begun to wait for
+    /// it.
     pub(super) fn report_if_blocked(&mut self) {
-        if self.awaits_crashed_follower() {
+        if self.awaits_lost_follower() {
             self.report();
         }
     }
@@ -169,6 +170,7 @@ impl Leading<'_> {
             is_corrupt: self.log.is_corrupt(),
             is_stopping: self.context.is_stopping(),
             keeps_crashed_followers: self.is_idle() && !self.context.crashes.allows_idle_drop(),
+            keeps_silent_followers: self.is_idle(),
             keeps_unresponsive_followers: !awaits_round
                 && self
                     .leader
@@ -213,7 +215,7 @@ impl Leading<'_> {
             is_failing: progress.position.is_failing,
             is_corrupt: progress.position.is_corrupt,
             is_slow: self.context.is_outlier(node),
-            is_crashed: self.context.drops_crashed(node),
+            presence: self.context.presence(node),
             is_live: progress.is_live(self.context),
             is_stopping: self.context.peer(node).is_stopping,
         }
@@ -252,9 +254,15 @@ impl Leading<'_> {
                 shard.shard_epoch = shard_epoch;
             }
             (Verdict::Unknown, Subject::Isr(_)) if !mutant!(ForgetsUnansweredProposal) => {
+                // A shrink begins a shard epoch in any data format, and the commits that wait for it are urgent.
+                let is_urgent = self.context.silences.limit_ms.is_some()
+                    && proposed.len() < shard.isr.len()
+                    && (proposed.iter().chain(&proposals.unresolved))
+                        .all(|node| shard.isr.contains(node));
+                let pause_ms = if is_urgent { SCAN_MS } else { UNRESOLVED_MS };
                 proposals.unresolved.retain(|node| !proposed.contains(node));
                 proposals.unresolved.extend(proposed);
-                proposals.next_ms = self.context.now_ms + UNRESOLVED_MS;
+                proposals.next_ms = self.context.now_ms + pause_ms;
             }
             _ => proposals.next_ms = self.context.now_ms + RETRY_MS,
         }

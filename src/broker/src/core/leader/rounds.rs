@@ -28,7 +28,8 @@ use crate::core::event::Event;
 use crate::core::message::{Departure, Kind};
 use crate::core::mutation::mutant;
 use crate::core::node::authority::Authority;
-use crate::core::node::outbox::Queue;
+use crate::core::node::outbox::{Link, Queue};
+use crate::core::timing::RETRY_MS;
 
 /// Without a lease, a round fails after this time, and a candidate that owes a response for as long counts as down.
 /// Under a lease, a round gets this time beyond the lag limit, within which such a follower leaves the ISR.
@@ -47,6 +48,8 @@ pub(crate) struct Rounds {
     successor: Option<Successor>,
     /// Whether the last scan has found that no round could succeed.
     is_stalled: bool,
+    /// The earliest time to call the missing followers again.
+    next_call_ms: u64,
 }
 
 struct HeldAnswer {
@@ -334,6 +337,31 @@ impl Leading<'_> {
         if node != self.context.me.node || self.context.authority() != Authority::LeaseAndIsr {
             self.leader
                 .abandon_rounds(&Error::NotLeader(None), self.context);
+        }
+    }
+
+    /// Sends the shard's state to the candidates that have never followed in this epoch. While the center is away, they
+    /// could not learn of it otherwise.
+    pub(crate) fn call_missing_followers(&mut self) {
+        let now_ms = self.context.now_ms;
+        if self.context.authority() != Authority::AllReplicas
+            || now_ms < self.leader.rounds.next_call_ms
+        {
+            return;
+        }
+        self.leader.rounds.next_call_ms = now_ms + RETRY_MS;
+        for progress in &self.leader.followers {
+            let node = progress.node();
+            if progress.member.epoch == 0
+                && self.assignment.has_replica_on(node)
+                && self.context.peer(node).serves_without_center
+            {
+                let link = Link::ToLeader(node);
+                self.context
+                    .outboxes
+                    .queue(link, self.log.id(), Queue::Main);
+                self.context.has_new_upstreams |= self.context.called_followers.insert(node);
+            }
         }
     }
 

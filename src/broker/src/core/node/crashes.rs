@@ -91,16 +91,21 @@ impl Crashes {
     }
 
     pub(crate) fn crashed(&self) -> impl Iterator<Item = CrashedPeer> {
-        self.runs
-            .iter()
-            .filter(|(_, run)| run.has_crashed)
-            .map(|(&node, run)| {
-                let mut peer = CrashedPeer::new(IsrMember {
-                    node,
-                    epoch: run.epoch,
-                });
-                peer.always_confirms = run.always_confirms;
-                peer
+        let crashed = self.runs.iter().filter(|(_, run)| run.has_crashed);
+        crashed.map(|(&node, run)| {
+            self.describe(IsrMember {
+                node,
+                epoch: run.epoch,
             })
+        })
+    }
+
+    /// A registration as a report names it.
+    pub(crate) fn describe(&self, member: IsrMember) -> CrashedPeer {
+        let run = self.runs.get(&member.node);
+        let mut peer = CrashedPeer::new(member);
+        peer.always_confirms =
+            run.is_some_and(|run| run.epoch == member.epoch && run.always_confirms);
+        peer
     }
 }

@@ -12,6 +12,7 @@ pub(super) mod lease;
 pub(super) mod outbox;
 pub(super) mod reads;
 pub(super) mod settings;
+pub(super) mod silences;
 pub(super) mod slowness;
 pub(super) mod syncs;
 mod throughput;

@@ -84,11 +84,12 @@ impl Replica {
                 // Without an ISR, the center needs the final end of this log to elect a leader.
                 let may_wait = !handover.next.isr.is_empty()
                     || deposed.is_stopping && context.now_ms < handover.since_ms + HANDOVER_MS;
-                // The center may start a successor on the word that this broker has left a crashed leader.
+                // The center may start a successor on the word that this broker has left a crashed or silent leader.
                 deposed.is_live
                     && deposed.epoch == shard.leader_node_epoch
                     && may_wait
                     && !context.crashes.has_crashed(shard.leader)
+                    && !context.silences.presence(shard.leader).is_lost()
             }
             Role::Unassigned | Role::Idle => false,
         }

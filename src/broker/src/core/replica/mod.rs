@@ -15,9 +15,11 @@ use super::event::Event;
 use super::follower::{Follower, Following};
 use super::leader::{Leader, Leading, Rounds};
 use super::message::{Departure, Position, Sender, Update};
+use super::mutation::mutant;
+use super::node::authority::Authority;
 use super::node::outbox::{Link, Queue};
 use super::shard::Traffic;
-use super::shard::assignment::Assignment;
+use super::shard::assignment::{Assignment, Source};
 use super::shard::log::ReplicaLog;
 use super::shard::machine::MachineSlot;
 use super::shard::pending::PendingAppends;
@@ -127,16 +129,56 @@ impl Replica {
         self.assignment.replicas_wanted = policy.replicas as usize;
         // The response to a proposal may arrive before the watch delivers the same change.
         let known_epoch = self.assignment.shard.shard_epoch;
-        if self.is_assigned() && shard.shard_epoch <= known_epoch {
+        // A peer's state lacks the lineage, so the layout with that state is taken up too.
+        let is_known = match self.assignment.source {
+            Source::Center => self.is_assigned() && shard.shard_epoch <= known_epoch,
+            Source::Peer => shard.shard_epoch < known_epoch,
+        };
+        if is_known {
             if shard.shard_epoch == known_epoch {
                 self.assignment.shard.elr.clone_from(&shard.elr);
             }
             return;
         }
         self.rests_until_ms = 0;
+        self.assignment.source = Source::Center;
         if !self.defer(shard, lineage, context) {
             self.take_up(shard, lineage, context);
         }
+    }
+
+    /// Takes the center's state of the shard from its `leader`, if that makes this replica a follower in a later epoch.
+    /// Such states are committed and ordered, so this is as safe as an early layout. Returns whether it did.
+    pub(super) fn adopt(
+        &mut self,
+        leader: IsrMember,
+        state: &Shard,
+        context: &mut Context,
+    ) -> bool {
+        let handover = self.assignment.handover.as_deref();
+        let newest = handover.map_or(&self.assignment.shard, |handover| &handover.next);
+        let own_epoch = self.assignment.shard.leader_epoch;
+        let is_newer = if mutant!(AdoptsOlderStates) {
+            state.leader_epoch != own_epoch
+        } else {
+            state.shard_epoch > newest.shard_epoch && state.leader_epoch > own_epoch
+        };
+        let me = &context.me.node;
+        let follows = (state.leader, state.leader_node_epoch) == (leader.node, leader.epoch)
+            && leader.node != *me
+            && (state.replicas.contains(me) || state.learners.contains(me));
+        let is_taken = self.is_assigned()
+            && context.leases.options.serves_without_center
+            && follows
+            && is_newer
+            && !mutant!(AdoptsNoState);
+        if is_taken {
+            let lineage = self.assignment.lineage.clone();
+            self.rests_until_ms = 0;
+            self.assignment.source = Source::Peer;
+            self.take_up(state, lineage.as_deref(), context);
+        }
+        is_taken
     }
 
     /// Puts a state of the shard into effect.
@@ -276,11 +318,16 @@ impl Replica {
 
     /// What to tell a former leader, which this replica does not follow.
     pub(super) fn departure(&self, context: &mut Context) -> Departure {
+        // In a handover, the state in effect is not one of the center's.
+        let is_calling = self.leader().is_some()
+            && self.assignment.handover.is_none()
+            && context.authority() == Authority::AllReplicas;
         Departure {
             shard: self.log.id(),
             leader_epoch: self.assignment.shard.leader_epoch,
             leader: self.assignment.shard.leader,
             sequence: context.next_sequence(),
+            state: is_calling.then(|| self.assignment.shard.clone().into()),
         }
     }
 

@@ -9,6 +9,7 @@ use crate::core::node::outbox::Link;
 pub(crate) struct Assignment {
     /// The state in effect: the last one from the center, with the ISR proposals that were accepted since.
     pub(crate) shard: Shard,
+    pub(crate) source: Source,
     /// The key range and the phase, if the shard is elastic.
     pub(crate) lineage: Option<Box<Lineage>>,
     pub(crate) min_isr: usize,
@@ -16,6 +17,15 @@ pub(crate) struct Assignment {
     pub(crate) replicas_wanted: usize,
     /// Set while the replica keeps its old role, although the center has deposed the leader.
     pub(crate) handover: Option<Box<Handover>>,
+}
+
+/// Who has told this broker the newest state of a shard.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Source {
+    #[default]
+    Center,
+    /// The shard's leader, so that the layout may be older.
+    Peer,
 }
 
 /// A state from the center that a replica takes up once the deposed leader has committed its last appends.

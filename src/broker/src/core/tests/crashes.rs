@@ -198,22 +198,21 @@ impl World {
                 self.crash(node, now);
                 continue;
             }
-            let crashed = process
-                .core
-                .crashed_peers()
-                .into_iter()
-                .map(|peer| CrashedPeer {
+            let report = |peers: Vec<placement_client::broker::CrashedPeer>| CrashReport {
+                reporter: session(process.member),
+                revision: process.core.context.revision,
+                crashed: Vec::from_iter(peers.into_iter().map(|peer| CrashedPeer {
                     node: NodeId(peer.member.node),
                     epoch: peer.member.epoch,
                     always_confirms: peer.always_confirms,
-                });
-            let report = CrashReport {
-                reporter: session(process.member),
-                revision: process.core.context.revision,
-                crashed: crashed.collect(),
+                })),
             };
-            if !report.crashed.is_empty() {
-                self.send_sign(CrashSign::Reported(report));
+            let crashed = report(process.core.crashed_peers());
+            if !crashed.crashed.is_empty() {
+                self.send_sign(CrashSign::Reported(crashed));
+            }
+            if self.silences.watchers.contains(&node) {
+                self.send_sign(CrashSign::Silent(report(process.core.silent_peers())));
             }
         }
     }

@@ -76,6 +76,18 @@ impl World {
         }));
     }
 
+    pub(super) fn set_policy(&mut self, min_isr: u8, replicas: u8) {
+        self.center.apply(Command::UpdateGroup(GroupChange {
+            group: GROUP,
+            policy: Some(Policy {
+                min_isr,
+                replicas,
+                ..Policy::default()
+            }),
+            ..GroupChange::default()
+        }));
+    }
+
     pub(super) fn crash(&mut self, node: u32, until_ms: u64) {
         let draw = self.random.bits();
         let machine = self.machine(node);
@@ -167,16 +179,9 @@ impl World {
                 "copy rate"
             }
             21 => {
-                let policy = Policy {
-                    min_isr: min_isr + self.random.below(2) as u8,
-                    replicas: 3 + self.random.below(2) as u8,
-                    ..Policy::default()
-                };
-                self.center.apply(Command::UpdateGroup(GroupChange {
-                    group: GROUP,
-                    policy: Some(policy),
-                    ..GroupChange::default()
-                }));
+                let min_isr = min_isr + self.random.below(2) as u8;
+                let replicas = 3 + self.random.below(2) as u8;
+                self.set_policy(min_isr, replicas);
                 "policy"
             }
             22..=23 => {

@@ -20,6 +20,7 @@ mod producers;
 mod relays;
 mod restores;
 mod signals;
+mod silences;
 mod sites;
 mod snapshots;
 mod states;
@@ -96,6 +97,12 @@ pub(crate) enum Mutation {
     DeletesAlone,
     JoinsWithoutFloor,
     TrustsShortEligibleLog,
+    CommitsWithoutSilent,
+    CountsOverdueFollowers,
+    HearsDeafPeers,
+    ForgetsPauses,
+    AdoptsNoState,
+    AdoptsOlderStates,
 }
 
 thread_local! {
@@ -133,6 +140,8 @@ enum Group {
     Relays,
     /// A fixed group whose racks go down, and return in any order.
     Sites,
+    /// A group of any kind, whose brokers fail over fast, with true and false silence.
+    Silences,
 }
 
 /// Simulates one seed, and returns the hash of the run, or the violation.
@@ -155,6 +164,7 @@ fn play_in(mut world: World, seed: u64, group: Group) -> Result<u64, String> {
         Group::Crashes => world.play_crashes(),
         Group::Relays => world.play_relays(),
         Group::Sites => world.play_sites(),
+        Group::Silences => world.play_silences(),
         _ => world.play(),
     };
     played.map_err(|violation| {
@@ -199,7 +209,9 @@ fn check_seeds(default_count: u64, group: Group) {
 #[test]
 fn one_seed_of_each_kind_passes() {
     use Group::*;
-    for group in [Fixed, Elastic, States, Outages, Crashes, Relays, Sites] {
+    for group in [
+        Fixed, Elastic, States, Outages, Crashes, Relays, Sites, Silences,
+    ] {
         assert_eq!(play(0, group).err(), None);
     }
 }
@@ -285,20 +297,34 @@ fn racks_and_sites_return_whole_in_thousands_of_seeds() {
 }
 
 #[test]
-fn every_mutant_of_the_elections_after_an_outage_is_found() {
+fn true_and_false_silence_does_no_harm_in_a_sample_of_seeds() {
+    check_seeds(50, Group::Silences);
+}
+
+#[test]
+#[ignore = "takes minutes: make test-long"]
+fn true_and_false_silence_does_no_harm_in_thousands_of_seeds() {
+    check_seeds(5_000, Group::Silences);
+}
+
+#[test]
+fn every_mutant_of_the_center_is_found() {
     use placement_model::Mutation::*;
-    for mutant in [
-        SilenceWaitExpires,
-        ServesBesideSilentLeader,
-        AnyLogIsSecond,
-        ElectsDuringHandover,
+    // A search begins at the seed that is known to find its mutant, and goes on if that one no longer does.
+    for (mutant, group, first) in [
+        (SilenceWaitExpires, Group::Sites, 0),
+        (ServesBesideSilentLeader, Group::Sites, 0),
+        (AnyLogIsSecond, Group::Sites, 0),
+        (ElectsDuringHandover, Group::Sites, 0),
+        (OneReportSuffices, Group::Silences, 0),
+        (AnyFollowersSuffice, Group::Silences, 0),
     ] {
         placement_model::plant(Some(mutant));
-        let found = (0..2_000).find_map(|seed| Some((seed, play(seed, Group::Sites).err()?)));
+        let found = (first..first + 2_000).find_map(|seed| Some((seed, play(seed, group).err()?)));
         let (seed, violation) = found.unwrap_or_else(|| panic!("{mutant:?} survives"));
         println!("{mutant:?}: {violation:.120}");
         placement_model::plant(None);
-        assert_eq!(play(seed, Group::Sites).err(), None);
+        assert_eq!(play(seed, group).err(), None);
     }
 }
 
@@ -329,6 +355,12 @@ fn group_for(mutant: Mutation) -> Group {
         RenumbersInDoubt | ForgetsDoubt | ReusesDoubtfulNumber | DeletesAlone
         | JoinsWithoutFloor => Group::Relays,
         TrustsShortEligibleLog => Group::Sites,
+        CommitsWithoutSilent
+        | CountsOverdueFollowers
+        | HearsDeafPeers
+        | ForgetsPauses
+        | AdoptsNoState
+        | AdoptsOlderStates => Group::Silences,
         _ => Group::Fixed,
     }
 }
@@ -409,6 +441,12 @@ fn every_mutant_is_found() {
         DeletesAlone,
         JoinsWithoutFloor,
         TrustsShortEligibleLog,
+        CommitsWithoutSilent,
+        CountsOverdueFollowers,
+        HearsDeafPeers,
+        ForgetsPauses,
+        AdoptsNoState,
+        AdoptsOlderStates,
     ] {
         if std::env::var("SIM_MUTANTS").is_ok_and(|names| !names.contains(&format!("{mutant:?}"))) {
             continue;

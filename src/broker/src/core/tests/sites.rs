@@ -50,8 +50,9 @@ struct DiskSnapshot {
 impl World {
     pub(super) fn play_sites(&mut self) -> Checked {
         let min_isr = *self.random.pick(&[1, 2, 2, 2, 2]);
-        let serves_on = !self.random.one_in(4);
-        self.crashes.always_confirms = self.random.one_in(2);
+        let fails_over_fast = !self.silences.watchers.is_empty();
+        let serves_on = !self.random.one_in(4) || fails_over_fast;
+        self.crashes.always_confirms = self.random.one_in(2) || fails_over_fast;
         self.begin_sites(min_isr, serves_on)?;
         self.noise = *self.random.pick(&[0, 0, 10]);
         for _ in 0..OUTAGES {

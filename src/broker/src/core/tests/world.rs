@@ -16,7 +16,7 @@ use super::disk::Disk;
 use super::pressure::Pressure;
 use super::signals::Signals;
 use crate::clock::Reference;
-use crate::core::{Core, Event, Lane, Link, Message, Read, Reader, Report, Verdict, mutant};
+use crate::core::{Beat, Core, Event, Lane, Link, Message, Read, Reader, Report, Verdict, mutant};
 use crate::{Error, ShardId, SyncJob};
 
 pub(super) const BROKERS: u32 = 5;
@@ -81,7 +81,8 @@ struct Append {
     began_ms: u64,
 }
 
-enum Input {
+pub(super) enum Input {
+    Beat(IsrMember, Beat),
     Message(IsrMember, Message),
     Layout(Box<Layout>),
     Verdict(Report, Verdict),
@@ -118,6 +119,7 @@ pub(super) struct World {
     pub(super) crashes: super::crashes::Crashes,
     pub(super) relays: super::relays::Relays,
     pub(super) signals: Signals,
+    pub(super) silences: super::silences::Silences,
     pub(super) sites: super::sites::Sites,
     /// Reports whose caller has given up, each with the time at which it reaches the center.
     pub(super) late_reports: Vec<(u64, IsrMember, Report)>,
@@ -153,6 +155,7 @@ impl World {
             crashes: Default::default(),
             relays: Default::default(),
             signals: Signals::Drawn(Random::scrambled(!seed)),
+            silences: Default::default(),
             sites: Default::default(),
             late_reports: Vec::new(),
             serial: 0,
@@ -301,6 +304,9 @@ impl World {
         if self.crashes.always_confirms {
             core.always_confirm();
         }
+        if self.silences.watchers.contains(&node) {
+            core.watch_for_silence(super::silences::LIMIT_MS);
+        }
         for follower in 1..=BROKERS {
             core.set_bulk_lane(
                 Link::ToFollower(follower),
@@ -367,8 +373,10 @@ impl World {
                     if let Some(reply) = super::outages::confirm_late(process, from, &mut message) {
                         self.send(process.member, Link::ToLeader(from.node), reply, 0);
                     }
+                    message.0.is_deaf |= self.seems_silent(from.node, node);
                     process.core.receive(from, message)
                 }
+                Input::Beat(from, beat) => process.core.receive_beat(from, &beat),
                 Input::Verdict(report, verdict) => process.core.resolve(&report, verdict),
                 Input::Layout(layout) if layout.revision > process.layout.revision => {
                     super::layouts::apply_difference(&mut process.core, &process.layout, &layout);
@@ -401,6 +409,7 @@ impl World {
             ));
         }
         self.send_all(process);
+        self.send_beats(process);
         for read in process.core.take_reads() {
             self.start_read(process, read);
         }
@@ -481,23 +490,31 @@ impl World {
     }
 
     fn send(&mut self, from: IsrMember, link: Link, message: Message, delay_ms: u64) {
+        self.transmit(from.node, link, delay_ms, || {
+            Input::Message(from, message.clone())
+        });
+    }
+
+    /// Delivers an `input` over a link, unless it is lost. It may be late, or arrive twice.
+    pub(super) fn transmit(
+        &mut self,
+        from: u32,
+        link: Link,
+        delay_ms: u64,
+        input: impl Fn() -> Input,
+    ) {
         let (Link::ToLeader(to) | Link::ToFollower(to)) = link;
-        let leader = if link == Link::ToLeader(to) {
-            to
-        } else {
-            from.node
-        };
+        let leader = if link == Link::ToLeader(to) { to } else { from };
         if self.firewalled == Some(leader)
-            || self.is_cut(from.node, to)
+            || self.is_cut(from, to)
             || self.random.chance(self.noise)
         {
             return;
         }
-        for message in std::iter::repeat_n(message, 1 + usize::from(self.random.chance(self.noise)))
-        {
+        for _ in 0..=usize::from(self.random.chance(self.noise)) {
             let arrival = self.arrival(delay_ms);
             if let Some(process) = &mut self.machine(to).process {
-                process.inbox.insert(arrival, Input::Message(from, message));
+                process.inbox.insert(arrival, input());
             }
         }
     }

@@ -19,9 +19,9 @@ use crate::runtime::log_target;
 
 /// The file descriptors that are reserved for the log, the center and name lookups. No accepted connection gets these.
 const RESERVED: u64 = 64;
-/// The file descriptors that clients leave free for each broker of the cluster: two lanes and the relayed requests, in
-/// each direction.
-const RESERVED_PER_BROKER: u64 = 6;
+/// The file descriptors that clients leave free for each broker of the cluster: two lanes, the beats and the relayed
+/// requests, in each direction.
+const RESERVED_PER_BROKER: u64 = 8;
 /// When descriptors are short on a shared port, this many connections at a time get [`PEEK_TIME`] to show that they
 /// come from another broker.
 pub(crate) const PEEKS_MAX: usize = 32;

@@ -85,6 +85,13 @@ fn write_core(page: &mut Page, core: &Snapshot) {
     let slow = followers().map(|(node, lag)| (node, u8::from(lag.is_slow)));
     let help = "1 if a follower is much slower than the other replicas.";
     family(page, ["follower_slow", "follower"], help, slow);
+
+    if let Some(silent) = core.silent_peers {
+        let help = "Brokers that are silent to this one, and not fenced yet.";
+        page.gauge(&prefixed("silent_peers"), help, silent);
+        let help = "Silences of other brokers that were only pauses.";
+        page.counter(&prefixed("false_silences_total"), help, core.false_silences);
+    }
 }
 
 impl Broker {

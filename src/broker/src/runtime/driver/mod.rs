@@ -13,6 +13,7 @@ pub(super) mod settings;
 pub(super) mod state;
 pub(super) mod tasks;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +34,7 @@ use self::outage::Tenure;
 use self::state::{Outlet, State};
 use crate::batch::appended_at;
 use crate::clock;
-use crate::core::{Core, Event, Lane, Read, Reader, Report};
+use crate::core::{Beat, Change, Core, Event, Lane, Read, Reader, Report};
 use crate::pool::Unfinished;
 use crate::state_machine::Binding;
 
@@ -59,8 +60,12 @@ pub(crate) struct Driver {
     pub(crate) lost_groups: Arc<LostGroups>,
     /// Wakes the task that stores the names of the groups.
     pub(crate) has_new_groups: Arc<Notify>,
-    /// Wakes the task that reports the crashed peers.
+    /// Wakes the task that reports the crashed and the silent peers.
     pub(crate) has_crash_news: Arc<Notify>,
+    /// Wakes the task that applies layouts, although the view has not changed.
+    has_new_upstreams: Notify,
+    /// The beat for each neighbor as of the last tick, for a thread that must not wait for this one.
+    pub(crate) beats: Arc<Mutex<BTreeMap<u32, Beat>>>,
     pub(crate) unfinished: Unfinished,
     /// Limits the jobs for copies and repairs.
     copy_permits: Arc<Semaphore>,
@@ -78,6 +83,22 @@ pub(crate) struct DriverOptions {
     pub(crate) machines: Vec<Binding>,
 }
 
+/// The log line for the beginning or the end of a silence.
+fn describe(change: Change) -> (Level, String) {
+    match change {
+        Change::FellSilent { node, limit_ms } => (
+            Level::Warn,
+            format!(
+                "broker {node} is silent: it has not been heard, or has not heard this one, for {limit_ms} ms"
+            ),
+        ),
+        Change::Returned { node, silent_ms } => (
+            Level::Info,
+            format!("broker {node} is heard again after {silent_ms} ms"),
+        ),
+    }
+}
+
 impl Driver {
     pub(crate) fn new(
         core: Core,
@@ -91,6 +112,8 @@ impl Driver {
         let state = State::new(core, tenure, Journal::start(unfinished.clone())?);
         Ok(Driver {
             has_crash_news: Arc::default(),
+            has_new_upstreams: Notify::new(),
+            beats: Arc::default(),
             state: Mutex::new(state),
             disk_reads: Arc::default(),
             lost_groups: Arc::new(LostGroups::new(options.machines.clone())),
@@ -112,6 +135,11 @@ impl Driver {
 
     pub(crate) fn tenure(&self) -> Tenure {
         self.state.lock().tenure.clone()
+    }
+
+    /// The limit in effect, if this broker watches for silence.
+    pub(crate) fn silence_limit_ms(&self) -> Option<u64> {
+        self.state.lock().core.silence_limit_ms()
     }
 
     /// The clock against which the wall clock is checked.
@@ -152,6 +180,14 @@ impl Driver {
                 Event::Warning(shard, text) => state.journal.write(Level::Warn, shard, &text),
                 Event::Notice(shard, text) => state.journal.write(Level::Info, shard, &text),
             }
+        }
+        for change in state.core.take_silence_changes() {
+            let (level, line) = describe(change);
+            state.journal.write_line(level, line);
+            self.has_crash_news.notify_one();
+        }
+        if state.core.take_upstream_change() {
+            self.has_new_upstreams.notify_one();
         }
         for read in state.core.take_reads() {
             state.jobs.spawn(self.read(read));

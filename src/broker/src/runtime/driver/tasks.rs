@@ -11,6 +11,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::calls::Call;
+use super::state::State;
 use super::{Driver, machines};
 use crate::core::{Lane, Lease};
 use crate::{Error, clock};
@@ -31,7 +32,7 @@ pub(crate) struct Inputs {
     pub(crate) stop: oneshot::Receiver<Infallible>,
 }
 
-/// Runs after the core has applied a layout, and gets the brokers that this one then follows.
+/// Runs after the core has applied a layout, and gets the brokers to which this one then needs a connection.
 pub(crate) type OnLayout = Box<dyn FnMut(&Layout, &BTreeSet<u32>) + Send>;
 
 impl Driver {
@@ -120,7 +121,10 @@ impl Driver {
         let mut machines = machines::Tasks::new(self.machines.clone());
         let mut view = self.view.clone();
         let mut version = None;
-        while view.changed().await.is_ok() {
+        while tokio::select! {
+            changed = view.changed() => changed.is_ok(),
+            () = self.has_new_upstreams.notified() => true,
+        } {
             let began = Instant::now();
             // The excerpt is a copy, because the log may block, and the builder's tasks need the view's lock.
             let excerpt = view.excerpt(version);
@@ -135,16 +139,22 @@ impl Driver {
                 state.core.apply_excerpt(layout, excerpt.changed.as_deref());
                 state.revision = layout.revision;
                 state.config_version = layout.config_version();
-                if !state.core.crashed_peers().is_empty() {
+                if !state.core.crashed_peers().is_empty() || !state.core.silent_peers().is_empty() {
                     self.has_crash_news.notify_one();
                 }
-                state.core.followed.clone()
+                self.publish_beats(state);
+                state.core.upstreams()
             });
             machines.update(&self, layout);
             self.with(|state| state.journal.forget_deleted(layout));
             on_layout(layout, &leaders);
             sleep((LAYOUT_PAUSE_FACTOR * began.elapsed()).min(LAYOUT_PAUSE_MAX)).await;
         }
+    }
+
+    fn publish_beats(&self, state: &State) {
+        let beats = state.core.beats().map(|beat| (beat.to.node, beat));
+        *self.beats.lock() = beats.collect();
     }
 
     /// Waits until a sync is wanted. Meanwhile it polls a log that `is_braked`, since nothing says when that has room.
@@ -204,6 +214,7 @@ impl Driver {
                 state.core.set_clocks(clock::unix_ms(), center_ms);
                 let lease = state.tick_lease();
                 let pause_ms = state.core.tick(now_ms);
+                self.publish_beats(state);
                 if !lease.allows_requests() {
                     state.readers.clear();
                 }

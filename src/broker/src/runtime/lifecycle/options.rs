@@ -21,6 +21,8 @@ pub(super) const LAG: Duration = Duration::from_secs(10);
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time limit of [`Options::serve_without_center`].
 const OUTAGE_LIMIT: Duration = Duration::from_hours(12);
+/// The limit of [`Options::fail_over_fast`].
+const SILENCE_LIMIT: Duration = Duration::from_secs(1);
 
 pub(super) type OnBroadcast = Arc<dyn Fn(u64, &str, &str) -> Result<String, String> + Send + Sync>;
 
@@ -39,6 +41,8 @@ pub struct Options {
     /// For how long the broker serves without the center, if at all.
     pub(super) outage_limit: Option<Duration>,
     pub(super) always_confirms: bool,
+    /// For how long a broker may be silent, if silence counts at all.
+    pub(super) silence_limit: Option<Duration>,
     pub(super) unknown_producers: UnknownProducers,
     pub(super) shutdown_timeout: Duration,
     pub(super) capacity: Resources,
@@ -64,6 +68,7 @@ impl Options {
             lag: None,
             outage_limit: None,
             always_confirms: false,
+            silence_limit: None,
             unknown_producers: UnknownProducers::default(),
             shutdown_timeout: SHUTDOWN_TIMEOUT,
             capacity: Resources::default(),
@@ -98,7 +103,8 @@ impl Options {
     }
 
     /// How far a follower may be behind before it leaves the ISR. By default that is 10 seconds, and a follower that
-    /// has crashed, or is much slower than the other replicas, leaves it sooner if min ISR allows.
+    /// has crashed, or is much slower than the other replicas, leaves it sooner if min ISR allows. With
+    /// [`Options::fail_over_fast`], so does a silent one, whatever this limit.
     pub fn lag(mut self, lag: Duration) -> Options {
         self.lag = Some(lag);
         self
@@ -132,6 +138,27 @@ impl Options {
     pub fn always_confirm(mut self) -> Options {
         self.always_confirms = true;
         self
+    }
+
+    /// Keeps shards writable through most faults: a broker that hangs, loses its network or is cut off from its
+    /// followers loses its leaderships and its place in the ISRs after about a second. That applies among the brokers
+    /// that have this option, and to shards that have at least two other replicas in sync.
+    ///
+    /// The call includes [`Options::always_confirm`] and [`Options::serve_without_center`], **so read what those mean
+    /// for [`Broker::has_lease`](crate::Broker::has_lease)**. It keeps a time limit that you have set for the latter.
+    pub fn fail_over_fast(self) -> Options {
+        self.fail_over_after(SILENCE_LIMIT)
+    }
+
+    /// Like [`Options::fail_over_fast`], for a broker that may be silent for `limit`. Between two brokers, the higher
+    /// limit counts, and a broker that has paused gets a higher one for ten minutes.
+    ///
+    /// A limit below 400 ms counts as 400 ms, except that zero leaves silence to the lease. A leader that hangs is
+    /// replaced only once it has also missed two heartbeats to the center.
+    pub fn fail_over_after(mut self, limit: Duration) -> Options {
+        self.silence_limit = Some(limit).filter(|limit| !limit.is_zero());
+        self.outage_limit.get_or_insert(OUTAGE_LIMIT);
+        self.always_confirm()
     }
 
     /// How long a shutdown waits for the leaderships to move. 10 seconds by default.

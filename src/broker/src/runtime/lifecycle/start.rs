@@ -27,6 +27,7 @@ use crate::runtime::driver::calls::Calls;
 use crate::runtime::driver::tasks::Inputs;
 use crate::runtime::driver::{Driver, DriverOptions, settings};
 use crate::runtime::log_target;
+use crate::runtime::transport::beats::Beats;
 use crate::runtime::transport::crashes;
 use crate::runtime::transport::tasks::Links;
 use crate::runtime::transport::tls::Identity;
@@ -111,6 +112,9 @@ impl Broker {
             if options.always_confirms {
                 core.always_confirm();
             }
+            if let Some(limit) = options.silence_limit {
+                core.watch_for_silence(limit.as_millis().min(u32::MAX.into()) as u64);
+            }
             if options.lag.is_none() {
                 core.adapt_lag();
             }
@@ -191,6 +195,8 @@ impl Broker {
             stop: stop_rx,
         };
         let links = Links {
+            beats: Beats::start(&driver, identity.clone())
+                .map_err(Error::cannot("start a thread"))?,
             identity,
             relay: relay::server::service(&broker),
             connections: connections_rx,

@@ -1,5 +1,5 @@
-//! Finds the peers whose process has ended, and reports them to the center. A peer's port is probed when a replication
-//! stream to or from it has closed.
+//! Finds the peers whose process has ended, and reports them to the center with the silent ones. A peer's port is
+//! probed when a replication stream to or from it has closed.
 
 use std::convert::Infallible;
 use std::io::ErrorKind;
@@ -16,6 +16,7 @@ use super::peer_access::replication_address;
 use crate::Error;
 use crate::runtime::driver::Driver;
 use crate::runtime::driver::calls::Calls;
+use crate::runtime::driver::state::State;
 
 /// The most closed streams that wait for their probe, and the most probes at a time. Further peers wait for their
 /// lease.
@@ -94,22 +95,32 @@ async fn is_refused(address: &str) -> bool {
     false
 }
 
-/// Reports the crashed peers whenever `has_news` says so, and repeats that while there are any.
+/// Reports the crashed and the silent peers whenever `has_news` says so, and repeats that while there are any.
 pub(crate) async fn report(
     session: Arc<Session>,
     calls: Calls,
     has_news: Arc<Notify>,
 ) -> Result<Infallible, Error> {
+    let mut has_reported_silence = false;
     loop {
-        let (revision, crashed) = calls
-            .call(|state| (state.revision, state.core.crashed_peers()))
-            .await?;
-        if crashed.is_empty() {
+        let lost = |state: &mut State| {
+            let core = &state.core;
+            (state.revision, core.crashed_peers(), core.silent_peers())
+        };
+        let (revision, crashed, silent) = calls.call(lost).await?;
+        // The center must learn at once that a silence has ended, or it would take a broker that is back for cut off.
+        let covers_silence =
+            std::mem::replace(&mut has_reported_silence, !silent.is_empty()) || !silent.is_empty();
+        // Without the report, as with a center of version 0.6.0, the peers are fenced when their leases expire.
+        if covers_silence {
+            let report = session.report_crashes_and_silence(revision, &crashed, &silent);
+            let _ = timeout(REPORT_TIME, report).await;
+        } else if !crashed.is_empty() {
+            let _ = timeout(REPORT_TIME, session.report_crashes(revision, &crashed)).await;
+        } else {
             has_news.notified().await;
             continue;
         }
-        // Without the report, as with a center of version 0.6.0, the peers are fenced when their leases expire.
-        let _ = timeout(REPORT_TIME, session.report_crashes(revision, &crashed)).await;
         let _ = timeout(REPORT_INTERVAL, has_news.notified()).await;
     }
 }

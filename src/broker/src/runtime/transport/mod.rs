@@ -1,5 +1,6 @@
 //! The connections between brokers. Their tasks run on the driver's thread, and carry the core's messages.
 
+pub(super) mod beats;
 pub(super) mod crashes;
 pub(super) mod peer_access;
 pub(super) mod peers;

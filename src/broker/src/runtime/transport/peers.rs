@@ -1,6 +1,6 @@
 //! Replication over gRPC. A follower opens one stream to each of its leaders, which carries all their shards: positions
 //! one way, and records the other. A second connection is the bulk lane, which a leader of version 0.5.0 refuses.
-//! This module has the side that listens, where [relayed requests](super::RelayService) arrive too.
+//! This module has the side that listens, where [relayed requests](super::RelayService) and beats arrive too.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Weak};
@@ -25,11 +25,12 @@ use super::Transport;
 use super::crashes::StreamGuard;
 use super::peer_access::{authenticate, is_admitted};
 use crate::APPEND_BYTES_MAX;
-use crate::core::{Envelope, Lane, Link, Message};
+use crate::core::{Beat, Envelope, Lane, Link, Message};
 use crate::runtime::driver::Driver;
 
 pub(crate) const METHOD: &str = "/placement.broker.v1.Replication/Follow";
 pub(crate) const BULK_METHOD: &str = "/placement.broker.v1.Replication/FollowBulk";
+pub(super) const BEATS_METHOD: &str = "/placement.broker.v1.Replication/Beats";
 pub(crate) const MESSAGE_BYTES_MAX: usize = 2 * APPEND_BYTES_MAX;
 pub(crate) const WINDOW_BYTES: u32 = 4 << 20;
 /// The largest window that HTTP/2 allows for a connection. The senders' limits bound the memory.
@@ -199,6 +200,7 @@ async fn respond(
     let lane = match request.uri().path() {
         METHOD => Lane::Main,
         BULK_METHOD => Lane::Bulk,
+        BEATS_METHOD => return Ok(respond_to_beats(&transport.driver, caller, request).await),
         _ => {
             return Ok(
                 Status::unimplemented("this is a broker's port for replication").into_http(),
@@ -215,6 +217,36 @@ async fn respond(
     let mut grpc = tonic::server::Grpc::new(ProstCodec::<Envelope, Envelope>::default())
         .max_decoding_message_size(MESSAGE_BYTES_MAX);
     Ok(grpc.streaming(follow, request).await)
+}
+
+async fn respond_to_beats(
+    driver: &Arc<Driver>,
+    caller: Result<IsrMember, Status>,
+    request: hyper::Request<Incoming>,
+) -> hyper::Response<tonic::body::Body> {
+    let neighbor = match caller {
+        Ok(neighbor) => neighbor,
+        Err(status) => return status.into_http(),
+    };
+    let receive = tower::service_fn(|request| receive_beats(Arc::clone(driver), neighbor, request));
+    let mut grpc = tonic::server::Grpc::new(ProstCodec::<(), Beat>::default());
+    grpc.client_streaming(receive, request).await
+}
+
+/// Passes a neighbor's beats to the core. A pause of the driver's thread delays them, but does not count as silence.
+async fn receive_beats(
+    driver: Arc<Driver>,
+    neighbor: IsrMember,
+    request: Request<Streaming<Beat>>,
+) -> Result<Response<()>, Status> {
+    if driver.silence_limit_ms().is_none() {
+        return Err(Status::unimplemented("this broker watches for no silence"));
+    }
+    let mut beats = request.into_inner();
+    while let Some(beat) = beats.message().await? {
+        driver.with(|state| state.core.receive_beat(neighbor, &beat));
+    }
+    Ok(Response::new(()))
 }
 
 /// Passes a follower's positions to the core, and responds with the messages of `lane`.

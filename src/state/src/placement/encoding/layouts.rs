@@ -276,7 +276,7 @@ enums! {
     IntentState { 0 Progressing, 1 Blocked, 2 Done, 3 Cancelled }
     WhatIf { 0 LoseNode(broker), 1 LoseDomain(text), 2 AddNode { label, weight } }
     PartialUpdate { 0 Broker(broker, edit), 1 Limits(cluster, change) }
-    CrashSign { 0 Disconnected(sessions), 1 Restarted(session), 2 Reported(report) }
+    CrashSign { 0 Disconnected(sessions), 1 Restarted(session), 2 Reported(report), 3 Silent(report) }
     BrokerRequest {
         0 Heartbeats(heartbeats), 1 Contacts(cluster), 2 ReportLogEnds(session, logs), 3 LogEnds(id),
         4 ExpiredLeases(cluster), 5 Load(request), 6 ReportShards(session, report), 7 Readiness { cluster, complete },

@@ -28,6 +28,9 @@ pub(super) fn draft_of(change: &ConfigChange) -> Draft {
             CrashEvidence::Refused => "crashed",
             CrashEvidence::Restarted => "restarted",
             CrashEvidence::Refuted => "not_crashed",
+            CrashEvidence::Silent => "silent",
+            CrashEvidence::CutOff => "cut_off",
+            CrashEvidence::Heard => "heard",
         };
         return draft(cluster, kind, text);
     }

@@ -7,26 +7,33 @@
 //!   answers nothing without its ISR, once a member of that ISR reports that it has left the old leader epoch.
 //! * A broker that has been restarted is marked as stopping, so that its new process can register as after an orderly
 //!   stop. The handovers that do not end early wait for the lease of the old one.
+//!
+//! A broker that hangs or is cut off gives no such sign. [`silence`] takes its leaderships in the same way.
 
+mod reports;
+pub(crate) mod silence;
+mod takeover;
+
+use self::reports::Reports;
+use self::silence::Silences;
+use self::takeover::Takeover;
 use super::health::timing::RECENT_MS;
 use super::liveness::Disconnection;
 use super::{Core, Host, NotLeader};
 use broker_contract::labels::REPLICATION_LISTENER;
 use placement_model::entity::*;
-use placement_model::unlogged::crashes::{CrashReport, CrashSign, CrashedPeer};
-use placement_model::{BATCH_MAX, Command, CrashEvidence, LeaderChoice, Session, State, mutant};
-use scheduler::{Observations, Urgency};
+use placement_model::unlogged::crashes::CrashSign;
+use placement_model::{BATCH_MAX, Command, CrashEvidence, Session, State, mutant};
+use scheduler::Observations;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long a report counts. Brokers repeat it twice a second.
-const REPORT_VALID_MS: Millis = 2_000;
 /// How often a broker is probed while another reports it as crashed.
 const PROBE_INTERVAL_MS: Millis = 200;
 /// How long a restart waits for the first report, which says whether the old leaderships can move early.
 const REPORT_WAIT_MS: Millis = 300;
 /// How long a restart waits for those leaderships to move. The evacuation of the old run would void their handovers.
 const FAILOVER_WAIT_MS: Millis = 1_500;
-/// If more than one in this many brokers of a cluster have closed their streams, the network is the likely cause.
+/// If more than one in this many brokers of a cluster are lost at once, the network is the likely cause.
 const WIDESPREAD_DIVISOR: usize = 3;
 
 /// The signs of crashes in this term.
@@ -34,8 +41,8 @@ const WIDESPREAD_DIVISOR: usize = 3;
 pub(super) struct Crashes {
     /// The brokers of the library that have closed their heartbeat streams.
     cases: BTreeMap<NodeKey, Case>,
-    /// The latest report of each broker, with the time of its arrival.
-    reports: BTreeMap<NodeKey, (CrashReport, Millis)>,
+    reports: Reports,
+    pub(super) silences: Silences,
     /// Until when refusals are ignored for each broker that was taken for crashed, and has then sent a heartbeat.
     ignored_until: BTreeMap<NodeKey, Millis>,
     /// The brokers of which that has yet to be recorded.
@@ -54,36 +61,7 @@ struct Case {
     evidence: Option<CrashEvidence>,
     /// When the signs first sufficed.
     decided_at: Option<Millis>,
-    /// The shards that the broker has led since then, as they last were under it.
-    led: BTreeMap<ShardId, Led>,
-}
-
-/// A state of a shard in which the crashed broker was its acting leader.
-#[derive(Debug)]
-struct Led {
-    shard_epoch: u64,
-    /// The followers in that state's ISR. The leader depends on each of them until it learns of a later state.
-    witnesses: Vec<Session>,
-}
-
-/// The brokers that report one registration as crashed, each with what it says.
-type Reporters<'a> = Vec<(&'a CrashReport, &'a CrashedPeer)>;
-
-fn reporters(
-    reports: &BTreeMap<NodeKey, (CrashReport, Millis)>,
-    Session { node: key, epoch }: Session,
-) -> Reporters<'_> {
-    let of_cluster = reports
-        .values()
-        .filter(|(report, _)| report.reporter.node.cluster == key.cluster);
-    let reporters = of_cluster.filter_map(|(report, _)| {
-        let mut crashed = report.crashed.iter();
-        Some((
-            report,
-            crashed.find(|peer| (peer.node, peer.epoch) == (key.node, epoch))?,
-        ))
-    });
-    reporters.collect()
+    takeover: Takeover,
 }
 
 impl Crashes {
@@ -97,8 +75,7 @@ impl Crashes {
         observed: &mut Observations,
         now: Millis,
     ) -> Vec<(Session, Vec<String>)> {
-        self.reports
-            .retain(|_, (_, received)| now < *received + REPORT_VALID_MS);
+        self.reports.expire(now);
         self.ignored_until.retain(|_, until| now < *until);
         disconnected.retain(|Disconnection { session, .. }| {
             state.node(session.node).is_some_and(|broker| {
@@ -119,15 +96,17 @@ impl Crashes {
                 noticed_at: now,
                 ..Case::default()
             });
-            let is_reported = !reporters(&self.reports, session).is_empty()
-                && !self.ignored_until.contains_key(&key);
+            let is_reported =
+                !self.reports.about(session).is_empty() && !self.ignored_until.contains_key(&key);
             // Only this evidence ends the session of a broker that was marked as stopping, so it outlasts the term.
             let evidence = if is_restarted || state.is_being_replaced(key) {
                 Some(CrashEvidence::Restarted)
             } else {
                 (is_reported && case.is_refused).then_some(CrashEvidence::Refused)
             };
-            case.evidence = evidence.filter(|_| !is_widespread(state, key.cluster, &disconnected));
+            let closed = disconnected.iter();
+            let closed = closed.filter(|other| other.session.node.cluster == key.cluster);
+            case.evidence = evidence.filter(|_| !is_widespread(state, key.cluster, closed.count()));
             if case.evidence.is_some() {
                 case.decided_at.get_or_insert(now);
                 observed.crashed.push(session);
@@ -209,13 +188,22 @@ impl Crashes {
             if state.crash_evidence(node) != Some(evidence) {
                 commands.push(evidence.record(session));
             }
-            let mut reporters = reporters(&self.reports, session);
+            let mut reporters = self.reports.about(session);
             let awaits_report = reporters.is_empty() && state.node_load(node).leaders > 0;
             let survivors =
                 Vec::from_iter(reporters.iter().map(|(report, _)| report.reporter.node));
             reporters.retain(|(_, peer)| peer.always_confirms);
-            let mut choices = case.finish_handovers(state, session, &reporters);
-            choices.extend(case.depose(state, observed, session, &reporters));
+            let mut choices = case.takeover.finish_handovers(state, session, &reporters);
+            let successors = |id, witnesses: &[Session]| {
+                let mut reporters = reporters.iter();
+                let has_left = reporters.any(|(report, _)| witnesses.contains(&report.reporter));
+                let shard = state.shard(id).filter(|_| has_left);
+                let replicas = shard.into_iter().flat_map(Shard::replicas);
+                replicas.filter(|other| *other != node.node).collect()
+            };
+            if !reporters.is_empty() {
+                choices.extend(case.takeover.depose(state, observed, session, successors));
+            }
             commands.extend(
                 choices
                     .chunks(BATCH_MAX)
@@ -223,7 +211,7 @@ impl Crashes {
             );
 
             let is_waiting = awaits_report && now < decided_at + REPORT_WAIT_MS
-                || !case.led.is_empty() && now < decided_at + FAILOVER_WAIT_MS;
+                || !case.takeover.is_idle() && now < decided_at + FAILOVER_WAIT_MS;
             let is_stopping = state.node(node).is_some_and(|broker| broker.stopping);
             let is_known = |other: NodeKey| {
                 survivors.contains(&other)
@@ -239,106 +227,6 @@ impl Crashes {
             }
         }
         commands
-    }
-}
-
-impl Case {
-    /// Chooses successors for the shards of the crashed `leader` that have one of the `reporters` in their ISR.
-    fn depose(
-        &mut self,
-        state: &State,
-        observed: &Observations,
-        leader: Session,
-        reporters: &Reporters<'_>,
-    ) -> Vec<LeaderChoice> {
-        let NodeKey { cluster, node } = leader.node;
-        if reporters.is_empty() || state.node_load(leader.node).leaders == 0 {
-            return Vec::new();
-        }
-        let mut targets = observed.targets(state, cluster);
-        let acting = Some(Leader {
-            node,
-            epoch: leader.epoch,
-        });
-        let led = state
-            .walk(cluster, None)
-            .filter(|(_, shard)| shard.acting_leader() == acting && !shard.recovering);
-        let choices = led.filter_map(|(cursor, shard)| {
-            let followers =
-                shard
-                    .isr()
-                    .filter(|follower| *follower != node)
-                    .filter_map(|follower| {
-                        let key = NodeKey {
-                            cluster,
-                            node: follower,
-                        };
-                        // A broker that has just registered again is still listed in the ISRs of its last run.
-                        let epoch = state.node(key).filter(|broker| broker.may_follow())?.epoch;
-                        Some(Session { node: key, epoch })
-                    });
-            let witnesses = Vec::from_iter(followers);
-            reporters
-                .iter()
-                .find(|(report, _)| witnesses.contains(&report.reporter))?;
-            let to = targets.leader_by(cursor.shard, Urgency::Rescue, |other| {
-                (other != node).then_some(())
-            })?;
-            let shard_epoch = shard.shard_epoch;
-            self.led.insert(
-                cursor.shard,
-                Led {
-                    shard_epoch,
-                    witnesses,
-                },
-            );
-            Some(LeaderChoice {
-                shard: cursor.shard,
-                expected: shard_epoch,
-                to,
-                ends_handover: false,
-            })
-        });
-        choices.collect()
-    }
-
-    /// Ends the handovers from the crashed `leader` in which a witness has left it. That holds only if the handover is
-    /// the one change since a known state: after any other, the old leader may know an ISR without that witness.
-    fn finish_handovers(
-        &mut self,
-        state: &State,
-        leader: Session,
-        reporters: &Reporters<'_>,
-    ) -> Vec<LeaderChoice> {
-        let from = Leader {
-            node: leader.node.node,
-            epoch: leader.epoch,
-        };
-        let mut choices = Vec::new();
-        self.led.retain(|id, led| {
-            let shard = state
-                .shard(*id)
-                .filter(|shard| shard.shard_epoch == led.shard_epoch + 1);
-            let pending = shard.and_then(|shard| shard.handover.as_deref().zip(shard.leader));
-            let Some((handover, next)) =
-                pending.filter(|(handover, _)| handover.from == from && !handover.compares_logs)
-            else {
-                return false;
-            };
-            let has_left = |report: &CrashReport| {
-                report.revision >= handover.revision && led.witnesses.contains(&report.reporter)
-            };
-            if reporters.iter().any(|(report, _)| has_left(report)) {
-                choices.push(LeaderChoice {
-                    shard: *id,
-                    expected: led.shard_epoch + 1,
-                    to: next.node,
-                    ends_handover: true,
-                });
-            }
-            true
-        });
-        choices
     }
 }
 
@@ -365,12 +253,8 @@ fn shares_isr_with_unheard(
         })
 }
 
-/// Whether so many brokers of a cluster have closed their streams that they have probably not all crashed.
-fn is_widespread(state: &State, cluster: ClusterId, disconnected: &[Disconnection]) -> bool {
-    let count = disconnected
-        .iter()
-        .filter(|other| other.session.node.cluster == cluster)
-        .count();
+/// Whether `count` lost brokers of a cluster are so many that they have probably not all failed.
+fn is_widespread(state: &State, cluster: ClusterId, count: usize) -> bool {
     let running = state
         .nodes(cluster)
         .filter(|broker| matches!(broker.liveness, Liveness::Serving | Liveness::Registered));
@@ -397,15 +281,16 @@ impl<H: Host> Core<H> {
                     .for_each(|broker| sessions.record_disconnection(*broker));
             }
             CrashSign::Restarted(broker) => self.leading()?.record_restart(*broker),
-            CrashSign::Reported(report) => {
+            CrashSign::Reported(report) | CrashSign::Silent(report) => {
                 self.term().ok_or(NotLeader)?;
                 if self.check_session(report.reporter).is_ok() {
-                    let received = (report.clone(), self.host.now_ms());
-                    self.memory()
-                        .crashes
-                        .lock()
-                        .reports
-                        .insert(report.reporter.node, received);
+                    let memory = self.memory();
+                    let crashes = &mut *memory.crashes.lock();
+                    let reports = match sign {
+                        CrashSign::Silent(_) => &mut crashes.silences.reports,
+                        _ => &mut crashes.reports,
+                    };
+                    reports.record(report.clone(), self.host.now_ms());
                 }
             }
         }
