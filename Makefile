@@ -245,10 +245,11 @@ test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARG
 	@$(CARGO) test --release --locked -p controller --lib -- --ignored --nocapture \
 	    $(or $(ARGS),closed_loop:: jobs:: outages::)
 	@$(CARGO_TEST) --lib -- --ignored --nocapture $(or $(ARGS),no_record_is_lost keys_keep_their_order states_survive \
-	    answers_stay_linearizable false_signs relayed_writes racks_and_sites)
+	    answers_stay_linearizable false_signs relayed_writes racks_and_sites true_and_false_silence)
 	@$(if $(ARGS),,SIM_SEEDS=5000 $(CARGO_TEST) --tests -- core::tests::one_leader partitions::failsafe_mode_adds \
 	    slow_consumers::every_shard consumer_statuses::warnings_ deletions::no_child)
 	@$(if $(ARGS),,$(MAKE) test ARGS="--ignore-default-filter no_offset_goes_back")
+	@$(if $(ARGS),,$(MAKE) test ARGS="--ignore-default-filter library::silence_calm::")
 
 corruption-test: test-programs ## flip bytes across the files of a killed member, FLIPS per file (20); takes minutes
 	@CORRUPTION_FLIPS=$(or $(FLIPS),20) $(CARGO_TEST) --test system -- --nocapture corruption::sweep::

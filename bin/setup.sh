@@ -147,6 +147,8 @@ missing_packages() {
     command -v dpkg-shlibdeps >/dev/null || echo dpkg-dev
     command -v systemd-analyze >/dev/null || echo systemd
     command -v ip >/dev/null || [ -x /usr/sbin/ip ] || echo iproute2
+    command -v nft >/dev/null || [ -x /usr/sbin/nft ] || echo nftables
+    command -v iptables >/dev/null || [ -x /usr/sbin/iptables ] || echo iptables
     command -v mkfs.ext4 >/dev/null || [ -x /usr/sbin/mkfs.ext4 ] || echo e2fsprogs
     command -v mount >/dev/null || echo mount
     type -P kill >/dev/null || echo procps

@@ -21,6 +21,10 @@ has_namespaces() {
     "${isolated[@]}" ip link set lo up || "${isolated[@]}" --map-root-user ip link set lo up
 }
 
+has_packet_filter() {
+    [[ $(id -u) -eq 0 ]] && unshare --net nft 'table ip probe { chain probe { ct mark 1 drop; }; }'
+}
+
 has_overlay_root() {
     [[ $(id -u) -eq 0 ]] && unshare --mount --net true && grep -q overlay /proc/filesystems
 }
@@ -44,4 +48,5 @@ need has_loop_devices "root and loop devices" disks:: write_stalled_on_full_disk
 need is_root "root" another_user
 need has_memory_cgroups "a memory cgroup" within_the_limit
 need has_namespaces "network namespaces" documents::
+need has_packet_filter "root, namespaces and nftables" _dark_hosts _full_link _lossy_links
 need has_overlay_root "root, namespaces and overlayfs" deb_installs

@@ -1,10 +1,13 @@
 //! The broker library, as the example broker: its speed beside an earlier build and beside NATS, the cost of idle
-//! replicas, drains with a copy rate, and failovers. Prints Markdown tables.
+//! replicas and of beats, drains with a copy rate, failovers and short pauses. Prints Markdown tables.
 
 mod batches;
+mod beats;
 mod failover;
 mod nats;
 mod outage;
+mod pauses;
+mod writes;
 
 use std::path::PathBuf;
 use std::thread::sleep;
@@ -43,7 +46,7 @@ struct Flags {
     #[arg(long, default_value = "nats-server")]
     nats: PathBuf,
     /// The parts to run
-    #[arg(long, value_delimiter = ',', default_value = "speed,idle,drain,nats,batches,producers,state,outage,failover,large-failover", value_parser = ["speed", "idle", "drain", "nats", "batches", "producers", "state", "outage", "failover", "large-failover"])]
+    #[arg(long, value_delimiter = ',', default_value = "speed,idle,drain,nats,batches,producers,state,outage,failover,large-failover,beats", value_parser = ["speed", "idle", "drain", "nats", "batches", "producers", "state", "outage", "failover", "large-failover", "beats", "pauses"])]
     only: Vec<String>,
     /// Measurements of each speed; the median is printed
     #[arg(long, default_value_t = 3)]
@@ -51,7 +54,10 @@ struct Flags {
     /// Seconds of each
     #[arg(long, default_value_t = 5)]
     seconds: u64,
-    /// Faults of each kind in the parts on failovers
+    /// The faults in the parts on failovers [default: all that a part has]
+    #[arg(long, value_delimiter = ',')]
+    rows: Vec<failover::Fault>,
+    /// Faults of each kind in the parts on failovers and pauses
     #[arg(long, default_value_t = 20)]
     faults: usize,
     /// Passed by cargo; ignored
@@ -266,6 +272,13 @@ fn drains() -> Result<()> {
 
 fn main() -> Result<()> {
     let flags = Flags::parse();
+    if std::env::var_os(batches::SLOW_DISK).is_none() {
+        println!("| what | measured; in parentheses, this build / the baseline |\n|---|--:|");
+    }
+    // The peers of this part share one process, so it runs before the descriptors are limited.
+    if flags.only.iter().any(|part| part == "beats") {
+        beats::compare()?;
+    }
     setrlimit(
         Resource::Nofile,
         Rlimit {
@@ -274,10 +287,9 @@ fn main() -> Result<()> {
             maximum: Some(DESCRIPTORS),
         },
     )?;
-    if std::env::var_os(batches::SLOW_DISK).is_none() {
-        println!("| what | measured; in parentheses, this build / the baseline |\n|---|--:|");
-    }
     flags.only.iter().try_for_each(|part| match part.as_str() {
+        "beats" => Ok(()),
+        "pauses" => pauses::compare(&flags),
         "speed" => speeds(&flags),
         "idle" => idle(),
         "nats" => nats::compare(&flags),

@@ -10,8 +10,9 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::packets::{Host, Packets};
 use crate::process::Process;
-use crate::{Cluster, Ctl, binary, ports, wait};
+use crate::{Cluster, Ctl, Server, binary, ports, wait};
 
 /// The ids of the brokers.
 pub const NODES: [u32; 3] = [1, 2, 3];
@@ -19,13 +20,28 @@ pub const NODES: [u32; 3] = [1, 2, 3];
 pub const GROUP: &str = "orders";
 const DEADLINE: Duration = Duration::from_secs(120);
 
+/// How the brokers and `placement-ctl` are started.
+#[derive(Debug, Default)]
+pub struct Setup {
+    /// The program of the brokers.
+    pub program: PathBuf,
+    /// The brokers that run another one.
+    pub other_programs: BTreeMap<u32, PathBuf>,
+    /// Extra flags of the brokers.
+    pub broker_flags: Vec<String>,
+    /// Extra flags of `placement-ctl`.
+    pub ctl_flags: Vec<String>,
+    /// The network in which each broker gets a host.
+    pub packets: Option<Packets>,
+}
+
 /// The brokers with their center. Dropping it kills them and removes their data.
 #[derive(Debug)]
 pub struct Examples {
     processes: BTreeMap<u32, Process>,
     /// The center.
     pub center: Cluster,
-    program: PathBuf,
+    setup: Setup,
     /// Each broker's ports for clients and for replication.
     ports: BTreeMap<u32, [u16; 2]>,
     dir: TempDir,
@@ -34,17 +50,23 @@ pub struct Examples {
 impl Examples {
     /// Starts the brokers, and waits until a new group of `shards` is in sync. Nothing is rebalanced.
     pub fn start(center: Cluster, program: PathBuf, shards: u32) -> Result<Examples> {
-        let ports = NODES.into_iter().map(|node| Ok((node, ports::several()?)));
+        let setup = Setup {
+            program,
+            ..Setup::default()
+        };
+        Examples::start_with(center, setup, shards)
+    }
+
+    /// Like [`Examples::start`], with more choices.
+    pub fn start_with(center: Cluster, setup: Setup, shards: u32) -> Result<Examples> {
         let mut examples = Examples {
             processes: BTreeMap::new(),
             center,
-            program,
-            ports: ports.collect::<Result<_>>()?,
+            setup,
+            ports: BTreeMap::new(),
             dir: TempDir::new_in(binary::scratch()?)?,
         };
-        NODES
-            .into_iter()
-            .try_for_each(|node| examples.spawn(node))?;
+        NODES.into_iter().try_for_each(|node| examples.add(node))?;
         let ctl = examples.ctl()?;
         ctl.retry(&format!("group create {GROUP} --shards {shards}"), DEADLINE)?;
         ctl.retry("cluster balance manual", DEADLINE)?;
@@ -52,14 +74,28 @@ impl Examples {
         Ok(examples)
     }
 
+    /// Starts a broker for the first time.
+    pub fn add(&mut self, node: u32) -> Result<()> {
+        self.ports.insert(node, ports::several()?);
+        self.spawn(node)
+    }
+
     /// Starts a broker, on its data if it has any.
     pub fn spawn(&mut self, node: u32) -> Result<()> {
         let [_, replication] = self.ports[&node];
-        let mut command = Command::new(&self.program);
+        let members = self.center.ids().into_iter();
+        let members = members.map(|id| self.center.member(id).map(Server::endpoint));
+        let members = members.collect::<Result<Vec<_>>>()?;
+        let other_program = self.setup.other_programs.get(&node);
+        let mut command = Command::new(other_program.unwrap_or(&self.setup.program));
+        if let Some(packets) = &self.setup.packets {
+            packets.place(&mut command, &self.host(node))?;
+        }
         command
             .args(["--node", &node.to_string(), "--listen", &self.address(node)])
             .args(["--replication", &format!("127.0.0.1:{replication}")])
-            .args(["--center", &self.center.urls().join(","), "--data"])
+            .args(&self.setup.broker_flags)
+            .args(["--center", &members.join(","), "--data"])
             .arg(self.dir.path().join(node.to_string()));
         let output = self.dir.path().join(format!("{node}.out"));
         let process = Process::spawn(&format!("broker {node}"), command, &output)?;
@@ -77,9 +113,21 @@ impl Examples {
         format!("127.0.0.1:{}", self.ports[&node][0])
     }
 
+    /// The host of a broker in [`Setup::packets`].
+    pub fn host(&self, node: u32) -> Host {
+        Host::new(self.ports[&node])
+    }
+
+    /// How often all brokers together have printed a text.
+    pub fn count_printed(&self, text: &str) -> usize {
+        let count = |process: &Process| process.printed().matches(text).count();
+        self.processes.values().map(count).sum()
+    }
+
     /// `placement-ctl` for all members.
     pub fn ctl(&self) -> Result<Ctl> {
-        self.center.ctl(&self.center.ids())
+        let ctl = self.center.ctl(&self.center.ids())?;
+        Ok(ctl.flags(&self.setup.ctl_flags))
     }
 
     /// The JSON that a command prints.
@@ -127,6 +175,26 @@ impl Examples {
         self.spawn(node)?;
         wait::until("a registration", DEADLINE, || {
             (self.registrations(node) > before).then_some(())
+        })
+    }
+
+    /// Waits until all replicas are in sync after a broker's fault, and clears any suspicion against it.
+    pub fn recover(&self, node: u32) -> Result<()> {
+        self.await_replicas()?;
+        let line = format!("broker uncordon {node}");
+        self.ctl()?.retry(&line, DEADLINE).map(drop)
+    }
+
+    /// Makes a broker the leader of a shard.
+    pub fn transfer(&self, shard: u32, node: u32) -> Result<()> {
+        let (ctl, line) = (
+            self.ctl()?,
+            format!("shard transfer {GROUP}/{shard} --to {node}"),
+        );
+        wait::until(&line, DEADLINE, || {
+            ctl.output(&line).ok()?;
+            let shown = self.show(&format!("shard show {GROUP}/{shard}")).ok()?;
+            (shown["leader"] == node).then_some(())
         })
     }
 }

@@ -19,6 +19,7 @@ pub mod launch;
 pub mod load;
 pub mod network;
 pub mod nginx;
+pub mod packets;
 pub mod placement;
 pub mod ports;
 pub mod process;

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail};
 use tempfile::TempDir;
 
 use crate::clock::Clock;
+use crate::packets::Host;
 use crate::ports::{self, Ports};
 use crate::process::{Process, Signal};
 use crate::settings::{self, Member, Origin};
@@ -241,6 +242,11 @@ impl Server {
     /// The port on which other members reach it.
     pub fn peer_port(&self) -> u16 {
         self.ports.peer
+    }
+
+    /// Its ports, for faults of packets.
+    pub fn host(&self) -> Host {
+        Host::new([self.ports.grpc, self.ports.http, self.ports.peer])
     }
 
     /// The directory that holds `data`, `log` and the configuration.

@@ -18,10 +18,10 @@ use super::DEADLINE;
 use super::in_process::{leader_of, start_with};
 use super::tiny::beside;
 
-const SHARDS: u32 = 6;
+pub(super) const SHARDS: u32 = 6;
 const CLIENTS: u64 = 6;
 
-fn number(variable: &str, default: u64) -> Result<u64> {
+pub(super) fn number(variable: &str, default: u64) -> Result<u64> {
     Ok(std::env::var(variable).map_or(Ok(default), |text| text.parse())?)
 }
 
@@ -56,16 +56,16 @@ fn request(address: &str, path: &str, body: Option<&str>) -> Option<String> {
 }
 
 /// Repeats a request on one broker after the other until it succeeds.
-fn insist(addresses: &[String], path: &str, body: Option<&str>) -> Result<String> {
+pub(super) fn insist(addresses: &[String], path: &str, body: Option<&str>) -> Result<String> {
     let mut addresses = addresses.iter().cycle();
     wait::until(path, DEADLINE, || request(addresses.next()?, path, body))
 }
 
-fn addresses(examples: &Examples) -> [String; 3] {
+pub(super) fn addresses(examples: &Examples) -> [String; 3] {
     NODES.map(|node| examples.address(node))
 }
 
-fn writes_everywhere(examples: &Examples) -> Result<()> {
+pub(super) fn writes_everywhere(examples: &Examples) -> Result<()> {
     (0..SHARDS).try_for_each(|shard| {
         insist(
             &addresses(examples),
@@ -76,8 +76,36 @@ fn writes_everywhere(examples: &Examples) -> Result<()> {
     })
 }
 
-fn events(examples: &Examples) -> Result<String> {
-    examples.ctl()?.retry("events", DEADLINE)
+pub(super) fn events(examples: &Examples) -> Result<String> {
+    examples.ctl()?.retry("events --limit 5000", DEADLINE)
+}
+
+/// Checks that the center has taken no broker for crashed, silent or cut off. This outlasts the members' events.
+pub(super) fn expect_no_signs(examples: &Examples) -> Result<()> {
+    let ctl = examples.ctl()?;
+    for node in NODES {
+        let settings = ctl.retry(&format!("broker config --broker {node}"), DEADLINE)?;
+        ensure!(!settings.contains("last_crash"), settings);
+    }
+    Ok(())
+}
+
+/// Keeps four threads spinning for each core.
+pub(super) fn overload_cores(time: Duration) -> Result<()> {
+    let (began, threads) = (
+        Instant::now(),
+        4 * std::thread::available_parallelism()?.get(),
+    );
+    // `beside` ends its threads after some minutes.
+    while began.elapsed() < time {
+        let end = time.min(began.elapsed() + DEADLINE);
+        beside(threads, std::hint::spin_loop, || {
+            wait::until("the overload", 2 * DEADLINE, || {
+                (began.elapsed() >= end).then_some(())
+            })
+        })?;
+    }
+    Ok(())
 }
 
 #[test]
@@ -238,10 +266,7 @@ fn counters_stay_exact_through_kills() -> Result<()> {
             }
             examples.restart(node)?;
             progress()?;
-            examples.await_replicas()?;
-            examples
-                .ctl()?
-                .retry(&format!("broker uncordon {node}"), DEADLINE)?;
+            examples.recover(node)?;
         }
         Ok(())
     })
@@ -258,28 +283,10 @@ fn neither_a_restart_of_the_center_nor_overload_passes_for_a_crash() -> Result<(
             examples.center.restart(member)?;
             examples.center.leader(DEADLINE)?;
         }
-        let (began, threads) = (
-            Instant::now(),
-            4 * std::thread::available_parallelism()?.get(),
-        );
-        // `beside` ends its threads after some minutes.
-        while began.elapsed() < overload {
-            let end = overload.min(began.elapsed() + DEADLINE);
-            beside(threads, std::hint::spin_loop, || {
-                wait::until("the overload", 2 * DEADLINE, || {
-                    (began.elapsed() >= end).then_some(())
-                })
-            })?;
-        }
+        overload_cores(overload)?;
         progress()
     })?;
-    let settings = NODES.into_iter().map(|node| {
-        examples
-            .ctl()?
-            .retry(&format!("broker config --broker {node}"), DEADLINE)
-    });
-    let settings = settings.collect::<Result<String>>()?;
-    ensure!(!settings.contains("last_crash"), settings);
+    expect_no_signs(&examples)?;
     for node in NODES {
         let printed = examples.process(node)?.printed();
         ensure!(!printed.contains("refuses connections"), printed);

@@ -7,11 +7,16 @@ mod write_once;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
-use harness::{binary, wait};
+use harness::cluster::Plan;
+use harness::examples::{Examples, Setup};
+use harness::process::Signal;
+use harness::{Cluster, binary, wait};
 use tempfile::TempDir;
 
 use super::DEADLINE;
 use super::corruption::{flip_bit, write_segments};
+use super::crashes::SHARDS;
+use super::silence_load::append_during;
 use super::tiny::{Client, Fleet, Launch};
 
 /// What a broker logs when it has replaced corrupt records.
@@ -168,4 +173,37 @@ fn format_5_version_0_6_replica_stops_only_its_shards_without_the_center() -> Re
     fleet.center.restart()?;
     client.writes_everywhere()?;
     client.check()
+}
+
+#[test]
+#[ignore = "needs a released broker and center: make upgrade-test"]
+fn format_5_brokers_of_both_versions_pause_under_either_center() -> Result<()> {
+    const RELEASED: u32 = 1;
+    const CURRENT: u32 = 2;
+    for program in [Some(released_program("OLD")?), None] {
+        let center = Cluster::start(Plan {
+            program,
+            ..Plan::default()
+        })?;
+        let setup = Setup {
+            program: binary::example("tiny_broker")?,
+            other_programs: [(RELEASED, released_program("OLD_BROKER")?)].into(),
+            ..Setup::default()
+        };
+        let mut examples = Examples::start_with(center, setup, SHARDS)?;
+        append_during(&mut examples, |examples, progress| {
+            for (paused, other) in [(RELEASED, CURRENT), (CURRENT, RELEASED)] {
+                examples.transfer(0, paused)?;
+                examples.transfer(1, other)?;
+                examples.process(paused)?.signal(Signal::Pause)?;
+                progress()?;
+                examples.process(paused)?.signal(Signal::Resume)?;
+                examples.recover(paused)?;
+            }
+            progress()
+        })?;
+        let silence = format!("broker {RELEASED} is silent");
+        assert_eq!(examples.count_printed(&silence), 0);
+    }
+    Ok(())
 }
