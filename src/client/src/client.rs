@@ -290,6 +290,8 @@ impl Client {
         let members = &self.shared.members;
         let mut backoff = Backoff::new(members.len());
         let mut errors = AttemptErrors::default();
+        // A large response can fill the link of each member in turn, so a call leaves only one.
+        let mut leaves_hung = options.leaves_hung;
         let mut skips = if options.skips_older {
             members.len() - 1
         } else {
@@ -315,7 +317,10 @@ impl Client {
                     Ok(Err(status)) => member.connector.explain(status),
                     Err(_) => Status::deadline_exceeded("request timed out"),
                 },
-                () = members.hangs(cursor), if options.leaves_hung => hung(),
+                () = members.hangs(cursor), if leaves_hung => {
+                    leaves_hung = false;
+                    hung()
+                }
             };
             errors.add(member.address.url(), &status);
             let decision = classify(&status);

@@ -79,6 +79,9 @@ pub struct Targets<'a> {
     pub(crate) usage: Usage,
     /// Brokers that send no heartbeats, although they are not fenced yet.
     pub down: BTreeSet<NodeId>,
+    /// Brokers that are the last choice for a leadership, because some followers do not hear them. Unlike being down,
+    /// that can last, so nothing waits for it to end.
+    pub(crate) cut_off: BTreeSet<NodeId>,
     /// Brokers that are the last choice for a replica of a shard, because they have refused one.
     pub(crate) refusals: BTreeSet<(ShardId, NodeId)>,
     /// Replicas that get no leadership, because their state machine is catching up.
@@ -108,6 +111,7 @@ impl<'a> Targets<'a> {
             ledger,
             usage,
             down: BTreeSet::new(),
+            cut_off: BTreeSet::new(),
             refusals: BTreeSet::new(),
             rebuilding: BTreeSet::new(),
             clashes: OnceCell::new(),
@@ -278,11 +282,16 @@ impl<'a> Targets<'a> {
         })
     }
 
+    /// Whether a broker is silent to the center or to its followers. `apply` does not know that, and might elect it.
+    pub(crate) fn has_silent(&self) -> bool {
+        !self.down.is_empty() || !self.cut_off.is_empty()
+    }
+
     /// Picks the next leader or owner of a shard by load, and accounts for it. `None` if `apply` knows enough to
     /// elect one, or no broker is fully suitable.
     pub(crate) fn leader(&mut self, id: ShardId, urgency: Urgency) -> Option<NodeId> {
         let is_known = self.ledger.is_by_load() || self.ledger.has_memory();
-        let is_needed = is_known || !self.down.is_empty() || self.has_rebuilding(id);
+        let is_needed = is_known || self.has_silent() || self.has_rebuilding(id);
         is_needed.then(|| self.leader_by(id, urgency, |_| Some(())))?
     }
 
@@ -324,7 +333,7 @@ impl<'a> Targets<'a> {
             if rank.lacks_room && matches!(urgency, Urgency::Relief | Urgency::Planned) {
                 return None;
             }
-            Some((penalty(node)?, rank, node))
+            Some((penalty(node)?, self.cut_off.contains(&node), rank, node))
         });
         let (.., to) = candidates.min()?;
         self.ledger.book_leader(id, to);

@@ -103,6 +103,7 @@ async fn clients_leave_a_paused_member() -> Result<()> {
     let (own, plain) = (Client::new(center.urls())?, Client::new(center.urls())?);
     let registration = Registration::new(name.clone(), 1)?;
     let broker = own.register(&registration, |_| {}).await?;
+    broker.hurry_reports();
     let view = broker.follow();
     wait::until_async("it serves", DEADLINE, || {
         broker.acted_on(view.layout().revision, 0);

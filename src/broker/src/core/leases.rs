@@ -53,7 +53,7 @@ impl Core {
         let context = &mut self.context;
         let previous = std::mem::replace(&mut context.leases.own, lease);
         if lease == Lease::Held {
-            context.leases.has_missed_election = false;
+            context.leases.has_missed_deposal = false;
             context.has_new_upstreams |= !std::mem::take(&mut context.called_followers).is_empty();
         }
         if previous.allows_confirmations() == lease.allows_confirmations() {
@@ -123,13 +123,13 @@ impl Core {
         replica.followed().or_else(|| replica.leader()?.successor())
     }
 
-    /// Whether this broker alone has lost the center: it has heard of its fence, its peers have their leases, it has
-    /// missed an election, or it has lost its followers too.
+    /// Whether this broker alone has lost the center: it has heard of its fence, its peers have their leases, its view
+    /// has it lead a shard that it has lost, or it has lost its followers too.
     pub(crate) fn is_cut_off(&self) -> bool {
         let context = &self.context;
         !context.peer(context.me.node).is_live
             || context.leases.is_cut_off(context.now_ms)
-            || context.leases.has_missed_election
+            || context.leases.has_missed_deposal
             || context.contacts.is_isolated()
     }
 }

@@ -181,7 +181,6 @@ impl Core {
             }
         }
         if has_adopted {
-            self.context.leases.has_missed_election = true;
             self.context.has_new_upstreams = true;
             self.find_peers(None);
         }

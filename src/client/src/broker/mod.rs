@@ -62,6 +62,7 @@ use crate::{Code, Error};
 use heartbeat::{Heartbeater, Report};
 use native_api::placement_service_client::PlacementServiceClient;
 use native_api::{RegisterNodeResponse, Session};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
@@ -86,6 +87,7 @@ pub struct Broker {
     end: watch::Receiver<Option<Error>>,
     other_epoch: Arc<OnceLock<u64>>,
     origin: Arc<fence::Origin>,
+    hurries_reports: AtomicBool,
     _held: oneshot::Sender<()>,
     /// Keeps the directory locked.
     _directory: Option<DataDirectory>,
@@ -239,6 +241,7 @@ impl Client {
             state,
             end,
             other_epoch,
+            hurries_reports: AtomicBool::new(false),
             _held: held,
             _directory: run.directory.clone(),
         }

@@ -13,6 +13,7 @@ use protocol::placement::v1::{
     ReportLogEndsRequest, ReportRecoveredRequest, ReportReplicaRequest, ReportStrayReplicasRequest,
     SetRequest,
 };
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Maximum logs per request.
 const LOGS_PER_REQUEST_MAX: usize = 1_000;
@@ -168,10 +169,24 @@ impl Broker {
         .await
     }
 
+    /// Gives up a report of an ISR, a replica or a recovery after about a second if its member hangs, with an unknown
+    /// outcome. By default it waits until the connection fails, so that a short pause of the member costs no result.
+    pub fn hurry_reports(&self) {
+        self.hurries_reports.store(true, Relaxed);
+    }
+
+    fn report_options(&self) -> CallOptions {
+        if self.hurries_reports.load(Relaxed) {
+            CallOptions::URGENT_WRITE
+        } else {
+            CallOptions::AT_MOST_ONCE
+        }
+    }
+
     async fn propose_isr(&self, mut message: native_api::ReportIsrRequest) -> Result<u64, Error> {
         message.leader = Some(self.session.clone());
         let pending = self.client.call(
-            CallOptions::URGENT_WRITE,
+            self.report_options(),
             message,
             |channel, request| async move { current_placement(channel).report_isr(request).await },
         );
@@ -195,7 +210,7 @@ impl Broker {
             replica: Some(replica),
         };
         let pending = self.client.call(
-            CallOptions::URGENT_WRITE,
+            self.report_options(),
             message,
             |channel, request| async move { placement(channel).report_replica(request).await },
         );
@@ -235,7 +250,7 @@ impl Broker {
             leader_epoch,
         };
         let pending = self.client.call(
-            CallOptions::URGENT_WRITE,
+            self.report_options(),
             message,
             |channel, request| async move { placement(channel).report_recovered(request).await },
         );

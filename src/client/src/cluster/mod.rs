@@ -210,7 +210,11 @@ impl Follower {
     }
 
     /// Applies the stream's messages until it ends. Returns whether there were any.
-    async fn read(&self, member: &Member, mut stream: Streaming<native_api::WatchClusterResponse>) -> bool {
+    async fn read(
+        &self,
+        member: &Member,
+        mut stream: Streaming<native_api::WatchClusterResponse>,
+    ) -> bool {
         let mut update = PendingUpdate::default();
         let mut received = false;
         while let Ok(Some(message)) = stream.message().await {

@@ -26,10 +26,12 @@ const QUIET_MIN: Duration = Duration::from_millis(600);
 const HEARTBEAT_SLACK: Duration = Duration::from_millis(100);
 /// The time before a wait causes a probe, between that and the race, and of the member's head start.
 const PATIENCE_MIN: Duration = Duration::from_millis(250);
-/// Each race that the member does not lose doubles the patience, up to this. The keep-alive is faster by then.
+/// Each needless race doubles the patience, up to this. The keep-alive is faster by then.
 const PATIENCE_MAX: Duration = Duration::from_secs(4);
 /// The patience is reset after this time without a needless race.
 const CALM_TIME: Duration = Duration::from_secs(60);
+/// A member that responds this soon after it was left was only slow, as behind a large response on its own link.
+const LATE_TIME: Duration = Duration::from_secs(1);
 /// Bounds a probe whose connection stays alive, as one to a proxy does.
 const PROBE_TIME_MAX: Duration = Duration::from_secs(10);
 
@@ -151,7 +153,9 @@ impl Probe {
         if let Some(winner) = winner.filter(|_| !has_been_heard) {
             self.members.leave(self.cursor, winner);
             member.liveness.hangs.send_replace(());
-            return;
+            if timeout(LATE_TIME, responds(member.channel())).await != Ok(true) {
+                return;
+            }
         }
         member.mark_heard();
         if began.elapsed() > patience {

@@ -204,8 +204,12 @@ impl Silences {
                 )
                 && (hearing.is_heard_after)(**key, began_at)
                 && !(hearing.is_silent)(**key)
-                && (self.cases.get(key))
-                    .is_none_or(|case| case.disputed_at.is_none() && case.evidence.is_none())
+                && self.cases.get(key).is_none_or(|case| {
+                    // A cut lasts while any peer reports it. One reporter may only have restarted.
+                    state.crash_evidence(**key) == Some(CrashEvidence::Silent)
+                        && case.disputed_at.is_none()
+                        && case.evidence.is_none()
+                })
         });
         let sessions = returned.map(|(&node, entry)| Session {
             node,

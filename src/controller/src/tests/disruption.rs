@@ -94,3 +94,21 @@ fn a_restart_waits_for_a_replica_that_is_silent_or_behind() {
         "the broker that is behind may be restarted"
     );
 }
+
+#[test]
+fn a_broker_that_is_cut_off_is_the_last_choice_of_a_failover_but_still_one() {
+    let mut center = Fixture::new(3);
+    let group = center.group("orders", 1, Policy::default());
+    let successor = |cut_off: &[u32]| {
+        let observed = Observations {
+            cut_off: cut_off.iter().copied().map(key).collect(),
+            ..Observations::default()
+        };
+        let mut targets = observed.targets(&center.state, CLUSTER);
+        let others = |node| (node != NodeId(1)).then_some(());
+        targets.leader_by(ShardId { group, number: 0 }, Urgency::Rescue, others)
+    };
+    assert_eq!(successor(&[2]), Some(NodeId(3)));
+    assert_eq!(successor(&[3]), Some(NodeId(2)));
+    assert!(successor(&[2, 3]).is_some());
+}

@@ -148,7 +148,7 @@ fn choose_successors(
     } else {
         Urgency::Failover
     };
-    let has_silent = !targets.down.is_empty();
+    let has_silent = targets.has_silent();
     if !targets.ledger.is_by_load()
         && !targets.ledger.has_memory()
         && !has_silent

@@ -32,8 +32,8 @@ pub struct Observations {
     pub silent: BTreeSet<NodeKey>,
     /// Serving brokers that a peer reports as silent, whoever is at fault.
     pub reported_silent: BTreeSet<NodeKey>,
-    /// Brokers that send heartbeats, but have lost leaderships because their followers do not hear them. They are given
-    /// nothing either.
+    /// Brokers that send heartbeats, but have lost leaderships because their followers do not hear them. They are the
+    /// last choice for a leadership.
     pub cut_off: BTreeSet<NodeKey>,
     /// Serving brokers that are silent, or have sent no heartbeat in this term, each with the time since its last one.
     pub unheard: BTreeMap<NodeKey, Millis>,
@@ -82,8 +82,10 @@ impl Observations {
             .iter()
             .filter(|session| is_alive(state, **session))
             .map(|session| session.node)
-            .chain(self.silent.iter().chain(&self.cut_off).copied());
+            .chain(self.silent.iter().copied());
         (targets.down).extend(expired.filter(|it| it.cluster == cluster).map(|it| it.node));
+        let cut_off = self.cut_off.iter().filter(|key| key.cluster == cluster);
+        targets.cut_off.extend(cut_off.map(|key| key.node));
         targets
     }
 }

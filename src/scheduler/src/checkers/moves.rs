@@ -374,7 +374,7 @@ impl Moves<'_, '_> {
                 && let Some(to) = state.leader_by_rules(group, shard)
             {
                 let to = if self.targets.ledger.guards_leaders()
-                    || !self.targets.down.is_empty()
+                    || self.targets.has_silent()
                     || self.targets.has_rebuilding(id)
                 {
                     let repairs = |to| repairs_leader(state, group, shard, to).then_some(());

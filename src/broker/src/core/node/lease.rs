@@ -45,8 +45,8 @@ pub(crate) struct LeaseOptions {
 pub(crate) struct Leases {
     pub(crate) own: Lease,
     pub(crate) options: LeaseOptions,
-    /// A peer has told of an election since this broker last had its lease, so its layout is stale.
-    pub(crate) has_missed_election: bool,
+    /// A peer has replaced this broker as a leader since it last had its lease, and its layout does not show that.
+    pub(crate) has_missed_deposal: bool,
     peers: Option<PeerLeases>,
 }
 

@@ -173,6 +173,7 @@ impl Replica {
             && is_newer
             && !mutant!(AdoptsNoState);
         if is_taken {
+            context.leases.has_missed_deposal |= newest.leader == *me;
             let lineage = self.assignment.lineage.clone();
             self.rests_until_ms = 0;
             self.assignment.source = Source::Peer;

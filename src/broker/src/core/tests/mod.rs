@@ -312,12 +312,12 @@ fn every_mutant_of_the_center_is_found() {
     use placement_model::Mutation::*;
     // A search begins at the seed that is known to find its mutant, and goes on if that one no longer does.
     for (mutant, group, first) in [
-        (SilenceWaitExpires, Group::Sites, 0),
-        (ServesBesideSilentLeader, Group::Sites, 0),
-        (AnyLogIsSecond, Group::Sites, 0),
-        (ElectsDuringHandover, Group::Sites, 0),
-        (OneReportSuffices, Group::Silences, 0),
-        (AnyFollowersSuffice, Group::Silences, 0),
+        (SilenceWaitExpires, Group::Sites, 97),
+        (ServesBesideSilentLeader, Group::Sites, 110),
+        (AnyLogIsSecond, Group::Sites, 96),
+        (ElectsDuringHandover, Group::Sites, 1_484),
+        (OneReportSuffices, Group::Silences, 46),
+        (AnyFollowersSuffice, Group::Silences, 12),
     ] {
         placement_model::plant(Some(mutant));
         let found = (first..first + 2_000).find_map(|seed| Some((seed, play(seed, group).err()?)));

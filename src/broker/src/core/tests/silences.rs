@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use placement_model::entity::{Kind, NodeId};
-use placement_model::{Command, CrashEvidence, MoveRequest};
+use placement_model::{Command, CrashEvidence, LeaderChoice, MoveRequest};
 
 use super::Checked;
 use super::center::{GROUP, node_key, shard_id};
@@ -182,6 +182,13 @@ impl World {
         ensure(
             self.evidence(isr[0]) == Some(CrashEvidence::CutOff),
             "a cut leaves no event",
+        )?;
+        self.cuts
+            .retain(|(from, to), _| ![*from, *to].contains(&isr[1]));
+        self.run(3 * LIMIT_MS)?;
+        ensure(
+            self.evidence(isr[0]) == Some(CrashEvidence::CutOff),
+            "a broker passes for heard while a peer reports it",
         )
     }
 
@@ -196,19 +203,18 @@ impl World {
         )
     }
 
-    /// With four replicas, a leader that one follower still hears can commit, and keeps its shard.
+    /// A leader that one of three followers still hears keeps its shard. The min ISR stops it from dropping the others,
+    /// so the center has to weigh their reports.
     fn cut_off_from_most_followers(&mut self) -> Checked {
-        self.set_policy(2, 4);
+        self.set_policy(3, 4);
         self.await_shards("get a fourth replica", |world, number| {
             world.isr(number).len() == 4
         })?;
         self.settle()?;
-        self.load = 0;
-        self.run(LIMIT_MS)?;
         let isr = self.leader_and_followers();
         self.separate(isr[0], isr[1..3].iter().copied());
         self.run(CUT_MS)?;
-        self.load = LOAD;
+        self.set_policy(2, 4);
         let shard = self.center.state().shard(shard_id(0)).expect("a shard");
         ensure(
             shard.is_led_by(NodeId(isr[0])),
@@ -279,10 +285,34 @@ impl World {
         self.outages.center_returns_ms = Some(0);
         Ok(())
     }
+
+    /// The center goes down before a follower has learned of a transfer. That costs its broker nothing.
+    fn miss_transfer(&mut self) -> Checked {
+        let isr = self.leader_and_followers();
+        self.separate(isr[2], [CENTER]);
+        let shard = self.center.state().shard(shard_id(0)).expect("a shard");
+        self.center.apply(Command::ChooseLeaders(vec![LeaderChoice {
+            shard: shard_id(0),
+            expected: shard.shard_epoch,
+            to: NodeId(isr[1]),
+            ends_handover: false,
+        }]));
+        self.run(3 * LIMIT_MS / 2)?;
+        self.outages.center_returns_ms = Some(u64::MAX);
+        self.run(2 * FENCE_MS)?;
+        self.expect_writes_after(LIMIT_MS, "a follower has missed a transfer")?;
+        let process = self.machines[&isr[2]].process.as_ref().expect("it runs");
+        ensure(
+            !process.core.is_cut_off(),
+            "a follower that has missed a transfer stops its broker",
+        )?;
+        self.outages.center_returns_ms = Some(0);
+        Ok(())
+    }
 }
 
 /// The faults whose outcome is known. Each begins in a calm cluster in which all brokers fail over fast.
-const SCENES: [fn(&mut World) -> Checked; 8] = [
+const SCENES: [fn(&mut World) -> Checked; 9] = [
     World::hang_broker,
     World::cut_off_from_followers,
     World::cut_one_link,
@@ -291,4 +321,5 @@ const SCENES: [fn(&mut World) -> Checked; 8] = [
     World::pause_again_and_again,
     World::darken_zone,
     World::return_without_center,
+    World::miss_transfer,
 ];

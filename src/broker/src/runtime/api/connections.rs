@@ -19,9 +19,11 @@ use crate::runtime::log_target;
 
 /// The file descriptors that are reserved for the log, the center and name lookups. No accepted connection gets these.
 const RESERVED: u64 = 64;
-/// The file descriptors that clients leave free for each broker of the cluster: two lanes, the beats and the relayed
-/// requests, in each direction.
-const RESERVED_PER_BROKER: u64 = 8;
+/// The file descriptors that clients leave free for each broker of the cluster: two lanes and the relayed requests, in
+/// each direction.
+const RESERVED_PER_BROKER: u64 = 6;
+/// The same for the beats of a broker that fails over fast.
+const RESERVED_FOR_BEATS: u64 = 2;
 /// When descriptors are short on a shared port, this many connections at a time get [`PEEK_TIME`] to show that they
 /// come from another broker.
 pub(crate) const PEEKS_MAX: usize = 32;
@@ -75,7 +77,9 @@ impl Broker {
         loop {
             let (connection, address) = next(listener).await;
             let brokers = self.0.view.layout().nodes.len() as u64;
-            let reserved = RESERVED + PEEKS_MAX as u64 + RESERVED_PER_BROKER * brokers;
+            let per_broker =
+                RESERVED_PER_BROKER + RESERVED_FOR_BEATS * u64::from(self.0.sends_beats);
+            let reserved = RESERVED + PEEKS_MAX as u64 + per_broker * brokers;
             // Clients get at least half of a low limit.
             if descriptors_above(&connection) > reserved.min(connection.as_raw_fd() as u64) {
                 return (connection, address);

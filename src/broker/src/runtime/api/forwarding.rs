@@ -121,12 +121,7 @@ impl Broker {
     /// Waits until the center says that it has taken `shard` from the `former` leader for its silence. `None` if the
     /// center cannot say. The broker's own view lacks the evidence about other brokers, but a table of leaders has it.
     async fn await_silence(&self, shard: ShardId, former: Option<IsrMember>) -> Option<()> {
-        let (handle, former) = (&self.0, former?.node);
-        let group = handle.view.layout().groups.get(&shard.group)?.name.clone();
-        let tables = handle
-            .tables
-            .get_or_init(|| handle.center.leader_tables(handle.cluster.clone(), None));
-        let mut leaders = tables.group(&group).await.ok()?;
+        let (former, mut leaders) = (former?.node, self.leaders(shard.group).await?);
         // A table that still names the former leader can have evidence from before its last return.
         while leaders.shard(shard.number)?.node == former || !leaders.is_silent(former) {
             leaders.changed().await.ok()?;

@@ -48,6 +48,8 @@ pub(super) struct Handle {
     pub(super) meters: Arc<Mutex<Meters>>,
     /// The permits to check whether a connection comes from another broker. `None` unless the port is shared.
     pub(super) peek_permits: Option<Arc<Semaphore>>,
+    /// Whether the broker [fails over fast](crate::Options::fail_over_fast).
+    pub(super) sends_beats: bool,
     /// A channel that closes once the builder's servers are to finish their requests; see [`Broker::stopping`].
     pub(super) serving: watch::Receiver<()>,
     pub(super) connections: mpsc::Sender<std::net::TcpStream>,

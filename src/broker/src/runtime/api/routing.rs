@@ -172,7 +172,7 @@ impl Broker {
     }
 
     /// The table of the leaders of a group's open shards, which the first call begins to watch.
-    async fn leaders(&self, group: u32) -> Option<Leaders> {
+    pub(super) async fn leaders(&self, group: u32) -> Option<Leaders> {
         let handle = &self.0;
         if let Some(known) = handle.leaders.lock().get(&group) {
             return Some(known.clone());

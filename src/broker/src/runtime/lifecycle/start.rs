@@ -165,6 +165,10 @@ impl Broker {
         let has_crash_news = Arc::clone(&driver.has_crash_news);
         let (meters, tenure) = (Arc::clone(&driver.meters), driver.tenure());
         let lease_signals = membership::LeaseSignals::new();
+        let sends_beats = options.silence_limit.is_some();
+        if sends_beats {
+            session.hurry_reports();
+        }
         let broker = Broker(Arc::new(Handle {
             control: calls.clone(),
             settings,
@@ -173,6 +177,7 @@ impl Broker {
             peek_permits: options
                 .shares_port
                 .then(|| Arc::new(Semaphore::new(PEEKS_MAX))),
+            sends_beats,
             serving: serving.subscribe(),
             connections,
             view: view.clone(),

@@ -25,6 +25,8 @@ enum Behavior {
     Hangs,
     /// The first probe gets no response, as if it queued behind data.
     Congested,
+    /// The same for the first probe on a new connection too, as if the member's own link were full.
+    Saturated,
 }
 
 /// A member whose streams open and stay empty.
@@ -58,7 +60,7 @@ impl Service<http::Request<Body>> for Mock {
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let path = request.uri().path();
         self.paths.send_modify(|paths| paths.push(path.to_owned()));
-        let is_first = calls_of(&self.paths.borrow(), path) == 1;
+        let count = calls_of(&self.paths.borrow(), path);
         let response = match self.behavior {
             _ if path != PROBE_METHOD => {
                 let messages = futures::stream::pending::<Result<(), Status>>();
@@ -67,7 +69,8 @@ impl Service<http::Request<Body>> for Mock {
                 http::Response::new(Body::new(body))
             }
             Behavior::Hangs => return Box::pin(pending()),
-            Behavior::Congested if is_first => return Box::pin(pending()),
+            Behavior::Congested if count == 1 => return Box::pin(pending()),
+            Behavior::Saturated if count <= 2 => return Box::pin(pending()),
             _ => Status::unimplemented("").into_http(),
         };
         Box::pin(async { Ok(response) })
@@ -158,4 +161,36 @@ async fn member_behind_a_full_connection_is_kept_and_gets_more_patience() {
     let (cursor, member) = client.rotation().current();
     assert_eq!(cursor, MemberCursor(0));
     assert!(member.liveness.signs().patience() > PATIENCE_MIN);
+}
+
+#[tokio::test]
+async fn member_that_responds_once_it_was_left_gets_more_patience() {
+    let (client, [own, _], _servers) = start([Behavior::Saturated, Behavior::Responds]);
+    assert_eq!(call(&client, CallOptions::IDEMPOTENT).await, Ok(2));
+    own.receives(PROBE_METHOD, 3).await;
+    let mut probes = std::mem::take(&mut *client.rotation().probes.lock().expect("a lock"));
+    while probes.join_next().await.is_some() {}
+    let (_, member) = client.rotation().at(MemberCursor(0));
+    assert!(member.liveness.signs().patience() > PATIENCE_MIN);
+}
+
+#[tokio::test]
+async fn call_leaves_only_one_member() {
+    let behaviors = [Behavior::Saturated, Behavior::Responds];
+    let (client, _, _servers) = start(behaviors);
+    let attempts = AtomicUsize::new(0);
+    let attempt = |_, _| async {
+        if attempts.fetch_add(1, SeqCst) == 0 {
+            pending::<()>().await;
+        }
+        let hangs = &client.rotation().current().1.liveness.hangs;
+        hangs.send_replace(());
+        sleep(PATIENCE_MIN / 2).await;
+        hangs.send_replace(());
+        sleep(PATIENCE_MIN / 2).await;
+        Ok(Response::new(()))
+    };
+    let calling = timeout(DEADLINE, client.call(CallOptions::IDEMPOTENT, (), attempt));
+    assert_eq!(calling.await, Ok(Ok(())));
+    assert_eq!(attempts.load(SeqCst), 2);
 }
