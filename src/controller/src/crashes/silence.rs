@@ -196,20 +196,20 @@ impl Silences {
             return Vec::new();
         };
         let returned = state.all_node_entries().filter(|(key, entry)| {
+            let case = self.cases.get(key);
+            let has_ended = || match state.crash_evidence(**key) {
+                Some(CrashEvidence::Silent) => {
+                    case.is_none_or(|case| case.disputed_at.is_none() && case.evidence.is_none())
+                }
+                // One of the reporters may only have restarted, and a drained broker has no peer that could report it.
+                Some(CrashEvidence::CutOff) => case.is_none() && entry.node_load.in_sync > 0,
+                _ => false,
+            };
             entry.node.uses_library()
                 && entry.node.may_follow()
-                && matches!(
-                    state.crash_evidence(**key),
-                    Some(CrashEvidence::Silent | CrashEvidence::CutOff)
-                )
+                && has_ended()
                 && (hearing.is_heard_after)(**key, began_at)
                 && !(hearing.is_silent)(**key)
-                && self.cases.get(key).is_none_or(|case| {
-                    // A cut lasts while any peer reports it. One reporter may only have restarted.
-                    state.crash_evidence(**key) == Some(CrashEvidence::Silent)
-                        && case.disputed_at.is_none()
-                        && case.evidence.is_none()
-                })
         });
         let sessions = returned.map(|(&node, entry)| Session {
             node,

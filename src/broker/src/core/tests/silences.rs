@@ -192,6 +192,24 @@ impl World {
         )
     }
 
+    /// A broker without replicas has no peer that could report it, and is cut off all the same.
+    fn drain_while_cut_off(&mut self) -> Checked {
+        let node = self.leader_and_followers()[0];
+        self.separate(node, (1..=BROKERS).filter(|other| *other != node));
+        self.run(CUT_MS)?;
+        let drain = |on| Command::Drain {
+            node: node_key(node),
+            on,
+        };
+        self.center.apply(drain(true));
+        self.run(3 * FENCE_MS)?;
+        self.center.apply(drain(false));
+        ensure(
+            self.evidence(node) == Some(CrashEvidence::CutOff),
+            "a drain passes for the end of a cut",
+        )
+    }
+
     /// One broken link shrinks ISRs, and changes no leader.
     fn cut_one_link(&mut self) -> Checked {
         let (isr, epochs) = (self.leader_and_followers(), self.leader_epochs());
@@ -312,7 +330,7 @@ impl World {
 }
 
 /// The faults whose outcome is known. Each begins in a calm cluster in which all brokers fail over fast.
-const SCENES: [fn(&mut World) -> Checked; 9] = [
+const SCENES: [fn(&mut World) -> Checked; 10] = [
     World::hang_broker,
     World::cut_off_from_followers,
     World::cut_one_link,
@@ -322,4 +340,5 @@ const SCENES: [fn(&mut World) -> Checked; 9] = [
     World::darken_zone,
     World::return_without_center,
     World::miss_transfer,
+    World::drain_while_cut_off,
 ];

@@ -184,10 +184,10 @@ async fn call_leaves_only_one_member() {
             pending::<()>().await;
         }
         let hangs = &client.rotation().current().1.liveness.hangs;
-        hangs.send_replace(());
-        sleep(PATIENCE_MIN / 2).await;
-        hangs.send_replace(());
-        sleep(PATIENCE_MIN / 2).await;
+        for _ in 0..3 {
+            hangs.send_replace(());
+            tokio::task::yield_now().await;
+        }
         Ok(Response::new(()))
     };
     let calling = timeout(DEADLINE, client.call(CallOptions::IDEMPOTENT, (), attempt));
