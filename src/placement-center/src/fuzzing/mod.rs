@@ -164,7 +164,7 @@ pub fn state(bytes: &[u8]) {
         rows_max: 100,
         bytes_max: 100_000,
     };
-    drop(kv::replay(&view, &request, |_, _| {
+    drop(kv::replay(&view, &request, |_, _, _| {
         kv::Interest::WithPrevious
     }));
     let tuning = watch::Tuning::default();

@@ -54,14 +54,15 @@ pub struct Replayed {
     pub skipped: Skipped,
 }
 
-/// Reads whole revisions starting at `request.from` until a limit is reached.
+/// Reads whole revisions starting at `request.from` until a limit is reached. `interest` gets the revision and the key
+/// of each change, and whether it is a deletion.
 ///
 /// # Errors
 /// When the store cannot be read.
 pub fn replay<R: Read>(
     reader: &R,
     request: &ReplayRequest,
-    mut interest: impl FnMut(&[u8], bool) -> Interest,
+    mut interest: impl FnMut(i64, &[u8], bool) -> Interest,
 ) -> Result<Replayed> {
     let snapshot = Snapshot::open(reader)?;
     let from = request.from.max(snapshot.compacted).max(0);
@@ -86,7 +87,7 @@ pub fn replay<R: Read>(
         }
         rows += 1;
         let change = Change::decode(row)?;
-        let interest = interest(change.key, change.is_tombstone);
+        let interest = interest(at, change.key, change.is_tombstone);
         if interest != Interest::Skip {
             let with_previous = interest == Interest::WithPrevious && at > snapshot.compacted;
             add(reader, &mut collector, position, change, with_previous)?;

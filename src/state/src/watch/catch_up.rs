@@ -130,15 +130,15 @@ fn from_store(
         bytes_max: tuning.step_bytes_max,
         revision_bytes_max: tuning.revision_bytes_max,
     };
-    let wanted = |key: &[u8], is_delete: bool| {
+    let wanted = |revision: i64, key: &[u8], is_delete: bool| {
         let mut interest = Interest::Skip;
         index.find(key, |WatcherId(slot)| {
-            let spec = &group[slot as usize].spec;
+            let LaggingWatcher { spec, next, .. } = &group[slot as usize];
             let is_decided = interest == Interest::WithPrevious;
             #[cfg(feature = "mutants")]
             let is_decided = is_decided
                 && !crate::mutation::is_mutant_active(crate::mutation::Mutation::PreviousOfLast);
-            if spec.matches_kind(is_delete) && !is_decided {
+            if revision >= *next && spec.matches_kind(is_delete) && !is_decided {
                 interest = if spec.previous {
                     Interest::WithPrevious
                 } else {

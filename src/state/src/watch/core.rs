@@ -6,6 +6,7 @@
 //! it gets no duplicates. It changes state only with `next` at the point where the other state resumes, so it misses
 //! nothing.
 
+mod backlog;
 mod deliver;
 mod lagging;
 mod list;
@@ -19,6 +20,7 @@ use super::metrics::{WatchMetrics, decrement, increment};
 use super::outbox::{End, Outbox};
 use super::spec::Spec;
 use super::tuning::Tuning;
+use backlog::{Backlog, Place};
 use progress::Progress;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -60,9 +62,7 @@ pub(super) struct Core {
     distributed: i64,
     /// The latest revision known here. Never below one that a client may have seen.
     newest: i64,
-    /// Watchers waiting to catch up, in the order they fell behind.
-    behind: BTreeMap<u64, WatcherId>,
-    last_ticket: u64,
+    behind: Backlog,
     progress: Progress,
 }
 
@@ -100,8 +100,8 @@ struct Watcher {
 enum SyncState {
     /// Receives each revision as it is committed.
     Synced,
-    /// Queued for catch-up under this ticket.
-    Behind(u64),
+    /// Queued for catch-up at this place.
+    Behind(Place),
     /// A catch-up step is running for it.
     CatchingUp,
     /// Waiting for room in its outbox.
@@ -120,8 +120,7 @@ impl Core {
             last_id: 0,
             distributed: 0,
             newest: 0,
-            behind: BTreeMap::new(),
-            last_ticket: 0,
+            behind: Backlog::default(),
             progress: Progress::default(),
         }
     }
@@ -215,9 +214,6 @@ impl Core {
         let old = std::mem::replace(&mut watcher.state, state);
         let stream = watcher.stream;
         self.leave_state(id, stream, old);
-        if let SyncState::Behind(ticket) = state {
-            self.behind.insert(ticket, id);
-        }
         if state != SyncState::Synced {
             increment(&self.metrics.slow);
         }
@@ -231,8 +227,8 @@ impl Core {
     }
 
     fn leave_state(&mut self, id: WatcherId, stream: StreamId, state: SyncState) {
-        if let SyncState::Behind(ticket) = state {
-            self.behind.remove(&ticket);
+        if let SyncState::Behind(place) = state {
+            self.behind.remove(place);
         }
         if state != SyncState::Synced {
             decrement(&self.metrics.slow, 1);
@@ -247,8 +243,10 @@ impl Core {
 
     /// Appends a watcher to the catch-up queue.
     fn fall_behind(&mut self, id: WatcherId) {
-        self.last_ticket += 1;
-        self.set_state(id, SyncState::Behind(self.last_ticket));
+        if let Some(watcher) = self.watchers.get(&id) {
+            let place = self.behind.push(id, watcher.next);
+            self.set_state(id, SyncState::Behind(place));
+        }
     }
 
     /// Removes a watcher without notifying it.

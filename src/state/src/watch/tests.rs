@@ -6,9 +6,14 @@ use super::hub::Command;
 use super::outbox::{Outbox, Revisions};
 use super::*;
 use crate::machine::{self, Machine};
+use consensus::{ApplyContext, StateMachine};
+use protocol::etcdserverpb::PutRequest;
+use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Waker};
 use std::time::Duration;
+use storage::Applied;
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -131,4 +136,95 @@ async fn pending_watch_fails_when_hub_stops() {
     let result = timeout(TIMEOUT, tasks.join_next()).await;
     let result = result.expect("a result in time").expect("one task");
     assert_eq!(result.expect("no panic"), Err(WatchError::Stopping));
+}
+
+/// A hub over `revisions` puts of a key that nobody watches, with steps of `step_rows_max` of them.
+fn with_history(revisions: u64, step_rows_max: usize) -> (Hub, Dispatcher) {
+    let mut stores = storage::memory_stores(machine::FAMILIES);
+    let (mut machine, published) = Machine::open(&stores.state).expect("an empty state");
+    let mut batch = stores.writer.begin();
+    let context = ApplyContext {
+        index: 1,
+        term: 1,
+        time_ms: 0,
+    };
+    for _ in 0..revisions {
+        let put = machine::encode_put(PutRequest {
+            key: "other".into(),
+            ..PutRequest::default()
+        });
+        machine.apply(context, put, &mut batch).expect("a put");
+    }
+    let applied = Applied {
+        index: 1,
+        term: 1,
+        chain_hash: 0,
+    };
+    batch.commit(applied).expect("a commit");
+    machine.committed(applied);
+    let tuning = Tuning {
+        step_rows_max,
+        step_revisions_max: step_rows_max / 20,
+        ..Tuning::default()
+    };
+    let (hub, mut dispatcher, _) = Hub::with_dispatcher(Parts {
+        state: stores.state,
+        published: published.kv,
+        recent: published.recent,
+        ..parts(tuning)
+    });
+    open(&mut dispatcher, 1, 10_000);
+    (hub, dispatcher)
+}
+
+/// Starts watchers at these revisions, and runs two steps at a time. Returns the watchers of each step.
+fn catch_up(dispatcher: &mut Dispatcher, starts: impl Iterator<Item = i64>) -> Vec<Vec<WatcherId>> {
+    for start in starts {
+        let request = Command::Create {
+            stream: StreamId(1),
+            watch_id: None,
+            spec: Ok(Spec::new(Keys::One("k".into()), start)),
+        };
+        dispatcher.command(request, NO_TIME);
+    }
+    let (mut running, mut groups) = (VecDeque::new(), Vec::new());
+    for _ in 0..1_000_000 {
+        running.extend(dispatcher.turn(2 - running.len()).steps);
+        let Some(step) = running.pop_front() else {
+            return groups;
+        };
+        groups.push(step.group.iter().map(|watcher| watcher.id).collect());
+        let result = step.run(dispatcher.store());
+        dispatcher.finish_step(result);
+    }
+    panic!("the watchers do not catch up");
+}
+
+#[test]
+fn scattered_watchers_cost_at_most_three_scans() {
+    const REVISIONS: u64 = 15_000;
+    const WATCHERS: i64 = 1_000;
+    const STEP_ROWS: usize = 400;
+    let (hub, mut dispatcher) = with_history(REVISIONS, STEP_ROWS);
+    let one_scan = catch_up(&mut dispatcher, std::iter::once(1)).len();
+    // A prime, by which the watchers arrive in no order.
+    let starts = (0..WATCHERS).map(|number| 1 + number * 7_919 % REVISIONS as i64);
+    let steps = catch_up(&mut dispatcher, starts).len();
+    assert_eq!(hub.metrics().slow.load(Relaxed), 0);
+    assert!(one_scan >= REVISIONS as usize / STEP_ROWS);
+    assert!(
+        steps <= 3 * one_scan,
+        "{steps} steps, and {one_scan} for one scan"
+    );
+}
+
+#[test]
+fn watcher_near_the_end_does_not_wait_for_older_ones() {
+    let (_hub, mut dispatcher) = with_history(5_000, 100);
+    let starts = (0..20).map(|number| 1 + number * 200).chain([4_990]);
+    let groups = catch_up(&mut dispatcher, starts);
+    let turn = groups
+        .iter()
+        .position(|group| group.contains(&WatcherId(21)));
+    assert!(turn.is_some_and(|turn| turn <= 2), "{turn:?}");
 }

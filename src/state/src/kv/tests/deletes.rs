@@ -151,7 +151,7 @@ fn replay_returns_a_revision_whole_or_ends_before_it() {
             bytes_max: usize::MAX,
             revision_bytes_max,
         };
-        replay(&view, &request, |_, _| Interest::WithPrevious).expect("the past")
+        replay(&view, &request, |_, _, _| Interest::WithPrevious).expect("the past")
     };
     let bytes = within(usize::MAX).revisions[0].bytes();
     let whole = within(bytes);

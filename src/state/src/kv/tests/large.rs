@@ -51,7 +51,7 @@ fn events_and_history_hash_do_not_depend_on_the_format() {
             rows_max: 10,
             bytes_max: usize::MAX,
         };
-        let replayed = replay(&view, &request, |_, _| Interest::WithPrevious).unwrap();
+        let replayed = replay(&view, &request, |_, _, _| Interest::WithPrevious).unwrap();
         let live = events(fixture.store.take_changes());
         assert_eq!((4, &live), (live.len(), &events(replayed.revisions)));
         (live, history_hash(&view, 0, || true).unwrap())

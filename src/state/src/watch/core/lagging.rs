@@ -7,7 +7,7 @@ use crate::watch::outbox::{Batch, Cause, Oversized, Revisions};
 use crate::watch::recent::RevisionBuffer;
 use std::sync::Arc;
 
-/// Candidates examined per group slot. Keeps selection cheap when many watchers lag at distant revisions.
+/// Candidates examined per group slot. Keeps selection cheap when many watchers have no room.
 const CANDIDATES_PER_SLOT: usize = 4;
 
 impl Core {
@@ -16,7 +16,7 @@ impl Core {
         !self.behind.is_empty()
     }
 
-    /// The next step, if any of the longest-waiting watchers can catch up. Those without room are parked, so the next
+    /// The next step, if any of the watchers whose turn it is can catch up. Those without room are parked, so the next
     /// call considers others.
     pub(crate) fn next_step(&mut self, recent: &RevisionBuffer) -> Option<Step> {
         let group = self.choose()?;
@@ -35,23 +35,24 @@ impl Core {
         })
     }
 
-    /// Groups the longest-waiting watcher with others that need the same revisions. Watchers whose outbox is full are
-    /// parked.
+    /// Groups the watcher whose turn it is with all that its step can reach, since it must pass none. Watchers whose
+    /// outbox is full are parked.
     fn choose(&mut self) -> Option<Vec<LaggingWatcher>> {
         let mut group: Vec<LaggingWatcher> = Vec::new();
         let mut group_max = self.tuning.group_max;
-        let span = self.tuning.step_revisions_max as i64;
-        let candidates = self.behind.values().copied();
-        let candidates = candidates.take(CANDIDATES_PER_SLOT * group_max);
+        let span = self.tuning.step_rows_max as i64;
+        let mut reach = None;
+        let candidates = self.behind.take_turn(self.distributed.saturating_sub(span));
+        let candidates = candidates
+            .take_while(|(place, _)| {
+                place.next <= *reach.get_or_insert(place.next.saturating_add(span))
+            })
+            .take(CANDIDATES_PER_SLOT * group_max)
+            .map(|(_, id)| id);
         for id in candidates.collect::<Vec<WatcherId>>() {
             let Some(watcher) = self.watchers.get(&id) else {
                 continue;
             };
-            let anchor = group.first().map_or(watcher.next, |first| first.next);
-            let reach = anchor.saturating_add(span);
-            if !(anchor..reach).contains(&watcher.next) {
-                continue;
-            }
             let stream = self.streams.get(&watcher.stream);
             if !stream.is_some_and(|stream| stream.outbox.has_room()) {
                 self.set_state(id, SyncState::Parked);
