@@ -86,3 +86,14 @@ pub async fn load_objects(url: &str) -> Result<()> {
     }
     Ok(())
 }
+
+/// Overwrites `count` keys that are spread over the key space, one at a time. Returns the revision before that.
+pub async fn put_some(url: &str, count: u64) -> Result<i64> {
+    let mut kv = client::kv(url).await?;
+    let revision = client::revision(&mut kv).await?;
+    for number in 0..count {
+        let key = key(number * BENCH_KEYS / count);
+        kv.put(client::put(key, value(VALUE_BYTES, number))).await?;
+    }
+    Ok(revision)
+}

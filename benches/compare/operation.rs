@@ -29,7 +29,7 @@ pub enum Operation {
     Get {
         serializable: bool,
     },
-    /// Reads up to `limit` keys from a random one on, and counts the rest. `old` reads the store as it was loaded.
+    /// Reads up to `limit` keys from a random one on, and counts the rest. `old` reads at [`Fixture::listed`].
     Page {
         limit: i64,
         old: bool,
@@ -48,8 +48,8 @@ pub enum Operation {
 /// What operations need from the store.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Fixture {
-    /// The revision at which the keys had been loaded.
-    pub loaded: i64,
+    /// The revision of old pages. At first, it is the one at which the keys had been loaded.
+    pub listed: i64,
     /// A lease for the locks.
     pub lease: i64,
 }
@@ -67,7 +67,7 @@ impl Operation {
         match self {
             Self::Get { serializable } => get(call, serializable).await,
             Self::Page { limit, old } => {
-                page(call, limit, if old { fixture.loaded } else { 0 }).await
+                page(call, limit, if old { fixture.listed } else { 0 }).await
             }
             Self::Count => count(call).await,
             Self::Put { bytes } => put(call, bytes).await,

@@ -63,11 +63,11 @@ impl Subject {
     pub async fn prepare(&self) -> Result<Fixture> {
         let url = &self.urls().await?[0];
         data::load(url, BENCH_KEYS, 1).await?;
-        let loaded = client::revision(&mut client::kv(url).await?).await?;
+        let listed = client::revision(&mut client::kv(url).await?).await?;
         let mut leases = LeaseClient::new(client::connect(url).await?);
         let grant = LeaseGrantRequest { ttl: TTL, id: 0 };
         let lease = leases.lease_grant(grant).await?.into_inner().id;
-        Ok(Fixture { loaded, lease })
+        Ok(Fixture { listed, lease })
     }
 
     /// Waits until all members have finished their background work.

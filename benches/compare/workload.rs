@@ -10,6 +10,8 @@ use crate::subject::Subject;
 use crate::{data, pipeline, streams};
 
 const OVERWRITES: usize = 5;
+/// The puts between the first page of a list and a later one.
+const LATER_PUTS: u64 = 10;
 
 /// A load pattern.
 #[derive(Clone, Copy, Debug)]
@@ -18,6 +20,8 @@ pub enum Workload {
     Calls(Operation, Clients),
     /// The same, after every key was overwritten [`OVERWRITES`] times.
     Overwritten(Operation, Clients),
+    /// Pages of such keys, [`LATER_PUTS`] revisions back.
+    LaterPages(Clients),
     /// Pages of Kubernetes-sized objects, which it loads first.
     Objects,
     KeepAlive,
@@ -27,9 +31,9 @@ pub enum Workload {
 }
 
 /// Every workload with its name. Those that only read come first, and share a store.
-pub const ALL: [(&str, Workload); 23] = {
+pub const ALL: [(&str, Workload); 24] = {
     use Operation::{CompareAndSwap, Count, Get, Lock, Mixed, Page, Put, Queue, Txn};
-    use Workload::{Calls, KeepAlive, Objects, OneConnection, Overwritten, Watch};
+    use Workload::{Calls, KeepAlive, LaterPages, Objects, OneConnection, Overwritten, Watch};
     let (one, few, many) = (Clients::closed(1), Clients::closed(8), Clients::closed(64));
     let (limit, old) = (500, true);
     let range = Page {
@@ -50,6 +54,7 @@ pub const ALL: [(&str, Workload); 23] = {
         ("open500", Calls(Operation::PUT, Clients::open(500.0))),
         ("open4k", Calls(Operation::PUT, Clients::open(4000.0))),
         ("range100late", Overwritten(range, many)),
+        ("laterlist500", LaterPages(few)),
         ("oldlist500", Overwritten(Page { limit, old }, few)),
         ("txn", Calls(Txn, many)),
         ("mixed", Calls(Mixed, many)),
@@ -74,17 +79,25 @@ impl Workload {
     }
 
     /// Measures it once.
-    pub async fn run(self, subject: &Subject, fixture: Fixture, seconds: f64) -> Result<Sample> {
+    pub async fn run(
+        self,
+        subject: &Subject,
+        mut fixture: Fixture,
+        seconds: f64,
+    ) -> Result<Sample> {
         let urls = subject.urls().await?;
         if let Self::Objects = self {
             data::load_objects(&urls[0]).await?;
             subject.settle().await?;
         }
-        if let Self::Overwritten(..) = self {
+        if let Self::Overwritten(..) | Self::LaterPages(_) = self {
             for _ in 0..OVERWRITES {
                 data::load(&urls[0], data::BENCH_KEYS, 1).await?;
             }
             subject.settle().await?;
+        }
+        if let Self::LaterPages(_) = self {
+            fixture.listed = data::put_some(&urls[0], LATER_PUTS).await?;
         }
         let window = Window::after_warm_up(seconds, subject.pids()?);
         let calls = |operation: Operation, clients| {
@@ -95,6 +108,10 @@ impl Workload {
         match self {
             Self::Calls(operation, clients) | Self::Overwritten(operation, clients) => {
                 calls(operation, clients).await
+            }
+            Self::LaterPages(clients) => {
+                let (limit, old) = (500, true);
+                calls(Operation::Page { limit, old }, clients).await
             }
             Self::Objects => {
                 let (limit, old) = (100, false);

@@ -6,7 +6,7 @@
 
 use super::key::Span;
 use parking_lot::Mutex;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -15,6 +15,9 @@ use std::sync::{Arc, OnceLock};
 pub(super) const BYTES_MAX: usize = if cfg!(test) { 400 } else { 4 << 20 };
 /// Size at which a segment is sealed. A query scans at most three segments and searches the others.
 const SEGMENT_BYTES: usize = if cfg!(test) { 75 } else { 32 << 10 };
+/// [`CreateDeleteLog::deleted_between`] gives up beyond this many segments or keys, which cost more than a page.
+const LISTED_SEGMENTS_MAX: usize = 8;
+const LISTED_KEYS_MAX: usize = if cfg!(test) { 4 } else { 256 };
 /// Memory per entry, besides its key.
 const ENTRY_BYTES: usize = size_of::<Entry>() + size_of::<Ranked>();
 
@@ -137,6 +140,40 @@ impl CreateDeleteLog {
             }
         }
         Some(difference)
+    }
+
+    /// The keys of `span` that the revisions after `from`, up to and including `to`, have deleted. `None` if the log
+    /// lacks any of those revisions, or they have changed too much.
+    pub(super) fn deleted_between(
+        &self,
+        span: Span<'_>,
+        from: i64,
+        to: i64,
+    ) -> Option<BTreeSet<Vec<u8>>> {
+        if to > self.complete.load(Ordering::Acquire) {
+            return None;
+        }
+        let mut keys = BTreeSet::new();
+        let mut list = |segment: &Segment| {
+            for entry in segment.within(from, to) {
+                if segment.entries[entry].growth < 0 && span.contains(segment.key(entry)) {
+                    keys.insert(segment.key(entry).to_vec());
+                    (keys.len() <= LISTED_KEYS_MAX).then_some(())?;
+                }
+            }
+            Some(())
+        };
+        let segments = self.segments.lock();
+        let newest_first = segments.sealed.iter().rev();
+        let sealed = newest_first.take_while(|segment| segment.last_revision() > from);
+        let sealed = Vec::from_iter(sealed.take(LISTED_SEGMENTS_MAX + 1).cloned());
+        if from < segments.floor || sealed.len() > LISTED_SEGMENTS_MAX {
+            return None;
+        }
+        list(&segments.open)?;
+        drop(segments);
+        sealed.iter().try_for_each(|segment| list(segment))?;
+        Some(keys)
     }
 }
 

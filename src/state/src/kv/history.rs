@@ -9,6 +9,8 @@ use storage::{Cursor, Order, Read, Result};
 
 /// Rows to step over before seeking instead. Most keys have few old versions, and a seek costs many steps.
 const STEPS_BEFORE_SEEK: usize = 2;
+/// Once those steps were in vain, this many keys are sought without them. Neighbors tend to have similar histories.
+const SEEKS_AFTER_MISS: usize = 15;
 
 /// A cursor over the user keys in `HISTORY`.
 pub(super) struct History<'r> {
@@ -17,6 +19,7 @@ pub(super) struct History<'r> {
     key: Vec<u8>,
     /// Reusable buffer for seek keys.
     target: Vec<u8>,
+    seeks_left: usize,
 }
 
 impl<'r> History<'r> {
@@ -36,6 +39,7 @@ impl<'r> History<'r> {
             cursor,
             key: Vec::new(),
             target: from,
+            seeks_left: 0,
         };
         history.read_key()?;
         Ok(history)
@@ -51,6 +55,29 @@ impl<'r> History<'r> {
         history_key(&self.key, at, &mut self.target);
         // A version that is too new is often followed by many more, so stepping would be wasted.
         self.forward(0)?;
+        self.visit_found(visit)
+    }
+
+    /// Like [`History::visit`], for a `key` above all that were visited.
+    pub(super) fn visit_key(
+        &mut self,
+        key: &[u8],
+        at: i64,
+        visit: &mut impl Visit,
+    ) -> Result<ControlFlow<()>> {
+        key.clone_into(&mut self.key);
+        history_key(key, at, &mut self.target);
+        if self.seeks_left > 0 {
+            self.seeks_left -= 1;
+            self.forward(0)?;
+        } else if self.forward(STEPS_BEFORE_SEEK)? > STEPS_BEFORE_SEEK {
+            self.seeks_left = SEEKS_AFTER_MISS;
+        }
+        self.visit_found(visit)
+    }
+
+    /// Visits the version under the cursor, if it is a live one of the current key.
+    fn visit_found(&self, visit: &mut impl Visit) -> Result<ControlFlow<()>> {
         let prefix = &self.target[..self.target.len() - size_of::<i64>()];
         if let Some((key, bytes)) = self.cursor.entry()
             && key.starts_with(prefix)
@@ -68,14 +95,15 @@ impl<'r> History<'r> {
     }
 
     /// Moves to the first row at or after `target`, unless the cursor is there or beyond. Seeks after `steps` rows.
-    fn forward(&mut self, steps: usize) -> Result<()> {
+    /// Returns the number of moves.
+    fn forward(&mut self, steps: usize) -> Result<usize> {
         for step in 0..=steps {
             if self
                 .cursor
                 .entry()
                 .is_none_or(|(key, _)| key >= &self.target[..])
             {
-                break;
+                return Ok(step);
             }
             visited();
             if step < steps {
@@ -84,7 +112,7 @@ impl<'r> History<'r> {
                 self.cursor.seek(&self.target)?
             }
         }
-        Ok(())
+        Ok(steps + 1)
     }
 
     fn read_key(&mut self) -> Result<()> {

@@ -166,7 +166,13 @@ impl<'r, R: Read> Snapshot<'r, R> {
                 Some((store, end)) => self.walk_in_write(store, start, end, visit),
                 None => walk_current(self.scan_current(start, end)?, visit),
             },
-            Span::Range { start, end } => self.walk_past(start, end, at, visit),
+            Span::Range { start, end } => {
+                let log = self.resident.map(|resident| &resident.create_delete_log);
+                match log.and_then(|log| log.deleted_between(span, at, self.revision)) {
+                    Some(deleted) => self.walk_recent_past(start, end, at, deleted, visit),
+                    None => self.walk_past(start, end, at, visit),
+                }
+            }
         }
     }
 
@@ -208,6 +214,52 @@ impl<'r, R: Read> Snapshot<'r, R> {
             store.scanned.borrow_mut().insert(start, end, live);
         }
         Ok(())
+    }
+
+    /// Scans `CURRENT`, and reads `HISTORY` only for the keys that have changed since `at`. `deleted` has all that were
+    /// deleted since.
+    fn walk_recent_past(
+        &self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        at: i64,
+        mut deleted: BTreeSet<Vec<u8>>,
+        visit: &mut impl Visit,
+    ) -> Result<()> {
+        let mut current = self.scan_current(start, end)?;
+        let mut history = None;
+        let mut visit_past = |key: &[u8], visit: &mut _| match &mut history {
+            Some(history) => History::visit_key(history, key, at, visit),
+            None => history
+                .insert(History::open(self.reader, key, end)?)
+                .visit_key(key, at, visit),
+        };
+        loop {
+            let next = current.entry();
+            let is_due = |gone: &Vec<u8>| next.is_none_or(|(key, _)| &gone[..] <= key);
+            let gone = deleted
+                .first()
+                .is_some_and(is_due)
+                .then(|| deleted.pop_first());
+            let (flow, is_passed) = match (gone.flatten(), next) {
+                (None, None) => return Ok(()),
+                (Some(gone), _) => {
+                    let is_created_again = next.is_some_and(|(key, _)| key == gone);
+                    (visit_past(&gone, visit)?, is_created_again)
+                }
+                (None, Some((key, bytes))) => match Record::decode(CURRENT, bytes)? {
+                    record if record.mod_revision <= at => (visit(key, &record)?, true),
+                    record if record.create_revision <= at => (visit_past(key, visit)?, true),
+                    _ => (ControlFlow::Continue(()), true),
+                },
+            };
+            if flow.is_break() {
+                return Ok(());
+            }
+            if is_passed {
+                current.advance()?;
+            }
+        }
     }
 
     /// Merges scans of `CURRENT` and `HISTORY` in key order.

@@ -429,3 +429,23 @@ fn older_view_corrects_the_subtotals_of_a_newer_one() {
         .range(&older, &first(1, 0), usize::MAX);
     assert_eq!(response.expect("a response").count, 60);
 }
+
+#[test]
+fn recent_page_reads_the_history_only_of_keys_that_have_changed() {
+    const KEYS: usize = 100;
+    let mut scene = Scene::new(KEYS);
+    for _ in 0..5 {
+        scene.put((0..KEYS).map(|number| key("m", number)));
+    }
+    let at = scene.revision();
+    let (expected, latest_rows) = scene.read(&first(0, 0));
+    scene.put([key("m", 7), key("m", KEYS)]);
+    scene.delete([key("m", 0), key("m", 9), key("m", KEYS - 1)]);
+    scene.put([key("m", 9)]);
+    let (response, rows) = scene.read(&first(0, at));
+    assert_eq!(response.kvs, expected.kvs);
+    assert!(
+        rows <= latest_rows + KEYS / 2,
+        "{rows} rows, and {latest_rows} at the latest revision"
+    );
+}
