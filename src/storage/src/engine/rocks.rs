@@ -28,6 +28,8 @@ const PAUSE: Duration = Duration::from_millis(1);
 
 type EngineResult<T> = std::result::Result<T, EngineError>;
 
+/// How RocksDB says that a file system refuses `O_DIRECT`. It checks that before it recovers anything.
+const NO_DIRECT_IO: &str = "Direct I/O is not supported";
 /// Key of the filler writes that preallocate the WAL files.
 const FILLER_KEY: &[u8] = b"filler";
 /// One page per write. The kernel would cache larger writes in larger units, and count a whole unit as written whenever
@@ -57,8 +59,18 @@ impl RocksEngine {
         cache: &Cache,
     ) -> Result<RocksEngine> {
         let engine = RocksEngine::open_with(path, families, cache, || {
-            let descriptors = descriptors(profile, families, cache);
-            DB::open_cf_descriptors(&database_options(profile, cache), path, descriptors)
+            let mut options = database_options(profile, cache);
+            let open = |options: &_| {
+                DB::open_cf_descriptors(options, path, descriptors(profile, families, cache))
+            };
+            match open(&options) {
+                Err(error) if error.as_ref().contains(NO_DIRECT_IO) => {
+                    log::info!("{} does not support direct I/O", path.display());
+                    options.set_use_direct_io_for_flush_and_compaction(false);
+                    open(&options)
+                }
+                opened => opened,
+            }
         })?;
         if let Profile::Log = profile {
             engine
