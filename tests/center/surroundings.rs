@@ -260,3 +260,26 @@ async fn leases_are_listed_by_expiry() -> Result<()> {
     );
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn history_is_compacted_although_no_run_lasts_as_long_as_its_period() -> Result<()> {
+    const RUN_TIME: Duration = Duration::from_millis(2_500);
+    const RUNS_MAX: usize = 10;
+    let mut server = with_config("[storage]\nauto_compaction_period_ms = 8000")?;
+    let mut first = client::get("key");
+    first.revision = 2;
+    for _ in 0..RUNS_MAX {
+        let mut kv = client::kv(&server.url()).await?;
+        for _ in 0..2 {
+            kv.put(client::put("key", "value")).await?;
+        }
+        wait::rest(RUN_TIME).await;
+        if let Err(refusal) = kv.range(first.clone()).await {
+            ensure!(refusal.message().contains("compacted"), refusal);
+            return Ok(());
+        }
+        server.kill()?;
+        server.restart()?;
+    }
+    anyhow::bail!("the history is not compacted after {RUNS_MAX} runs")
+}

@@ -84,3 +84,29 @@ fn empty_successor_with_the_same_cluster_id_displaces_no_backup() -> Result<()> 
     assert_eq!(intact(&host)?.len(), 2);
     Ok(())
 }
+
+#[test]
+fn member_deletes_only_its_own_partial_backups() -> Result<()> {
+    let host = Host::new()?;
+    host.volume("backups", 0o2775)?;
+    host.configure("[backup]\npath = 'backups'")?;
+    let server = host.serve()?;
+    await_age(&host, |age| age < 3600.0)?;
+    stop(server)?;
+    let mut cluster_id = String::new();
+    for entry in fs::read_dir(host.path("backups"))? {
+        let path = entry?.path();
+        if let Ok(summary) = serde_json::from_slice::<serde_json::Value>(&fs::read(&path)?) {
+            cluster_id.extend(summary["cluster_id"].as_str());
+        }
+        fs::remove_file(path)?;
+    }
+    let [own, other] =
+        [1, 2].map(|member| host.path(&format!("backups/.saving-{cluster_id}-{member}-left")));
+    fs::write(&own, "partial")?;
+    fs::write(&other, "partial")?;
+    let _server = host.serve()?;
+    await_age(&host, |age| age < 3600.0)?;
+    assert_eq!((own.exists(), other.exists()), (false, true));
+    Ok(())
+}

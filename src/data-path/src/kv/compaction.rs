@@ -1,14 +1,16 @@
 //! Auto-compaction: the leader compacts history beyond the configured retention. Every member samples the current
-//! revision over time, so a leader change does not restart the period.
+//! revision over time, and saves that, so neither a leader change nor a restart begins the period again.
 
 mod quota;
+mod samples;
 
 use config::StorageConfig;
 use consensus::{Handle, Role};
+use samples::RevisionSamples;
 use state::kv::{KvReader, Rejection};
 use state::machine::{self, Reply};
-use std::collections::VecDeque;
 use std::convert::Infallible;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -24,6 +26,10 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// History is compacted in steps of 1/`STEPS` of the retention, so each step is small and at most one extra step is
 /// retained.
 const STEPS: u32 = 10;
+/// The file of the samples in the data directory. It is not synced, and losing it only keeps more history.
+const SAMPLES_FILE: &str = "compaction-samples";
+/// How often the samples are saved. A restart keeps that much more history, plus its downtime.
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout after which a compaction is proposed again.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -38,33 +44,6 @@ struct Retention {
     revisions: i64,
     /// How long to retain a revision after it was current; zero sets no limit by age.
     period: Duration,
-}
-
-/// Samples of the current revision over time, oldest first.
-#[derive(Debug, Default)]
-struct RevisionSamples(VecDeque<(Duration, i64)>);
-
-impl RevisionSamples {
-    /// Records the current revision, and drops samples that `period` no longer needs.
-    fn record(&mut self, now: Duration, newest: i64, period: Duration) {
-        let is_due = |(at, _): &(Duration, i64)| now.saturating_sub(*at) >= period / STEPS;
-        if self.0.back().is_none_or(is_due) {
-            self.0.push_back((now, newest));
-        }
-        while self
-            .0
-            .get(1)
-            .is_some_and(|(at, _)| now.saturating_sub(*at) >= period)
-        {
-            self.0.pop_front();
-        }
-    }
-
-    /// The revision that was current one period ago, if known.
-    fn before(&self, now: Duration, period: Duration) -> Option<i64> {
-        let (at, revision) = self.0.front()?;
-        (now.saturating_sub(*at) >= period).then_some(*revision)
-    }
 }
 
 impl Retention {
@@ -98,6 +77,7 @@ impl Retention {
 /// Compacts while this member is the leader, until stopped.
 pub async fn compact(
     config: StorageConfig,
+    data_path: PathBuf,
     handle: Handle<Reply>,
     published: Arc<KvReader>,
     stop: CancellationToken,
@@ -123,14 +103,24 @@ pub async fn compact(
     };
     let mut growth = quota::Growth::default();
     let mut is_announced = false;
-    let (started, mut samples) = (Instant::now(), RevisionSamples::default());
+    let samples_path = data_path.join(SAMPLES_FILE);
+    let (earlier, mut samples) = RevisionSamples::load(&samples_path).await;
+    let (started, mut saved) = (Instant::now(), earlier);
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
             () = tokio::time::sleep(interval) => {}
         }
-        let (now, newest) = (started.elapsed(), published.revision());
+        let (now, newest) = (
+            earlier.saturating_add(started.elapsed()),
+            published.revision(),
+        );
         samples.record(now, newest, retention.period);
+        if !retention.period.is_zero() && now - saved >= SAVE_INTERVAL {
+            saved = now;
+            stop.run_until_cancelled(samples.save(now, &samples_path))
+                .await;
+        }
         // Skipped revisions hold no history and do not count towards the retention.
         let counted = newest
             - published

@@ -331,7 +331,13 @@ fn start_compaction(config: &Config, opened: &Opened, tasks: &mut Tasks, stop: &
     let storage = config.storage.clone();
     tasks.spawn(
         "compaction",
-        compact(storage, handle, published, stop.clone()),
+        compact(
+            storage,
+            config.data_path.clone(),
+            handle,
+            published,
+            stop.clone(),
+        ),
     );
 }
 

@@ -87,9 +87,14 @@ impl Schedule {
         // Backups of a corrupt member would displace the good ones.
         raft.check_integrity()?;
         let path = self.on_disk(Series::prepare).await?;
-        let partial = self
-            .on_disk(|series| NamedTempFile::with_prefix_in(PARTIAL_PREFIX, &series.directory))
-            .await?;
+        let (cluster_id, node_id) = (raft.identity.cluster_id, raft.identity.node_id);
+        let prefix = format!("{PARTIAL_PREFIX}{cluster_id:016x}-{node_id}-");
+        let partial = self.on_disk(move |series| {
+            // A member that keeps being killed while it saves would otherwise fill the volume.
+            series.remove_partials(&prefix)?;
+            NamedTempFile::with_prefix_in(prefix, &series.directory)
+        });
+        let partial = partial.await?;
         let deadline = Deadline::after(raft.limits.request_timeout);
         let mut backup = snapshot::start(Arc::clone(&self.service), deadline, true).await?;
         let mut file = tokio::fs::File::from_std(partial.as_file().try_clone()?);

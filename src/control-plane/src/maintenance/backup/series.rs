@@ -66,6 +66,17 @@ impl Series {
         )))
     }
 
+    /// Deletes the partial backups with this prefix, whose writer is known to be gone.
+    pub(super) fn remove_partials(&self, prefix: &str) -> io::Result<()> {
+        for entry in fs::read_dir(&self.directory)? {
+            let entry = entry?;
+            if entry.file_name().to_string_lossy().starts_with(prefix) {
+                remove(&entry.path())?;
+            }
+        }
+        Ok(())
+    }
+
     /// Keeps the backup `new` and the newest others of its cluster, `keep` in all. Returns the deleted ones.
     ///
     /// # Errors
