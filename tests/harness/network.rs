@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -59,6 +60,8 @@ struct Shared {
     members: Mutex<Members>,
     /// Until when each throttled link is busy.
     busy: Mutex<BTreeMap<Link, Instant>>,
+    /// The bytes that all links have carried while they were throttled.
+    throttled_bytes: AtomicU64,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -71,6 +74,7 @@ impl Shared {
     /// When a link has carried these bytes, if it is throttled.
     fn reserve(&self, link: Link, bytes: usize) -> Option<Instant> {
         let rate = self.faults.borrow().get(&link)?.rate?;
+        self.throttled_bytes.fetch_add(bytes as u64, Relaxed);
         let mut busy = self.busy.lock().unwrap_or_else(PoisonError::into_inner);
         let free = busy.entry(link).or_insert_with(Instant::now);
         *free = Instant::now().max(*free) + Duration::from_secs(bytes as u64) / rate;
@@ -94,6 +98,7 @@ impl Network {
         let shared = Arc::new(Shared {
             faults: watch::Sender::default(),
             members: Mutex::default(),
+            throttled_bytes: AtomicU64::new(0),
             busy: Mutex::default(),
         });
         let mut network = Self {
@@ -158,6 +163,11 @@ impl Network {
     /// Limits what `from` sends to `to`.
     pub fn throttle(&self, from: u64, to: u64, bytes_per_second: u32) {
         self.change(from, to, |fault| fault.rate = Some(bytes_per_second));
+    }
+
+    /// The bytes that all links have carried while they were throttled.
+    pub fn throttled_bytes(&self) -> u64 {
+        self.shared.throttled_bytes.load(Relaxed)
     }
 
     /// Closes the connections between two members; new ones are accepted.

@@ -13,6 +13,7 @@ use crate::error::{FatalError, ProposeError};
 use crate::handle::{Shared, Waiter};
 use crate::machine::{ApplyContext, StateMachine};
 use crate::payload::{Decoder, PayloadError};
+use crate::unclaimed::Unclaimed;
 use bytes::Bytes;
 use crossbeam_channel::Sender;
 use std::sync::Arc;
@@ -82,6 +83,7 @@ pub(crate) struct Apply<S: StateMachine> {
     pub(crate) writer: StateWriter,
     pub(crate) applied: Applied,
     pub(crate) shared: Arc<Shared>,
+    pub(crate) unclaimed: Arc<Unclaimed<S::Reply>>,
     /// Only used to clear the log when a snapshot is installed.
     pub(crate) log: LogStore,
 }
@@ -119,6 +121,7 @@ impl<S: StateMachine> Apply<S> {
                 machine: &mut self.machine,
                 batch: &mut batch,
                 replies: &mut replies,
+                unclaimed: &self.unclaimed,
             };
             commands += context.apply(item)?;
             let is_full = bytes >= BATCH_BYTES_MAX || batch.bytes() >= WRITTEN_BYTES_MAX;
@@ -212,6 +215,7 @@ struct EntryContext<'a, 'b, S: StateMachine> {
     machine: &'a mut S,
     batch: &'a mut ApplyBatch<'b>,
     replies: &'a mut Vec<(Waiter<S::Reply>, S::Reply)>,
+    unclaimed: &'a Unclaimed<S::Reply>,
 }
 
 impl<S: StateMachine> EntryContext<'_, '_, S> {
@@ -254,7 +258,7 @@ impl<S: StateMachine> EntryContext<'_, '_, S> {
         };
         let has_waiters = !item.waiters.is_empty();
         let mut waiters = item.waiters.into_iter();
-        let mut commands = 0;
+        let (mut commands, mut unclaimed) = (0, Vec::new());
         for command in decoder {
             let command = command.map_err(undecodable)?;
             let format = S::data_format(&command);
@@ -274,6 +278,7 @@ impl<S: StateMachine> EntryContext<'_, '_, S> {
                     !has_waiters,
                     "an entry has a waiter for each of its commands"
                 );
+                unclaimed.push(Some(reply));
             }
             commands += 1;
         }
@@ -281,6 +286,9 @@ impl<S: StateMachine> EntryContext<'_, '_, S> {
             waiters.next().is_none(),
             "an entry has a command for each of its waiters"
         );
+        if !has_waiters {
+            self.unclaimed.keep(context, unclaimed);
+        }
         Ok(commands)
     }
 }

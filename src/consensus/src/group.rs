@@ -14,6 +14,7 @@ use crate::identity::{self, IdentityStore};
 use crate::machine::StateMachine;
 use crate::maintenance::{self, MaintenanceThread, Save};
 use crate::peers::Links;
+use crate::unclaimed::Unclaimed;
 use crate::writer::{self, Writer};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
@@ -131,8 +132,9 @@ impl Group {
         ));
         let identity = Arc::new(Mutex::new(identity));
         let state = stores.state.clone();
-        let (threads, channels, stop_tx) = spawn_threads(machine, stores, &shared, &identity)?;
         let (handle, inbox) = Handle::new(Arc::clone(&shared));
+        let (threads, channels, stop_tx) =
+            spawn_threads(machine, stores, &shared, &identity, &inbox.unclaimed)?;
         let driver = {
             // The driver's ticker needs the runtime.
             let _entered = runtime.enter();
@@ -273,6 +275,7 @@ fn spawn_threads<S: StateMachine>(
     stores: Stores,
     shared: &Arc<Shared>,
     identity: &Arc<Mutex<IdentityStore>>,
+    unclaimed: &Arc<Unclaimed<S::Reply>>,
 ) -> Result<Spawned<S::Reply>, StartError> {
     let (reports_tx, reports_rx) = mpsc::channel(REPORTS_MAX);
     let (applied_tx, applied_rx) = mpsc::channel(APPLIED_MAX);
@@ -294,11 +297,14 @@ fn spawn_threads<S: StateMachine>(
         applied: stores.state.applied(),
         writer: stores.writer,
         shared: Arc::clone(shared),
+        unclaimed: Arc::clone(unclaimed),
         log: stores.log.clone(),
     };
     let apply = ApplyThread::new(apply, work_rx, applied_tx);
     let inline = apply.inline();
     let maintenance = MaintenanceThread {
+        inherited: stores.log.first_index()..stores.log.last_index() + 1,
+        shared: Arc::clone(shared),
         state: stores.state,
         log: stores.log,
         identity: Arc::clone(identity),

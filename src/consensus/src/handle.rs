@@ -1,22 +1,29 @@
 //! The group's client interface: admission control, proposals and read barriers. Enforces the limits on requests in
 //! flight; the driver handles admitted commands.
 
+mod priority;
+mod waiter;
+
+pub use priority::Priority;
+pub(crate) use waiter::Waiter;
+
 use crate::clock::{self, LogClock, Stopwatch};
 use crate::config::Config;
 use crate::control::{CONTROLS_MAX, ChangeError, Control, TransferError};
 use crate::core::{MemberChange, Position};
 use crate::error::{ProposeError, ReadError};
+use crate::reply::{PendingCompletion, PendingReply};
 use crate::stalls::Stalls;
 use crate::status::{Counters, Status};
+use crate::unclaimed::{CommandId, Unclaimed};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use std::future::Future;
-use std::pin::Pin;
+use std::any::Any;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
+use waiter::Caller;
 
 /// Capacity of the read queue. Services limit their requests to far fewer; this is a backstop.
 pub(crate) const READS_MAX: usize = 65_536;
@@ -24,58 +31,10 @@ pub(crate) const READS_MAX: usize = 65_536;
 /// Read queue slots reserved for priorities above [`Priority::Ordinary`].
 const READS_RESERVED: usize = READS_MAX / 8;
 
-/// Admission priority under load. Each level leaves an eighth of the capacity to every higher level, so that a flood of
-/// client requests cannot lock out the cluster's own work.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Priority {
-    /// Regular client requests.
-    #[default]
-    Ordinary,
-    /// Occasional requests from operators or controllers.
-    Urgent,
-    /// The member's own essential work.
-    Vital,
-}
-
-impl Priority {
-    /// The part of `max` that this priority may use.
-    fn share(self, max: usize) -> usize {
-        let reserved = max / 8;
-        match self {
-            Priority::Ordinary => max - 2 * reserved,
-            Priority::Urgent => max - reserved,
-            Priority::Vital => max,
-        }
-    }
-}
-
-/// Sends the reply to one command.
-pub(crate) type ReplyTx<R> = oneshot::Sender<Result<R, ProposeError>>;
-
 /// A command queued for the driver.
 pub(crate) struct Proposal<R> {
     pub(crate) command: Bytes,
     pub(crate) waiter: Waiter<R>,
-}
-
-/// The sender of a command's reply. Dropping it unanswered reports an unknown outcome.
-pub(crate) struct Waiter<R> {
-    reply_tx: ReplyTx<R>,
-    permit: Permit,
-}
-
-impl<R> Waiter<R> {
-    /// Sends the reply. The client may have gone away.
-    pub(crate) fn answer(self, reply: Result<R, ProposeError>) {
-        let Waiter { reply_tx, permit } = self;
-        if reply.is_err() {
-            let failed = &permit.shared.counters.proposals_failed;
-            failed.fetch_add(1, Ordering::Relaxed);
-        }
-        // Release the permit first, so that the client's next command is admitted.
-        drop(permit);
-        let _ = reply_tx.send(reply);
-    }
 }
 
 /// A reader waiting for its barrier.
@@ -180,6 +139,7 @@ pub struct Handle<R> {
     controls_tx: mpsc::Sender<Control>,
     leader_rx: watch::Receiver<u64>,
     shared: Arc<Shared>,
+    unclaimed: Arc<Unclaimed<R>>,
     priority: Priority,
 }
 
@@ -191,6 +151,7 @@ impl<R> Clone for Handle<R> {
             controls_tx: self.controls_tx.clone(),
             leader_rx: self.leader_rx.clone(),
             shared: Arc::clone(&self.shared),
+            unclaimed: Arc::clone(&self.unclaimed),
             priority: self.priority,
         }
     }
@@ -210,6 +171,7 @@ pub(crate) struct Inbox<R> {
     pub(crate) reads_rx: mpsc::Receiver<ReadTx>,
     pub(crate) controls_rx: mpsc::Receiver<Control>,
     pub(crate) leader_tx: watch::Sender<u64>,
+    pub(crate) unclaimed: Arc<Unclaimed<R>>,
 }
 
 impl<R: Send + 'static> Handle<R> {
@@ -219,12 +181,14 @@ impl<R: Send + 'static> Handle<R> {
         let (reads_tx, reads_rx) = mpsc::channel(READS_MAX);
         let (controls_tx, controls_rx) = mpsc::channel(CONTROLS_MAX);
         let (leader_tx, leader_rx) = watch::channel(0);
+        let unclaimed = Arc::default();
         let handle = Handle {
             proposals_tx,
             reads_tx,
             controls_tx,
             leader_rx,
             shared,
+            unclaimed: Arc::clone(&unclaimed),
             priority: Priority::default(),
         };
         (
@@ -234,6 +198,7 @@ impl<R: Send + 'static> Handle<R> {
                 reads_rx,
                 controls_rx,
                 leader_tx,
+                unclaimed,
             },
         )
     }
@@ -265,6 +230,37 @@ impl<R: Send + 'static> Handle<R> {
         priority: Priority,
         command: Bytes,
     ) -> Result<PendingReply<R>, ProposeError> {
+        self.enqueue(priority, command, Caller::Plain)
+            .map(PendingReply)
+    }
+
+    /// [`Handle::submit_as`] for a caller that can fetch the reply from another member, and so need not wait for a disk
+    /// that hangs. `guard` is dropped once the command is applied here or has failed, even if the caller is gone.
+    ///
+    /// # Errors
+    /// See [`Handle::submit`].
+    pub fn submit_tracked(
+        &self,
+        priority: Priority,
+        command: Bytes,
+        guard: Option<Box<dyn Any + Send>>,
+    ) -> Result<PendingCompletion<R>, ProposeError> {
+        self.enqueue(priority, command, Caller::Tracking { _guard: guard })
+    }
+
+    /// Takes the reply to a command that is [stranded](crate::Completion::Stranded) on the previous leader. `None` if
+    /// it was taken already, or is some seconds old, or this member cannot confirm that it has applied it. Cancel-safe.
+    pub async fn claim_reply(&self, id: CommandId) -> Option<R> {
+        self.read_barrier().await.ok()?;
+        self.unclaimed.claim(id)
+    }
+
+    fn enqueue(
+        &self,
+        priority: Priority,
+        command: Bytes,
+        caller: Caller,
+    ) -> Result<PendingCompletion<R>, ProposeError> {
         let (bytes, bytes_max) = (command.len(), self.shared.command_bytes_max);
         if bytes > bytes_max {
             return Err(ProposeError::TooLarge { bytes, bytes_max });
@@ -278,7 +274,11 @@ impl<R: Send + 'static> Handle<R> {
         let (reply_tx, reply_rx) = oneshot::channel();
         let proposal = Proposal {
             command,
-            waiter: Waiter { reply_tx, permit },
+            waiter: Waiter {
+                reply_tx: Some(reply_tx),
+                permit,
+                caller,
+            },
         };
         self.proposals_tx
             .try_send(proposal)
@@ -288,7 +288,7 @@ impl<R: Send + 'static> Handle<R> {
                     outcome_unknown: false,
                 },
             })?;
-        Ok(PendingReply { reply_rx })
+        Ok(PendingCompletion(reply_rx))
     }
 
     /// Submits and waits. Dropping the future abandons the reply, not the command.
@@ -475,25 +475,6 @@ impl<R: Send + 'static> Handle<R> {
         if leader_rx.changed().await.is_err() {
             std::future::pending::<()>().await;
         }
-    }
-}
-
-/// Resolves to the reply. Dropping it abandons the reply, not the command.
-#[derive(Debug)]
-pub struct PendingReply<R> {
-    reply_rx: oneshot::Receiver<Result<R, ProposeError>>,
-}
-
-impl<R> Future for PendingReply<R> {
-    type Output = Result<R, ProposeError>;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        // The waiter was dropped unanswered: the group died with the command in flight.
-        Pin::new(&mut self.reply_rx).poll(cx).map(|reply| {
-            reply.unwrap_or(Err(ProposeError::Stopping {
-                outcome_unknown: true,
-            }))
-        })
     }
 }
 

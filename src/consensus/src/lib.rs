@@ -80,9 +80,11 @@ mod error;
 mod machine;
 mod stalls;
 mod status;
+mod unclaimed;
 
 mod group;
 mod handle;
+mod reply;
 
 pub mod core;
 mod driver;
@@ -111,13 +113,15 @@ pub use core::{ChangeRefused, MemberChange, Message, MessageError, Position};
 pub use error::{FatalError, ProposeError, ReadError, StartError};
 pub use forced::{ForceError, force_new_cluster, force_new_cluster_with_command};
 pub use group::Group;
-pub use handle::{Handle, PendingReply, Priority};
+pub use handle::{Handle, Priority};
 pub use machine::{ApplyContext, MachineError, Membership, StateMachine};
 pub use peers::{Ended, InstallError, Links, NoPeers, PeerHandle, PeerInbox, Peers, peer_channel};
+pub use reply::{Completion, PendingCompletion, PendingReply};
 pub use status::{
     Counters, PeerProgress, Replication, Role, SnapshotCounters, SnapshotDirection,
     SnapshotTransfer, Status, SyncHistogram, SyncHistogramSnapshot,
 };
+pub use unclaimed::CommandId;
 
 // Former names, kept for existing callers.
 #[doc(hidden)]

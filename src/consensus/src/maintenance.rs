@@ -3,9 +3,13 @@
 
 use crate::driver::Report;
 use crate::error::FatalError;
+use crate::handle::Shared;
 use crate::identity::IdentityStore;
 use crate::log::codec;
+use crate::log::sizes::LogSizes;
 use crossbeam_channel::Receiver;
+use std::ops::Range;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use storage::{LogStore, Snapshot, StateStore};
 use tokio::sync::mpsc;
@@ -42,6 +46,9 @@ pub(crate) struct Save {
 
 /// State of the maintenance thread.
 pub(crate) struct MaintenanceThread {
+    /// The entries that the log had at the start.
+    pub(crate) inherited: Range<u64>,
+    pub(crate) shared: Arc<Shared>,
     pub(crate) state: StateStore,
     pub(crate) log: LogStore,
     pub(crate) identity: Arc<Mutex<IdentityStore>>,
@@ -52,6 +59,9 @@ pub(crate) struct MaintenanceThread {
 impl MaintenanceThread {
     /// Runs until the driver is gone.
     pub(crate) fn run(self) -> Result<(), FatalError> {
+        let is_running = || !self.shared.stopping.load(Ordering::Acquire);
+        let sizes = LogSizes::measure(&self.log, self.inherited.clone(), is_running);
+        let _ = self.reports_tx.blocking_send(Report::Measured(sizes));
         while let Ok(task) = self.tasks_rx.recv() {
             let report = match task {
                 Task::Save(save) => Report::Saved {

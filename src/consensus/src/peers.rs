@@ -17,6 +17,11 @@ pub trait Peers: Send + 'static {
     /// Sends a message with its snapshot. The outcome must always be reported with [`PeerHandle::snapshot_sent`],
     /// unless this returns false because the transfer was not started.
     fn send_snapshot(&mut self, message: Message, snapshot: Snapshot) -> bool;
+
+    /// The bytes that can wait for one member before messages are dropped, if known. A leader keeps less in flight.
+    fn queue_bytes_max(&self) -> Option<usize> {
+        None
+    }
 }
 
 /// A [`Peers`] implementation that drops everything, for a single-member group.

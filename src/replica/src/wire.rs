@@ -59,4 +59,8 @@ impl Peers for LateSender {
         let sender = self.0.get();
         sender.is_some_and(|sender| sender.send_snapshot(message, snapshot))
     }
+
+    fn queue_bytes_max(&self) -> Option<usize> {
+        self.0.get().map(Sender::queue_bytes_max)
+    }
 }

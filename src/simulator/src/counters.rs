@@ -79,6 +79,8 @@ pub enum Count {
     DiskFull,
     /// Writes with a long delay.
     SlowWrites,
+    /// Leaderships that were transferred because of a hung disk.
+    HungDiskTransfers,
     /// Node pauses that delayed at least one event.
     Paused,
     /// Nodes whose ticks were too fast or too slow.
@@ -143,6 +145,8 @@ pub enum Count {
     Renewals,
     /// Times a renewal had to wait for its checkpoint to be cleared.
     RenewalsWaited,
+    /// Renewals that were confirmed before the leader had applied all that was committed.
+    RenewalsAheadOfApply,
     /// Lease checkpoints applied.
     LeasesCheckpointed,
     /// Lease expiries and checkpoints that committed in a later term and had no effect.
@@ -169,7 +173,7 @@ pub enum Count {
 
 impl Count {
     /// All counters.
-    pub const ALL: [Count; 79] = [
+    pub const ALL: [Count; 81] = [
         Count::Events,
         Count::Elections,
         Count::Committed,
@@ -206,6 +210,7 @@ impl Count {
         Count::DeviceErrors,
         Count::DiskFull,
         Count::SlowWrites,
+        Count::HungDiskTransfers,
         Count::Paused,
         Count::TicksOffRate,
         Count::WallClockJumps,
@@ -238,6 +243,7 @@ impl Count {
         Count::LeasesExpired,
         Count::Renewals,
         Count::RenewalsWaited,
+        Count::RenewalsAheadOfApply,
         Count::LeasesCheckpointed,
         Count::StaleDecisions,
         Count::ClaimsAcquired,

@@ -48,13 +48,15 @@ pub enum Mutant {
     RenewalUnproven,
     /// A renewal is acknowledged before the lease's checkpoint is cleared.
     RenewalUncleared,
+    /// A renewal does not wait for a revocation that the leader has proposed, and not applied.
+    RenewalPassesRevocation,
     /// A leader accepts no writes while any member is unresponsive.
     AllMembersRequired,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Mutant; 23] = [
+    pub const ALL: [Mutant; 24] = [
         Mutant::VoteNotSynced,
         Mutant::LazySync,
         Mutant::AckBeforePersist,
@@ -77,6 +79,7 @@ impl Mutant {
         Mutant::InstallReportedEarly,
         Mutant::RenewalUnproven,
         Mutant::RenewalUncleared,
+        Mutant::RenewalPassesRevocation,
         Mutant::AllMembersRequired,
     ];
 }

@@ -87,6 +87,8 @@ pub struct DiskOptions {
     pub slow_per_mille: u64,
     /// Mean of that extra delay.
     pub slow_mean: Micros,
+    /// Per mille of writes that hang for some seconds.
+    pub hang_per_mille: u64,
 }
 
 /// The full configuration of a seed.
@@ -126,6 +128,8 @@ pub struct Options {
     pub uncommitted_bytes_max: u64,
     /// Other limits of the core: the production defaults, or low enough for a short run to hit them.
     pub core: Bounds,
+    /// The bytes that a transport would queue for one member, which bound those in flight.
+    pub peer_queue_bytes: usize,
     /// Maximum clock drift of a node's ticks, per mille.
     pub tick_rate_off_per_mille: u64,
     /// Per mille of votes after which the voter crashes.
@@ -166,6 +170,7 @@ impl Options {
             sync_mean: *rng.pick(&[200, 1_000, 5_000, 20_000]),
             slow_per_mille: some(rng, 400, slow),
             slow_mean: rng.between(50 * MILLI, 2 * SECOND),
+            hang_per_mille: *rng.pick(&[0, 0, 2, 10]),
         };
         let vote = *rng.pick(&[100, 300, 600]);
         let start = *rng.pick(&[50, 200]);
@@ -196,6 +201,7 @@ impl Options {
             retention_entries: *rng.pick(&[1, 20, 1_000]),
             uncommitted_bytes_max: *registry_rng.pick(&[200, 64 << 20]),
             core: draw_core(registry_rng),
+            peer_queue_bytes: *registry_rng.pick(&[2_000, 20_000, 32 << 20]),
             tick_rate_off_per_mille: some(rng, 300, 100),
             crash_after_vote_per_mille: some(rng, 300, vote),
             crash_at_change_per_mille: some(rng, 300, change),

@@ -88,6 +88,7 @@ fn batch_ends_at_written_bytes_limit() {
         writer: stores.writer,
         applied: Applied::default(),
         shared: Arc::new(Shared::new(&config, Status::default(), vec![1])),
+        unclaimed: Arc::default(),
         log: stores.log,
     };
     ApplyThread::new(apply, work_rx, applied_tx).run().unwrap();

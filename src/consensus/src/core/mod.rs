@@ -13,6 +13,7 @@ mod change;
 mod check;
 mod effects;
 mod election;
+mod hung_disk;
 mod inspect;
 mod logger;
 mod loss;
@@ -115,8 +116,8 @@ pub struct Core {
     /// Tick of the last message from each member.
     heard: BTreeMap<u64, u64>,
     roll_call: roll_call::RollCall,
-    /// The followers that have yet to store a large entry.
-    windows: BTreeMap<u64, windows::Window>,
+    windows: windows::Windows,
+    oldest_write: hung_disk::OldestWrite,
     loss: Loss,
     outgoing_snapshots: OutgoingSnapshots,
     installing: Option<Install>,
@@ -158,7 +159,8 @@ impl Core {
             ticks: 0,
             heard: BTreeMap::new(),
             roll_call: roll_call::RollCall::default(),
-            windows: BTreeMap::new(),
+            windows: windows::Windows::default(),
+            oldest_write: hung_disk::OldestWrite::default(),
             loss: Loss::None,
             outgoing_snapshots: OutgoingSnapshots::default(),
             installing: None,
@@ -191,6 +193,7 @@ impl Core {
         }
         self.tick_snapshots();
         self.tick_windows();
+        self.tick_oldest_write();
         self.settle();
         self.persist_lazily();
     }
@@ -272,7 +275,6 @@ impl Core {
     pub fn propose(&mut self, payload: Vec<u8>) -> Result<Position, ProposalRefused> {
         self.refuse_unless_leader()?;
         let stamp = crate::payload::time_ms(&payload);
-        self.narrow_windows(payload.len());
         match self.raw.propose(Vec::new(), payload) {
             Ok(()) => {
                 self.time_ms = self.time_ms.max(stamp.unwrap_or(0));

@@ -114,6 +114,12 @@ impl Core {
         self.outstanding.len() >= WRITES_MAX && writes.count() >= WRITES_MAX
     }
 
+    /// The oldest write that is not durable.
+    pub(super) fn oldest_write_number(&self) -> Option<u64> {
+        let oldest = self.outstanding.iter().find(|ready| ready.awaits_write);
+        oldest.map(|ready| ready.number)
+    }
+
     fn has_new_ballot(&self, ready: &Ready) -> bool {
         ready.hs().is_some_and(|state| {
             let newest = Ballot {

@@ -202,6 +202,7 @@ impl Core {
     pub(super) fn queue_messages(&mut self, messages: impl IntoIterator<Item = Message>) {
         for message in messages {
             if message.0.msg_type != MessageType::MsgSnapshot as i32 {
+                self.record_sent(&message.0);
                 self.effects.send.push(message);
                 continue;
             }

@@ -1,87 +1,158 @@
-//! Bounds the bytes of large entries in flight to a follower. raft-rs counts only messages, and sends one more for each
-//! heartbeat response. On a slow link the transport's queue would overflow, the leader would start over, and the link
-//! would carry little but duplicates.
+//! Bounds the bytes in flight to a follower, whoever has proposed them. raft-rs counts only messages, and sends one
+//! more for each heartbeat response. A leader would read hundreds of large entries at once, the transport's queue would
+//! overflow, and a slow link would carry little but duplicates.
 
 use super::open::MESSAGES_IN_FLIGHT_MAX;
 use super::{Core, Role};
+use crate::log::SendBudget;
 use raft::ProgressState;
 use raft::eraftpb::{Message, MessageType};
+use std::collections::{BTreeMap, VecDeque};
 
-/// The bytes of large entries in flight to one follower: half of the transport's default queue.
-const WINDOW_BYTES: usize = 16 << 20;
-/// Two messages keep a link busy, however large they are.
-const WINDOW_MESSAGES_MIN: usize = 2;
+/// The transport's queue for one member, unless it names another size.
+const QUEUE_BYTES: usize = 32 << 20;
 
-/// The narrow window of a follower that has yet to store a large entry.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Window {
-    messages: usize,
-    /// The index of the last large entry.
-    until: u64,
-    /// The follower's matched index at `since_ticks`.
-    matched: u64,
-    /// When the follower last advanced, or was last sent a message beyond its window.
+/// The bytes at which a window is full. With a last entry of a megabyte, that is half of the default queue, and just
+/// what a follower takes before it has applied anything.
+fn window_bytes(queue_bytes: usize) -> usize {
+    (queue_bytes / 2 - queue_bytes / 32).max(1)
+}
+
+/// What each follower has been sent, and has not acknowledged.
+#[derive(Debug)]
+pub(super) struct Windows {
+    bytes_max: usize,
+    by_member: BTreeMap<u64, Window>,
+}
+
+#[derive(Debug, Default)]
+struct Window {
+    /// The last index and the bytes of each message.
+    messages: VecDeque<(u64, usize)>,
+    bytes: usize,
+    /// When the window began to fill, or last moved, or last let a further message pass.
     since_ticks: u64,
 }
 
-impl Core {
-    /// Narrows the followers' windows for an entry of `bytes` that is about to be appended.
-    pub(super) fn narrow_windows(&mut self, bytes: usize) {
-        if bytes <= self.config.bounds.message_bytes_max {
-            return;
-        }
-        let messages = (WINDOW_BYTES / bytes).clamp(WINDOW_MESSAGES_MIN, MESSAGES_IN_FLIGHT_MAX);
-        let until = self.raw.raft.raft_log.last_index() + 1;
-        for peer in self.progress() {
-            let window = self.windows.entry(peer.node_id).or_insert(Window {
-                messages,
-                until,
-                matched: peer.matched,
-                since_ticks: self.ticks,
-            });
-            window.messages = window.messages.min(messages);
-            window.until = until;
-            self.raw
-                .raft
-                .adjust_max_inflight_msgs(peer.node_id, window.messages);
+impl Default for Windows {
+    fn default() -> Self {
+        Windows {
+            bytes_max: window_bytes(QUEUE_BYTES),
+            by_member: BTreeMap::new(),
         }
     }
+}
 
-    /// Records the followers' progress, and widens the windows of those that have all large entries.
+impl Core {
+    /// Fits the bytes in flight to each follower to the transport's queue for it, beyond which messages are dropped.
+    pub fn set_peer_queue_bytes(&mut self, bytes: usize) {
+        self.windows.bytes_max = window_bytes(bytes);
+    }
+
+    /// Counts a message that leaves, and stops further ones if it fills its window.
+    pub(super) fn record_sent(&mut self, message: &Message) {
+        if message.msg_type != MessageType::MsgAppend as i32 {
+            return;
+        }
+        let window = self.windows.by_member.entry(message.to).or_default();
+        // raft-rs goes back only when it has given up the later messages.
+        let is_given_up = |(last, _): &mut (u64, usize)| *last > message.index;
+        while let Some((_, bytes)) = window.messages.pop_back_if(is_given_up) {
+            window.bytes -= bytes;
+        }
+        if window.messages.is_empty() {
+            window.since_ticks = self.ticks;
+        }
+        if let Some(last) = message.entries.last() {
+            let bytes = message.entries.iter().map(|entry| entry.data.len()).sum();
+            window.messages.push_back((last.index, bytes));
+            window.bytes += bytes;
+        }
+        self.gate(message.to);
+    }
+
+    /// Has raft-rs send to a member only while its window has room, and returns that room.
+    fn gate(&mut self, member: u64) -> usize {
+        let window = self.windows.by_member.get(&member);
+        let room = (self.windows.bytes_max).saturating_sub(window.map_or(0, |window| window.bytes));
+        // A limit of 1 holds until all messages are acknowledged. With 0, raft-rs could never resend.
+        let messages = if room == 0 { 1 } else { MESSAGES_IN_FLIGHT_MAX };
+        self.raw.raft.adjust_max_inflight_msgs(member, messages);
+        room
+    }
+
+    /// Forgets the windows of an ended leadership, and of removed members.
     pub(super) fn tick_windows(&mut self) {
         let is_leader = self.role() == Role::Leader;
         let raft = &mut self.raw.raft;
-        self.windows.retain(|node_id, window| {
-            let matched = raft.prs().get(*node_id).map(|progress| progress.matched);
-            let Some(matched) = matched.filter(|matched| is_leader && *matched < window.until)
-            else {
-                raft.adjust_max_inflight_msgs(*node_id, MESSAGES_IN_FLIGHT_MAX);
-                return false;
-            };
-            if matched > window.matched {
-                (window.matched, window.since_ticks) = (matched, self.ticks);
+        self.windows.by_member.retain(|member, _| {
+            if !is_leader {
+                raft.adjust_max_inflight_msgs(*member, MESSAGES_IN_FLIGHT_MAX);
             }
-            true
+            is_leader && raft.prs().get(*member).is_some()
         });
     }
 
-    /// Steps a message. A heartbeat response opens a narrow window that is full only after an election timeout without
-    /// progress, when messages have probably been lost.
+    /// Steps a message, and bounds what raft-rs sends in response.
     pub(super) fn step_within_window(&mut self, message: Message) -> raft::Result<()> {
+        let is_for_leader = message.term == self.raw.raft.term && self.role() == Role::Leader;
+        match MessageType::from_i32(message.msg_type).filter(|_| is_for_leader) {
+            Some(MessageType::MsgAppendResponse) if !message.reject => {
+                self.step_acknowledgement(message)
+            }
+            Some(MessageType::MsgHeartbeatResponse) => self.step_heartbeat_response(message),
+            _ => self.raw.step(message),
+        }
+    }
+
+    /// After an acknowledgement, raft-rs reads entries for its sender until the log refuses.
+    fn step_acknowledgement(&mut self, message: Message) -> raft::Result<()> {
+        let (from, stored) = (message.from, message.index);
+        if let Some(window) = self.windows.by_member.get_mut(&from) {
+            while let Some((_, bytes)) = window.messages.pop_front_if(|(last, _)| *last <= stored) {
+                window.bytes -= bytes;
+                window.since_ticks = self.ticks;
+            }
+        }
+        let bytes = self.gate(from);
+        let budget = self.raw.raft.prs().get(from).map(|progress| {
+            let sent = match progress.state {
+                ProgressState::Replicate => progress.next_idx - 1,
+                ProgressState::Probe | ProgressState::Snapshot => progress.matched,
+            };
+            let next_index = sent.max(stored) + 1;
+            SendBudget { next_index, bytes }
+        });
+        self.raw.store().set_send_budget(budget);
+        let stepped = self.raw.step(message);
+        self.raw.store().set_send_budget(None);
+        stepped
+    }
+
+    /// A heartbeat response opens a full window, or repeats a large probe, only after an election timeout without
+    /// progress, when messages have probably been lost.
+    fn step_heartbeat_response(&mut self, message: Message) -> raft::Result<()> {
         let from = message.from;
-        let is_response = message.msg_type == MessageType::MsgHeartbeatResponse as i32
-            && message.term == self.raw.raft.term;
-        let window = self.windows.get_mut(&from).filter(|_| is_response);
-        let progress = self.raw.raft.mut_prs().get_mut(from);
-        let Some((window, progress)) = window
-            .zip(progress)
-            .filter(|(_, progress)| progress.is_paused())
-        else {
+        let window = self.windows.by_member.get_mut(&from);
+        let Some((window, progress)) = window.zip(self.raw.raft.mut_prs().get_mut(from)) else {
             return self.raw.step(message);
         };
+        let is_held = match progress.state {
+            ProgressState::Replicate => window.bytes >= self.windows.bytes_max,
+            ProgressState::Probe => {
+                progress.paused && window.bytes > self.config.bounds.message_bytes_max
+            }
+            ProgressState::Snapshot => false,
+        };
+        if !is_held {
+            return self.raw.step(message);
+        }
         if self.ticks >= window.since_ticks + self.config.election_ticks as u64 {
             window.since_ticks = self.ticks;
-            return self.raw.step(message);
+            progress.ins.set_cap(MESSAGES_IN_FLIGHT_MAX);
+            let stepped = self.raw.step(message);
+            self.gate(from);
+            return stepped;
         }
         // raft-rs sends nothing to a member that receives a snapshot, but still counts its response for reads.
         let (state, paused) = (
@@ -93,5 +164,12 @@ impl Core {
             (progress.state, progress.paused) = (state, paused);
         }
         stepped
+    }
+
+    /// The bytes that count against the windows of all followers.
+    #[cfg(test)]
+    pub(super) fn bytes_in_flight(&self) -> usize {
+        let windows = self.windows.by_member.values();
+        windows.map(|window| window.bytes).sum()
     }
 }

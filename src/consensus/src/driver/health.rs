@@ -31,6 +31,8 @@ pub(super) struct HealthSample {
 pub(super) enum Reason {
     SlowDisk,
     SlowApply,
+    /// Found by the core, without samples or a cooldown.
+    HungDisk,
 }
 
 impl fmt::Display for Reason {
@@ -38,6 +40,7 @@ impl fmt::Display for Reason {
         f.write_str(match self {
             Reason::SlowDisk => "syncs of the log have been slow for a while",
             Reason::SlowApply => "the state machine is seconds behind the commit index",
+            Reason::HungDisk => "a sync of the log hangs, while the other members have stored it",
         })
     }
 }

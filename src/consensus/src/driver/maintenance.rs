@@ -3,11 +3,11 @@
 
 use crate::config::Config;
 use crate::core::Core;
+use crate::log::sizes::LogSizes;
 use crate::maintenance::{Save, Task};
 use crate::status::Counters;
 use crate::writer::Job;
 use crossbeam_channel::Sender;
-use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::Record;
@@ -24,8 +24,6 @@ const FLUSH_PERIOD: Duration = Duration::from_secs(60);
 const WATERMARK_PERIOD: Duration = Duration::from_secs(1);
 /// Multiple of the retention limits that the log may grow to while a member receives a snapshot.
 const HOLD_FACTOR: u64 = 8;
-/// Log bytes between two size marks. Determines the precision of retention by bytes.
-const MARK_BYTES: u64 = 256 << 10;
 
 pub(super) struct Maintenance {
     tasks_tx: Sender<Task>,
@@ -126,6 +124,16 @@ impl Maintenance {
         }
         // The maintenance thread may see an applied index before the driver does.
         self.flushed_index = flushed_index.min(core.applied_index());
+        self.truncate(core)
+    }
+
+    /// Takes in the sizes of the entries from before the start. Returns the log truncation that is due, if any.
+    pub(super) fn measured(&mut self, core: &mut Core, older: LogSizes) -> Option<Job> {
+        self.sizes.prepend(older);
+        self.truncate(core)
+    }
+
+    fn truncate(&mut self, core: &mut Core) -> Option<Job> {
         let first = self.truncation(core)?;
         match core.compact(first, self.flushed_index) {
             Ok(boundary) => {
@@ -173,52 +181,6 @@ impl Maintenance {
         let by_entries = core.last_index().saturating_sub(entries) + 1;
         let bytes = self.retention_bytes.saturating_mul(factor);
         by_entries.max(self.sizes.first_within(bytes))
-    }
-}
-
-/// Approximate size of the log after a given index. Entries from before startup count as zero bytes; they are released
-/// by the entry limit or by later appends.
-#[derive(Default)]
-struct LogSizes {
-    /// `(index, bytes appended up to and including it)`, both increasing.
-    marks: VecDeque<(u64, u64)>,
-    bytes: u64,
-}
-
-impl LogSizes {
-    fn appended(&mut self, records: &[Record]) {
-        let Some(first) = records.first() else { return };
-        while self
-            .marks
-            .back()
-            .is_some_and(|(index, _)| *index >= first.index)
-        {
-            self.marks.pop_back();
-        }
-        for record in records {
-            self.bytes += record.payload.len() as u64;
-            let marked = self.marks.back().map_or(0, |(_, bytes)| *bytes);
-            if self.bytes - marked >= MARK_BYTES {
-                self.marks.push_back((record.index, self.bytes));
-            }
-        }
-    }
-
-    fn truncated(&mut self, first: u64) {
-        while self.marks.len() > 1 && self.marks[1].0 < first {
-            self.marks.pop_front();
-        }
-    }
-
-    /// First index from which the log holds at most `bytes_max`, to the precision of the marks.
-    fn first_within(&self, bytes_max: u64) -> u64 {
-        let excess = self.bytes.saturating_sub(bytes_max);
-        let passed = self.marks.partition_point(|(_, bytes)| *bytes <= excess);
-        if passed == 0 {
-            0
-        } else {
-            self.marks[passed - 1].0 + 1
-        }
     }
 }
 

@@ -14,6 +14,7 @@ mod pending;
 mod publish;
 mod readers;
 mod snapshots;
+mod yielding;
 
 use crate::apply::{AppliedBatch, ApplyInline, Work};
 use crate::clock::{self, Stopwatch};
@@ -22,13 +23,14 @@ use crate::control::Control;
 use crate::core::{Core, Effects, Persist, ReadOutcome};
 use crate::error::{FatalError, ProposeError, ReadError};
 use crate::handle::{Inbox, Proposal, ReadTx, Shared};
+use crate::log::sizes::LogSizes;
 use crate::maintenance::Task;
 use crate::peers::{Inbound, Links, Peers};
 use crate::status::{PeerProgress, Role};
 use crate::writer::Job;
 use batching::{PROPOSAL_BATCH_MAX, ProposalBatch, READ_BATCH_MAX};
 use control::Controls;
-use health::{HealthSample, LeaderHealth};
+use health::LeaderHealth;
 use inbound::RejectionLog;
 use maintenance::Maintenance;
 use outbox::Outbox;
@@ -66,6 +68,8 @@ pub(crate) enum Report {
     },
     /// From the maintenance thread: the snapshot for a member, if one could be taken.
     Taken { to: u64, snapshot: Option<Snapshot> },
+    /// From the maintenance thread: the sizes of the entries from before the start.
+    Measured(LogSizes),
     /// A thread died.
     Failed(FatalError),
 }
@@ -317,6 +321,11 @@ impl<R: Send + 'static> Driver<R> {
                     self.jobs.push(job);
                 }
             }
+            Report::Measured(older) => {
+                if let Some(job) = self.maintenance.measured(&mut self.core, older) {
+                    self.jobs.push(job);
+                }
+            }
             Report::Failed(error) => return Err(error),
         }
         Ok(())
@@ -348,6 +357,9 @@ impl<R: Send + 'static> Driver<R> {
         if let Some(index) = self.core.lost_entries() {
             return self.maintenance.halt(index);
         }
+        if let Some(bytes) = self.peers.queue_bytes_max() {
+            self.core.set_peer_queue_bytes(bytes);
+        }
         self.core.tick();
         self.publish_progress();
         self.snapshots.tick(&self.core);
@@ -356,42 +368,13 @@ impl<R: Send + 'static> Driver<R> {
         self.controls.tick(&mut self.core);
         self.progress = self.core.progress();
         if self.role != Role::Leader {
+            self.pending.redirect_stranded(&self.core);
             self.pending.tick(self.unresolved_ticks_max, self.leader);
         }
-        self.ticks_to_health_check -= 1;
-        if self.ticks_to_health_check == 0 {
-            self.ticks_to_health_check = self.health_check_ticks;
-            self.check_leader_health();
-        }
+        self.inbox.unclaimed.tick(self.unresolved_ticks_max);
+        self.yield_if_sick();
         let watermark = self.watermark();
         self.maintenance.tick(&self.shared.counters, watermark);
-    }
-
-    /// Checks this leader's health, and transfers leadership if it is unhealthy and another voter has caught up.
-    fn check_leader_health(&mut self) {
-        if self.role != Role::Leader || self.controls.is_transferring() {
-            return self.health.idle();
-        }
-        let syncs = &self.shared.counters.sync_duration;
-        let reason = self.health.check(HealthSample {
-            syncs: syncs.count(),
-            slow_syncs: syncs.slow(),
-            oldest_write: self.writes.front().copied(),
-            committed_index: self.core.committed_index(),
-            applied_index: self.core.applied_index(),
-        });
-        let Some(reason) = reason else { return };
-        // A transfer ends this term. Without enough working disks, no leader would follow and no lease be renewed.
-        let may_elect = !self.health.is_stuck() || self.core.is_dispensable();
-        let successor = self.core.successor();
-        match successor.filter(|successor| may_elect && self.core.has_caught_up(*successor)) {
-            Some(successor) => {
-                ::log::warn!(target: "raft", "transferring leadership to node {successor}: {reason}");
-                self.controls
-                    .transfer(&mut self.core, Some(successor), None);
-            }
-            None => self.health.postpone(),
-        }
     }
 
     /// Begins the shutdown. `None` means that the group was dropped, so there is no grace period.

@@ -5,6 +5,7 @@ use crate::core::{Core, Position, ProposalRefused};
 use crate::error::ProposeError;
 use crate::handle::{Proposal, Waiter};
 use crate::payload::{Encoder, FRAME_BYTES};
+use crate::unclaimed::CommandId;
 use std::collections::VecDeque;
 
 /// Maximum payload of an entry with several commands. A larger command gets an entry of its own.
@@ -118,6 +119,19 @@ impl<R> Pending<R> {
         {
             for waiter in entry.waiters {
                 waiter.answer(Err(ProposeError::OutcomeUnknown { leader }));
+            }
+        }
+    }
+
+    /// Refers the waiters of entries that a hung disk keeps from being applied here to the new leader.
+    pub(super) fn redirect_stranded(&mut self, core: &Core) {
+        let Some(leader) = core.leader().filter(|leader| *leader != core.node_id()) else {
+            return;
+        };
+        let entries = self.entries.iter_mut();
+        for entry in entries.filter(|entry| core.is_stranded(entry.position)) {
+            for (slot, waiter) in entry.waiters.iter_mut().enumerate() {
+                waiter.redirect(leader, CommandId::new(entry.position, slot));
             }
         }
     }

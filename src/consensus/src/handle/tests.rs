@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::status::Role;
-use std::task::{Wake, Waker};
+use std::pin::Pin;
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 fn shared(proposals_count_max: usize) -> Arc<Shared> {

@@ -4,6 +4,7 @@
 mod cache;
 pub(crate) mod codec;
 mod offers;
+pub(crate) mod sizes;
 
 use crate::core::Position;
 use cache::EntryCache;
@@ -50,6 +51,15 @@ impl From<LogError> for raft::Error {
     }
 }
 
+/// What raft-rs may still read for one follower. It does not say for whom it reads, so the position tells.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SendBudget {
+    /// The first entry that the follower has not been sent.
+    pub(crate) next_index: u64,
+    /// The last read may exceed this.
+    pub(crate) bytes: usize,
+}
+
 /// The log of one group; implements `raft::Storage`.
 pub(crate) struct LogView {
     store: LogStore,
@@ -67,6 +77,7 @@ pub(crate) struct LogView {
     /// The initial membership, if stored.
     founders: Option<ConfState>,
     offers: Offers,
+    send_budget: Cell<Option<SendBudget>>,
     /// Newest timestamp of the entries removed by a snapshot or truncation.
     stamp: u64,
 }
@@ -109,6 +120,7 @@ impl LogView {
             term_read,
             founders,
             offers: Offers::default(),
+            send_budget: Cell::default(),
             stamp,
         })
     }
@@ -191,6 +203,31 @@ impl LogView {
     /// The snapshot offers.
     pub(crate) fn offered(&self) -> &Offers {
         &self.offers
+    }
+
+    /// Limits the reads for a follower, until it is called with `None`.
+    pub(crate) fn set_send_budget(&self, budget: Option<SendBudget>) {
+        self.send_budget.set(budget);
+    }
+
+    /// Like [`LogView::read`], for a message to a follower.
+    fn read_to_send(&self, low: u64, high: u64, bytes_max: u64) -> raft::Result<Vec<Entry>> {
+        let budget = self.send_budget.get();
+        let Some(budget) = budget.filter(|budget| budget.next_index == low) else {
+            return Ok(self.read(low, high, bytes_max)?);
+        };
+        if budget.bytes == 0 {
+            return Err(StorageError::LogTemporarilyUnavailable.into());
+        }
+        let mut entries = self.read(low, high, bytes_max)?;
+        // raft-rs cuts the entries in the same way, and the next read begins where they end.
+        raft::util::limit_size(&mut entries, Some(bytes_max));
+        let bytes = entries.iter().map(|entry| entry.data.len()).sum();
+        self.send_budget.set(Some(SendBudget {
+            next_index: low + entries.len() as u64,
+            bytes: budget.bytes.saturating_sub(bytes),
+        }));
+        Ok(entries)
     }
 
     /// Entries at or below `index` are durable and applied: the cache may drop them.
@@ -315,6 +352,7 @@ impl raft::Storage for LogView {
         }
         match max_size.into() {
             None if !context.can_async() => Ok(self.membership_changes(low, high)?),
+            Some(bytes_max) if context.can_async() => self.read_to_send(low, high, bytes_max),
             bytes_max => Ok(self.read(low, high, bytes_max.unwrap_or(u64::MAX))?),
         }
     }

@@ -245,7 +245,14 @@ impl LeaseService {
     ) -> Result<Vec<TimeToLive>, ServiceError> {
         let leader_deadline = deadline.no_later_than(self.raft.leader_wait);
         loop {
-            let attempt = self.try_query_leader(ids, renew);
+            // A former leader whose disk hangs may never respond.
+            let attempt = async {
+                tokio::select! {
+                    biased;
+                    () = self.raft.handle.leader_changed() => None,
+                    lives = self.try_query_leader(ids, renew) => lives,
+                }
+            };
             match deadline.within(&self.raft.abort, attempt).await {
                 Ok(Some(lives)) => return Ok(lives),
                 Ok(None) => {}

@@ -8,6 +8,7 @@ pub mod fence;
 mod integrity;
 pub mod last_known;
 pub mod peers;
+pub mod pending;
 mod read;
 pub mod reply;
 pub mod session;
@@ -15,8 +16,9 @@ pub mod write;
 
 pub use caller::{Caller, Client};
 pub use deadline::{Deadline, Interrupted};
+pub use pending::PendingWrite;
 pub use read::{LONG_READS_MAX, not_applied};
-pub use write::{PendingWrite, permitted};
+pub use write::permitted;
 
 use crate::memory::Budget;
 use config::LimitsConfig;

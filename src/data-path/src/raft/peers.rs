@@ -1,8 +1,8 @@
 //! Requests to other members. The first byte of a request names the feature that handles it.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use consensus::{Handle, Priority};
-use replica::peer::{Answer, LinkStatus, RequestError, Transport};
+use consensus::Priority;
+use replica::peer::{LinkStatus, RequestError, Transport};
 use state::machine;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::oneshot;
@@ -13,6 +13,7 @@ pub const ADMINISTRATION: u8 = 2;
 pub const LEASES: u8 = 3;
 pub const BROKERS: u8 = 4;
 pub const CLOCK: u8 = 5;
+pub const STRANDED_REPLY: u8 = 6;
 
 /// The pending reply to a forwarded request.
 pub type Forwarded = oneshot::Receiver<Result<Bytes, RequestError>>;
@@ -53,10 +54,4 @@ impl Requester {
         let _ = response_tx.send(Err(RequestError::NotSent));
         response_rx
     }
-}
-
-/// Proposes another member's command. It is submitted before this returns, so that its commands keep their order.
-pub fn propose_forwarded(handle: &Handle<machine::Reply>, command: Bytes) -> Answer {
-    let submitted = handle.submit_as(machine::priority(&command), command);
-    Box::pin(async move { machine::encode_reply(async { submitted?.await }.await) })
 }

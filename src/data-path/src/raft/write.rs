@@ -4,49 +4,16 @@
 use super::Raft;
 use super::deadline::Deadline;
 use super::deadline::Interrupted;
-use super::peers::{COMMAND, Forwarded};
+use super::pending::PendingWrite;
 use super::reply::{FromReply, typed};
 use crate::error::{Outcome, ServiceError};
 use bytes::Bytes;
-use consensus::{PendingReply, ProposeError};
-use replica::peer::RequestError;
-use state::machine::{self, Reply};
-use std::pin::Pin;
-use std::task::{Context as TaskContext, Poll};
+use consensus::ProposeError;
+use state::machine::Reply;
 use std::time::Duration;
 
 /// Retry interval while there is no leader. A leader change ends it early.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-
-/// A command in flight. Dropping it abandons the reply, not the command.
-pub struct PendingWrite(Route);
-
-enum Route {
-    Local(PendingReply<Reply>),
-    Forwarded { leader: u64, reply_rx: Forwarded },
-}
-
-impl Future for PendingWrite {
-    type Output = Result<Reply, ProposeError>;
-
-    fn poll(mut self: Pin<&mut Self>, task: &mut TaskContext<'_>) -> Poll<Self::Output> {
-        match &mut self.0 {
-            Route::Local(pending) => Pin::new(pending).poll(task),
-            Route::Forwarded { leader, reply_rx } => {
-                let leader = Some(*leader);
-                Pin::new(reply_rx).poll(task).map(|reply| match reply {
-                    Ok(Ok(bytes)) => machine::decode_reply(bytes)
-                        .unwrap_or(Err(ProposeError::OutcomeUnknown { leader })),
-                    Ok(Err(RequestError::NotSent)) => Err(ProposeError::NotLeader { leader: None }),
-                    Ok(Err(RequestError::Overloaded)) => Err(ProposeError::Overloaded),
-                    Ok(Err(RequestError::Unknown)) | Err(_) => {
-                        Err(ProposeError::OutcomeUnknown { leader })
-                    }
-                })
-            }
-        }
-    }
-}
 
 impl Raft {
     /// Rejects a command that exceeds the request size limit.
@@ -67,14 +34,9 @@ impl Raft {
         let command = self.signed(command);
         match self.handle.status().leader {
             Some(leader) if leader != self.identity.node_id => {
-                let reply_rx = self.peers.request(leader, COMMAND, &command);
-                Ok(PendingWrite(Route::Forwarded { leader, reply_rx }))
+                Ok(PendingWrite::forward(&self.peers, leader, &command))
             }
-            _ => {
-                let priority = machine::priority(&command);
-                let pending = self.handle.submit_as(priority, command)?;
-                Ok(PendingWrite(Route::Local(pending)))
-            }
+            _ => PendingWrite::propose(&self.handle, &self.published.leases, &self.peers, command),
         }
     }
 
@@ -115,13 +77,9 @@ impl Raft {
     ) -> Result<Reply, ServiceError> {
         let mut result = Err(ProposeError::NotLeader { leader: None }.into());
         for link in self.peers.links() {
-            let route = Route::Forwarded {
-                leader: link.node_id,
-                reply_rx: self
-                    .peers
-                    .request(link.node_id, COMMAND, &self.signed(command.clone())),
-            };
-            result = self.reply(PendingWrite(route), Deadline::after(time)).await;
+            let command = self.signed(command.clone());
+            let pending = PendingWrite::forward(&self.peers, link.node_id, &command);
+            result = self.reply(pending, Deadline::after(time)).await;
             if result.is_ok() {
                 break;
             }

@@ -8,8 +8,9 @@ use consensus::{Handle, Status};
 use control_plane::members::Cluster;
 use data_path::lease::controller::Leases;
 use data_path::raft::peers::{
-    ADMINISTRATION, BROKERS, CLOCK, COMMAND, LEASES, Requester, propose_forwarded,
+    ADMINISTRATION, BROKERS, CLOCK, COMMAND, LEASES, Requester, STRANDED_REPLY,
 };
+use data_path::raft::pending::{PendingWrite, respond_to_forwarded, respond_to_stranded};
 use fleet::controller::Controller;
 use replica::peer::{Answer, Dismissal, HandshakeRejection, Hello, Host};
 use state::machine::Reply;
@@ -65,7 +66,13 @@ impl Host for NodeHost {
             request.split_off(1)
         };
         match request.first() {
-            Some(&COMMAND) => propose_forwarded(&self.handle, body),
+            // It is submitted before this returns, so that the member's commands keep their order.
+            Some(&COMMAND) => {
+                let leases = self.leases.published();
+                let peers = &self.cluster.requester;
+                respond_to_forwarded(PendingWrite::propose(&self.handle, leases, peers, body))
+            }
+            Some(&STRANDED_REPLY) => respond_to_stranded(&self.handle, &body),
             Some(&ADMINISTRATION) => {
                 let cluster = Arc::clone(&self.cluster);
                 Box::pin(async move { cluster.handle_peer_request(&body).await })

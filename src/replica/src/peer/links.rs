@@ -310,10 +310,14 @@ impl Sender {
         self.links.send_snapshot(message, snapshot)
     }
 
+    pub(crate) fn queue_bytes_max(&self) -> usize {
+        self.links.local.settings.queue_bytes_max
+    }
+
     /// Queues messages for their receivers. Messages to unknown members are dropped.
     pub fn send_all(&self, messages: Vec<Message>) {
         let entries = self.links.entries.lock();
-        let bytes_max = self.links.local.settings.queue_bytes_max;
+        let bytes_max = self.queue_bytes_max();
         // Messages come grouped by receiver; each group wakes its link once, and is reported lost once.
         let mut group = None;
         for message in messages {

@@ -1,5 +1,5 @@
-//! Lease invariant: no lease expires before the deadline promised to its owner. The model covers checkpoints and
-//! ignores expiries from deposed leaders.
+//! Lease invariants: no lease expires before the deadline promised to its owner, and none is renewed after it has
+//! ended. The model covers checkpoints and ignores expiries from deposed leaders.
 
 use super::Checker;
 use crate::owner::Promise;
@@ -58,6 +58,20 @@ impl Checker {
                  {checkpoint:?}"
             )
         });
+    }
+
+    /// Whether the committed log has granted a lease, and not ended it.
+    pub(crate) fn has_lease(&self, lease: i64) -> bool {
+        self.committed.model.leases.lives(lease)
+    }
+
+    /// Checks a successful renewal of a lease that `had_ended` when the request arrived, or not.
+    pub(crate) fn renewed(&mut self, lease: i64, had_ended: bool) {
+        self.require(
+            !had_ended,
+            "a lease is not renewed after it has ended",
+            || format!("lease {lease}"),
+        );
     }
 
     /// Whether every lease has ended.

@@ -33,7 +33,7 @@ impl Leases {
     }
 
     /// Whether the lease exists.
-    pub(super) fn lives(&self, id: i64) -> bool {
+    pub(crate) fn lives(&self, id: i64) -> bool {
         self.leases_by_id.contains_key(&id)
     }
 

@@ -10,9 +10,10 @@ use crate::owner::LEASE_SPEED;
 use crate::queue::{MILLI, SECOND};
 use crate::workload::Request;
 use crate::world::{Env, Event};
-use consensus::Role;
-use state::lease::{Checkpoint, LeaseReader, LeaseRef, Renewal, TimeToLive};
-use state::machine::Reply;
+use consensus::{Position, Role};
+use protocol::etcdserverpb::LeaseRevokeRequest;
+use state::lease::{Checkpoint, LeaseReader, LeaseRef, Renewal, Revocation, TimeToLive};
+use state::machine::{self, Reply};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -24,6 +25,9 @@ const SLACK_MS: u64 = TICK * ELECTION_TICKS as u64 / MILLI * LEASE_SPEED;
 /// Timeout of the node's own requests, after which it retries.
 const REQUEST_TIMEOUT: u64 = 5 * SECOND;
 
+/// Per mille of renewals after which somebody else revokes the lease, without its owner's knowledge.
+const REVOKED_PER_MILLE: u64 = 100;
+
 /// A node's in-flight lease operations.
 #[derive(Default)]
 pub(super) struct Leases {
@@ -34,6 +38,8 @@ pub(super) struct Leases {
     renewing: BTreeMap<OpId, Renewing>,
     /// Renewals waiting for their lease's checkpoint to be cleared.
     uncleared: Vec<OpId>,
+    /// The revocations that this node has proposed, each with the index of its entry.
+    revocations: Vec<(u64, Revocation)>,
 }
 
 #[derive(Clone, Copy)]
@@ -41,9 +47,16 @@ struct Renewing {
     lease: i64,
     term: u64,
     renewal: Renewal,
+    /// Whether some node had seen the end of the lease committed when the renewal arrived.
+    had_ended: bool,
 }
 
 impl Leases {
+    /// Drops the revocations that are decided once the entry at `applied` is.
+    pub(super) fn end_revocations(&mut self, applied: Position) {
+        self.revocations.retain(|(index, _)| *index > applied.index);
+    }
+
     /// Takes the renewals that are not waiting in a read round.
     pub(super) fn drain(&mut self) -> impl Iterator<Item = OpId> {
         std::mem::take(&mut self.uncleared).into_iter()
@@ -197,13 +210,38 @@ impl Running {
             lease,
             term,
             renewal,
+            had_ended: !env.check.has_lease(lease),
         };
         self.leases.renewing.insert(op, renewing);
+        // Holders of claims rely on their lease's time, which a revocation would cut short.
+        if env.options.peers == 0 && self.rng.chance(REVOKED_PER_MILLE) {
+            self.propose_later(env, Change::Revoke(LeaseRevokeRequest { id: lease }));
+        }
         if env.has_mutant(Mutant::RenewalUnproven) {
             self.confirm(env, op);
         } else {
             self.await_round(op);
         }
+    }
+
+    /// Announces the revocations among the writes that were proposed at `position`.
+    pub(super) fn begin_revocations(&mut self, env: &Env, position: Position, ops: &[OpId]) {
+        for op in ops {
+            if let Request::Write(change) = &env.ops[*op].request
+                && let Some(lease) = machine::revoked_lease(&change.command())
+                && !env.has_mutant(Mutant::RenewalPassesRevocation)
+            {
+                let revocation = self.leases().begin_revocation(lease);
+                self.leases.revocations.push((position.index, revocation));
+            }
+        }
+    }
+
+    /// Whether a request is a renewal that needs only its read round.
+    pub(super) fn skips_apply(&self, op: OpId) -> bool {
+        let renewing = self.leases.renewing.get(&op);
+        renewing
+            .is_some_and(|renewing| !self.leases().needs_apply(renewing.lease, renewing.renewal))
     }
 
     /// Continues a renewal after its read round. If the term is unchanged, this node has led since the renewal.
@@ -258,6 +296,7 @@ impl Running {
         };
         if matches!(result, OpResult::Renewed(TimeToLive::Live { .. })) {
             env.count(Count::Renewals);
+            env.check.renewed(renewing.lease, renewing.had_ended);
         }
         env.respond(op, result, &mut self.rng);
     }

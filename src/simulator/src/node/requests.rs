@@ -126,6 +126,7 @@ impl Running {
         match proposed {
             Ok(position) => {
                 env.check.proposed(position, &payload, &ops);
+                self.begin_revocations(env, position, &ops);
                 self.waiting.push_back(Waiting { position, ops });
             }
             Err(refused) => {
@@ -239,6 +240,7 @@ impl Running {
     /// Responds to the requests of an applied entry.
     pub(super) fn reply(&mut self, env: &mut Env, unreported: Unreported) {
         let position = unreported.position;
+        self.leases.end_revocations(position);
         for (slot, (id, reply)) in unreported.replies.into_iter().enumerate() {
             let result = OpResult::Written {
                 position,
@@ -284,6 +286,12 @@ impl Running {
                         self.serve(env, id, Some(index));
                     }
                 } else {
+                    let (quick, ops): (Vec<_>, _) =
+                        ops.into_iter().partition(|id| self.skips_apply(*id));
+                    for id in quick {
+                        env.count(Count::RenewalsAheadOfApply);
+                        self.leadership_confirmed(env, id);
+                    }
                     self.readers.unapplied.push((index, ops));
                 }
             }

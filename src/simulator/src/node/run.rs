@@ -146,6 +146,11 @@ impl Running {
         self.ticks += 1;
         env.after(self.tick, Event::Tick(self.run));
         self.core.tick();
+        if let Some(successor) = self.core.successor_of_hung_disk()
+            && self.core.transfer(successor)
+        {
+            env.count(Count::HungDiskTransfers);
+        }
         self.age_waiting(env);
         self.run_lease_tasks(env);
         self.run_registry_controller(env);

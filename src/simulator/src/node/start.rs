@@ -47,8 +47,9 @@ impl Node {
             core_config.applied = one_before(&stores)?;
         }
         let applied = core_config.applied;
-        let core = Core::open(core_config, stores.log.clone())
+        let mut core = Core::open(core_config, stores.log.clone())
             .map_err(|error| Halt::Refused(format!("{error}: {error:?}")))?;
+        core.set_peer_queue_bytes(env.options.peer_queue_bytes);
         env.check.started(self.at, &core, &stores.log);
         let running = Running::new(Parts {
             run: Run {

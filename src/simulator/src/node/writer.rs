@@ -4,6 +4,7 @@
 use super::{Halt, Running};
 use crate::counters::Count;
 use crate::mutant::Mutant;
+use crate::queue::{Micros, SECOND};
 use crate::world::{Env, Event};
 use bytes::Bytes;
 use consensus::core::{Ballot, Persist};
@@ -12,6 +13,8 @@ use storage::LogWrite;
 
 /// The `LazySync` mutant syncs once per this many writes.
 const LAZY_WRITES: u32 = 20;
+/// The longest time for which a write hangs.
+const HANG_MAX: Micros = 6 * SECOND;
 
 /// A job for the log writer.
 pub(super) enum Job {
@@ -160,6 +163,9 @@ impl Running {
         if !env.healed && self.rng.chance(disk.slow_per_mille) {
             took += self.rng.exponential(disk.slow_mean);
             env.count(Count::SlowWrites);
+        }
+        if !env.healed && self.rng.chance(env.options.disk.hang_per_mille) {
+            took += self.rng.between(SECOND, HANG_MAX);
         }
         took
     }

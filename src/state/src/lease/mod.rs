@@ -12,7 +12,7 @@ mod store;
 
 pub use deadlines::{Deadlines, Renewal, TimeToLive};
 pub use protocol::placement::internal::v1::LeaseRef;
-pub use reader::{Counters, LeaseReader};
+pub use reader::{Counters, LeaseReader, Revocation};
 pub use store::Store;
 
 use storage::{Family, Read, Result};

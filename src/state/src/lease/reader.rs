@@ -2,9 +2,10 @@
 //! notifications.
 
 use super::store::Change;
-use super::{Deadlines, LeaseInfo};
+use super::{Deadlines, LeaseInfo, Renewal};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tokio::sync::{Notify, watch};
 
@@ -33,6 +34,8 @@ pub struct Counters {
 #[derive(Debug)]
 pub struct LeaseReader {
     deadlines: Mutex<Deadlines>,
+    /// The number of revocations of each lease that this member has proposed, and not applied yet.
+    revoking: Mutex<BTreeMap<i64, usize>>,
     /// Incremented on each publication, to wake tasks waiting for a lease to change.
     version: watch::Sender<u64>,
     /// Wakes the checkpoint task.
@@ -47,6 +50,7 @@ impl LeaseReader {
         deadlines.replace(leases);
         LeaseReader {
             deadlines: Mutex::new(deadlines),
+            revoking: Mutex::default(),
             version: watch::Sender::new(0),
             clears: Notify::new(),
             counters: Counters::default(),
@@ -85,6 +89,19 @@ impl LeaseReader {
         self.deadlines.lock()
     }
 
+    /// Announces a revocation before it is proposed here. Keep the result until it has been applied, or has failed.
+    pub fn begin_revocation(self: &Arc<Self>, id: i64) -> Revocation {
+        *self.revoking.lock().entry(id).or_default() += 1;
+        let leases = Arc::clone(self);
+        Revocation { leases, id }
+    }
+
+    /// Whether the response to a renewal must wait until this leader has applied all that is committed. Its followers
+    /// may be ahead of it, and know of a grant or a revocation. Otherwise it suffices to confirm the leadership.
+    pub fn needs_apply(&self, id: i64, renewal: Renewal) -> bool {
+        !matches!(renewal, Renewal::Renewed { .. }) || self.revoking.lock().contains_key(&id)
+    }
+
     /// Wakes all subscribers.
     pub fn notify(&self) {
         self.version.send_modify(|version| *version += 1);
@@ -103,5 +120,21 @@ impl LeaseReader {
     /// Signals that a renewal is waiting for a checkpoint to be cleared.
     pub fn clear_soon(&self) {
         self.clears.notify_one();
+    }
+}
+
+/// A revocation that may be committed, although the leader has not applied it.
+#[derive(Debug)]
+pub struct Revocation {
+    leases: Arc<LeaseReader>,
+    id: i64,
+}
+
+impl Drop for Revocation {
+    fn drop(&mut self) {
+        let mut revoking = self.leases.revoking.lock();
+        if let Some(count @ 2..) = revoking.remove(&self.id) {
+            revoking.insert(self.id, count - 1);
+        }
     }
 }

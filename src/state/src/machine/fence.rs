@@ -18,7 +18,7 @@ const DELETE_RANGE: u32 = 2;
 const TXN: u32 = 3;
 const COMPACT: u32 = 4;
 const LEASE_GRANT: u32 = 6;
-const LEASE_REVOKE: u32 = 7;
+pub(super) const LEASE_REVOKE: u32 = 7;
 const REGISTRY: u32 = 31;
 
 /// What a command changes, as far as a fence is concerned.

@@ -136,6 +136,15 @@ pub fn encode_lease_revoke(request: LeaseRevokeRequest) -> Bytes {
     encode(command::Command::LeaseRevoke(request))
 }
 
+/// The lease that an encoded command revokes, if any.
+pub fn revoked_lease(command: &Bytes) -> Option<i64> {
+    super::priority::kind(command).filter(|(kind, _)| *kind == super::fence::LEASE_REVOKE)?;
+    match super::decode(command.clone()).ok()? {
+        (_, command::Command::LeaseRevoke(request)) => Some(request.id),
+        _ => None,
+    }
+}
+
 /// Encodes lease expiries for the log, decided by the leader of `term`.
 pub fn encode_lease_expire(term: u64, leases: Vec<LeaseRef>) -> Bytes {
     encode(command::Command::LeaseExpire(LeaseExpire { term, leases }))

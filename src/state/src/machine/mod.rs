@@ -397,6 +397,7 @@ pub use access::{encode_auth, signed};
 pub use clusters::encode_registry;
 pub use leases::{
     encode_lease_checkpoint, encode_lease_expire, encode_lease_grant, encode_lease_revoke,
+    revoked_lease,
 };
 pub use released::{encode_alarm, encode_cluster_change, encode_hash_state};
 

@@ -1,4 +1,5 @@
-//! Followers whose disks or links are slow: they go on confirming their leader, and nothing piles up for them.
+//! Members whose disks or links are slow: followers go on confirming their leader, nothing piles up for them, and only
+//! a leader that hangs alone yields.
 
 use super::harness::*;
 use crate::core::*;
@@ -102,5 +103,69 @@ fn large_entries_in_flight_are_bounded_and_lost_ones_are_sent_again() {
     }
     let last = cluster.member(1).core.last_index();
     assert_eq!(cluster.member(2).applied.index, last);
-    assert!(cluster.member(1).core.windows.is_empty());
+    assert_eq!(cluster.member(1).core.bytes_in_flight(), 0);
+}
+
+#[test]
+fn new_leader_sends_a_returning_member_each_entry_once_and_within_the_queue() {
+    const ENTRIES: usize = 40;
+    const QUEUE_BYTES: usize = 8 << 20;
+    let mut cluster = Cluster::led_by_one();
+    cluster.isolate(3);
+    let value = "x".repeat(1_000_000);
+    for _ in 0..ENTRIES {
+        cluster.member(1).propose(&value);
+        cluster.settle();
+    }
+    assert!(cluster.member(1).core.transfer(2));
+    cluster.settle();
+    cluster.member(2).core.set_peer_queue_bytes(QUEUE_BYTES);
+    cluster.dropped_links.clear();
+    cluster.hold =
+        |message| message.0.msg_type == MessageType::MsgAppend as i32 && message.to() == 3;
+    // The link carries one message in two ticks.
+    let mut sent = 0;
+    for _ in 0..2 * ENTRIES {
+        for _ in 0..2 {
+            cluster.tick_all();
+            cluster.settle();
+        }
+        let queued: usize = cluster.held.iter().map(Message::encoded_len).sum();
+        assert!(queued <= QUEUE_BYTES, "{queued} bytes are queued");
+        if !cluster.held.is_empty() {
+            let message = cluster.held.remove(0);
+            sent += message.encoded_len();
+            cluster.deliver_message(message);
+        }
+    }
+    let last = cluster.member(2).core.last_index();
+    assert_eq!(cluster.member(3).applied.index, last);
+    assert_eq!(sent / value.len(), ENTRIES);
+}
+
+/// The ticks after which the leader names a successor, if its write hangs and its followers take `follower_ticks`.
+fn ticks_until_leader_yields(follower_ticks: usize) -> Option<usize> {
+    let mut cluster = Cluster::led_by_one();
+    cluster.member(1).propose("hung");
+    (1..=10 * ELECTION_TICKS).find(|tick| {
+        cluster.member(1).take();
+        for _ in 0..2 {
+            cluster.deliver();
+            if *tick > follower_ticks {
+                [2, 3]
+                    .into_iter()
+                    .for_each(|id| cluster.member(id).settle());
+            }
+        }
+        cluster.tick_all();
+        cluster.member(1).core.successor_of_hung_disk().is_some()
+    })
+}
+
+#[test]
+fn leader_yields_only_once_its_disk_has_hung_far_longer_than_the_others() {
+    assert_eq!(ticks_until_leader_yields(0), Some(ELECTION_TICKS + 1));
+    let slow = ticks_until_leader_yields(2 * ELECTION_TICKS);
+    assert!(slow > Some(7 * ELECTION_TICKS), "{slow:?}");
+    assert_eq!(ticks_until_leader_yields(usize::MAX), None);
 }

@@ -1,44 +1,7 @@
 //! Tests of maintenance scheduling and log retention.
 
 use super::*;
-use bytes::Bytes;
 use crossbeam_channel::Receiver;
-
-fn records(indexes: std::ops::RangeInclusive<u64>, bytes: usize) -> Vec<Record> {
-    indexes
-        .map(|index| Record {
-            index,
-            payload: Bytes::from(vec![0; bytes]),
-        })
-        .collect()
-}
-
-#[test]
-fn log_sizes_find_first_retained_index() {
-    let mut sizes = LogSizes::default();
-    assert_eq!(sizes.first_within(0), 0);
-    let mark = usize::try_from(MARK_BYTES).unwrap();
-    sizes.appended(&records(1..=10, mark));
-    assert_eq!(
-        sizes.first_within(100 * MARK_BYTES),
-        0,
-        "all of it may stay"
-    );
-    assert_eq!(sizes.first_within(4 * MARK_BYTES), 7, "the last four stay");
-    assert_eq!(sizes.first_within(0), 11);
-    sizes.truncated(7);
-    assert_eq!(sizes.first_within(4 * MARK_BYTES), 7);
-}
-
-#[test]
-fn replaced_suffix_drops_its_marks() {
-    let mut sizes = LogSizes::default();
-    let mark = usize::try_from(MARK_BYTES).unwrap();
-    sizes.appended(&records(1..=10, mark));
-    sizes.appended(&records(5..=5, mark));
-    let indexes: Vec<u64> = sizes.marks.iter().map(|(index, _)| *index).collect();
-    assert_eq!(indexes, [1, 2, 3, 4, 5]);
-}
 
 fn maintenance() -> (Maintenance, Receiver<Task>) {
     let config = Config {

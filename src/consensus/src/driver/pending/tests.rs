@@ -3,7 +3,8 @@
 use super::*;
 use crate::config::Config;
 use crate::core::CoreConfig;
-use crate::handle::{Handle, PendingReply, Shared};
+use crate::handle::{Handle, Shared};
+use crate::reply::PendingReply;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::Applied;

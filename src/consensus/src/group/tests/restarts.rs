@@ -428,3 +428,27 @@ async fn rocksdb_keeps_acknowledged_writes() {
     }
     assert_eq!(acknowledged, 800);
 }
+
+#[tokio::test]
+async fn retention_covers_the_entries_from_before_a_restart() {
+    let by_bytes = Config {
+        log_retention_bytes: 1 << 20,
+        ..config()
+    };
+    let by_entries = Config {
+        log_retention_entries: 4,
+        ..config()
+    };
+    for config in [by_bytes, by_entries] {
+        let (disk, node) = ready_with(config.clone()).await;
+        for _ in 0..20 {
+            node.put(&"x".repeat(300 << 10)).await.unwrap();
+        }
+        node.stop().await;
+        let (directory, stores) = disk.open(FAMILIES).unwrap();
+        let node = start_on(config, directory, stores).unwrap();
+        node.until(|status| status.first_index + 6 > status.last_index)
+            .await;
+        node.stop().await;
+    }
+}

@@ -49,7 +49,7 @@ impl Leases {
     }
 
     /// Leases as of the newest committed entry.
-    pub fn published(&self) -> &LeaseReader {
+    pub fn published(&self) -> &Arc<LeaseReader> {
         &self.published
     }
 
@@ -58,14 +58,20 @@ impl Leases {
     }
 
     /// Renews leases as the leader. Leadership is confirmed after the renewal, so any later leader starts its countdown
-    /// after the client does. The caller must set a timeout. Cancel-safe: the leases may or may not be renewed.
+    /// after the client does. A live lease waits for no disk. The caller must set a timeout. Cancel-safe: the leases
+    /// may or may not be renewed.
     ///
     /// # Errors
     /// This member is not the leader, or cannot confirm it. Safe to retry.
     pub async fn renew(&self, ids: &[i64]) -> Result<Vec<TimeToLive>, ReadError> {
         for _ in 0..RENEW_ATTEMPTS_MAX {
             let (term, renewals) = self.renew_locally(ids)?;
-            self.confirm_leadership(term).await?;
+            self.handle.confirm_leader().await?;
+            let mut renewed = ids.iter().zip(&renewals);
+            if renewed.any(|(id, renewal)| self.published.needs_apply(*id, *renewal)) {
+                self.handle.read_barrier().await?;
+            }
+            self.check_leadership(term)?;
             self.wait_for_clears(term, ids, &renewals).await?;
             if let Some(lives) = self.renewal_results(term, ids, &renewals)? {
                 let live = lives
@@ -86,7 +92,8 @@ impl Leases {
     pub async fn lives(&self, ids: &[i64]) -> Result<Vec<TimeToLive>, ReadError> {
         let term = self.term()?;
         drop(self.taking_over.read().await);
-        self.confirm_leadership(term).await?;
+        self.handle.read_barrier().await?;
+        self.check_leadership(term)?;
         let now = self.now_ms();
         let mut deadlines = self.published.deadlines();
         if deadlines.term() != Some(term) {
@@ -112,11 +119,8 @@ impl Leases {
         Ok((term, renewals))
     }
 
-    /// Confirms that this member was the leader of `term` at some time after the call began, and has applied everything
-    /// committed before it.
-    async fn confirm_leadership(&self, term: u64) -> Result<(), ReadError> {
-        self.handle.read_barrier().await?;
-        // On a follower the barrier also succeeds, but it confirms the leader and not this member.
+    /// Checks that a read round has confirmed this member in `term`. On a follower it also succeeds, for its leader.
+    fn check_leadership(&self, term: u64) -> Result<(), ReadError> {
         if self.leads_in(term) {
             Ok(())
         } else {

@@ -1,0 +1,53 @@
+//! Notices a leader whose disk hangs while the others' disks work. Such a leader commits with its followers, but
+//! applies and answers nothing.
+
+use super::{Core, Position, Role};
+
+/// The leader's write must have waited alone this many times as long as the followers took for it. Among disks that are
+/// all slow, a transfer would gain nothing.
+const ALONE_FACTOR: usize = 3;
+
+/// How long the oldest write that is not durable has waited.
+#[derive(Debug, Default)]
+pub(super) struct OldestWrite {
+    number: Option<u64>,
+    /// The ticks in which this member led, and the others could have gone on without it.
+    alone_ticks: usize,
+    other_ticks: usize,
+}
+
+impl Core {
+    pub(super) fn tick_oldest_write(&mut self) {
+        let number = self.oldest_write_number();
+        if number.is_none() || number != self.oldest_write.number {
+            self.oldest_write = OldestWrite {
+                number,
+                ..OldestWrite::default()
+            };
+        } else if self.role() == Role::Leader && self.is_dispensable() {
+            self.oldest_write.alone_ticks += 1;
+        } else {
+            self.oldest_write.other_ticks += 1;
+        }
+    }
+
+    /// The member that should lead at once, because a write of this leader has waited for an election timeout while the
+    /// others have stored its whole log.
+    pub fn successor_of_hung_disk(&self) -> Option<u64> {
+        let waited = &self.oldest_write;
+        let ticks_min = (self.config.election_ticks).max(ALONE_FACTOR * waited.other_ticks);
+        let hangs = waited.alone_ticks >= ticks_min
+            && waited.number == self.oldest_write_number()
+            && !self.is_transferring()
+            && self.is_dispensable();
+        hangs.then(|| self.successor())?
+    }
+
+    /// Whether the entry at `position` is committed, but waits for a write that has taken an election timeout.
+    pub(crate) fn is_stranded(&self, position: Position) -> bool {
+        let (waited, log) = (&self.oldest_write, &self.raw.raft.raft_log);
+        waited.alone_ticks + waited.other_ticks >= self.config.election_ticks
+            && (log.persisted + 1..=log.committed).contains(&position.index)
+            && log.match_term(position.index, position.term)
+    }
+}
