@@ -59,24 +59,31 @@ pub(crate) struct MaintenanceThread {
 impl MaintenanceThread {
     /// Runs until the driver is gone.
     pub(crate) fn run(self) -> Result<(), FatalError> {
-        let is_running = || !self.shared.stopping.load(Ordering::Acquire);
-        let sizes = LogSizes::measure(&self.log, self.inherited.clone(), is_running);
+        let mut performed = Ok(());
+        // No task waits for the whole log to be read.
+        let sizes = LogSizes::measure(&self.log, self.inherited.clone(), || {
+            performed = (self.tasks_rx.try_iter()).try_for_each(|task| self.serve(task));
+            performed.is_ok() && !self.shared.stopping.load(Ordering::Acquire)
+        });
+        performed?;
         let _ = self.reports_tx.blocking_send(Report::Measured(sizes));
-        while let Ok(task) = self.tasks_rx.recv() {
-            let report = match task {
-                Task::Save(save) => Report::Saved {
-                    flushed_index: perform(save, &self.state, &self.identity)?,
-                    oldest_ms: self.oldest_ms(),
-                },
-                Task::Snapshot { to } => Report::Taken {
-                    to,
-                    snapshot: self.snapshot(to),
-                },
-                Task::Halt { index } => return self.halt(index),
-            };
-            // If the driver has stopped, the task queue closes too.
-            let _ = self.reports_tx.blocking_send(report);
-        }
+        self.tasks_rx.iter().try_for_each(|task| self.serve(task))
+    }
+
+    fn serve(&self, task: Task) -> Result<(), FatalError> {
+        let report = match task {
+            Task::Save(save) => Report::Saved {
+                flushed_index: perform(save, &self.state, &self.identity)?,
+                oldest_ms: self.oldest_ms(),
+            },
+            Task::Snapshot { to } => Report::Taken {
+                to,
+                snapshot: self.snapshot(to),
+            },
+            Task::Halt { index } => return self.halt(index),
+        };
+        // If the driver has stopped, the task queue closes too.
+        let _ = self.reports_tx.blocking_send(report);
         Ok(())
     }
 

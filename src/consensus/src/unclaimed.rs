@@ -6,8 +6,8 @@ use crate::machine::ApplyContext;
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// The entries of one write whose replies are kept. At a megabyte each, that covers the default limit on proposals.
-const ENTRIES_MAX: usize = 64;
+/// The entries of one write whose replies are kept. At half a megabyte each, that is the default limit on proposals.
+const ENTRIES_MAX: usize = 128;
 
 /// The place of a command in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

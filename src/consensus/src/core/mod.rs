@@ -274,9 +274,10 @@ impl Core {
     /// [`ProposalRefused`] if this member is not the leader, or too many bytes are uncommitted.
     pub fn propose(&mut self, payload: Vec<u8>) -> Result<Position, ProposalRefused> {
         self.refuse_unless_leader()?;
-        let stamp = crate::payload::time_ms(&payload);
+        let (stamp, bytes) = (crate::payload::time_ms(&payload), payload.len());
         match self.raw.propose(Vec::new(), payload) {
             Ok(()) => {
+                self.record_proposed(bytes);
                 self.time_ms = self.time_ms.max(stamp.unwrap_or(0));
                 Ok(self.last_position())
             }

@@ -57,6 +57,7 @@ impl Core {
     }
 
     fn take_ready(&mut self) {
+        self.windows.proposed_bytes = 0;
         let mut ready = self.raw.ready();
         let mut waiting = self.send_if_vote_durable(&mut ready);
         let read_states = ready.take_read_states();

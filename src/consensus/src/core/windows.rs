@@ -13,8 +13,9 @@ use std::collections::{BTreeMap, VecDeque};
 const QUEUE_BYTES: usize = 32 << 20;
 
 /// The bytes at which a window is full. With a last entry of a megabyte, that is half of the default queue, and just
-/// what a follower takes before it has applied anything.
+/// what a follower takes before it has applied anything. A longer queue therefore widens no window.
 fn window_bytes(queue_bytes: usize) -> usize {
+    let queue_bytes = queue_bytes.min(QUEUE_BYTES);
     (queue_bytes / 2 - queue_bytes / 32).max(1)
 }
 
@@ -23,6 +24,8 @@ fn window_bytes(queue_bytes: usize) -> usize {
 pub(super) struct Windows {
     bytes_max: usize,
     by_member: BTreeMap<u64, Window>,
+    /// The bytes of the proposals whose messages raft-rs still holds. They count against every window.
+    pub(super) proposed_bytes: usize,
 }
 
 #[derive(Debug, Default)]
@@ -39,6 +42,7 @@ impl Default for Windows {
         Windows {
             bytes_max: window_bytes(QUEUE_BYTES),
             by_member: BTreeMap::new(),
+            proposed_bytes: 0,
         }
     }
 }
@@ -47,6 +51,16 @@ impl Core {
     /// Fits the bytes in flight to each follower to the transport's queue for it, beyond which messages are dropped.
     pub fn set_peer_queue_bytes(&mut self, bytes: usize) {
         self.windows.bytes_max = window_bytes(bytes);
+    }
+
+    /// Counts a proposal, so that the next ones of its batch are not sent beyond a window.
+    pub(super) fn record_proposed(&mut self, bytes: usize) {
+        self.windows.proposed_bytes += bytes;
+        if self.windows.proposed_bytes > self.config.bounds.message_bytes_max {
+            for peer in self.progress() {
+                self.gate(peer.node_id);
+            }
+        }
     }
 
     /// Counts a message that leaves, and stops further ones if it fills its window.
@@ -74,7 +88,8 @@ impl Core {
     /// Has raft-rs send to a member only while its window has room, and returns that room.
     fn gate(&mut self, member: u64) -> usize {
         let window = self.windows.by_member.get(&member);
-        let room = (self.windows.bytes_max).saturating_sub(window.map_or(0, |window| window.bytes));
+        let used = window.map_or(0, |window| window.bytes) + self.windows.proposed_bytes;
+        let room = self.windows.bytes_max.saturating_sub(used);
         // A limit of 1 holds until all messages are acknowledged. With 0, raft-rs could never resend.
         let messages = if room == 0 { 1 } else { MESSAGES_IN_FLIGHT_MAX };
         self.raw.raft.adjust_max_inflight_msgs(member, messages);
@@ -129,8 +144,8 @@ impl Core {
         stepped
     }
 
-    /// A heartbeat response opens a full window, or repeats a large probe, only after an election timeout without
-    /// progress, when messages have probably been lost.
+    /// A heartbeat response lets one more message pass a full window, or repeats a probe. A large one passes only after
+    /// an election timeout without progress, when messages have probably been lost.
     fn step_heartbeat_response(&mut self, message: Message) -> raft::Result<()> {
         let from = message.from;
         let window = self.windows.by_member.get_mut(&from);
@@ -139,15 +154,14 @@ impl Core {
         };
         let is_held = match progress.state {
             ProgressState::Replicate => window.bytes >= self.windows.bytes_max,
-            ProgressState::Probe => {
-                progress.paused && window.bytes > self.config.bounds.message_bytes_max
-            }
+            ProgressState::Probe => progress.paused,
             ProgressState::Snapshot => false,
         };
         if !is_held {
             return self.raw.step(message);
         }
-        if self.ticks >= window.since_ticks + self.config.election_ticks as u64 {
+        let is_small = window.bytes <= window.messages.len() * self.config.bounds.message_bytes_max;
+        if is_small || self.ticks >= window.since_ticks + self.config.election_ticks as u64 {
             window.since_ticks = self.ticks;
             progress.ins.set_cap(MESSAGES_IN_FLIGHT_MAX);
             let stepped = self.raw.step(message);

@@ -23,7 +23,7 @@ impl LogSizes {
     pub(crate) fn measure(
         log: &LogStore,
         mut indexes: Range<u64>,
-        goes_on: impl Fn() -> bool,
+        mut goes_on: impl FnMut() -> bool,
     ) -> Self {
         let mut sizes = LogSizes::default();
         while !indexes.is_empty()

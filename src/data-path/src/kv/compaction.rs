@@ -14,6 +14,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -105,7 +106,7 @@ pub async fn compact(
     let mut is_announced = false;
     let samples_path = data_path.join(SAMPLES_FILE);
     let (earlier, mut samples) = RevisionSamples::load(&samples_path).await;
-    let (started, mut saved) = (Instant::now(), earlier);
+    let (started, mut saved, mut saving) = (Instant::now(), earlier, JoinSet::new());
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
@@ -116,10 +117,11 @@ pub async fn compact(
             published.revision(),
         );
         samples.record(now, newest, retention.period);
-        if !retention.period.is_zero() && now - saved >= SAVE_INTERVAL {
+        // A slow disk must not delay the check of the quota.
+        saving.try_join_next();
+        if !retention.period.is_zero() && now - saved >= SAVE_INTERVAL && saving.is_empty() {
             saved = now;
-            stop.run_until_cancelled(samples.save(now, &samples_path))
-                .await;
+            saving.spawn(samples.save(now, samples_path.clone()));
         }
         // Skipped revisions hold no history and do not count towards the retention.
         let counted = newest

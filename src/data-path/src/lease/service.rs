@@ -250,12 +250,13 @@ impl LeaseService {
                 tokio::select! {
                     biased;
                     () = self.raft.handle.leader_changed() => None,
-                    lives = self.try_query_leader(ids, renew) => lives,
+                    lives = self.try_query_leader(ids, renew) => Some(lives),
                 }
             };
             match deadline.within(&self.raft.abort, attempt).await {
-                Ok(Some(lives)) => return Ok(lives),
-                Ok(None) => {}
+                Ok(Some(Some(lives))) => return Ok(lives),
+                Ok(Some(None)) => {}
+                Ok(None) => continue,
                 Err(Interrupted::TimedOut) => {
                     return Err(ServiceError::TimedOut(Outcome::Unknown));
                 }

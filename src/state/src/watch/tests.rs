@@ -138,8 +138,8 @@ async fn pending_watch_fails_when_hub_stops() {
     assert_eq!(result.expect("no panic"), Err(WatchError::Stopping));
 }
 
-/// A hub over `revisions` puts of a key that nobody watches, with steps of `step_rows_max` of them.
-fn with_history(revisions: u64, step_rows_max: usize) -> (Hub, Dispatcher) {
+/// A hub over `revisions` puts of `key`, with steps of `step_rows_max` of them.
+fn with_history(key: &'static [u8], revisions: u64, step_rows_max: usize) -> (Hub, Dispatcher) {
     let mut stores = storage::memory_stores(machine::FAMILIES);
     let (mut machine, published) = Machine::open(&stores.state).expect("an empty state");
     let mut batch = stores.writer.begin();
@@ -150,7 +150,7 @@ fn with_history(revisions: u64, step_rows_max: usize) -> (Hub, Dispatcher) {
     };
     for _ in 0..revisions {
         let put = machine::encode_put(PutRequest {
-            key: "other".into(),
+            key: key.into(),
             ..PutRequest::default()
         });
         machine.apply(context, put, &mut batch).expect("a put");
@@ -205,7 +205,7 @@ fn scattered_watchers_cost_at_most_three_scans() {
     const REVISIONS: u64 = 15_000;
     const WATCHERS: i64 = 1_000;
     const STEP_ROWS: usize = 400;
-    let (hub, mut dispatcher) = with_history(REVISIONS, STEP_ROWS);
+    let (hub, mut dispatcher) = with_history(b"other", REVISIONS, STEP_ROWS);
     let one_scan = catch_up(&mut dispatcher, std::iter::once(1)).len();
     // A prime, by which the watchers arrive in no order.
     let starts = (0..WATCHERS).map(|number| 1 + number * 7_919 % REVISIONS as i64);
@@ -219,12 +219,17 @@ fn scattered_watchers_cost_at_most_three_scans() {
 }
 
 #[test]
-fn watcher_near_the_end_does_not_wait_for_older_ones() {
-    let (_hub, mut dispatcher) = with_history(5_000, 100);
-    let starts = (0..20).map(|number| 1 + number * 200).chain([4_990]);
-    let groups = catch_up(&mut dispatcher, starts);
-    let turn = groups
-        .iter()
-        .position(|group| group.contains(&WatcherId(21)));
-    assert!(turn.is_some_and(|turn| turn <= 2), "{turn:?}");
+fn watchers_that_lack_little_do_not_wait_for_an_older_one() {
+    let (_hub, mut dispatcher) = with_history(b"k", 1_000, 1_000);
+    let groups = catch_up(&mut dispatcher, [1, 900, 995].into_iter());
+    let last_step = |id| {
+        groups
+            .iter()
+            .rposition(|group| group.contains(&WatcherId(id)))
+    };
+    let last_steps = [1, 2, 3].map(|id| last_step(id).expect("a step"));
+    assert!(
+        last_steps[2] <= 2 && 2 * last_steps[1] < last_steps[0],
+        "{last_steps:?}"
+    );
 }

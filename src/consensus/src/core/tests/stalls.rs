@@ -107,6 +107,28 @@ fn large_entries_in_flight_are_bounded_and_lost_ones_are_sent_again() {
 }
 
 #[test]
+fn one_batch_of_proposals_stays_within_the_window() {
+    let mut cluster = Cluster::led_by_one();
+    let value = "x".repeat(1_000_000);
+    for _ in 0..40 {
+        cluster.member(1).propose(&value);
+    }
+    cluster.member(1).take();
+    let sent = cluster
+        .member(1)
+        .outgoing
+        .iter()
+        .filter(|message| message.to() == 2);
+    assert_eq!(
+        sent.map(|message| message.0.entries.len()).sum::<usize>(),
+        16
+    );
+    cluster.settle();
+    let last = cluster.member(1).core.last_index();
+    assert_eq!(cluster.member(2).applied.index, last);
+}
+
+#[test]
 fn new_leader_sends_a_returning_member_each_entry_once_and_within_the_queue() {
     const ENTRIES: usize = 40;
     const QUEUE_BYTES: usize = 8 << 20;

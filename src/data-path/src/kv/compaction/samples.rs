@@ -3,7 +3,7 @@
 
 use super::STEPS;
 use std::collections::VecDeque;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Samples of the current revision over time, oldest first.
@@ -18,10 +18,20 @@ impl RevisionSamples {
         (now, RevisionSamples(samples))
     }
 
-    pub(super) async fn save(&self, now: Duration, path: &Path) {
-        let writing = async { tokio::fs::write(path, serde_json::to_vec(&(now, &self.0))?).await };
-        if let Err(error) = writing.await {
-            log::debug!("save {}: {error}", path.display());
+    /// Replaces the file with the samples as they are now.
+    pub(super) fn save(&self, now: Duration, path: PathBuf) -> impl Future<Output = ()> + use<> {
+        let (bytes, next) = (
+            serde_json::to_vec(&(now, &self.0)),
+            path.with_extension("new"),
+        );
+        async move {
+            let writing = async {
+                tokio::fs::write(&next, bytes?).await?;
+                tokio::fs::rename(&next, &path).await
+            };
+            if let Err(error) = writing.await {
+                log::debug!("save {}: {error}", path.display());
+            }
         }
     }
 

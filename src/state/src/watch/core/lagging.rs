@@ -42,7 +42,8 @@ impl Core {
         let mut group_max = self.tuning.group_max;
         let span = self.tuning.step_rows_max as i64;
         let mut reach = None;
-        let candidates = self.behind.take_turn(self.distributed.saturating_sub(span));
+        let near_end = self.distributed - self.tuning.step_revisions_max as i64;
+        let candidates = self.behind.take_turn(near_end);
         let candidates = candidates
             .take_while(|(place, _)| {
                 place.next <= *reach.get_or_insert(place.next.saturating_add(span))
@@ -80,7 +81,11 @@ impl Core {
             Ok(read) => {
                 self.newest = self.newest.max(read.newest);
                 let bytes = read.revisions.iter().map(|revision| revision.bytes()).sum();
-                for (lagging, is_hit) in &result.group {
+                // Those that the step has not reached have had no turn, so they queue first.
+                let reached =
+                    (result.group).partition_point(|(lagging, _)| lagging.next <= read.upto + 1);
+                let (reached, ahead) = result.group.split_at(reached);
+                for (lagging, is_hit) in ahead.iter().rev().chain(reached) {
                     self.advance(lagging, *is_hit, &read, bytes);
                 }
                 if read.is_next_oversized {
