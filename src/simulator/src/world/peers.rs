@@ -92,6 +92,10 @@ impl World {
         let Some(running) = node.running.as_ref() else {
             return monitor.leave();
         };
+        // A removed member exits. Its old state would set the monitor back again and again.
+        if env.healed && !env.check.members().contains(node.id) {
+            return monitor.leave();
+        }
         if env.now < node.paused_until {
             return;
         }

@@ -153,10 +153,14 @@ impl World {
         let watchers: Vec<_> = watchers
             .filter(|watcher| !watcher.has_seen(revision))
             .collect();
+        let registry = self.env.check.coordination().registry().revision();
+        let monitors = self.monitors.iter();
+        let monitors = monitors.filter(|monitor| !monitor.has_seen(registry));
+        let (monitors, has_leases) = (monitors.count(), !self.env.check.has_no_lease());
         self.env.check.fail(rule, || {
             format!(
-                "{probes:?} are left; {offline:?} were offline; {nodes:?}; at revision \
-                 {revision}; {watchers:?}"
+                "{monitors} monitors lag; leases are left: {has_leases}; {probes:?} are left; \
+                 {offline:?} were offline; {nodes:?}; at revision {revision}; {watchers:?}"
             )
         });
     }
