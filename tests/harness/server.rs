@@ -244,7 +244,7 @@ impl Server {
         self.ports.peer
     }
 
-    /// Its ports, for faults of packets.
+    /// The server's ports, by which its packets can be dropped.
     pub fn host(&self) -> Host {
         Host::new([self.ports.grpc, self.ports.http, self.ports.peer])
     }

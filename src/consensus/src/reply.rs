@@ -13,7 +13,7 @@ pub(crate) type ReplyTx<R> = oneshot::Sender<Result<Completion<R>, ProposeError>
 /// How a committed command ends on the member that has proposed it.
 #[derive(Debug)]
 pub enum Completion<R> {
-    /// It was applied here.
+    /// The command was applied on this member, with this reply.
     Applied(R),
     /// This member's disk hangs, and it no longer leads. [`Handle::claim_reply`](crate::Handle::claim_reply) on the
     /// `leader` has the reply.

@@ -74,7 +74,7 @@ impl<R> Unclaimed<R> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Keeps the replies of an entry that nobody waits for here.
+    /// Keeps the replies of an entry for which no caller waits on this member.
     pub(crate) fn keep(&self, entry: ApplyContext, replies: Vec<Option<R>>) {
         let [earlier, latest] = &mut *self.writes();
         if latest.term != entry.term {

@@ -90,7 +90,7 @@ fn hung_follower_leaves_the_isrs_and_returns() -> Result<()> {
 }
 
 #[test]
-fn short_pauses_make_nobody_suspect_and_count_as_false_signs() -> Result<()> {
+fn short_pauses_make_no_broker_suspect_and_count_as_false_signs() -> Result<()> {
     /// With the first pause, as many as would count as flapping if they were crashes.
     const REPEATS: usize = 2;
     const PAUSE: Duration = Duration::from_millis(1_200);

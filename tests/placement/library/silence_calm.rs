@@ -145,7 +145,7 @@ fn add_bulk(examples: &Examples) -> Result<()> {
 /// The moves change leaders and ISRs on purpose, so this test accepts no silence at all.
 #[test]
 #[ignore = "takes long, and needs root, namespaces and nftables: make test-long"]
-fn drains_over_a_full_link_make_nobody_silent() -> Result<()> {
+fn drains_over_a_full_link_make_no_broker_silent() -> Result<()> {
     const MEGABITS_PER_SECOND: u32 = 100;
     /// A broker that starts without replicas, and takes turns with broker 1.
     const SPARE: u32 = 4;

@@ -25,10 +25,10 @@ const QUIET_MIN: Duration = Duration::from_millis(600);
 /// How much later than its interval a heartbeat may be acknowledged without causing a probe.
 const HEARTBEAT_SLACK: Duration = Duration::from_millis(100);
 /// The time before a wait causes a probe, between that and the race, and of the member's head start.
-const PATIENCE_MIN: Duration = Duration::from_millis(250);
-/// Each needless race doubles the patience, up to this. The keep-alive is faster by then.
-const PATIENCE_MAX: Duration = Duration::from_secs(4);
-/// The patience is reset after this time without a needless race.
+const PROBE_DELAY_MIN: Duration = Duration::from_millis(250);
+/// Each needless race doubles the probe delay, up to this. The keep-alive is faster by then.
+const PROBE_DELAY_MAX: Duration = Duration::from_secs(4);
+/// The probe delay is reset after this time without a needless race.
 const CALM_TIME: Duration = Duration::from_secs(60);
 /// A member that responds this soon after it was left was only slow, as behind a large response on its own link.
 const LATE_TIME: Duration = Duration::from_secs(1);
@@ -47,7 +47,7 @@ pub(super) struct Liveness {
 struct Signs {
     heard: Option<Instant>,
     is_probed: bool,
-    /// When the last needless race has ended, and the patience from then on.
+    /// When the last needless race has ended, and the probe delay from then on.
     needless_race: Option<(Instant, Duration)>,
 }
 
@@ -64,10 +64,10 @@ impl Liveness {
 }
 
 impl Signs {
-    fn patience(&self) -> Duration {
+    fn probe_delay(&self) -> Duration {
         self.needless_race
             .filter(|(ended, _)| ended.elapsed() < CALM_TIME)
-            .map_or(PATIENCE_MIN, |(_, patience)| patience)
+            .map_or(PROBE_DELAY_MIN, |(_, probe_delay)| probe_delay)
     }
 }
 
@@ -103,7 +103,7 @@ impl Members {
             return pending().await;
         }
         let mut hangs = self.at(cursor).1.liveness.hangs.subscribe();
-        let mut pause = PATIENCE_MIN;
+        let mut pause = PROBE_DELAY_MIN;
         while timeout(pause, hangs.changed()).await.is_err() {
             pause = self.probe_if_quiet(cursor);
         }
@@ -137,9 +137,9 @@ impl Probe {
     async fn run(self) {
         let (_, member) = self.members.at(self.cursor);
         let began = Instant::now();
-        let patience = member.liveness.signs().patience();
+        let probe_delay = member.liveness.signs().probe_delay();
         let again = async {
-            sleep(patience).await;
+            sleep(probe_delay).await;
             member.responds_anew().await;
         };
         let winner = tokio::select! {
@@ -147,7 +147,7 @@ impl Probe {
             // A connection that fails does not hang: its requests and streams end by themselves.
             has_responded = responds(member.channel()) => if has_responded { None } else { return },
             () = again => None,
-            winner = self.clear_winner(2 * patience) => Some(winner),
+            winner = self.clear_winner(2 * probe_delay) => Some(winner),
         };
         let has_been_heard = member.liveness.signs().heard > Some(began);
         if let Some(winner) = winner.filter(|_| !has_been_heard) {
@@ -158,9 +158,9 @@ impl Probe {
             }
         }
         member.mark_heard();
-        if began.elapsed() > patience {
+        if began.elapsed() > probe_delay {
             member.liveness.signs().needless_race =
-                Some((Instant::now(), PATIENCE_MAX.min(2 * patience)));
+                Some((Instant::now(), PROBE_DELAY_MAX.min(2 * probe_delay)));
         }
     }
 

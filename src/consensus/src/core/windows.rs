@@ -1,6 +1,6 @@
-//! Bounds the bytes in flight to a follower, whoever has proposed them. raft-rs counts only messages, and sends one
-//! more for each heartbeat response. A leader would read hundreds of large entries at once, the transport's queue would
-//! overflow, and a slow link would carry little but duplicates.
+//! Bounds the bytes in flight to a follower, entries of earlier leaders included. raft-rs counts only messages, and
+//! sends one more for each heartbeat response. A leader would read hundreds of large entries at once, the transport's
+//! queue would overflow, and a slow link would carry little but duplicates.
 
 use super::open::MESSAGES_IN_FLIGHT_MAX;
 use super::{Core, Role};

@@ -30,7 +30,7 @@ pub struct Observations {
     /// Serving brokers that have sent no heartbeat for half a lease, or for less if a peer misses them too. They are
     /// given nothing.
     pub silent: BTreeSet<NodeKey>,
-    /// Serving brokers that a peer reports as silent, whoever is at fault.
+    /// Serving brokers that a peer reports as silent, even if the fault is that peer's.
     pub reported_silent: BTreeSet<NodeKey>,
     /// Brokers that send heartbeats, but have lost leaderships because their followers do not hear them. They are the
     /// last choice for a leadership.

@@ -25,7 +25,7 @@ const SLACK_MS: u64 = TICK * ELECTION_TICKS as u64 / MILLI * LEASE_SPEED;
 /// Timeout of the node's own requests, after which it retries.
 const REQUEST_TIMEOUT: u64 = 5 * SECOND;
 
-/// Per mille of renewals after which somebody else revokes the lease, without its owner's knowledge.
+/// Per mille of renewals after which another client revokes the lease, without its owner's knowledge.
 const REVOKED_PER_MILLE: u64 = 100;
 
 /// A node's in-flight lease operations.

@@ -21,9 +21,9 @@ const ELAPSED_MS_MAX: u64 = 2 * SCAN_MS;
 /// A shorter silence was a pause, which the default lease would have outlasted. No pause raises a limit beyond this.
 const PAUSE_MS_MAX: u64 = 4_000;
 /// After a pause, a neighbor's limit is this many times as long as that pause.
-const PATIENCE_FACTOR: u64 = 2;
+const RAISED_LIMIT_FACTOR: u64 = 2;
 /// For how long after its last pause a neighbor has that limit.
-const PATIENCE_MS: u64 = 600_000;
+const RAISED_LIMIT_LIFETIME_MS: u64 = 600_000;
 
 /// How well a broker is heard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -79,19 +79,21 @@ struct Neighbor {
     beat_due_ms: u64,
     presence: Presence,
     /// The limit that a pause has raised, and until when it holds.
-    patience: Option<Patience>,
+    raised_limit: Option<RaisedLimit>,
 }
 
 #[derive(Clone, Copy)]
-struct Patience {
+struct RaisedLimit {
     limit_ms: u64,
     until_ms: u64,
 }
 
 impl Neighbor {
     fn raised_limit_ms(&self, clock_ms: u64) -> u64 {
-        let patience = self.patience.filter(|raised| clock_ms < raised.until_ms);
-        patience.map_or(0, |raised| raised.limit_ms)
+        let raised_limit = self
+            .raised_limit
+            .filter(|raised| clock_ms < raised.until_ms);
+        raised_limit.map_or(0, |raised| raised.limit_ms)
     }
 
     fn excuse_until(&mut self, due_ms: u64) {
@@ -181,10 +183,10 @@ impl Silences {
             Some(pause_ms).filter(|_| pause_ms >= limit_ms && silent_ms < PAUSE_MS_MAX)
         });
         if let Some(pause_ms) = pause_ms.filter(|_| was_connected && !mutant!(ForgetsPauses)) {
-            let limit_ms = PAUSE_MS_MAX.min(PATIENCE_FACTOR * pause_ms);
-            neighbor.patience = Some(Patience {
+            let limit_ms = PAUSE_MS_MAX.min(RAISED_LIMIT_FACTOR * pause_ms);
+            neighbor.raised_limit = Some(RaisedLimit {
                 limit_ms: limit_ms.max(neighbor.raised_limit_ms(clock_ms)),
-                until_ms: clock_ms + PATIENCE_MS,
+                until_ms: clock_ms + RAISED_LIMIT_LIFETIME_MS,
             });
         }
         if was_silent {
@@ -299,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn broker_that_hears_nobody_or_has_paused_blames_nobody() {
+    fn broker_that_hears_no_neighbor_or_has_paused_reports_no_silence() {
         let mut silences = watching();
         assert!(run(&mut silences, 3_000, &[]).is_empty());
         assert!(run(&mut silences, 900, &[2]).is_empty());
@@ -338,7 +340,7 @@ mod tests {
         assert_eq!(run(&mut silences, 300, &[2]), [1]);
 
         let mut expired = after_pause(1_400);
-        run(&mut expired, PATIENCE_MS, &[1, 2]);
+        run(&mut expired, RAISED_LIMIT_LIFETIME_MS, &[1, 2]);
         let mut restarted = after_pause(1_400);
         restarted.set_neighbors([IsrMember { node: 1, epoch: 0 }, member(2)].into_iter());
         restarted.set_neighbors((1..=2).map(member));

@@ -19,7 +19,7 @@ pub(crate) struct Assignment {
     pub(crate) handover: Option<Box<Handover>>,
 }
 
-/// Who has told this broker the newest state of a shard.
+/// The sender of the newest state of a shard that this broker has.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Source {
     #[default]

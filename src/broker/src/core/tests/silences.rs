@@ -254,7 +254,7 @@ impl World {
     /// Only the first of many pauses costs a broker anything.
     fn pause_again_and_again(&mut self) -> Checked {
         let node = self.leader_and_followers()[0];
-        // A shorter pause may fall between two beats and two scans so that nobody notices it.
+        // A shorter pause may fall between two beats and two scans so that no peer notices it.
         let pause_ms = self.random.between(LIMIT_MS + 2 * SCAN_MS, 2 * LIMIT_MS);
         let shard_epochs = |world: &World| {
             let shards = world.center.state().numbered(GROUP);

@@ -153,25 +153,25 @@ async fn table_of_leaders_leaves_a_hung_member() {
 }
 
 #[tokio::test]
-async fn member_behind_a_full_connection_is_kept_and_gets_more_patience() {
+async fn member_behind_a_full_connection_is_kept_and_gets_a_longer_probe_delay() {
     let (client, [own, other], _servers) = start([Behavior::Congested, Behavior::Responds]);
     let _view = client.follow(cluster("log", "main"));
     own.receives(PROBE_METHOD, 3).await;
     assert_eq!(calls_of(&other.paths.borrow(), "WatchCluster"), 0);
     let (cursor, member) = client.rotation().current();
     assert_eq!(cursor, MemberCursor(0));
-    assert!(member.liveness.signs().patience() > PATIENCE_MIN);
+    assert!(member.liveness.signs().probe_delay() > PROBE_DELAY_MIN);
 }
 
 #[tokio::test]
-async fn member_that_responds_once_it_was_left_gets_more_patience() {
+async fn member_that_responds_once_it_was_left_gets_a_longer_probe_delay() {
     let (client, [own, _], _servers) = start([Behavior::Saturated, Behavior::Responds]);
     assert_eq!(call(&client, CallOptions::IDEMPOTENT).await, Ok(2));
     own.receives(PROBE_METHOD, 3).await;
     let mut probes = std::mem::take(&mut *client.rotation().probes.lock().expect("a lock"));
     while probes.join_next().await.is_some() {}
     let (_, member) = client.rotation().at(MemberCursor(0));
-    assert!(member.liveness.signs().patience() > PATIENCE_MIN);
+    assert!(member.liveness.signs().probe_delay() > PROBE_DELAY_MIN);
 }
 
 #[tokio::test]

@@ -58,8 +58,8 @@ impl Leases {
     }
 
     /// Renews leases as the leader. Leadership is confirmed after the renewal, so any later leader starts its countdown
-    /// after the client does. A live lease waits for no disk. The caller must set a timeout. Cancel-safe: the leases
-    /// may or may not be renewed.
+    /// after the client does. A live lease waits for no disk, unless it has a checkpoint to clear. The caller must set
+    /// a timeout. Cancel-safe: the leases may or may not be renewed.
     ///
     /// # Errors
     /// This member is not the leader, or cannot confirm it. Safe to retry.
