@@ -62,10 +62,12 @@ async fn leader_exits_on_full_disk_and_recovers() -> Result<()> {
     };
     let load = Load::start(&plan).await?;
     // The member frees tens of megabytes when it deletes or trims those files, so the disk is kept full.
-    wait::until("the exit of the member", DEADLINE, || {
+    let exited = wait::until("the exit of the member", DEADLINE, || {
         cluster.disk(full).ok()?.fill(0).ok()?;
         cluster.member_mut(full).ok()?.process().ended().ok()?
-    })?;
+    });
+    let printed = cluster.member_mut(full)?.process().printed();
+    exited.with_context(|| format!("after {} writes: {printed}", load.acknowledged()))?;
     expect_disk_exit(&mut cluster, full, "No space left on device")?;
     let record = load.finish(DEADLINE).await?;
     ensure!(record.refused.is_empty(), "{:?}", record.refused.first());
@@ -76,6 +78,30 @@ async fn leader_exits_on_full_disk_and_recovers() -> Result<()> {
     clients.wait_for_responses(RESPONSES, DEADLINE).await?;
     clients.finish(DEADLINE).await?.ensure_linearizable()?;
     cluster.converged(&cluster.ids(), DEADLINE)?;
+    Ok(())
+}
+
+/// RocksDB stalls writes while a flush lags. If that flush fails for lack of space, a writer that waits inside RocksDB
+/// is woken only when there is space again.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and loop devices: make test"]
+async fn member_exits_when_its_disk_fills_during_a_write_stall() -> Result<()> {
+    /// Either the flush or the write-ahead log meets the end of the disk first, so each round moves that end.
+    const ROUNDS: u64 = 4;
+    for round in 0..ROUNDS {
+        let mut cluster = Cluster::start(Plan {
+            size: 1,
+            disks: BTreeMap::from([(1, DISK_BYTES)]),
+            ..Plan::default()
+        })?;
+        cluster.disk(1)?.fill((20 + round) << 20)?;
+        let plan = load::Plan {
+            value_bytes: 100_000,
+            ..load::Plan::standard(&cluster.url(1)?, "full")
+        };
+        let _load = Load::start(&plan).await?;
+        expect_disk_exit(&mut cluster, 1, "No space left on device")?;
+    }
     Ok(())
 }
 

@@ -25,6 +25,9 @@ use std::time::Duration;
 
 /// Polling interval for a stalled write. Short compared with a flush, which takes tens of milliseconds.
 const PAUSE: Duration = Duration::from_millis(1);
+/// While writes are stopped, a writer retries after this many pauses, to learn of a failed flush. Each retry copies its
+/// batch.
+const STOPPED_PAUSES_MAX: u32 = 50;
 
 type EngineResult<T> = std::result::Result<T, EngineError>;
 
@@ -189,51 +192,47 @@ impl RocksEngine {
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
-    pub(crate) fn write(&self, changes: &Changes<'_>, durability: Durability) -> EngineResult<()> {
-        let mut options = WriteOptions::default();
-        match durability {
-            Durability::Synced => options.set_sync(true),
-            Durability::Logged => {}
-            Durability::Flushed => return self.write_unlogged(changes),
-        }
-        Ok(self.db.write_opt(self.batch(changes), &options)?)
-    }
-
-    /// Writes without the WAL; a later flush makes the data durable.
-    ///
     /// RocksDB stalls writes while flushes lag. If a flush then fails on a full disk, a writer blocked inside RocksDB
     /// is not woken until there is space, which may be never. This function therefore waits outside RocksDB and
     /// retries, and a retry does see the error.
-    fn write_unlogged(&self, changes: &Changes<'_>) -> EngineResult<()> {
+    pub(crate) fn write(&self, changes: &Changes<'_>, durability: Durability) -> EngineResult<()> {
         let mut options = WriteOptions::default();
-        options.disable_wal(true);
         options.set_no_slowdown(true);
+        match durability {
+            Durability::Synced => options.set_sync(true),
+            Durability::Logged => {}
+            Durability::Flushed => options.disable_wal(true),
+        }
         loop {
             let batch = self.batch(changes);
             let bytes = batch.size_in_bytes() as u64;
             match self.db.write_opt(batch, &options) {
-                Err(error) if error.kind() == ErrorKind::Incomplete => {}
+                Err(error) if error.kind() == ErrorKind::Incomplete => self.wait_to_retry(bytes)?,
                 written => return Ok(written?),
-            }
-            let mut pauses = 0;
-            while pauses < self.pauses(bytes)? {
-                std::thread::park_timeout(PAUSE);
-                pauses += 1;
             }
         }
     }
 
-    /// Number of pauses before retrying a write of this size. While writes are only slowed down, RocksDB charges a
-    /// failed attempt as if it had succeeded, so the wait must cover both attempts, and retrying too early makes it
-    /// longer.
-    fn pauses(&self, bytes: u64) -> EngineResult<u64> {
+    /// Waits before the retry of a stalled write of this size.
+    fn wait_to_retry(&self, bytes: u64) -> EngineResult<()> {
         let property = |name| self.db.property_int_value(name);
-        let rate = match property(IS_WRITE_STOPPED)? {
-            Some(1..) => None,
-            _ => property(ACTUAL_DELAYED_WRITE_RATE)?.filter(|rate| *rate > 0),
-        };
-        let slowed = rate.map_or(0, |rate| 2 * bytes * 1000 / rate);
-        Ok(1 + slowed)
+        let is_stopped = || property(IS_WRITE_STOPPED).map(|stopped| stopped > Some(0));
+        if is_stopped()? {
+            for _ in 0..STOPPED_PAUSES_MAX {
+                std::thread::park_timeout(PAUSE);
+                if !is_stopped()? {
+                    break;
+                }
+            }
+            return Ok(());
+        }
+        // While writes are only slowed down, RocksDB charges a failed attempt as if it had succeeded, so the wait must
+        // cover both attempts, and retrying too early makes it longer.
+        let rate = property(ACTUAL_DELAYED_WRITE_RATE)?.filter(|rate| *rate > 0);
+        for _ in 0..=rate.map_or(0, |rate| 2 * bytes * 1000 / rate) {
+            std::thread::park_timeout(PAUSE);
+        }
+        Ok(())
     }
 
     pub(crate) fn may_stall(&self, family: Family) -> bool {
