@@ -9,6 +9,7 @@ mod large;
 mod offsets;
 mod operation;
 mod pipeline;
+mod resume;
 mod steady;
 mod streams;
 mod subject;
@@ -80,7 +81,7 @@ fn line_names() -> PossibleValuesParser {
     PossibleValuesParser::new(
         workloads
             .chain(steady)
-            .chain(["large", "budget", "fenced", "commits"]),
+            .chain(["large", "resume", "budget", "fenced", "commits"]),
     )
 }
 
@@ -162,6 +163,12 @@ async fn main() -> Result<()> {
             }
         }
         print!("\n{}", table::large(&stores));
+    }
+    if flags.wants("resume") {
+        println!("\n| server | one watcher: CPU | 1,000 watchers: CPU |\n|---|--:|--:|");
+        for program in flags.programs_with_baseline() {
+            println!("{}", resume::measure(&program).await?);
+        }
     }
     if flags.wants("fenced") {
         println!("\n{}", offsets::fenced(&flags).await?);
