@@ -18,7 +18,9 @@ use clap::Parser;
 use placement_broker::client::broker::Registration;
 use placement_broker::client::cluster::cluster;
 use placement_broker::client::{self, Client, Tls};
-use placement_broker::{Broker, Bytes, Error, FileLog, NewBatch, Options, Sequence, WriteOnce};
+use placement_broker::{
+    Broker, Bytes, Error, FileLog, NewBatch, Options, Sequence, SplitManifest, WriteOnce,
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
@@ -38,6 +40,9 @@ struct Flags {
     /// Write large batches once: never, if-new (in a new directory, or as in its last run) or always.
     #[arg(long, default_value = "if-new")]
     write_once: WriteOnce,
+    /// Split the manifest of a log with many segments: never, if-new or always.
+    #[arg(long, default_value = "if-new")]
+    split_manifest: SplitManifest,
     /// HOST:PORT for clients.
     #[arg(long)]
     listen: String,
@@ -82,7 +87,7 @@ async fn main() -> anyhow::Result<()> {
         .replication(&flags.replication)
         .bind(flags.bind_replication.unwrap_or(flags.replication))
         .fail_over_fast();
-    let open = FileLog::opener(flags.write_once);
+    let open = FileLog::opener_with(flags.write_once, flags.split_manifest);
     let (broker, running) = Broker::start(center, options, open).await?;
     let listener = TcpListener::bind(&flags.listen).await?;
 

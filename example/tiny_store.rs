@@ -20,8 +20,8 @@ use clap::Parser;
 use placement_broker::client::cluster::{NewGroup, cluster, key_hash};
 use placement_broker::client::{Client, broker::Registration};
 use placement_broker::{
-    Broker, Bytes, Error, FileLog, Options, Record, Sequence, ShardId, Snapshot, StateMachine,
-    WriteOnce,
+    Broker, Bytes, Error, FileLog, Options, Record, Sequence, ShardId, Snapshot, SplitManifest,
+    StateMachine, WriteOnce,
 };
 use prost::Message;
 use tokio::net::{TcpListener, TcpStream};
@@ -113,6 +113,9 @@ struct Flags {
     /// Write large batches once: never, if-new (in a new directory, or as in its last run) or always.
     #[arg(long, default_value = "if-new")]
     write_once: WriteOnce,
+    /// Split the manifest of a log with many segments: never, if-new or always.
+    #[arg(long, default_value = "if-new")]
+    split_manifest: SplitManifest,
     /// HOST:PORT for clients.
     #[arg(long)]
     listen: String,
@@ -138,7 +141,7 @@ async fn main() -> anyhow::Result<()> {
         .bind(flags.bind_replication.unwrap_or(flags.replication))
         .fail_over_fast()
         .state_machine(|_group| true, Store::default);
-    let open = FileLog::opener(flags.write_once);
+    let open = FileLog::opener_with(flags.write_once, flags.split_manifest);
     let (broker, running) = Broker::start(center, options, open).await?;
     let clients = Clients(broker.clone(), TcpListener::bind(&flags.listen).await?);
     let routes = Router::new()

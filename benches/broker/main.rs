@@ -1,9 +1,11 @@
 //! The broker library, as the example broker: its speed beside an earlier build and beside NATS, the cost of idle
-//! replicas and of beats, drains with a copy rate, failovers and short pauses. Prints Markdown tables.
+//! replicas and of beats, drains with a copy rate, failovers, short pauses and a log with many segments. Prints
+//! Markdown tables.
 
 mod batches;
 mod beats;
 mod failover;
+mod large_log;
 mod nats;
 mod outage;
 mod pauses;
@@ -46,7 +48,7 @@ struct Flags {
     #[arg(long, default_value = "nats-server")]
     nats: PathBuf,
     /// The parts to run
-    #[arg(long, value_delimiter = ',', default_value = "speed,idle,drain,nats,batches,producers,state,outage,failover,large-failover,beats", value_parser = ["speed", "idle", "drain", "nats", "batches", "producers", "state", "outage", "failover", "large-failover", "beats", "pauses"])]
+    #[arg(long, value_delimiter = ',', default_value = "speed,idle,drain,nats,batches,producers,state,outage,failover,large-failover,large-log,beats", value_parser = ["speed", "idle", "drain", "nats", "batches", "producers", "state", "outage", "failover", "large-failover", "large-log", "beats", "pauses"])]
     only: Vec<String>,
     /// Measurements of each speed; the median is printed
     #[arg(long, default_value_t = 3)]
@@ -297,6 +299,7 @@ fn main() -> Result<()> {
         "outage" => outage::compare(&flags),
         "failover" => failover::with_few_shards(&flags),
         "large-failover" => failover::with_many_shards(&flags),
+        "large-log" => large_log::compare(&flags),
         part => batches::run(part, &flags),
     })
 }

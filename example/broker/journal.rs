@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Result};
 use std::time::UNIX_EPOCH;
 
 use bytes::Buf;
-use placement_broker::{Directory, FileLog, Log, Record, ShardId, WriteOnce};
+use placement_broker::{Directory, FileLog, Log, Record, ShardId};
 use prost::Message;
 
 use crate::wire;
@@ -24,11 +24,14 @@ struct Entry {
 }
 
 /// Opens the log. The journal counts until it is deleted, so a migration that is cut short begins again.
-pub fn open(directory: &Directory, mode: WriteOnce) -> Result<FileLog> {
+pub fn open(
+    directory: &Directory,
+    open_log: impl Fn(&Directory) -> Result<FileLog>,
+) -> Result<FileLog> {
     let path = |name| directory.path().join(name);
     let journal = match fs::read(path("journal")) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            return FileLog::opener(mode)(directory);
+            return open_log(directory);
         }
         read => read?,
     };
@@ -50,7 +53,7 @@ pub fn open(directory: &Directory, mode: WriteOnce) -> Result<FileLog> {
     File::open(directory.path())?.sync_all()?;
     fs::remove_dir_all(path("migration"))?;
     fs::remove_file(path("journal"))?;
-    FileLog::opener(mode)(directory)
+    open_log(directory)
 }
 
 /// Returns what follows the last intact entry.

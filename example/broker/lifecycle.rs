@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::Args;
-use placement_broker::{Broker, Directory, Options, WriteOnce};
+use placement_broker::{Broker, Directory, FileLog, Options, SplitManifest, WriteOnce};
 use placement_client::Client;
 use placement_client::broker::Registration;
 use placement_client::cluster::{ClusterName, Labels, Resources};
@@ -51,6 +51,9 @@ pub struct Serve {
     /// Write large batches once: never, if-new (in a new directory, or as in its last run) or always.
     #[arg(long, default_value = "if-new")]
     write_once: WriteOnce,
+    /// Split the manifest of a log with many segments: never, if-new or always.
+    #[arg(long, default_value = "if-new")]
+    split_manifest: SplitManifest,
     /// Maximum follower lag in milliseconds before it leaves the ISR. By default 10000, and less for an outlier.
     #[arg(long)]
     lag_ms: Option<u64>,
@@ -147,8 +150,8 @@ pub async fn run(center: Client, cluster: ClusterName, flags: Serve) -> Result<(
         .init();
     let listener = TcpListener::bind(flags.listen).await.context("listen")?;
     let mut signals = Signals::listen()?;
-    let mode = flags.write_once;
-    let open = move |directory: &Directory| journal::open(directory, mode);
+    let open_log = FileLog::opener_with(flags.write_once, flags.split_manifest);
+    let open = move |directory: &Directory| journal::open(directory, open_log);
     let (broker, running) = tokio::select! {
         started = Broker::start(center, flags.options(cluster)?, open) => started?,
         () = signals.next() => return Ok(()),

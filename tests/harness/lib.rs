@@ -17,6 +17,7 @@ pub mod fleet;
 pub mod history;
 pub mod launch;
 pub mod load;
+pub mod logs;
 pub mod network;
 pub mod nginx;
 pub mod packets;

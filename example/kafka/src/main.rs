@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use clap::{Parser, value_parser};
 use placement_broker::client::{Client, broker::Registration, cluster::cluster};
-use placement_broker::{Broker, FileLog, Options, WriteOnce};
+use placement_broker::{Broker, FileLog, Options, SplitManifest, WriteOnce};
 use tokio::net::TcpListener;
 
 use groups::{Coordinator, STORES_MEMBERS};
@@ -39,6 +39,9 @@ struct Flags {
     /// Write large batches once: never, if-new (in a new directory, or as in its last run) or always.
     #[arg(long, default_value = "if-new")]
     write_once: WriteOnce,
+    /// Split the manifest of a log with many segments: never, if-new or always.
+    #[arg(long, default_value = "if-new")]
+    split_manifest: SplitManifest,
     /// HOST:PORT for clients.
     #[arg(long)]
     listen: String,
@@ -95,7 +98,7 @@ async fn main() -> anyhow::Result<()> {
         .accept_unknown_producers();
     let coordinator = Arc::<Coordinator>::default();
     let options = groups::configure(options, flags.replicas, Arc::clone(&coordinator));
-    let open = FileLog::opener(flags.write_once);
+    let open = FileLog::opener_with(flags.write_once, flags.split_manifest);
     let (broker, running) = Broker::start(center.clone(), options, open).await?;
     let listener = TcpListener::bind(&flags.listen).await?;
     let server = Arc::new(Server::new(flags, center, cluster, broker, coordinator));

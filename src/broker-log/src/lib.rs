@@ -17,7 +17,7 @@ pub mod storage;
 use placement_client::cluster::ShardId;
 
 pub use batch::{Appended, NewBatch, Sequence, StoredBatch};
-pub use file_log::{FileLog, WriteOnce};
+pub use file_log::{FileLog, SplitManifest, WriteOnce};
 pub use producer_table::ProducerTable;
 pub use storage::{Directory, Extent, Log, ReadJob, Record, Retention, SyncJob};
 

@@ -12,7 +12,7 @@
 //! use placement_broker::client::Client;
 //! use placement_broker::client::broker::Registration;
 //! use placement_broker::client::cluster::{NewGroup, Policy, cluster};
-//! use placement_broker::{Broker, Bytes, Error, FileLog, Options, WriteOnce};
+//! use placement_broker::{Broker, Bytes, Error, FileLog, Options, SplitManifest, WriteOnce};
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -20,7 +20,8 @@
 //!     // Broker 1 of the cluster `log:main`, with the address for its clients.
 //!     let registration = Registration::new(cluster("log", "main"), 1)?.address("127.0.0.1:9301");
 //!     let options = Options::new(registration, "data1").replication("127.0.0.1:9311");
-//!     let (broker, running) = Broker::start(center, options, FileLog::opener(WriteOnce::IfNew)).await?;
+//!     let open = FileLog::opener_with(WriteOnce::IfNew, SplitManifest::IfNew);
+//!     let (broker, running) = Broker::start(center, options, open).await?;
 //!
 //!     // The default policy has three replicas, and so needs three brokers.
 //!     let policy = || Policy { replicas: 1, ..Policy::default() };
@@ -91,8 +92,8 @@ pub use broker_contract::retention::Limit as RetentionLimit;
 #[doc(inline)]
 pub use broker_log::{
     APPEND_BYTES_MAX, Appended, BATCHES_IN_FLIGHT_MAX, Directory, Extent, FileLog, Log, NewBatch,
-    ProducerTable, ReadJob, Record, Retention, Sequence, StoredBatch, SyncJob, WriteOnce,
-    conformance,
+    ProducerTable, ReadJob, Record, Retention, Sequence, SplitManifest, StoredBatch, SyncJob,
+    WriteOnce, conformance,
 };
 pub use bytes::Bytes;
 pub use error::Error;

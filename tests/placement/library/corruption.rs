@@ -11,6 +11,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::DEADLINE;
+use super::exactly_once::insist;
 use super::tiny::{Client, Fleet};
 
 /// Gives shard 0 at least three records, in one segment on each broker.
@@ -58,6 +59,59 @@ fn replicas_that_are_all_corrupt_repair_each_other() -> Result<()> {
         })?;
     }
     fleet.healthy()
+}
+
+#[test]
+fn records_after_the_deletion_of_the_active_segment_everywhere_are_kept() -> Result<()> {
+    /// Small enough for the write-ahead log, so that a checkpoint writes them.
+    const RECORD_BYTES: usize = 30_000;
+    /// Enough for two checkpoints.
+    const RECORDS: usize = 600;
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (mut fleet, client) = Fleet::start(data.path())?;
+    fleet.add_topic("logs")?;
+    let value = |number: usize| format!("{number}{}", " ".repeat(RECORD_BYTES));
+    let write = |number| -> Result<u64> {
+        let response = insist(&client, "POST", "logs?shard=0", &value(number))?;
+        let offset = serde_json::from_str::<Value>(&response)?["offset"].as_u64();
+        offset.context("an offset")
+    };
+    write(0)?;
+    fleet.restart()?;
+    fleet.has_in_sync("logs", 3)?;
+    write(0)?;
+    let mut names = Vec::new();
+    for node in 1..=3 {
+        let path = fleet.segments(node, "2-0-")?.pop().context("a segment")?;
+        fs::remove_file(&path)?;
+        names.push(path.display().to_string());
+    }
+    let offsets: Vec<u64> = (0..RECORDS).map(write).collect::<Result<_>>()?;
+    let is_readable = |number: &usize| {
+        let path = format!("logs/0?offset={}", offsets[*number]);
+        let page =
+            |node| serde_json::from_str::<Value>(&client.ask(node, &path, None).ok()?.1).ok();
+        (1..=3)
+            .filter_map(page)
+            .any(|page| page["records"][0] == value(*number))
+    };
+    let has_all = || {
+        let samples = || (0..RECORDS).step_by(50);
+        let lost = || samples().filter(|number| !is_readable(number)).count();
+        wait::until("the later records", DEADLINE / 2, || {
+            (lost() == 0).then_some(())
+        })
+        .with_context(|| format!("{} of {} samples are unreadable", lost(), samples().len()))
+    };
+    let health = || fleet.center.ctl().run("cluster health");
+    let named = wait::until("a file's name", DEADLINE / 2, || {
+        let text = health().ok()?;
+        names.iter().any(|name| text.contains(name)).then_some(())
+    });
+    let named = named.with_context(|| format!("{:?}", health()));
+    has_all().and(named)?;
+    fleet.restart()?;
+    has_all()
 }
 
 /// Restarts a broker that cannot read the first sector of some files. The result keeps their inodes in use.

@@ -14,6 +14,7 @@ mod exactly_once;
 mod faults;
 mod guides;
 mod in_process;
+mod large_logs;
 mod lost_groups;
 mod orderly;
 mod outages;

@@ -376,6 +376,43 @@ fn corrupt_snapshot_of_the_only_replica_is_replaced() -> Result<()> {
 }
 
 #[test]
+fn two_replicas_that_lose_their_first_segment_become_whole() -> Result<()> {
+    let mut store = Store::start()?;
+    // The snapshot replaces this command, so the log starts within its first segment.
+    store.put(0..1, MIB)?;
+    store.has_snapshot_beyond(1)?;
+    store.expect("POST", "table/counter", "1")?;
+    store.fleet.restart()?;
+    store.fleet.has_in_sync("table", 3)?;
+    for node in [2, 3] {
+        store.fleet.stop(node)?;
+    }
+    for node in [2, 3] {
+        let paths = store.fleet.segments(node, SEGMENTS)?.into_iter();
+        let first = paths.min_by_key(|path| (path.as_os_str().len(), path.clone()));
+        fs::remove_file(first.context("a segment")?)?;
+        store.fleet.spawn(node)?;
+    }
+    for node in [2, 3] {
+        let printed = || store.fleet.processes[&node].printed();
+        wait::until("the repair", DEADLINE / 2, || {
+            printed().contains("are repaired").then_some(())
+        })
+        .with_context(printed)?;
+    }
+    store.fleet.has_in_sync("table", 3)?;
+    store.fleet.kill(1)?;
+    for node in [2, 3] {
+        store.fleet.stop(node)?;
+        store.fleet.spawn(node)?;
+        store.fleet.transfer("table", node)?;
+        store.expect("GET", "table/0", &"7".repeat(MIB))?;
+        store.expect("GET", "table/counter", "1")?;
+    }
+    Ok(())
+}
+
+#[test]
 fn follower_keeps_its_state_until_it_has_the_next() -> Result<()> {
     let mut store = Store::start()?;
     store.expect("POST", "table/counter", "1")?;

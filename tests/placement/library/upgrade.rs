@@ -2,6 +2,7 @@
 //! A test whose name begins with a data format runs only for the releases whose center has that as its newest.
 
 mod sequences;
+mod split_manifest;
 mod write_once;
 
 use std::path::PathBuf;

@@ -1,6 +1,7 @@
 //! Writes records to their segments, and then replaces the manifest, which frees a generation of the write-ahead log.
 
-use std::fs;
+use std::collections::HashSet;
+use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,116 +10,36 @@ use std::sync::mpsc::Receiver;
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
-use crc32c::crc32c;
 use parking_lot::{Condvar, Mutex};
-use prost::Message;
 use tokio::time::Instant;
 
 use super::Shards;
-use super::disk::{sync_data, sync_path};
-use super::sectors::salvage;
-use super::segment::{self, Chunk};
-use super::shard::{ShardLog, StoredShard};
-use crate::ProducerTable;
-use crate::storage::corrupt;
+use super::chunk::Chunk;
+use super::disk::sync_path;
+use super::manifest::{self, BATCHES_FORMAT, Manifest};
+use super::segment::SegmentFile;
+use super::shard::ShardLog;
+use super::split::Splitter;
+use super::stand_ins::{self, Planned};
+use crate::storage::is_full;
+use crate::{ProducerTable, ShardId};
 
-pub(super) const FILE: &str = "manifest";
-/// The manifest's format for a log without batches.
-const FORMAT: u32 = 1;
-/// The manifest's format for a log with batches. Version 0.5.0 rejects this format, and would otherwise take the
-/// batches for corrupt.
-const BATCHES_FORMAT: u32 = 2;
-/// The manifest's format for a log that has written a batch once. Version 0.6.0 rejects this format.
-pub(super) const WRITTEN_ONCE_FORMAT: u32 = 3;
-/// How many copies of the manifest its file has, each followed by a checksum. Every shard depends on the manifest.
-pub(super) const COPIES: usize = 2;
-/// Each copy of the manifest is padded to a multiple of this size. A disk loses whole blocks, so the copies share none.
-const BLOCK_BYTES: usize = 4_096;
-/// The least padding of the manifest. From this size on, and for more than a block, the padding's length is encoded in
-/// two bytes, so that adding padding changes the size by exactly that much.
-const PADDING_BYTES_MIN: usize = 128;
 /// This many segments are written before the first is synced, so that they share a commit of the file system's journal.
 const OPEN_FILES_MAX: usize = 32;
 /// A checkpoint that has not advanced for this long no longer holds appends back at admission. Its disk is sick, which
 /// has to show in the syncs.
 pub(super) const STALL_TIME: Duration = Duration::from_secs(1);
 
-/// The state of the log when a generation of the write-ahead log began.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Manifest {
-    #[prost(uint32, tag = "1")]
-    pub(super) format: u32,
-    /// A random number in the mark of each batch of the write-ahead log, so that no record's value can pass for a
-    /// batch.
-    #[prost(uint64, tag = "2")]
-    pub(super) salt: u64,
-    #[prost(uint64, tag = "3")]
-    pub(super) generation: u64,
-    /// The highest segment number that has been assigned.
-    #[prost(uint64, tag = "4")]
-    pub(super) last_segment: u64,
-    #[prost(message, repeated, tag = "5")]
-    pub(super) shards: Vec<StoredShard>,
-    #[prost(bytes = "vec", tag = "6")]
-    pub(super) padding: Vec<u8>,
-    /// Whether the log writes large batches once. Version 0.6.0 ignores and drops this field.
-    #[prost(bool, tag = "7")]
-    pub(super) writes_once: bool,
-}
-
-/// The format of a manifest without tables of producers.
-pub(super) fn lowest_format(has_written_once: bool) -> u32 {
-    if has_written_once {
-        WRITTEN_ONCE_FORMAT
-    } else {
-        FORMAT
-    }
-}
-
-impl Manifest {
-    pub(super) fn create() -> io::Result<Manifest> {
-        Ok(Manifest {
-            salt: getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?,
-            ..Manifest::default()
-        })
-    }
-
-    /// Reads the first intact copy of the manifest in `directory`. Returns `None` for a new log.
-    pub(super) fn read(directory: &Path) -> io::Result<Option<Manifest>> {
-        let path = directory.join(FILE);
-        if !path.try_exists()? && (!directory.exists() || segment::list(directory)?.is_empty()) {
-            return Ok(None);
-        }
-        let bytes = salvage(&path, 0)?.bytes;
-        let intact = bytes
-            .chunks((bytes.len() / COPIES).max(1))
-            .find_map(|copy| {
-                let (body, checksum) = copy.split_last_chunk()?;
-                Manifest::decode(body)
-                    .ok()
-                    .filter(|_| crc32c(body).to_be_bytes() == *checksum)
-            });
-        match intact {
-            Some(manifest) if (FORMAT..=WRITTEN_ONCE_FORMAT).contains(&manifest.format) => {
-                Ok(Some(manifest))
-            }
-            Some(Manifest { format, .. }) => Err(io::Error::other(format!(
-                "{} has format {format}, but this version reads only up to {WRITTEN_ONCE_FORMAT}",
-                path.display()
-            ))),
-            None => Err(corrupt(format!(
-                "{} is missing or corrupt; move its directory away to copy the replicas from other brokers",
-                path.display()
-            ))),
-        }
-    }
-}
-
 /// The planned writes of one checkpoint, and the progress of the thread that performs them.
 pub(super) struct Checkpoint {
     pub(super) path: PathBuf,
-    pub(super) chunks: Vec<Arc<Chunk>>,
+    /// The chunks, with those of each shard together and in order.
+    chunks: Vec<Planned>,
     pub(super) manifest: Manifest,
+    /// The content of the manifest's base, if that is new.
+    new_base: Option<Manifest>,
+    /// The shards that get [stand-ins](stand_ins), because an attempt has failed to write one of their segments.
+    failed_shards: Mutex<HashSet<ShardId>>,
     /// The table of producers of each shard, in the order of the manifest's shards.
     producers: Vec<Option<Arc<ProducerTable>>>,
     /// The size of the tables of producers, once they are encoded.
@@ -135,18 +56,33 @@ pub(super) struct Checkpoint {
 impl Checkpoint {
     /// Plans a checkpoint, which assigns the records in memory to segments. `manifest` has no shards yet, and names its
     /// lowest format, and the generation of the write-ahead log to which later changes belong.
-    pub(super) fn plan(path: &Path, shards: &mut Shards, mut manifest: Manifest) -> Checkpoint {
+    pub(super) fn plan(
+        path: &Path,
+        shards: &mut Shards,
+        splitter: &mut Splitter,
+        mut manifest: Manifest,
+    ) -> Checkpoint {
         let mut chunks = Vec::new();
         for shard in shards.values_mut() {
             shard.plan(&mut manifest.last_segment);
             chunks.extend(shard.unwritten().map(|(chunk, _)| Arc::clone(chunk)));
         }
+        let reserve = |chunk| {
+            manifest.last_segment += 1;
+            Planned {
+                chunk,
+                stand_in: manifest.last_segment,
+            }
+        };
+        let chunks = chunks.into_iter().map(reserve).collect();
+        let new_base = splitter.plan(shards, &mut manifest);
         manifest.shards = shards.values().map(ShardLog::stored).collect();
-        manifest.padding = vec![0; PADDING_BYTES_MIN];
         Checkpoint {
             path: path.to_owned(),
             chunks,
             manifest,
+            new_base,
+            failed_shards: Mutex::default(),
             producers: shards
                 .values()
                 .map(|shard| shard.producers.clone())
@@ -159,7 +95,18 @@ impl Checkpoint {
         }
     }
 
-    fn encode_manifest(&self) -> Vec<u8> {
+    pub(super) fn chunks(&self) -> impl Iterator<Item = &Arc<Chunk>> {
+        self.chunks.iter().map(|planned| &planned.chunk)
+    }
+
+    /// The files of the stand-ins that the manifest may list. Their shards still have chunks that are not durable.
+    pub(super) fn stand_ins(&self) -> Vec<SegmentFile> {
+        let failed = self.failed_shards.lock();
+        let files = self.chunks.iter().map(Planned::stand_in_file);
+        files.filter(|file| failed.contains(&file.shard)).collect()
+    }
+
+    fn manifest_with_producers(&self) -> Manifest {
         let mut manifest = self.manifest.clone();
         for (shard, producers) in manifest.shards.iter_mut().zip(&self.producers) {
             shard.producers = producers.as_deref().map(ProducerTable::encode);
@@ -170,56 +117,89 @@ impl Checkpoint {
         if bytes > 0 {
             manifest.format = manifest.format.max(BATCHES_FORMAT);
         }
-        let copy_bytes = manifest.encoded_len() + size_of::<u32>();
-        let missing_bytes = copy_bytes.next_multiple_of(BLOCK_BYTES) - copy_bytes;
         manifest
-            .padding
-            .resize(PADDING_BYTES_MIN + missing_bytes, 0);
-        manifest.encode_to_vec()
     }
 
     /// Writes and syncs the segments, and then replaces the manifest. The call can be repeated after a failure, because
     /// it writes everything again that no sync has made durable.
     pub(super) fn write(&self) -> io::Result<()> {
-        self.chunks
-            .chunks(OPEN_FILES_MAX)
-            .try_for_each(|chunks| self.write_chunks(chunks))?;
-        let mut copy = self.encode_manifest();
-        copy.extend(crc32c(&copy).to_be_bytes());
-        let temporary = self.path.join(FILE).with_extension("new");
-        fs::write(&temporary, copy.repeat(COPIES))?;
-        sync_path(&temporary)?;
+        let mut failed = self.failed_shards.lock().clone();
+        let chunks = self.chunks().filter(|chunk| !failed.contains(&chunk.shard));
+        self.write_chunks(&Vec::from_iter(chunks.cloned()), |shard, error| {
+            if is_full(&error) {
+                return Err(error);
+            }
+            failed.insert(shard);
+            Ok(())
+        })?;
+        self.failed_shards.lock().clone_from(&failed);
+
+        let mut manifest = self.manifest_with_producers();
+        let mut stand_ins = Vec::new();
+        let by_shard = self
+            .chunks
+            .chunk_by(|one, next| one.chunk.shard == next.chunk.shard);
+        // The chunks are in the order of the manifest's shards.
+        let mut shards = manifest.shards.iter_mut();
+        for own in by_shard.filter(|own| failed.contains(&own[0].chunk.shard)) {
+            let shard = shards.find(|shard| shard.id == own[0].chunk.shard);
+            stand_ins
+                .extend(shard.map_or_else(Vec::new, |shard| stand_ins::substitute(shard, own)));
+        }
+        self.write_chunks(&stand_ins, |_, error| Err(error))?;
+
+        manifest.split(&self.path, self.new_base.as_ref())?;
+        manifest.replace(&self.path, manifest::FILE)?;
         sync_path(&self.path)?;
-        fs::rename(temporary, self.path.join(FILE))?;
-        sync_path(&self.path)?;
-        self.chunks.iter().for_each(|chunk| chunk.set_durable());
+        self.manifest.delete_other_bases(&self.path);
+        let written = self.chunks().filter(|chunk| !failed.contains(&chunk.shard));
+        written.for_each(|chunk| chunk.set_durable());
         Ok(())
     }
 
-    fn write_chunks(&self, chunks: &[Arc<Chunk>]) -> io::Result<()> {
-        let files: Vec<_> = chunks
-            .iter()
-            .filter(|chunk| !chunk.is_durable())
-            .map(|chunk| Ok((chunk.write(&self.path)?, chunk.path(&self.path))))
-            .collect::<io::Result<_>>()?;
-        let sync = |(file, path): &(fs::File, PathBuf)| {
-            sync_data(file, path)?;
+    /// Writes and syncs the `chunks` that are not durable. `on_error` decides whether a chunk that fails ends the call.
+    fn write_chunks(
+        &self,
+        chunks: &[Arc<Chunk>],
+        mut on_error: impl FnMut(ShardId, io::Error) -> io::Result<()>,
+    ) -> io::Result<()> {
+        for chunks in chunks.chunks(OPEN_FILES_MAX) {
+            let mut files = Vec::new();
+            for chunk in chunks.iter().filter(|chunk| !chunk.is_durable()) {
+                match chunk.append(&self.path) {
+                    Ok(file) => files.push((&**chunk, file)),
+                    Err(error) => on_error(chunk.shard, error)?,
+                }
+            }
+            for ((chunk, _), result) in files.iter().zip(self.sync_chunks(&files)?) {
+                result.or_else(|error| on_error(chunk.shard, error))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The result of each file's sync.
+    fn sync_chunks(&self, files: &[(&Chunk, File)]) -> io::Result<Vec<io::Result<()>>> {
+        let sync = |(chunk, file): &(&Chunk, File)| {
+            chunk.sync(file, &self.path)?;
             *self.advanced_at.lock() = Instant::now();
             *self.progress.lock() += 1;
             self.advanced.notify_all();
             Ok(())
         };
         let mut rest = files.iter();
+        let mut results = Vec::new();
         while !self.is_late.load(Relaxed)
             && let Some(file) = rest.next()
         {
-            sync(file)?;
+            results.push(sync(file));
         }
         std::thread::scope(|scope| {
             let threads = rest.map(|file| Builder::new().spawn_scoped(scope, || sync(file)));
-            Vec::from_iter(threads)
-                .into_iter()
-                .try_for_each(|thread| thread?.join().unwrap_or_else(panicked))
+            for thread in Vec::from_iter(threads) {
+                results.push(thread?.join().unwrap_or_else(panicked));
+            }
+            Ok(results)
         })
     }
 

@@ -12,13 +12,15 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::chunk::Chunk;
 use super::disk::{sync_data, sync_path};
+use super::filler::{self, Filler};
 use super::recovery::CORRUPT_EXTENSION;
-use super::segment::{Cache, Chunk, CorruptRange, Reader, Segment, find_corrupt_ranges};
+use super::segment::{Cache, CorruptRange, Reader, Segment, find_corrupt_ranges};
 use super::wal::Change;
 use super::{FileLog, holding};
 use crate::storage::corrupt;
-use crate::{Log, ReadJob, Record, ShardId, SyncJob};
+use crate::{ReadJob, Record, ShardId, SyncJob, pool};
 
 /// The most failed reads that are remembered. Beyond that, all are dropped.
 const FAILURES_MAX: usize = 10_000;
@@ -56,7 +58,7 @@ struct Finding {
 }
 
 enum Outcome {
-    /// A read has succeeded at its second attempt.
+    /// A read has succeeded at its second attempt, or the job has only examined the segment.
     Read,
     ReadFailed(io::Error),
     Repaired(Vec<Record>),
@@ -146,25 +148,27 @@ impl Place {
         result
     }
 
-    /// Overwrites the corrupt range that begins at `position` with `records`. Only the bytes that belong there are
-    /// written, so a crash during the repair corrupts nothing more.
+    /// Overwrites the records of a corrupt `range` from this place on with `records`. Only corrupt bytes are written, so
+    /// a crash during the repair corrupts nothing more.
     fn repair(
         self,
-        position: u64,
+        range: &CorruptRange,
+        filler: Filler,
         records: Vec<Record>,
         findings: &Mutex<Vec<Finding>>,
     ) -> io::Result<()> {
-        let segment = Segment {
-            end: self.offset,
-            bytes: position,
-            ..self.segment.clone()
-        };
-        let chunk = Chunk::new(self.shard, segment, records);
-        let written = chunk.write(&self.directory).and_then(|file| {
-            sync_data(&file, &self.path())?;
+        let path = self.path();
+        let write = || {
+            let (segment, mut all) = filler.lead_up_to(self.offset, range, &self.segment, &path)?;
+            all.extend_from_slice(&records);
+            let chunk = Chunk::new(self.shard, segment, all);
+            let file = chunk.open(&self.directory, 0)?;
+            chunk.write(&file, filler::headers(&chunk, self.offset))?;
+            sync_data(&file, &path)?;
             sync_path(&self.directory)?;
-            examine(&self.path(), &self.segment, self.offset, position)
-        });
+            examine(&path, &self.segment, range.offsets.start, range.position)
+        };
+        let written = write();
         let (result, examined) = match written {
             Ok(examined) if examined.is_corrupt_at(self.offset) => (
                 Err(corrupt("the rewritten records are unreadable too")),
@@ -174,7 +178,7 @@ impl Place {
             Err(error) => (Err(error), None),
         };
         let outcome = if result.is_ok() {
-            Outcome::Repaired(chunk.records)
+            Outcome::Repaired(records)
         } else {
             Outcome::RepairFailed
         };
@@ -229,9 +233,8 @@ impl FileLog {
     }
 
     fn is_known_corrupt(&self, shard: ShardId, offset: u64) -> bool {
-        self.damaged_ranges(shard)
-            .iter()
-            .any(|range| range.contains(&offset))
+        let log = self.shards.get(&shard);
+        log.is_some_and(|log| log.corrupt_range(offset).is_some())
     }
 
     /// Why the last job has failed to read at `offset`, if it has.
@@ -268,11 +271,45 @@ impl FileLog {
         records: &[Record],
     ) -> io::Result<SyncJob> {
         let place = self.place(shard, offset)?;
-        let position = holding(&mut self.shards, shard, offset)?.corrupt_position(offset);
-        let position =
-            position.ok_or_else(|| corrupt("the damage begins in records that have expired"))?;
+        let log = holding(&mut self.shards, shard, offset)?;
+        let range = log.corrupt_range(offset);
+        let range = range.filter(|range| range.offsets.start.max(log.start) == offset);
+        let range = range
+            .ok_or_else(|| corrupt(format!("no corrupt range begins at offset {offset}")))?
+            .clone();
+        let filler = match log.producers {
+            Some(_) => Filler::Batches,
+            None => Filler::Records,
+        };
         let (records, findings) = (records.to_vec(), Arc::clone(&self.findings.new));
-        Ok(Box::new(move || place.repair(position, records, &findings)))
+        Ok(Box::new(move || {
+            place.repair(&range, filler, records, &findings)
+        }))
+    }
+
+    /// Checks in the background whether the file of a shard's last segment, to which a write has failed, still has its
+    /// records.
+    pub(super) fn check_last_segment(&mut self, shard: ShardId) {
+        let Some(log) = self.shards.get_mut(&shard) else {
+            return;
+        };
+        log.release_memory();
+        let last = log.segments.back().map(|last| last.start.max(log.start));
+        let Some(place) = last.and_then(|offset| self.place(shard, offset).ok()) else {
+            return;
+        };
+        let findings = Arc::clone(&self.findings.new);
+        pool::spawn(move || {
+            let (path, segment) = (place.path(), &place.segment);
+            if segment.is_cut_short(&path) {
+                let examined = examine(&path, segment, segment.start, 0).ok();
+                findings.lock().push(Finding {
+                    place,
+                    examined,
+                    outcome: Outcome::Read,
+                });
+            }
+        });
     }
 
     /// Takes in what the jobs have found since the last call.
@@ -292,18 +329,17 @@ impl FileLog {
         }: Finding,
     ) {
         let Place { shard, offset, .. } = place;
-        let number = place.segment.number;
         let log = self.shards.get_mut(&shard);
-        let Some(log) = log.filter(|log| log.segments.iter().any(|listed| listed.number == number))
-        else {
+        let listed = log.and_then(|log| Some((log.segments.index_of(&place.segment)?, log)));
+        let Some((index, log)) = listed else {
             // A repair may have recreated the file of a segment that was deleted meanwhile.
-            return self.wal.garbage.truncated.push(place.path());
+            return self.wal.garbage.truncated.push(place.segment.file(shard));
         };
         // A read that ran beside a repair may have seen the records before they were replaced.
         let is_outdated = log.repairs != place.repairs
             && matches!(outcome, Outcome::Read | Outcome::ReadFailed(_));
         if let Some(examined) = examined.filter(|_| !is_outdated) {
-            log.set_corrupt_ranges(number, examined);
+            log.set_corrupt_ranges(index, examined);
         }
         match outcome {
             Outcome::ReadFailed(error) => {
@@ -323,7 +359,7 @@ impl FileLog {
                 failures
                     .filter(|((own, _), _)| *own == shard)
                     .for_each(|(_, error)| *error = ErrorKind::WouldBlock.into());
-                if let Some(changed) = log.note_repair(number, offset, &records) {
+                if let Some(changed) = log.note_repair(index, offset, &records) {
                     self.change(shard, Change::Producers(changed));
                 }
             }

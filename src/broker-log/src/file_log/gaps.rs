@@ -6,7 +6,6 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::disk::sync_data;
 use super::segment::{Cache, Reader, Segment};
 use super::shard::{EpochStart, ShardLog};
 use crate::clock;
@@ -60,12 +59,14 @@ impl ShardLog {
         last_number: &mut u64,
     ) -> io::Result<()> {
         if self.end < anchor.end {
+            // Nothing has checked the last segment's file yet.
+            self.close_segment();
             if let Some(chunk) = self.plan(last_number) {
-                sync_data(&chunk.write(directory)?, &chunk.path(directory))?;
+                chunk.sync(&chunk.append(directory)?, directory)?;
                 chunk.set_durable();
             }
             self.release_memory();
-            let earlier_ms = self.segments.last().map_or(0, |last| last.last_ms);
+            let earlier_ms = self.segments.back().map_or(0, |last| last.last_ms);
             let time_ms = earlier_ms.max(clock::unix_ms());
             *last_number += 1;
             self.segments.push(Segment {

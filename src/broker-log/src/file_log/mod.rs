@@ -4,6 +4,7 @@
 //! ```text
 //! logs/
 //!   manifest             the segments and the producers of every shard, as of the last checkpoint
+//!   manifest-0 or -1     the older segments, if the manifest is split
 //!   wal-0, wal-1         the changes since then
 //!   synced               how far those are known to be durable
 //!   GROUP-SHARD-N.log    a segment
@@ -14,15 +15,21 @@
 //! only the manifest and the write-ahead log. No segment stays open.
 
 mod checkpoint;
+mod chunk;
 mod damage;
+mod deleter;
 mod disk;
+mod filler;
 mod gaps;
+mod manifest;
 mod recovery;
 mod schedule;
 mod sectors;
 mod segment;
 mod shard;
 mod space;
+mod split;
+mod stand_ins;
 #[cfg(test)]
 mod tests;
 mod wal;
@@ -40,12 +47,16 @@ use tokio::time::Instant;
 
 use crate::storage::bytes_of;
 use crate::{Directory, Extent, Log, ProducerTable, ReadJob, Record, Retention, ShardId, SyncJob};
-use checkpoint::{Manifest, Running, WRITTEN_ONCE_FORMAT};
+use checkpoint::Running;
 use damage::Findings;
-use segment::{Cache, Reader, Segment};
+use deleter::{Deleter, Pace};
+use manifest::{Manifest, WRITTEN_ONCE_FORMAT};
+use segment::{Cache, Reader, SegmentFile};
 use shard::ShardLog;
 use space::{Gauge, Space};
-use wal::{Change, Wal};
+pub use split::SplitManifest;
+use split::Splitter;
+use wal::{Change, Garbage, Wal};
 use write_once::LargeBatches;
 pub use write_once::WriteOnce;
 
@@ -57,6 +68,8 @@ const CHECKPOINT_BYTES: u64 = 8 << 20;
 const COPIED_BYTES_MAX: usize = 64 << 10;
 /// Appends leave this much of the disk free, besides what the next checkpoint needs.
 const RESERVED_BYTES: u64 = 8 << 20;
+/// With less free space than this beyond the reserve, dropped segments are deleted without pauses.
+const SCARCE_BYTES: u64 = 1 << 30;
 /// The free space is checked again after this many appended bytes.
 const SPACE_CHECK_BYTES: u64 = 1 << 20;
 
@@ -75,7 +88,13 @@ pub struct FileLog {
     reader: Reader,
     findings: Findings,
     space: Gauge,
+    deleter: Deleter,
+    splitter: Splitter,
     checkpoint: Option<Running>,
+    /// The shards whose segments the last checkpoint has failed to write, until those are ended.
+    failed_shards: HashSet<ShardId>,
+    /// The files that the last checkpoint has written in their place.
+    stand_ins: Vec<SegmentFile>,
     /// The size of the write-ahead log when the last sync began, in multiples of the size of a checkpoint.
     backlog: f64,
     /// When the records of the last checkpoint leave the memory.
@@ -96,24 +115,43 @@ pub struct FileLog {
 }
 
 impl FileLog {
-    /// Opens or creates the log in the subdirectory `logs`, with [`WriteOnce::Never`].
+    /// Opens or creates the log in the subdirectory `logs`, with [`WriteOnce::Never`] and [`SplitManifest::Never`].
     ///
     /// The call blocks while it replays the write-ahead log, and [reports](Directory::report_loss) a loss itself.
     ///
     /// # Errors
     /// If the log's files cannot be read or written, or if an existing log has no intact manifest.
     pub fn open(directory: &Directory) -> io::Result<FileLog> {
-        recovery::open(directory, WriteOnce::Never)
+        FileLog::opener(WriteOnce::Never)(directory)
     }
 
     /// A function like [`FileLog::open`], with a choice of whether large batches are written once. That halves the
     /// bytes which they write to the disk.
     pub fn opener(mode: WriteOnce) -> impl Fn(&Directory) -> io::Result<FileLog> + Copy {
-        move |directory| recovery::open(directory, mode)
+        FileLog::opener_with(mode, SplitManifest::Never)
     }
 
-    fn new(path: PathBuf, shards: Shards, wal: Wal, manifest: &Manifest) -> FileLog {
+    /// Like [`FileLog::opener`], with a choice of whether a large manifest is split. Without that, every 8 MiB of
+    /// appends also write about 75 bytes for each stored segment.
+    pub fn opener_with(
+        write_once: WriteOnce,
+        split: SplitManifest,
+    ) -> impl Fn(&Directory) -> io::Result<FileLog> + Copy {
+        move |directory| recovery::open(directory, write_once, split)
+    }
+
+    fn new(
+        path: PathBuf,
+        shards: Shards,
+        wal: Wal,
+        splitter: Splitter,
+        manifest: &Manifest,
+    ) -> FileLog {
         FileLog {
+            deleter: wal.deleter(),
+            splitter,
+            failed_shards: HashSet::new(),
+            stand_ins: Vec::new(),
             space: Gauge::new(&path),
             findings: Findings::default(),
             path,
@@ -147,12 +185,7 @@ impl FileLog {
         };
         self.wal.anchors.entry(id).or_insert_with(anchor);
         self.wal.push(id, change.clone());
-        let garbage = match change {
-            Change::Trim(_) | Change::Reset(_) => &mut self.wal.garbage.obsolete,
-            _ => &mut self.wal.garbage.truncated,
-        };
-        let dropped = apply(&mut self.shards, id, change);
-        garbage.extend(dropped.iter().map(|segment| segment.path(&self.path, id)));
+        apply(&mut self.shards, id, change, &mut self.wal.garbage);
     }
 
     /// The job for a read at `offset`, unless that record is in memory.
@@ -190,6 +223,7 @@ impl FileLog {
             let unwritten = self.wal.bytes()
                 + self.large.as_ref().map_or(0, LargeBatches::unwritten_bytes)
                 + self.producers_bytes
+                + self.splitter.rewrite_bytes()
                 + self
                     .checkpoint
                     .as_ref()
@@ -197,6 +231,12 @@ impl FileLog {
             // Each record may be written twice, and each shard may need another block.
             let needed =
                 RESERVED_BYTES + unwritten + 2 * wanted + self.shards.len() as u64 * block_bytes;
+            self.deleter
+                .set_pace(if free_bytes < needed + SCARCE_BYTES {
+                    Pace::WithoutPauses
+                } else {
+                    Pace::WithPauses
+                });
             if free_bytes < needed {
                 self.unchecked_bytes = 0;
                 self.refused_bytes = wanted;
@@ -213,30 +253,27 @@ impl FileLog {
     }
 }
 
-/// Applies a change to a shard in memory, and returns the segments that the shard has dropped.
-fn apply(shards: &mut Shards, id: ShardId, change: Change) -> Vec<Segment> {
+/// Applies a change to a shard in memory, and adds the segments that the shard has dropped to `garbage`.
+fn apply(shards: &mut Shards, id: ShardId, change: Change, garbage: &mut Garbage) {
+    let garbage = garbage.of(&change);
     let shard = shards.entry(id).or_insert_with(|| ShardLog::empty(id, 0));
     let dropped = match change {
-        Change::Append(record) => {
-            shard.push(record);
-            return Vec::new();
-        }
+        Change::Append(record) => return shard.push(record),
         Change::Producers(producers) => {
             shard.producers = Some(producers);
             Vec::new()
         }
-        Change::Pointer(pointer) => {
-            shard.adopt(pointer.segment);
-            Vec::new()
-        }
+        Change::Pointer(pointer) => shard.adopt(pointer.segment),
         Change::Truncate(end) => shard.truncate(end),
         Change::Trim(start) => shard.trim(start),
-        Change::Reset(start) => std::mem::replace(shard, ShardLog::empty(id, start)).segments,
+        Change::Reset(start) => std::mem::replace(shard, ShardLog::empty(id, start))
+            .segments
+            .remove_from(0),
     };
     if shard.end == 0 {
         shards.remove(&id);
     }
-    dropped
+    garbage.extend(dropped.iter().map(|segment| segment.file(id)));
 }
 
 impl Log for FileLog {
@@ -247,7 +284,7 @@ impl Log for FileLog {
     fn extent(&self, shard: ShardId) -> Extent {
         self.shards
             .get(&shard)
-            .map(ShardLog::extent)
+            .map(|log| log.extent(&self.path))
             .unwrap_or_default()
     }
 
@@ -376,6 +413,8 @@ impl Log for FileLog {
 
     fn start_sync(&mut self) -> SyncJob {
         self.poll_checkpoint();
+        self.take_findings();
+        self.end_failed_segments();
         self.wal.measure();
         self.plan_large_writes();
         self.backlog = self.wal.bytes() as f64 / self.checkpoint_size() as f64;
@@ -384,9 +423,10 @@ impl Log for FileLog {
             .large
             .as_ref()
             .map_or(0, |large| large.since_checkpoint);
-        let begins_checkpoint = self.checkpoint.is_none()
-            && self.wal.bytes() + written_once >= self.checkpoint_size()
-            && self.wal.is_written();
+        // The records of stand-ins stay in memory until another checkpoint has written them.
+        let is_due =
+            self.wal.bytes() + written_once >= self.checkpoint_size() || !self.stand_ins.is_empty();
+        let begins_checkpoint = self.checkpoint.is_none() && is_due && self.wal.is_written();
         let changed = self.unstored_commits.drain();
         self.wal
             .push_notes(changed.filter_map(|id| Some((id, self.shards.get(&id)?.committed))));
@@ -440,8 +480,9 @@ fn holding(shards: &mut Shards, id: ShardId, offset: u64) -> io::Result<&mut Sha
 }
 
 impl Drop for FileLog {
-    /// Waits for the running checkpoint, which must not outlive the lock on the directory.
+    /// Waits for the running checkpoint and unlink, which must not outlive the lock on the directory.
     fn drop(&mut self) {
+        self.deleter.close();
         self.checkpoint.take().map(Running::join);
     }
 }

@@ -5,12 +5,14 @@ use std::fs;
 use std::io;
 use std::path::PathBuf;
 
-use super::checkpoint::{self, Checkpoint, Manifest, Running, WRITTEN_ONCE_FORMAT};
+use super::checkpoint::{Checkpoint, Running};
+use super::deleter::delete_now;
 use super::disk::sync_path;
-use super::sectors::is_corruption;
-use super::segment;
+use super::manifest::{self, Manifest, WRITTEN_ONCE_FORMAT};
+use super::segment::{self, SegmentFile};
 use super::shard::ShardLog;
-use super::wal::{self, Change, Replay, Replayed, Wal};
+use super::split::{SplitManifest, Splitter};
+use super::wal::{self, Change, Garbage, Replay, Replayed, Wal};
 use super::write_once::WriteOnce;
 use super::{FileLog, SUBDIRECTORY, Shards, apply};
 use crate::storage::is_full;
@@ -22,22 +24,24 @@ const LOG_TARGET: &str = "placement_broker::file_log::recovery";
 /// The extension of the corrupt files that are kept after a loss.
 pub(super) const CORRUPT_EXTENSION: &str = "damaged";
 
-pub(super) fn open(directory: &Directory, mode: WriteOnce) -> io::Result<FileLog> {
-    let error = match Recovery::read(directory, mode)?.checkpoint() {
-        Err(error) => error,
+/// With this many segments, a whole manifest adds a fifth to the bytes of a checkpoint, which is worth a warning.
+const MANY_SEGMENTS: usize = 20_000;
+
+pub(super) fn open(
+    directory: &Directory,
+    write_once: WriteOnce,
+    split: SplitManifest,
+) -> io::Result<FileLog> {
+    let error = match Recovery::read(directory, write_once, split)?.checkpoint() {
+        Err(error) if is_full(&error) => error,
         opened => return opened,
     };
-    let mut recovery = Recovery::read(directory, mode)?;
-    if is_full(&error) && recovery.replay.is_complete {
-        log::warn!(target: LOG_TARGET, "{}: the disk is full", recovery.path.display());
-        recovery.resume()
-    } else if is_corruption(&error) {
-        // A segment may end in a bad sector, so write the replayed records to new segments.
-        recovery.closes_segments = true;
-        recovery.checkpoint()
-    } else {
-        Err(error)
+    let recovery = Recovery::read(directory, write_once, split)?;
+    if !recovery.replay.is_complete {
+        return Err(error);
     }
+    log::warn!(target: LOG_TARGET, "{}: the disk is full", recovery.path.display());
+    recovery.resume()
 }
 
 /// The state of the last checkpoint, and the changes since.
@@ -46,16 +50,23 @@ struct Recovery {
     manifest: Manifest,
     shards: Shards,
     replay: Replay,
-    /// Whether nothing is appended to the segments of earlier runs.
-    closes_segments: bool,
+    splitter: Splitter,
+    /// The segments that the replayed changes have dropped.
+    garbage: Garbage,
     /// Whether segments may have records that were only in the lost part of the write-ahead log.
     may_have_orphans: bool,
     /// Whether the stored log has batches that were written once, so that version 0.6.0 refuses it.
     has_written_once: bool,
+    /// Whether the stored manifest is split, so that version 0.7.0 refuses it.
+    was_split: bool,
 }
 
 impl Recovery {
-    fn read(directory: &Directory, mode: WriteOnce) -> io::Result<Recovery> {
+    fn read(
+        directory: &Directory,
+        write_once: WriteOnce,
+        split: SplitManifest,
+    ) -> io::Result<Recovery> {
         let path = directory.path().join(SUBDIRECTORY);
         let stored = Manifest::read(&path)?;
         let replay = match &stored {
@@ -78,31 +89,40 @@ impl Recovery {
         let is_new = stored.is_none();
         let mut manifest = stored.map_or_else(Manifest::create, Ok)?;
         if !replay.is_complete {
-            let names = wal::FILES.into_iter().chain([checkpoint::FILE]);
-            keep_corrupt_files(names.map(|name| path.join(name)), &manifest);
+            let names = wal::FILES.into_iter().chain([manifest::FILE]);
+            let base = manifest.base.map(|name| name.path(&path));
+            keep_corrupt_files(names.map(|name| path.join(name)).chain(base), &manifest);
         }
         let pointers = replay.batches.iter().flat_map(Replayed::pointers);
         let last_pointed = pointers.map(|(_, pointer)| pointer.segment.number).max();
         manifest.last_segment = manifest.last_segment.max(last_pointed.unwrap_or(0));
         let may_have_orphans =
             !replay.is_complete && (manifest.writes_once || last_pointed.is_some());
-        manifest.writes_once = match mode {
+        manifest.writes_once = match write_once {
             WriteOnce::Never => false,
             WriteOnce::IfNew => is_new || manifest.writes_once,
             WriteOnce::Always => true,
         };
+        manifest.may_split = match split {
+            SplitManifest::Never => false,
+            SplitManifest::IfNew => is_new || manifest.may_split,
+            SplitManifest::Always => true,
+        };
+        let splitter = Splitter::new(&manifest);
         let has_written_once = manifest.format == WRITTEN_ONCE_FORMAT || last_pointed.is_some();
-        manifest.format = checkpoint::lowest_format(has_written_once && manifest.writes_once);
+        manifest.format = manifest::lowest_format(has_written_once && manifest.writes_once);
         let mut shards = Shards::new();
         for stored in manifest.shards.drain(..) {
             shards.insert(stored.id, ShardLog::load(stored)?);
         }
         Ok(Recovery {
+            was_split: manifest.base.is_some(),
             path,
             manifest,
             shards,
             replay,
-            closes_segments: may_have_orphans,
+            splitter,
+            garbage: Garbage::default(),
             may_have_orphans,
             has_written_once,
         })
@@ -119,36 +139,57 @@ impl Recovery {
             if let Some(bridged) = &mut bridged {
                 self.bridge(&mut batch, bridged)?;
             }
-            self.apply(batch);
+            self.apply(&mut batch);
         }
         self.close_segments();
-        self.check_files()?;
+        let leftovers = self.check_files()?;
         // Skip to a generation that neither file has seen, so that nothing after a corrupt batch can be replayed later.
         let generation = self.manifest.generation + 2;
-        self.plan(generation).write()?;
+        let checkpoint = self.plan(generation);
+        checkpoint.write()?;
         self.shards.values_mut().for_each(ShardLog::release_memory);
         if !self.replay.is_complete || self.replay.has_bad_sectors {
-            wal::delete(wal::FILES.map(|name| self.path.join(name)));
+            delete_now(wal::FILES.map(|name| self.path.join(name)));
         }
         let wal = Wal::open(&self.path, self.manifest.salt, generation)?;
-        if self.manifest.writes_once {
-            log::info!(
-                target: LOG_TARGET,
-                "{}: large batches are written once",
-                self.path.display()
-            );
-        } else if self.has_written_once {
-            log::info!(
-                target: LOG_TARGET,
-                "{}: all records are written twice, and version 0.6.0 can open the log again",
-                self.path.display()
-            );
-        }
-        Ok(FileLog::new(self.path, self.shards, wal, &self.manifest))
+        self.log_layout();
+        let mut log = FileLog::new(self.path, self.shards, wal, self.splitter, &self.manifest);
+        log.finish_checkpoint(&checkpoint);
+        log.deleter.enqueue(leftovers);
+        Ok(log)
     }
 
+    /// Says how the log is written from now on, and which version can open it again.
+    fn log_layout(&self) {
+        let path = self.path.display();
+        if self.manifest.writes_once {
+            log::info!(target: LOG_TARGET, "{path}: large batches are written once");
+        } else if self.has_written_once && self.manifest.base.is_none() {
+            log::info!(
+                target: LOG_TARGET,
+                "{path}: all records are written twice, and version 0.6.0 can open the log again"
+            );
+        }
+        if self.manifest.base.is_some() {
+            log::info!(target: LOG_TARGET, "{path}: the manifest is split");
+        } else if self.was_split {
+            log::info!(
+                target: LOG_TARGET,
+                "{path}: the manifest is whole, and version 0.7.0 can open the log again"
+            );
+        } else if self.splitter.segments() >= MANY_SEGMENTS && !self.manifest.may_split {
+            log::warn!(
+                target: LOG_TARGET,
+                "{path}: every checkpoint rewrites the list of all {} segments; open the log with \
+                 SplitManifest::Always to avoid that",
+                self.splitter.segments()
+            );
+        }
+    }
+
+    /// After a loss, a segment's file may have later records than the log lists, which nothing must overwrite.
     fn close_segments(&mut self) {
-        if self.closes_segments {
+        if self.may_have_orphans {
             self.shards.values_mut().for_each(ShardLog::close_segment);
         }
     }
@@ -162,22 +203,36 @@ impl Recovery {
                 self.path.display()
             );
         }
+        if self.was_split && !self.manifest.may_split {
+            log::warn!(
+                target: LOG_TARGET,
+                "{}: version 0.7.0 cannot open the log before a start with free space",
+                self.path.display()
+            );
+        }
         self.replay.erase_torn(&self.path)?;
         let mut wal = Wal::open(&self.path, self.manifest.salt, self.manifest.generation)?;
-        if let Some(last) = self.replay.batches.last() {
-            wal.resume_after(last);
-        }
-        self.check_files()?;
+        let leftovers = self.check_files()?;
         let mut unfinished = None;
-        for batch in std::mem::take(&mut self.replay.batches) {
-            let ends_generation = batch.content.ends_generation;
+        let mut batches = std::mem::take(&mut self.replay.batches);
+        for batch in &mut batches {
             self.apply(batch);
-            if ends_generation {
+            if batch.content.ends_generation {
                 unfinished = Some(self.plan(self.manifest.generation + 1));
             }
         }
-        let mut log = FileLog::new(self.path, self.shards, wal, &self.manifest);
+        // A pointer drops the earlier state of its own segment, and may list a dropped segment again.
+        let listed = self.shards.values().flat_map(|shard| shard.segments.iter());
+        let listed: HashSet<u64> = listed.map(|segment| segment.number).collect();
+        for files in [&mut self.garbage.truncated, &mut self.garbage.obsolete] {
+            files.retain(|file| !listed.contains(&file.number));
+        }
+        if let Some(last) = batches.last() {
+            wal.resume_after(last, self.garbage);
+        }
+        let mut log = FileLog::new(self.path, self.shards, wal, self.splitter, &self.manifest);
         log.checkpoint = unfinished.map(|checkpoint| Running::start(checkpoint.into()));
+        log.deleter.enqueue(leftovers);
         Ok(log)
     }
 
@@ -196,16 +251,16 @@ impl Recovery {
         Ok(())
     }
 
-    fn apply(&mut self, batch: Replayed) {
-        for (id, change) in batch.content.changes {
+    fn apply(&mut self, batch: &mut Replayed) {
+        for (id, change) in batch.content.changes.drain(..) {
             if let (Change::Pointer(pointer), Some(shard)) = (&change, self.shards.get_mut(&id)) {
                 for gap in shard.gaps_within(&pointer.segment) {
                     shard.fill_gap(gap, &pointer.segment, &self.path);
                 }
             }
-            apply(&mut self.shards, id, change);
+            apply(&mut self.shards, id, change, &mut self.garbage);
         }
-        for (id, end) in batch.content.commits {
+        for (id, end) in batch.content.commits.drain(..) {
             self.shards.entry(id).and_modify(|shard| shard.commit(end));
         }
     }
@@ -215,17 +270,20 @@ impl Recovery {
             generation,
             ..self.manifest.clone()
         };
-        let checkpoint = Checkpoint::plan(&self.path, &mut self.shards, manifest);
+        let checkpoint =
+            Checkpoint::plan(&self.path, &mut self.shards, &mut self.splitter, manifest);
+        self.manifest.base = checkpoint.manifest.base;
         self.manifest.last_segment = checkpoint.manifest.last_segment;
         checkpoint
     }
 
-    /// Finds the segments that are missing, and deletes those that no shard lists and no pointer has yet to.
-    fn check_files(&mut self) -> io::Result<()> {
+    /// Finds the segments that are missing, and the files that no shard lists and no pointer has yet to. Returns those
+    /// that can be deleted in the background, and deletes the others.
+    fn check_files(&mut self) -> io::Result<Vec<SegmentFile>> {
         let mut unlisted: HashSet<PathBuf> = segment::list(&self.path)?.into_iter().collect();
         for shard in self.shards.values_mut() {
-            shard.check_segments(&self.path)?;
-            for segment in &shard.segments {
+            shard.check_segments(&self.path);
+            for segment in shard.segments.iter() {
                 unlisted.remove(&segment.path(&self.path, shard.id));
             }
         }
@@ -235,8 +293,15 @@ impl Recovery {
         if self.may_have_orphans {
             keep_corrupt_files(unlisted.iter().cloned(), &self.manifest);
         }
-        wal::delete(unlisted);
-        Ok(())
+        let mut leftovers = Vec::new();
+        for path in unlisted {
+            // A higher number is about to be assigned again, and after a loss the start itself may need the room.
+            match SegmentFile::at(&path).filter(|file| file.number <= self.manifest.last_segment) {
+                Some(file) if self.replay.is_complete => leftovers.push(file),
+                _ => delete_now([path]),
+            }
+        }
+        Ok(leftovers)
     }
 }
 

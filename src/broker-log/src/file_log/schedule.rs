@@ -9,7 +9,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::FileLog;
-use super::checkpoint::{self, Checkpoint, Manifest, Running};
+use super::checkpoint::{Checkpoint, Running};
+use super::manifest::{self, Manifest};
 use super::shard::ShardLog;
 use super::write_once::LargeBatches;
 
@@ -61,16 +62,17 @@ impl FileLog {
         self.release_memory();
         let has_written_once = self.large.as_ref().is_some_and(|large| large.has_written);
         let manifest = Manifest {
-            format: checkpoint::lowest_format(has_written_once),
+            format: manifest::lowest_format(has_written_once),
             salt: self.wal.salt,
             generation: self.wal.generation,
             last_segment: self.last_segment,
             writes_once: self.large.is_some(),
             ..Manifest::default()
         };
-        let checkpoint = Checkpoint::plan(&self.path, &mut self.shards, manifest);
+        let checkpoint =
+            Checkpoint::plan(&self.path, &mut self.shards, &mut self.splitter, manifest);
         self.last_segment = checkpoint.manifest.last_segment;
-        for chunk in &checkpoint.chunks {
+        for chunk in checkpoint.chunks() {
             self.reader.remember_end(&chunk.segment);
         }
         if let Some(large) = &mut self.large {
@@ -96,22 +98,39 @@ impl FileLog {
             return;
         }
         self.release = Some(Instant::now() + LINGER);
-        self.producers_bytes = checkpoint::COPIES as u64 * checkpoint.producers_bytes.load(Relaxed);
+        self.finish_checkpoint(&checkpoint);
+    }
+
+    /// Takes the result of a checkpoint that has succeeded.
+    pub(super) fn finish_checkpoint(&mut self, checkpoint: &Checkpoint) {
+        self.producers_bytes = manifest::COPIES as u64 * checkpoint.producers_bytes.load(Relaxed);
+        let unlisted = std::mem::replace(&mut self.stand_ins, checkpoint.stand_ins());
+        self.deleter.enqueue(unlisted);
+        self.failed_shards
+            .extend(self.stand_ins.iter().map(|file| file.shard));
         // The checkpoint may have recreated the file of a segment that was deleted meanwhile.
-        for chunk in &checkpoint.chunks {
-            let is_listed = |shard: &ShardLog| {
-                shard
-                    .segments
-                    .iter()
-                    .rev()
-                    .any(|segment| segment.number == chunk.segment.number)
-            };
+        for chunk in checkpoint.chunks() {
+            let is_listed = |shard: &ShardLog| shard.segments.index_of(&chunk.segment).is_some();
             if !self.shards.get(&chunk.shard).is_some_and(is_listed) {
-                self.wal
-                    .garbage
-                    .truncated
-                    .push(chunk.segment.path(&self.path, chunk.shard));
+                let file = chunk.segment.file(chunk.shard);
+                self.wal.garbage.truncated.push(file);
             }
+        }
+    }
+
+    /// Ends the segments to which a write has failed, so that the records go to new files. That has to wait while a
+    /// checkpoint or a sync may still write to them, or list them.
+    pub(super) fn end_failed_segments(&mut self) {
+        if self.checkpoint.is_some() || !self.wal.is_written() {
+            return;
+        }
+        let mut failed = std::mem::take(&mut self.failed_shards);
+        failed.extend(self.large.iter_mut().flat_map(LargeBatches::take_failed));
+        for id in failed {
+            let dropped = self.shards.get_mut(&id).map(ShardLog::withdraw_chunks);
+            let files = dropped.iter().flatten().map(|segment| segment.file(id));
+            self.wal.garbage.truncated.extend(files);
+            self.check_last_segment(id);
         }
     }
 

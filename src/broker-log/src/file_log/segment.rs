@@ -9,7 +9,6 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::{Buf, BufMut};
 use crc32c::crc32c_append;
@@ -18,7 +17,7 @@ use parking_lot::Mutex;
 use super::sectors::{is_corruption, salvage};
 use super::window::Window;
 use crate::batch::Header;
-use crate::storage::{HEADER_BYTES, corrupt, numbered};
+use crate::storage::{HEADER_BYTES, corrupt};
 use crate::{Record, ShardId};
 
 const EXTENSION: &str = "log";
@@ -27,9 +26,9 @@ const BATCH_BIT: u32 = 1 << 31;
 /// The distance in bytes between two positions that a [`Reader`] remembers.
 const STRIDE_BYTES: usize = 64 << 10;
 /// About this many bytes of small records are read or written at a time.
-const BUFFER_BYTES_MAX: usize = 256 << 10;
+pub(super) const BUFFER_BYTES_MAX: usize = 256 << 10;
 /// A value of this size is written from its own buffer.
-const UNBUFFERED_BYTES_MIN: usize = 32 << 10;
+pub(super) const UNBUFFERED_BYTES_MIN: usize = 32 << 10;
 /// The scrubber leaves a segment that is younger than this in the page cache, for the consumers.
 const HOT_MS: u64 = 3_600_000;
 /// The most positions that a [`Reader`] remembers, which take about 6 MiB. Beyond that, it drops them all.
@@ -77,11 +76,20 @@ impl Segment {
         self.last_ms = self.last_ms.max(record.time_ms);
     }
 
+    pub(super) fn file(&self, shard: ShardId) -> SegmentFile {
+        SegmentFile {
+            shard,
+            number: self.number,
+        }
+    }
+
     pub(super) fn path(&self, directory: &Path, shard: ShardId) -> PathBuf {
-        directory.join(format!(
-            "{}-{}-{}.{EXTENSION}",
-            shard.group, shard.number, self.number
-        ))
+        self.file(shard).path(directory)
+    }
+
+    /// Whether the file at `path` is missing, or too short for this segment.
+    pub(super) fn is_cut_short(&self, path: &Path) -> bool {
+        !path.metadata().is_ok_and(|file| file.len() >= self.bytes)
     }
 
     /// Whether a file begins with an intact record that is not this segment's.
@@ -91,6 +99,33 @@ impl Segment {
             file.read_exact_at(&mut found, 0).is_ok() && found != expected.to_be_bytes()
         }) && find_corrupt_ranges(path, self.start..self.start + 1, 0)
             .is_ok_and(|(ranges, _)| ranges.is_empty())
+    }
+}
+
+/// The name of a segment's file.
+#[derive(Clone, Copy)]
+pub(super) struct SegmentFile {
+    pub(super) shard: ShardId,
+    pub(super) number: u64,
+}
+
+impl SegmentFile {
+    pub(super) fn path(self, directory: &Path) -> PathBuf {
+        let ShardId { group, number } = self.shard;
+        directory.join(format!("{group}-{number}-{}.{EXTENSION}", self.number))
+    }
+
+    /// The inverse of [`SegmentFile::path`].
+    pub(super) fn at(path: &Path) -> Option<SegmentFile> {
+        let mut parts = path.file_stem()?.to_str()?.split('-');
+        let file = SegmentFile {
+            shard: ShardId {
+                group: parts.next()?.parse().ok()?,
+                number: parts.next()?.parse().ok()?,
+            },
+            number: parts.next()?.parse().ok()?,
+        };
+        (file.path(path.parent()?) == path).then_some(file)
     }
 }
 
@@ -109,6 +144,11 @@ pub(super) fn header(offset: u64, record: &Record) -> RecordHeader {
     header
 }
 
+/// The [`Segment::first_checksum`] of a segment that begins with `record` at `offset`.
+pub(super) fn first_checksum(offset: u64, record: &Record) -> u32 {
+    (&header(offset, record)[..]).get_u32()
+}
+
 pub(super) fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let mut paths: Vec<PathBuf> = directory
         .read_dir()?
@@ -119,85 +159,6 @@ pub(super) fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
             .is_some_and(|extension| extension == EXTENSION)
     });
     Ok(paths)
-}
-
-/// Records that a checkpoint or a sync appends to a segment, or with which a repair overwrites a part of it.
-pub(super) struct Chunk {
-    pub(super) shard: ShardId,
-    /// The segment as it is before these records, so that its end is where they are written.
-    pub(super) segment: Segment,
-    pub(super) records: Vec<Record>,
-    /// Whether the records are synced, and recovery would find them by the manifest or by a pointer.
-    is_durable: AtomicBool,
-}
-
-impl Chunk {
-    pub(super) fn new(shard: ShardId, segment: Segment, records: Vec<Record>) -> Chunk {
-        Chunk {
-            shard,
-            segment,
-            records,
-            is_durable: AtomicBool::new(false),
-        }
-    }
-
-    pub(super) fn is_durable(&self) -> bool {
-        self.is_durable.load(Ordering::Acquire)
-    }
-
-    pub(super) fn set_durable(&self) {
-        self.is_durable.store(true, Ordering::Release);
-    }
-
-    pub(super) fn path(&self, directory: &Path) -> PathBuf {
-        self.segment.path(directory, self.shard)
-    }
-
-    pub(super) fn headers(&self) -> impl Iterator<Item = RecordHeader> {
-        numbered(self.segment.end, &self.records)
-            .map(|(offsets, record)| header(offsets.start, record))
-    }
-
-    /// Writes the records, and returns the segment's file, which is not synced yet.
-    pub(super) fn write(&self, directory: &Path) -> io::Result<File> {
-        self.write_with(directory, self.headers())
-    }
-
-    /// Like [`Chunk::write`], with the result of [`Chunk::headers`].
-    pub(super) fn write_with(
-        &self,
-        directory: &Path,
-        headers: impl Iterator<Item = RecordHeader>,
-    ) -> io::Result<File> {
-        let file = File::options()
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .open(self.path(directory))?;
-        let mut position = self.segment.bytes;
-        let mut write = |bytes: &[u8]| {
-            file.write_all_at(bytes, position)?;
-            position += bytes.len() as u64;
-            io::Result::Ok(())
-        };
-        let mut buffer = Vec::new();
-        for (header, record) in headers.zip(&self.records) {
-            buffer.put_slice(&header);
-            if record.value.len() < UNBUFFERED_BYTES_MIN {
-                buffer.put_slice(&record.value);
-                if buffer.len() < BUFFER_BYTES_MAX {
-                    continue;
-                }
-                write(&buffer)?;
-            } else {
-                write(&buffer)?;
-                write(&record.value)?;
-            }
-            buffer.clear();
-        }
-        write(&buffer)?;
-        Ok(file)
-    }
 }
 
 /// The length field of the record with which `bytes` begin, including the bit that marks a batch.
@@ -218,43 +179,66 @@ pub(super) struct CorruptRange {
     pub(super) position: u64,
 }
 
-/// Finds the corrupt ranges among the `offsets` of a segment, whose first record is at `position`. A wrong length hides
-/// all later records until it is repaired. Also returns the position at which the last intact record ends.
-pub(super) fn find_corrupt_ranges(
+/// What a walk over a segment takes for one record, by the lengths and spans that it finds.
+pub(super) struct Step {
+    pub(super) offsets: Range<u64>,
+    pub(super) positions: Range<u64>,
+    pub(super) is_intact: bool,
+}
+
+/// Walks over the `offsets` of a segment, whose first record is at `position`. A wrong length hides all later records
+/// until it is repaired.
+pub(super) fn walk(
     path: &Path,
-    offsets: Range<u64>,
-    mut position: u64,
-) -> io::Result<(Vec<CorruptRange>, u64)> {
+    mut offsets: Range<u64>,
+    position: u64,
+) -> io::Result<impl Iterator<Item = Step>> {
     let bytes = salvage(path, position)?.bytes;
-    let mut rest = &bytes[..];
-    let mut ranges: Vec<CorruptRange> = Vec::new();
-    let mut intact_bytes = 0;
-    let mut offset = offsets.start;
-    while offset < offsets.end {
-        let length = length_field(rest);
-        let (record, after) = split_record(rest).unwrap_or_default();
+    let mut passed = 0;
+    Ok(std::iter::from_fn(move || {
+        let offset = Some(offsets.start).filter(|_| !offsets.is_empty())?;
+        let rest = &bytes[passed..];
+        let (record, _) = split_record(rest).unwrap_or_default();
         let is_intact = record
             .split_first_chunk()
             .is_some_and(|(checksum, covered)| {
                 crc32c_append(offset as u32, covered) == u32::from_be_bytes(*checksum)
             });
-        let end = record.get(HEADER_BYTES..).map_or(offsets.end, |value| {
-            let batch = Header::decode(value).filter(|_| length >= Some(BATCH_BIT));
+        offsets.start = record.get(HEADER_BYTES..).map_or(offsets.end, |value| {
+            let batch = Header::decode(value).filter(|_| length_field(rest) >= Some(BATCH_BIT));
             offsets
                 .end
                 .min(offset + batch.map_or(1, |batch| batch.span.into()))
         });
+        let start = position + passed as u64;
+        passed += record.len();
+        Some(Step {
+            offsets: offset..offsets.start,
+            positions: start..start + record.len() as u64,
+            is_intact,
+        })
+    }))
+}
+
+/// Finds the corrupt ranges on a [`walk`]. Also returns the position at which the last intact record ends.
+pub(super) fn find_corrupt_ranges(
+    path: &Path,
+    offsets: Range<u64>,
+    position: u64,
+) -> io::Result<(Vec<CorruptRange>, u64)> {
+    let mut ranges: Vec<CorruptRange> = Vec::new();
+    let mut intact_bytes = 0;
+    for step in walk(path, offsets, position)? {
         match ranges.last_mut() {
-            _ if is_intact => intact_bytes = position + record.len() as u64,
-            Some(last) if last.offsets.end == offset => last.offsets.end = end,
+            _ if step.is_intact => intact_bytes = step.positions.end,
+            Some(last) if last.offsets.end == step.offsets.start => {
+                last.offsets.end = step.offsets.end;
+            }
             _ => ranges.push(CorruptRange {
-                offsets: offset..end,
-                position,
+                offsets: step.offsets,
+                position: step.positions.start,
             }),
         }
-        position += record.len() as u64;
-        rest = after;
-        offset = end;
     }
     Ok((ranges, intact_bytes))
 }

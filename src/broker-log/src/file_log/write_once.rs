@@ -6,7 +6,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, VecDeque};
-use std::fs::{File, Metadata};
+use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -18,10 +18,10 @@ use crc32c::crc32c_append;
 use parking_lot::Mutex;
 
 use super::FileLog;
+use super::chunk::Chunk;
 use super::disk::{sync_data, sync_path};
 use super::sectors::salvage;
-use super::segment::{Chunk, RecordHeader, Segment, find_corrupt_ranges, split_record};
-use super::shard::ShardLog;
+use super::segment::{RecordHeader, Segment, find_corrupt_ranges, split_record};
 use crate::storage::{HEADER_BYTES, bytes_of, end_of};
 use crate::{ShardId, pool};
 
@@ -95,6 +95,8 @@ pub(crate) struct Pointer {
 pub(super) enum Found {
     Records,
     OtherBytes,
+    /// The records are there, but cannot be made durable.
+    Unwritable,
     BadSectors,
 }
 
@@ -147,12 +149,6 @@ pub(super) struct Prepared {
 }
 
 impl LargeWrite {
-    /// Whether the segment's file still has its earlier records. Behind a hole, no new record could be found.
-    pub(super) fn has_its_place(&self, directory: &Path) -> bool {
-        let is_whole = |file: Metadata| file.len() >= self.written_bytes;
-        self.written_bytes == 0 || self.chunk.path(directory).metadata().is_ok_and(is_whole)
-    }
-
     pub(super) fn prepare(self) -> Prepared {
         Prepared {
             headers: self.chunk.headers().collect(),
@@ -177,8 +173,9 @@ impl Prepared {
 
     fn write(&self, directory: &Path) -> io::Result<()> {
         let chunk = &self.write.chunk;
-        let file = chunk.write_with(directory, self.headers.iter().copied())?;
-        sync_data(&file, &chunk.path(directory))?;
+        let file = chunk.open(directory, self.write.written_bytes)?;
+        chunk.write(&file, self.headers.iter().copied())?;
+        chunk.sync(&file, directory)?;
         drop(file);
         let is_new_file = chunk.segment.bytes == 0;
         if is_new_file {
@@ -240,6 +237,12 @@ impl LargeBatches {
             .collect()
     }
 
+    /// Forgets the latest chunks that have failed, and returns their shards. No sync may be running.
+    pub(super) fn take_failed(&mut self) -> impl Iterator<Item = ShardId> {
+        let failed = || self.recent.pop_back_if(|(chunk, _)| !chunk.is_durable());
+        std::iter::from_fn(failed).map(|(chunk, _)| chunk.shard)
+    }
+
     /// The bytes that the running sync has yet to write to segments.
     pub(super) fn unwritten_bytes(&self) -> u64 {
         let unwritten = self.recent.iter().filter(|(chunk, _)| !chunk.is_durable());
@@ -253,21 +256,6 @@ impl FileLog {
         let Some(large) = self.large.as_mut().filter(|_| self.wal.is_written()) else {
             return;
         };
-        // A chunk that has failed gets a new segment, unless a checkpoint is about to list the old one.
-        if self.checkpoint.is_none() {
-            while let Some((chunk, _)) = large.recent.pop_back_if(|(chunk, _)| !chunk.is_durable())
-            {
-                let dropped = self
-                    .shards
-                    .get_mut(&chunk.shard)
-                    .map(ShardLog::withdraw_chunks);
-                let paths = dropped
-                    .iter()
-                    .flatten()
-                    .map(|segment| segment.path(&self.path, chunk.shard));
-                self.wal.garbage.truncated.extend(paths);
-            }
-        }
         let mut recent_bytes: u64 = large.recent.iter().map(|(_, bytes)| bytes).sum();
         while recent_bytes > RECENT_BYTES_MAX
             && let Some((chunk, bytes)) = large.recent.pop_front()

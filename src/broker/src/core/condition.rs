@@ -153,7 +153,9 @@ impl Warning {
                 "change or remove that value with `placement-ctl group settings`"
             }
             Warning::WrongClock(_) => "synchronize the clocks of both machines",
-            Warning::LostRecords(_) => "restore that file, or let them expire",
+            Warning::LostRecords(_) => {
+                "restore that file from a copy that is no shorter, or let them expire"
+            }
             Warning::ExcludedFollower(_) => LacksBatches::REMEDY,
             Warning::SnapshotOverdue => "check its `snapshot`, and that all replicas keep batches",
             Warning::MachineBehind => "if that lasts, slow the clients or speed up `apply`",
@@ -186,7 +188,7 @@ mod tests {
             (
                 Warning::LostRecords(Corruption::Unreadable("bad checksum".to_owned())),
                 "warning: the replica is corrupt: bad checksum, and no other supplies the records; remedy: \
-                 restore that file, or let them expire",
+                 restore that file from a copy that is no shorter, or let them expire",
             ),
             (
                 Warning::ExcludedFollower(LacksBatches { node: 3 }),

@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use bytes::Buf;
-
 use super::ShardLog;
 use crate::Record;
-use crate::file_log::segment::{Chunk, Segment, header};
+use crate::file_log::chunk::Chunk;
+use crate::file_log::segment::{Segment, first_checksum};
 use crate::storage::bytes_of;
 
 const SEGMENT_BYTES: u64 = 16 << 20;
@@ -20,7 +19,7 @@ impl ShardLog {
         self.large_bytes = 0;
         if self
             .segments
-            .last()
+            .back()
             .is_none_or(|last| last.is_closed || last.bytes >= SEGMENT_BYTES)
         {
             *last_number += 1;
@@ -29,17 +28,18 @@ impl ShardLog {
                 start,
                 end: start,
                 first_ms: first.time_ms,
-                first_checksum: Some((&header(start, first)[..]).get_u32()),
+                first_checksum: Some(first_checksum(start, first)),
                 ..Segment::default()
             });
         }
-        let segment = self.segments.last_mut()?;
-        let before = segment.clone();
-        segment.end = self.end;
-        for record in &records {
-            segment.bytes += record.bytes();
-            segment.note_times(record);
-        }
+        let before = self.segments.back()?.clone();
+        self.segments.update_last(|segment| {
+            segment.end = self.end;
+            for record in &records {
+                segment.bytes += record.bytes();
+                segment.note_times(record);
+            }
+        });
         let chunk = Arc::new(Chunk::new(self.id, before, records));
         self.unwritten.push_back(Arc::clone(&chunk));
         Some(chunk)
@@ -55,13 +55,17 @@ impl ShardLog {
             .is_some()
         {}
         let segments = &self.segments;
-        let listed = |chunk: &Chunk| {
-            let mut segments = segments.iter().rev();
-            segments.find(|listed| listed.number == chunk.segment.number)
-        };
+        let listed = |chunk: &Chunk| segments.get(segments.index_of(&chunk.segment)?);
         self.unwritten
             .iter()
             .filter_map(move |chunk| Some((chunk, listed(chunk)?)))
+    }
+
+    /// How many of the first segments are complete on disk, so that they seldom change again.
+    pub(in crate::file_log) fn settled_segments(&mut self) -> usize {
+        let growing = self.unwritten().next().map(|(_, listed)| listed.start);
+        let last = self.segments.len().saturating_sub(1);
+        growing.map_or(last, |start| self.segments.before(start))
     }
 
     /// The offset before which all records are durable in a segment.
@@ -86,14 +90,10 @@ impl ShardLog {
         };
         let end = self.written_end();
         let mut dropped = self.cut_segments(end);
-        if let Some(last) = self
-            .segments
-            .last_mut()
-            .filter(|last| last.number == before.number)
-        {
-            last.bytes = before.bytes;
+        if let Some(index) = self.segments.index_of(&before) {
+            self.segments.update(index, |cut| cut.bytes = before.bytes);
         }
-        dropped.extend(self.segments.pop_if(|last| last.end <= self.start));
+        dropped.extend(self.segments.remove_first(self.segments.before(self.start)));
         self.unwritten.clear();
         self.recount();
         dropped
@@ -101,7 +101,7 @@ impl ShardLog {
 
     /// The size of the records that are not durable in a segment.
     pub(in crate::file_log) fn unwritten_bytes(&mut self) -> u64 {
-        let assigned: u64 = self.segments.iter().map(|segment| segment.bytes).sum();
+        let assigned = self.segments.bytes();
         let chunks: u64 = self
             .unwritten()
             .map(|(chunk, _)| bytes_of(&chunk.records))
@@ -110,8 +110,9 @@ impl ShardLog {
     }
 
     /// Lists a segment that a pointer names, in place of the records in memory and the segments that it overlaps.
-    pub(in crate::file_log) fn adopt(&mut self, segment: Segment) {
-        self.cut_segments(segment.start);
+    /// Returns those segments, which may include an earlier state of its own.
+    pub(in crate::file_log) fn adopt(&mut self, segment: Segment) -> Vec<Segment> {
+        let dropped = self.cut_segments(segment.start);
         self.corrupt_ranges.retain_mut(|range| {
             range.offsets.end = range.offsets.end.min(segment.start);
             !range.offsets.is_empty()
@@ -120,6 +121,7 @@ impl ShardLog {
         self.segments.push(segment);
         self.release_before(self.end);
         self.recount();
+        dropped
     }
 
     /// Drops the records before `end` from memory, as far as they are durable in a segment.

@@ -1,6 +1,7 @@
 //! One shard of the file log in memory: its segments, its epochs and its newest records.
 
 mod chunks;
+mod segments;
 
 use std::collections::VecDeque;
 use std::io;
@@ -8,8 +9,10 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
+use self::segments::Segments;
+use super::chunk::Chunk;
 use super::damage::{Examined, examine};
-use super::segment::{Chunk, CorruptRange, Reader, Segment};
+use super::segment::{CorruptRange, Reader, Segment};
 use crate::storage::{corrupt, numbered};
 use crate::{Extent, ProducerTable, Record, Retention, ShardId};
 
@@ -36,6 +39,11 @@ pub(crate) struct StoredShard {
     /// The encoded [`ProducerTable`]. Only a manifest of format 2 has this field.
     #[prost(bytes = "vec", optional, tag = "7")]
     pub(super) producers: Option<Vec<u8>>,
+    /// The range of the shard's segments in the base of a split manifest that precede `segments`.
+    #[prost(uint64, tag = "8")]
+    pub(super) based_start: u64,
+    #[prost(uint64, tag = "9")]
+    pub(super) based_end: u64,
 }
 
 /// The first record of a leader epoch.
@@ -53,7 +61,7 @@ pub(super) struct ShardLog {
     pub(super) start: u64,
     pub(super) end: u64,
     /// The segments in the order of their offsets, including the records that the `unwritten` chunks have.
-    pub(super) segments: Vec<Segment>,
+    pub(super) segments: Segments,
     pub(super) epochs: Vec<EpochStart>,
     /// The last chunks of the segments, from the first one that was not durable when last checked.
     unwritten: VecDeque<Arc<Chunk>>,
@@ -76,7 +84,7 @@ impl ShardLog {
         let producers = stored.producers.as_deref().map(ProducerTable::decode);
         let mut log = ShardLog {
             end: stored.end,
-            segments: stored.segments,
+            segments: Segments::new(stored.segments),
             epochs: stored.epochs,
             committed: stored.committed,
             producers: producers.transpose()?.map(Arc::new),
@@ -99,25 +107,31 @@ impl ShardLog {
     /// The shard's entry in the manifest, without the table of producers, which the checkpoint encodes on its own
     /// thread.
     pub(super) fn stored(&self) -> StoredShard {
+        let based = Some(self.segments.based()).filter(|based| !based.is_empty());
+        let based = based.unwrap_or_default();
         StoredShard {
             id: self.id,
             start: self.start,
             end: self.end,
-            segments: self.segments.clone(),
+            segments: self.segments.range(based.len()..).cloned().collect(),
             epochs: self.epochs.clone(),
             committed: self.committed,
             producers: None,
+            based_start: based.start as u64,
+            based_end: based.end as u64,
         }
     }
 
-    pub(super) fn extent(&self) -> Extent {
+    pub(super) fn extent(&self, directory: &Path) -> Extent {
+        let describe = |offsets: Range<u64>| {
+            let segment = self.segments.get(self.segments.before(offsets.start))?;
+            let path = segment.path(directory, self.id);
+            Some(format!("{} lacks the records {offsets:?}", path.display()))
+        };
         Extent {
             offsets: self.start..self.end,
             bytes: self.bytes,
-            damage: self
-                .corrupt_offsets()
-                .next()
-                .map(|offsets| format!("a segment lacks the records {offsets:?}")),
+            damage: self.corrupt_offsets().next().and_then(describe),
         }
     }
 
@@ -127,7 +141,7 @@ impl ShardLog {
 
     fn segments_end(&self) -> u64 {
         self.segments
-            .last()
+            .back()
             .map_or(self.start, |segment| segment.end)
     }
 
@@ -144,15 +158,12 @@ impl ShardLog {
     }
 
     pub(super) fn last_time_ms(&self) -> u64 {
-        let stored = self.segments.last().map_or(0, |last| last.last_ms);
+        let stored = self.segments.back().map_or(0, |last| last.last_ms);
         self.memory.back().map_or(stored, |(_, last)| last.time_ms)
     }
 
     pub(super) fn seek(&self, reader: &Reader, from: u64, time_ms: u64) -> u64 {
-        let mut later = self
-            .segments
-            .iter()
-            .skip_while(|segment| segment.end <= from);
+        let mut later = self.segments.range(self.segments.before(from)..);
         if let Some(segment) = later.find(|segment| segment.highest_ms() >= time_ms) {
             return reader.seek(segment, time_ms);
         }
@@ -188,10 +199,8 @@ impl ShardLog {
     }
 
     fn recount(&mut self) {
-        let segments = self.segments.iter().map(|segment| segment.bytes);
-        self.bytes = segments
-            .chain(self.memory_from(self.segments_end()).map(Record::bytes))
-            .sum();
+        let unassigned = self.memory_from(self.segments_end()).map(Record::bytes);
+        self.bytes = self.segments.bytes() + unassigned.sum::<u64>();
     }
 
     pub(super) fn corrupt_offsets(&self) -> impl Iterator<Item = Range<u64>> {
@@ -203,12 +212,9 @@ impl ShardLog {
     /// The segment that has the record at `offset`, which is not in memory. The returned segment ends before the first
     /// record in memory, because the rest may not be written yet.
     pub(super) fn segment_of(&self, offset: u64) -> io::Result<Segment> {
-        let index = self
-            .segments
-            .partition_point(|segment| segment.end <= offset);
         let segment = self
             .segments
-            .get(index)
+            .get(self.segments.before(offset))
             .ok_or_else(|| corrupt("a segment is not listed"))?;
         Ok(Segment {
             end: segment.end.min(self.memory_start()),
@@ -216,43 +222,41 @@ impl ShardLog {
         })
     }
 
-    /// Finds the corrupt ranges of the segments whose files are missing or too short.
-    pub(super) fn check_segments(&mut self, directory: &Path) -> io::Result<()> {
-        for segment in self.segments.clone() {
-            let metadata = segment.path(directory, self.id).metadata();
-            if !metadata.is_ok_and(|file| file.len() >= segment.bytes) {
-                let stored = self.segment_of(segment.start)?;
-                let examined =
-                    examine(&segment.path(directory, self.id), &stored, segment.start, 0)?;
-                self.set_corrupt_ranges(segment.number, examined);
+    /// Finds the corrupt ranges of the segments whose files are missing or too short. A file that cannot be examined is
+    /// left to its reads, which fail only this shard.
+    pub(super) fn check_segments(&mut self, directory: &Path) {
+        for index in 0..self.segments.len() {
+            let segment = &self.segments[index];
+            let path = segment.path(directory, self.id);
+            if segment.is_cut_short(&path)
+                && let Ok(stored) = self.segment_of(segment.start)
+                && let Ok(examined) = examine(&path, &stored, stored.start, 0)
+            {
+                self.set_corrupt_ranges(index, examined);
             }
         }
-        Ok(())
     }
 
-    /// Replaces the corrupt ranges among some offsets of the segment with this `number`.
-    pub(super) fn set_corrupt_ranges(&mut self, number: u64, examined: Examined) {
-        let Some(listed) = self
-            .segments
-            .iter_mut()
-            .find(|listed| listed.number == number)
-        else {
-            return;
-        };
+    /// Replaces the corrupt ranges among some offsets of the segment at `index`.
+    pub(super) fn set_corrupt_ranges(&mut self, index: usize, examined: Examined) {
         // The size of a segment that stands for lost batches shows only as it is repaired.
-        listed.bytes = listed.bytes.max(examined.intact_bytes);
+        let listed_bytes = self.segments[index].bytes;
+        if examined.intact_bytes > listed_bytes {
+            self.segments
+                .update(index, |listed| listed.bytes = examined.intact_bytes);
+            self.recount();
+        }
         // The segment may have been truncated since, and another one may have its offsets.
-        let end = listed.end.min(examined.offsets.end);
-        self.recount();
-        self.corrupt_ranges
-            .retain(|range| !(examined.offsets.start..end).contains(&range.offsets.start));
-        self.corrupt_ranges
-            .extend(examined.ranges.into_iter().map(|range| CorruptRange {
-                offsets: range.offsets.start..range.offsets.end.min(end),
-                ..range
-            }));
-        self.corrupt_ranges.sort_by_key(|range| range.offsets.start);
-        self.clip_corrupt_ranges();
+        let end = self.segments[index].end.min(examined.offsets.end);
+        let found = examined.ranges.into_iter().filter_map(|mut range| {
+            range.offsets.end = range.offsets.end.min(end);
+            (range.offsets.end > range.offsets.start.max(self.start)).then_some(range)
+        });
+        let [first, last] = [examined.offsets.start.min(end), end].map(|offset| {
+            self.corrupt_ranges
+                .partition_point(|range| range.offsets.start < offset)
+        });
+        self.corrupt_ranges.splice(first..last, found);
         self.close_segment();
     }
 
@@ -266,39 +270,36 @@ impl ShardLog {
 
     /// Closes the last segment, so that later records go to a new file.
     pub(super) fn close_segment(&mut self) {
-        if let Some(last) = self.segments.last_mut() {
-            last.is_closed = true;
-        }
+        self.segments.update_last(|last| last.is_closed = true);
     }
 
-    /// The position in its segment of the corrupt range that begins at `offset`.
-    pub(super) fn corrupt_position(&self, offset: u64) -> Option<u64> {
-        Some(
-            self.corrupt_ranges
-                .iter()
-                .find(|range| range.offsets.start == offset)?
-                .position,
-        )
+    /// The corrupt range that has `offset`. It may begin in records that have expired.
+    pub(super) fn corrupt_range(&self, offset: u64) -> Option<&CorruptRange> {
+        let index = self
+            .corrupt_ranges
+            .partition_point(|range| range.offsets.end <= offset);
+        let range = self.corrupt_ranges.get(index)?;
+        range.offsets.contains(&offset).then_some(range)
     }
 
-    /// Takes the `records` that a repair has written from `offset` on to the segment with this `number`. Returns the
-    /// table of producers if that has changed.
+    /// Takes the `records` that a repair has written from `offset` on to the segment at `index`. Returns the table
+    /// of producers if that has changed.
     pub(super) fn note_repair(
         &mut self,
-        number: u64,
+        index: usize,
         offset: u64,
         records: &[Record],
     ) -> Option<Arc<ProducerTable>> {
         self.repairs += 1;
         // A segment without a first checksum may stand for lost batches of the write-ahead log, whose records are seen
         // here for the first time.
-        let index = self
-            .segments
-            .iter()
-            .position(|listed| listed.number == number && listed.first_checksum.is_none())?;
+        if self.segments[index].first_checksum.is_some() {
+            return None;
+        }
         let (before, end) = (self.producers.clone(), self.segments[index].end);
         for (_, record) in numbered(offset, records).take_while(|(offsets, _)| offsets.end <= end) {
-            self.segments[index].note_times(record);
+            self.segments
+                .update(index, |listed| listed.note_times(record));
             self.note_found(record);
         }
         self.producers
@@ -360,13 +361,12 @@ impl ShardLog {
 
     /// Ends the segments at `end`, and returns those that begin later.
     fn cut_segments(&mut self, end: u64) -> Vec<Segment> {
-        let dropped = self
-            .segments
-            .split_off(self.segments.partition_point(|segment| segment.start < end));
-        if let Some(last) = self.segments.last_mut().filter(|last| last.end > end) {
-            last.end = end;
-            last.is_closed = true;
-        }
+        let kept = self.segments.partition_point(|segment| segment.start < end);
+        let dropped = self.segments.remove_from(kept);
+        self.segments.update_last(|last| {
+            last.is_closed |= last.end > end;
+            last.end = last.end.min(end);
+        });
         dropped
     }
 
@@ -376,7 +376,7 @@ impl ShardLog {
         self.start = start;
         self.clip_corrupt_ranges();
         // Close the last segment, or else its expired records would take their space for as long as it grows.
-        if self.segments.last().is_some_and(|last| last.start < start) {
+        if self.segments.back().is_some_and(|last| last.start < start) {
             self.close_segment();
         }
         self.epochs.drain(
@@ -385,14 +385,7 @@ impl ShardLog {
                 .partition_point(|epoch| epoch.offset <= start)
                 .saturating_sub(1),
         );
-        let dropped = self
-            .segments
-            .drain(
-                ..self
-                    .segments
-                    .partition_point(|segment| segment.end <= start),
-            )
-            .collect();
+        let dropped = self.segments.remove_first(self.segments.before(start));
         self.recount();
         dropped
     }
@@ -404,32 +397,31 @@ impl ShardLog {
             return Some(retention.keep_from.min(self.end)).filter(|start| *start > self.start);
         }
         let newest_ms = self.last_time_ms();
-        if let Some(last) = self.segments.last_mut() {
+        self.segments.update_last(|last| {
             let newest_ms = newest_ms.max(last.last_ms);
             last.is_closed |= last.bytes > retention.bytes_max / SEGMENTS_PER_RETENTION
                 || newest_ms - last.first_ms
                     > newest_ms.saturating_sub(retention.oldest_ms) / SEGMENTS_PER_RETENTION;
-        }
+        });
         // The records in memory expire one by one, also those that were written to a segment at once.
         let memory_start = self.memory_start();
         let mut newer_bytes = self.bytes;
         let mut front = None;
-        let older = self
-            .segments
-            .partition_point(|segment| segment.end <= memory_start);
-        let (older, newer) = self.segments.split_at(older);
-        if let Some(first) = newer.first() {
-            let older_bytes: u64 = older.iter().map(|segment| segment.bytes).sum();
+        let older = self.segments.before(memory_start);
+        if let Some(first) = self.segments.get(older) {
+            let newer = self.segments.range(older..).map(|segment| segment.bytes);
+            let older_bytes = self.segments.bytes() - newer.sum::<u64>();
             let memory_bytes: u64 = self.memory_from(memory_start).map(Record::bytes).sum();
             let front_bytes = self.bytes.saturating_sub(older_bytes + memory_bytes);
             if memory_start > self.start.max(first.start) {
                 front = Some((memory_start, first.last_ms, front_bytes));
-            } else if older.is_empty() {
+            } else if older == 0 {
                 newer_bytes -= front_bytes;
             }
         }
-        let segments = older
-            .iter()
+        let segments = self
+            .segments
+            .range(..older)
             .map(|segment| (segment.end, segment.last_ms, segment.bytes))
             .chain(front);
         let records = self

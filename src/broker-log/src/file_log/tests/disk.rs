@@ -64,6 +64,10 @@ pub(super) struct State {
     pub(super) skipped: Option<Target>,
     /// The syncs that fail.
     pub(super) failing: Option<Target>,
+    /// How many of those fail, if not all.
+    pub(super) failures_left: Option<u32>,
+    /// A file whose syncs fail as on a bad sector.
+    pub(super) bad_file: Option<OsString>,
     /// Whether the next manifest finds the disk full.
     pub(super) is_full: bool,
 }
@@ -98,7 +102,11 @@ impl State {
         };
         let image = self.image();
         self.images.push(image.clone());
-        if self.failing == Some(target) {
+        if self.bad_file.as_deref() == Some(name) {
+            return Err(rustix::io::Errno::IO.into());
+        }
+        if self.failing == Some(target) && self.failures_left != Some(0) {
+            self.failures_left = self.failures_left.map(|left| left - 1);
             return Err(io::Error::other("the disk has failed"));
         }
         if name == "manifest.new" && std::mem::take(&mut self.is_full) {
@@ -148,6 +156,11 @@ impl State {
 }
 
 impl Image {
+    pub(super) fn segments(&self) -> impl Iterator<Item = &OsString> {
+        let names = self.current.names.keys();
+        names.filter(|name| name.as_encoded_bytes().ends_with(b".log"))
+    }
+
     pub(super) fn after_power_loss(&self, random: &mut Random) -> Image {
         let Image { current, durable } = self;
         let mut left = Tree::default();

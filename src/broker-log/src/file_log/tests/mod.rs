@@ -1,7 +1,10 @@
 //! The file log on real files, and on a model of a disk.
 
+mod bad_files;
 pub(super) mod disk;
+mod large;
 mod power_loss;
+mod run;
 mod write_once;
 
 use std::fs;
@@ -154,6 +157,7 @@ fn expired_segment_is_deleted_once_it_is_committed() {
         log.expire(ONE, Retention::older_than(oldest_ms, keep_from))
             .unwrap();
         log.sync().unwrap();
+        log.deleter.wait();
         assert_eq!(segment::list(&log.path).unwrap().len(), files);
     }
     drop(log);
@@ -392,6 +396,51 @@ fn batch_is_repaired_whichever_of_its_bytes_is_wrong() {
         log.repair(ONE, 10, &records[1..2]).unwrap();
         assert_eq!(log.read(ONE, 0, 1_000).unwrap(), records);
         assert_eq!(log.damaged_ranges(ONE), []);
+    }
+}
+
+#[test]
+fn damage_that_begins_in_expired_records_is_repaired() {
+    let texts = ["first", "", "third", "fourth", "fifth"];
+    let plain = Vec::from_iter(texts.map(|text| Record::new(5, 1, text)));
+    for records in [plain, batches(&texts)] {
+        let disk = disk::Image::default().mount();
+        let mut log = FileLog::open(&disk.directory).unwrap();
+        log.append(ONE, &records).unwrap();
+        log.sync().unwrap();
+        log = FileLog::open(&disk.directory).unwrap();
+        let span = records[0].span();
+        log.expire(
+            ONE,
+            Retention::older_than(Retention::END_OF_TIME_MS, 2 * span),
+        )
+        .unwrap();
+        log.sync().unwrap();
+        let path = log.shards[&ONE].segments[0].path(&log.path, ONE);
+        let intact = fs::read(&path).unwrap();
+        let first_kept = bytes_of(&records[..2]) as usize;
+        for index in 0..intact.len() {
+            let mut flipped = intact.clone();
+            // Both the last expired record and the first kept one have a wrong checksum too.
+            for position in [index, first_kept - records[1].bytes() as usize, first_kept] {
+                flipped[position] = !intact[position];
+            }
+            for corrupted in [&flipped, &intact[..index.min(first_kept)]] {
+                fs::write(&path, corrupted).unwrap();
+                assert!(log.read(ONE, 2 * span, 1).is_err());
+                for _ in &records {
+                    if let Some(range) = log.damaged_ranges(ONE).first() {
+                        let patch = &records[(range.start / span) as usize..];
+                        let patch = &patch[..(range.end - range.start).div_ceil(span) as usize];
+                        log.repair(ONE, range.start, patch).unwrap();
+                    }
+                }
+                log = FileLog::open(&disk.directory).unwrap();
+                disk.state.lock().images.clear();
+                assert_eq!(log.extent(ONE).damage, None);
+                assert_eq!(log.read(ONE, 2 * span, 1_000).unwrap(), records[2..]);
+            }
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use super::disk::{Image, Target};
 use super::{ONE, OTHER, edit, has_reported_loss};
 use crate::file_log::checkpoint::{Running, STALL_TIME};
 use crate::file_log::write_once::LARGE_BYTES;
-use crate::file_log::{CHECKPOINT_BYTES, FileLog, WriteOnce, wal};
+use crate::file_log::{CHECKPOINT_BYTES, FileLog, WriteOnce, deleter, wal};
 use crate::storage::bytes_of;
 use crate::{Appended, Directory, Log, NewBatch, Record, Retention, Sequence, conformance};
 
@@ -253,7 +253,7 @@ fn lost_write_ahead_log_costs_no_more_than_a_checkpoint() {
     write(&mut log, &vec!["large"; count + 1]);
     let path = log.path.clone();
     drop(log);
-    wal::delete(wal::FILES.map(|name| path.join(name)));
+    deleter::delete_now(wal::FILES.map(|name| path.join(name)));
     assert!(open(&directory).extent(ONE).bytes > CHECKPOINT_BYTES - 2 * LARGE_BYTES);
 }
 

@@ -66,6 +66,19 @@ pub(in crate::file_log) struct Content {
     pub(in crate::file_log) ends_generation: bool,
 }
 
+impl Content {
+    /// The inverse of [`decode`].
+    pub(super) fn encode(&self) -> Bytes {
+        let notes = notes(self.commits.iter().copied(), self.anchors.iter().cloned());
+        let mut bytes = Vec::new();
+        for (shard, change) in self.changes.iter().chain(&notes) {
+            change.encode(*shard, Values::Whole, &mut bytes);
+        }
+        bytes.extend(self.ends_generation.then_some(LAST));
+        bytes.into()
+    }
+}
+
 /// How much of its record's value an append has.
 #[derive(Clone, Copy)]
 pub(super) enum Values {

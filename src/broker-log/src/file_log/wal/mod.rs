@@ -5,13 +5,13 @@
 //! never ahead. A bad batch is a torn write if it is the last one and begins at or after that end, and otherwise
 //! corruption. The replay continues after a corrupt batch, by the [`Anchor`]s of the later batches.
 //!
-//! A batch with [pointers](Pointer) is also a torn write if it is in that place and a segment lacks what they name.
+//! If a batch in that place has a [`Pointer`] to records that the segment lacks, that shard's appends are torn too.
 
 mod format;
 mod replay;
 
 use std::collections::{HashMap, HashSet, VecDeque};
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -20,8 +20,10 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes};
 use parking_lot::Mutex;
 
+use super::deleter::{Deleter, delete_now};
 use super::disk::{sync_data, sync_path};
 use super::gaps::Anchor;
+use super::segment::SegmentFile;
 use super::write_once::{LargeWrite, Pointer, Prepared, write_beside};
 use crate::storage::is_full;
 use crate::{ShardId, SyncJob};
@@ -35,6 +37,9 @@ const CAPACITY_BYTES_MAX: usize = 4 << 20;
 const GROWTH_BYTES: usize = 256 << 10;
 /// A file grows when less than this is left, so that deletions and commit offsets still fit once the disk is full.
 const SPARE_BYTES: u64 = 64 << 10;
+
+/// A batch that finds the disk full deletes this many segments before each further attempt.
+const URGENT_DELETIONS: usize = 16;
 
 const SYNCED_FILE: &str = "synced";
 pub(super) const FILES: [&str; 3] = ["wal-0", "wal-1", SYNCED_FILE];
@@ -62,6 +67,7 @@ struct Writer {
     /// The sealed batches that are not synced yet. After a failed sync, only writing a batch again makes it durable.
     pending: VecDeque<Batch>,
     buffer: Vec<u8>,
+    deleter: Deleter,
 }
 
 struct Files {
@@ -93,16 +99,19 @@ struct Batch {
 #[derive(Default)]
 pub(super) struct Garbage {
     /// The segments that were truncated away. A crash before the sync makes them a part of the log again.
-    pub(super) truncated: Vec<PathBuf>,
+    pub(super) truncated: Vec<SegmentFile>,
     /// The segments whose records have expired, or whose shard was reset. If the batch does not fit, they are deleted
     /// first to make room.
-    pub(super) obsolete: Vec<PathBuf>,
+    pub(super) obsolete: Vec<SegmentFile>,
 }
 
-/// Deletes files, and ignores errors. The next start deletes any segments that are left.
-pub(super) fn delete(segments: impl IntoIterator<Item = PathBuf>) {
-    for segment in segments {
-        let _ = fs::remove_file(segment);
+impl Garbage {
+    /// The list for the segments that `change` drops.
+    pub(super) fn of(&mut self, change: &Change) -> &mut Vec<SegmentFile> {
+        match change {
+            Change::Trim(_) | Change::Reset(_) => &mut self.obsolete,
+            _ => &mut self.truncated,
+        }
     }
 }
 
@@ -135,6 +144,7 @@ impl Wal {
             files,
             pending: VecDeque::new(),
             buffer: Vec::new(),
+            deleter: Deleter::new(directory),
         };
         sync_path(directory)?;
         Ok(Wal {
@@ -151,8 +161,8 @@ impl Wal {
     }
 
     /// Continues the write-ahead log after a replayed batch. The batch is written again, because its sync may have
-    /// failed.
-    pub(super) fn resume_after(&mut self, batch: &Replayed) {
+    /// failed. `garbage` is what all replayed batches have dropped.
+    pub(super) fn resume_after(&mut self, batch: &Replayed, garbage: Garbage) {
         self.generation = batch.generation;
         self.sealed_bytes = batch.end();
         let mut writer = self.writer.lock();
@@ -160,12 +170,18 @@ impl Wal {
         writer.pending.push_back(Batch {
             generation: batch.generation,
             replayed: batch.encoded.clone(),
+            garbage,
             ..Batch::default()
         });
         drop(writer);
         if batch.content.ends_generation {
             self.next_generation();
         }
+    }
+
+    /// What deletes the garbage of the synced batches.
+    pub(super) fn deleter(&self) -> Deleter {
+        self.writer.lock().deleter.clone()
     }
 
     /// The size of the current generation, including the batch that is not sealed yet.
@@ -278,11 +294,7 @@ impl Batch {
     /// durable.
     fn write_once(&mut self, files: &mut Files, bytes: &mut Vec<u8>) -> bool {
         let writes = std::mem::take(&mut self.large_writes);
-        if writes.is_empty()
-            || !writes
-                .iter()
-                .all(|write| write.has_its_place(&files.directory))
-        {
+        if writes.is_empty() {
             return false;
         }
         let chunks: Vec<_> = writes
@@ -335,19 +347,30 @@ impl Files {
 
 impl Writer {
     fn write(&mut self) -> io::Result<()> {
-        match self.write_pending() {
-            Err(error) if is_full(&error) => {
-                // Without the stamp, a pointer to a segment that is deleted here would pass for a torn write. If the
-                // stamp cannot be synced, making room still matters more.
-                let stamp = self.files.directory.join(SYNCED_FILE);
-                let _ = sync_data(&self.files.synced, &stamp);
-                for batch in &mut self.pending {
-                    delete(batch.garbage.obsolete.drain(..));
-                }
-                self.write_pending()
-            }
-            result => result,
+        let mut result = self.write_pending();
+        if result.as_ref().is_err_and(is_full) {
+            // Without the stamp, a pointer to a segment that is deleted here would pass for a torn write. If the stamp
+            // cannot be synced, making room still matters more.
+            let stamp = self.files.directory.join(SYNCED_FILE);
+            let _ = sync_data(&self.files.synced, &stamp);
         }
+        while result.as_ref().is_err_and(is_full) && self.make_room() {
+            result = self.write_pending();
+        }
+        result
+    }
+
+    /// Deletes a few segments on this thread, and returns whether there were any.
+    fn make_room(&mut self) -> bool {
+        let mut files = self.deleter.take(URGENT_DELETIONS);
+        let mut obsolete = (self.pending.iter_mut()).map(|batch| &mut batch.garbage.obsolete);
+        if files.is_empty()
+            && let Some(obsolete) = obsolete.find(|obsolete| !obsolete.is_empty())
+        {
+            files.extend(obsolete.drain(..URGENT_DELETIONS.min(obsolete.len())));
+        }
+        delete_now(files.iter().map(|file| file.path(&self.files.directory)));
+        !files.is_empty()
     }
 
     fn write_pending(&mut self) -> io::Result<()> {
@@ -359,8 +382,11 @@ impl Writer {
             }
             self.buffer.clear();
             self.buffer.shrink_to(CAPACITY_BYTES_MAX);
-            delete(batch.garbage.truncated.drain(..));
-            delete(batch.garbage.obsolete.drain(..));
+            let Garbage {
+                truncated,
+                obsolete,
+            } = std::mem::take(&mut batch.garbage);
+            self.deleter.enqueue(obsolete.into_iter().chain(truncated));
             self.pending.pop_front();
         }
         Ok(())

@@ -1,5 +1,6 @@
 //! Reads the write-ahead log after a stop, and tells a torn write from corruption.
 
+use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -11,7 +12,7 @@ use super::format::{Change, Content, HEADER_BYTES, batch_at, decode};
 use super::{SYNCED_FILE, path};
 use crate::ShardId;
 use crate::file_log::disk::{sync_data, sync_path};
-use crate::file_log::sectors::salvage;
+use crate::file_log::sectors::{is_corruption, salvage};
 use crate::file_log::write_once::{Found, Pointer};
 use crate::storage::corrupt;
 
@@ -22,15 +23,15 @@ pub(in crate::file_log) struct Replay {
     /// Whether no synced change is missing.
     pub(in crate::file_log) is_complete: bool,
     pub(in crate::file_log) has_bad_sectors: bool,
-    /// The last batch, if it is intact but a segment lacks its records.
-    torn: Option<Replayed>,
+    /// Whether the last batch has lost the changes of a shard, because a segment lacks their records.
+    is_last_torn: bool,
 }
 
 impl Replay {
     /// Erases the header of a torn batch, which would otherwise return if its records were written to the same place
-    /// again. A write-ahead log that is continued needs that.
+    /// again. A write-ahead log that is continued needs that, and then writes what is left of the batch.
     pub(in crate::file_log) fn erase_torn(&self, directory: &Path) -> io::Result<()> {
-        let Some(torn) = &self.torn else {
+        let Some(torn) = self.batches.last().filter(|_| self.is_last_torn) else {
             return Ok(());
         };
         let path = path(directory, torn.generation);
@@ -64,12 +65,36 @@ impl Replayed {
         })
     }
 
-    /// The worst that is found at the batch's pointers.
-    fn recover_pointers(&self, directory: &Path) -> io::Result<Found> {
-        self.pointers()
-            .try_fold(Found::Records, |worst, (shard, pointer)| {
-                Ok(worst.max(pointer.recover(directory, shard)?))
-            })
+    /// The shards whose pointers do not lead to their records, each with the worst that is found.
+    fn recover_pointers(&self, directory: &Path) -> io::Result<HashMap<ShardId, Found>> {
+        let mut torn = HashMap::new();
+        for (shard, pointer) in self.pointers() {
+            let found = match pointer.recover(directory, shard) {
+                Ok(Found::Records) => continue,
+                Ok(found) => found,
+                Err(error) if is_corruption(&error) => Found::Unwritable,
+                Err(error) => return Err(error),
+            };
+            let worst = torn.entry(shard).or_insert(found);
+            *worst = found.max(*worst);
+        }
+        Ok(torn)
+    }
+
+    /// Removes the changes of the `torn` shards, from the first append of each on. The other shards keep theirs: the
+    /// batch may have been acknowledged before that one file was lost.
+    fn remove_torn(&mut self, torn: &HashMap<ShardId, Found>) {
+        let mut cut = HashSet::new();
+        self.content.changes.retain(|(shard, change)| {
+            if torn.contains_key(shard) && matches!(change, Change::Append(_) | Change::Pointer(_))
+            {
+                cut.insert(*shard);
+            }
+            !cut.contains(shard)
+        });
+        let commits = &mut self.content.commits;
+        commits.retain(|(shard, _)| !torn.contains_key(shard));
+        self.encoded = self.content.encode();
     }
 }
 
@@ -111,13 +136,14 @@ pub(in crate::file_log) fn replay(directory: &Path, salt: u64, first: u64) -> io
     let synced = synced_end(stamp.bytes.into(), salt);
     let end_of = |batch: &Replayed| (batch.generation, batch.end());
     let mut has_bad_sectors = replay.has_bad_sectors;
-    if let Some(last) = replay.batches.last()
+    if let Some(last) = replay.batches.last_mut()
         && Some(end_of(last)) > synced
     {
-        let found = last.recover_pointers(directory)?;
-        has_bad_sectors |= found == Found::BadSectors;
-        if found != Found::Records {
-            replay.torn = replay.batches.pop();
+        let torn = last.recover_pointers(directory)?;
+        has_bad_sectors |= torn.values().any(|found| *found == Found::BadSectors);
+        if !torn.is_empty() {
+            last.remove_torn(&torn);
+            replay.is_last_torn = true;
         }
     }
     let end = replay.batches.last().map_or((first, 0), end_of);

@@ -112,7 +112,8 @@ impl ReplicaLog {
         if !self.is_corrupt()
             && let Some(offsets) = context.storage.damaged_ranges(self.id).first()
         {
-            let cause = format!("the records {offsets:?} are unreadable");
+            let cause = context.storage.extent(self.id).damage;
+            let cause = cause.unwrap_or_else(|| format!("the records {offsets:?} are unreadable"));
             self.mark_corrupt(Corruption::Unreadable(cause), context);
         }
     }

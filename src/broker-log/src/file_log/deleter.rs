@@ -1,0 +1,120 @@
+//! Unlinks the files of dropped segments in the background. An unlink can take milliseconds, and one deleted topic can
+//! have a hundred thousand files, so no sync waits for them.
+//!
+//! A file may be queued once no recovery would list its segment. Segment numbers are not used again while the log is
+//! open, and the next start finds the files that a stop has left.
+
+use std::collections::VecDeque;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
+use tokio::time::Instant;
+
+use super::segment::SegmentFile;
+use crate::pool;
+
+/// The pause after an unlink is as long as the unlink, and at least this long. That leaves the file system's journal to
+/// the syncs for half of the time.
+const PAUSE_MIN: Duration = Duration::from_millis(1);
+
+/// Deletes files, and ignores errors. The next start deletes any segments that are left.
+pub(super) fn delete_now(paths: impl IntoIterator<Item = PathBuf>) {
+    for path in paths {
+        let _ = fs::remove_file(path);
+    }
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Pace {
+    #[default]
+    WithPauses,
+    /// The disk is short of room.
+    WithoutPauses,
+}
+
+#[derive(Clone)]
+pub(super) struct Deleter(Arc<Shared>);
+
+struct Shared {
+    directory: PathBuf,
+    queue: Mutex<Queue>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct Queue {
+    files: VecDeque<SegmentFile>,
+    pace: Pace,
+    has_worker: bool,
+    is_closed: bool,
+}
+
+impl Deleter {
+    pub(super) fn new(directory: &Path) -> Deleter {
+        Deleter(Arc::new(Shared {
+            directory: directory.to_owned(),
+            queue: Mutex::default(),
+            changed: Condvar::new(),
+        }))
+    }
+
+    pub(super) fn enqueue(&self, files: impl IntoIterator<Item = SegmentFile>) {
+        let mut queue = self.0.queue.lock();
+        if queue.is_closed {
+            return;
+        }
+        queue.files.extend(files);
+        if !queue.files.is_empty() && !std::mem::replace(&mut queue.has_worker, true) {
+            let shared = Arc::clone(&self.0);
+            pool::spawn(move || shared.work());
+        }
+    }
+
+    pub(super) fn set_pace(&self, pace: Pace) {
+        if std::mem::replace(&mut self.0.queue.lock().pace, pace) != pace {
+            self.0.changed.notify_all();
+        }
+    }
+
+    /// Takes up to `count` files out of the queue, for a caller that needs their room at once.
+    pub(super) fn take(&self, count: usize) -> Vec<SegmentFile> {
+        let files = &mut self.0.queue.lock().files;
+        files.drain(..count.min(files.len())).collect()
+    }
+
+    /// Blocks until the queue is empty and no unlink is running.
+    pub(super) fn wait(&self) {
+        let mut queue = self.0.queue.lock();
+        self.0
+            .changed
+            .wait_while(&mut queue, |queue| queue.has_worker);
+    }
+
+    /// Leaves the queued files to the next start, which may give their names to new segments.
+    pub(super) fn close(&self) {
+        let mut queue = self.0.queue.lock();
+        queue.is_closed = true;
+        queue.files.clear();
+        drop(queue);
+        self.0.changed.notify_all();
+        self.wait();
+    }
+}
+
+impl Shared {
+    fn work(&self) {
+        let mut queue = self.queue.lock();
+        while let Some(file) = queue.files.pop_front() {
+            let began = Instant::now();
+            MutexGuard::unlocked(&mut queue, || delete_now([file.path(&self.directory)]));
+            let pauses = |queue: &mut Queue| queue.pace == Pace::WithPauses && !queue.is_closed;
+            self.changed
+                .wait_while_for(&mut queue, pauses, began.elapsed().max(PAUSE_MIN));
+        }
+        queue.has_worker = false;
+        self.changed.notify_all();
+    }
+}
