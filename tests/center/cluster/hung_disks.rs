@@ -1,6 +1,8 @@
-//! The leader's disk hangs while the others work. `HANG_SECONDS` sets for how long.
+//! The leader's disk hangs while the others work, or all disks are slow. `HANG_SECONDS` sets for how long it hangs.
 
 use std::collections::BTreeMap;
+use std::fs;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -9,11 +11,12 @@ use futures::channel::mpsc;
 use futures::future::try_join_all;
 use harness::cluster::Plan;
 use harness::random::count_from;
-use harness::{Cluster, client, wait};
+use harness::{Cluster, binary, client, wait};
 use protocol::etcdserverpb::lease_client::LeaseClient;
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest};
 use protocol::v3lockpb::LockRequest;
 use protocol::v3lockpb::lock_client::LockClient;
+use tempfile::TempDir;
 use tokio::time::timeout;
 
 use super::helpers::DEADLINE;
@@ -120,6 +123,50 @@ async fn hang_of_the_leader_costs_no_lock_and_no_write() -> Result<()> {
     held?;
     println!("writes through each member pause for {:.2?}", pauses?);
     ensure!(center.leader(DEADLINE)? != leader, "the leader has stayed");
+    Ok(())
+}
+
+/// Each sync takes so long that no election would end, so a transfer would leave the center without a leader.
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_stays_while_all_disks_are_slow() -> Result<()> {
+    const SYNC_MS: u64 = 700;
+    /// Twice the time after which a leader with a slow disk of its own yields.
+    const TIME: Duration = Duration::from_secs(20);
+    let directory = TempDir::new_in(binary::scratch()?)?;
+    let [library, settings, wrapper] =
+        ["slow_disk.so", "settings", "placement-center"].map(|name| directory.path().join(name));
+    binary::compile_preload("tests/placement/library/slow_disk.c", &library)?;
+    let script = format!(
+        "#!/bin/sh\nLD_PRELOAD={library:?} SLOW_DISK={settings:?} exec {:?} \"$@\"\n",
+        binary::placement_center()?
+    );
+    fs::write(wrapper.with_extension("sh"), script)?;
+    // A file that this process has written could still be open in a child that another thread has forked.
+    let mut install = Command::new("install");
+    ensure!(
+        install
+            .arg(wrapper.with_extension("sh"))
+            .arg(&wrapper)
+            .status()?
+            .success()
+    );
+    let center = Cluster::start(Plan {
+        program: Some(wrapper),
+        ..Plan::default()
+    })?;
+    let leader = center.leader(DEADLINE)?;
+    center.converged(&center.ids(), DEADLINE)?;
+    let term = center.raft_status(leader)?.term;
+    fs::write(settings, format!("{SYNC_MS} 0 0"))?;
+    let written = write_until(center.url(leader)?, Instant::now() + TIME).await;
+    ensure!(
+        center.raft_status(leader)?.term == term,
+        "the term has ended"
+    );
+    ensure!(
+        written? >= Duration::from_millis(SYNC_MS),
+        "the disks are quick"
+    );
     Ok(())
 }
 

@@ -7,6 +7,12 @@ use super::{Core, Position, Role};
 /// all slow, a transfer would gain nothing.
 const ALONE_FACTOR: usize = 3;
 
+/// An election waits for two syncs in a row, and begins anew after an election timeout. It is safe to cause one if this
+/// many of the followers' syncs fit into that time.
+const SYNCS_PER_ELECTION: usize = 3;
+/// For this many election timeouts after a slow write of the followers, their next one is expected to be slow too.
+const SLOW_ELECTION_TIMEOUTS: usize = 3;
+
 /// How long the oldest write that is not durable has waited.
 #[derive(Debug, Default)]
 pub(super) struct OldestWrite {
@@ -29,6 +35,18 @@ impl Core {
         } else {
             self.oldest_write.other_ticks += 1;
         }
+        let election_ticks = self.config.election_ticks;
+        self.slow_followers_ticks =
+            if SYNCS_PER_ELECTION * self.oldest_write.other_ticks >= election_ticks {
+                SLOW_ELECTION_TIMEOUTS * election_ticks
+            } else {
+                self.slow_followers_ticks.saturating_sub(1)
+            };
+    }
+
+    /// Whether the followers have lately been so slow to store a write that an election among them may never end.
+    pub(crate) fn has_slow_followers(&self) -> bool {
+        self.slow_followers_ticks > 0
     }
 
     /// The member that should lead at once, because a write of this leader has waited for an election timeout while the

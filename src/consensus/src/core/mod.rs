@@ -118,6 +118,8 @@ pub struct Core {
     roll_call: roll_call::RollCall,
     windows: windows::Windows,
     oldest_write: hung_disk::OldestWrite,
+    /// For how many more ticks the followers' disks count as slow.
+    slow_followers_ticks: usize,
     loss: Loss,
     outgoing_snapshots: OutgoingSnapshots,
     installing: Option<Install>,
@@ -161,6 +163,7 @@ impl Core {
             roll_call: roll_call::RollCall::default(),
             windows: windows::Windows::default(),
             oldest_write: hung_disk::OldestWrite::default(),
+            slow_followers_ticks: 0,
             loss: Loss::None,
             outgoing_snapshots: OutgoingSnapshots::default(),
             installing: None,

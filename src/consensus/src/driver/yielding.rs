@@ -31,8 +31,9 @@ impl<R: Send + 'static> Driver<R> {
             applied_index: self.core.applied_index(),
         });
         let Some(reason) = reason else { return };
-        // A transfer ends this term. Without enough working disks, no leader would follow and no lease be renewed.
-        let may_elect = !self.health.is_stuck() || self.core.is_dispensable();
+        // A transfer ends this term. Without enough quick disks, no leader would follow and no lease be renewed.
+        let may_elect = !self.core.has_slow_followers()
+            && (!self.health.is_stuck() || self.core.is_dispensable());
         let successor = self.core.successor();
         match successor.filter(|successor| may_elect && self.core.has_caught_up(*successor)) {
             Some(successor) => self.yield_to(successor, reason),
