@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::Shards;
 use super::chunk::Chunk;
-use super::disk::sync_path;
+use super::disk::{sync_path, warn_of_file};
 use super::manifest::{self, BATCHES_FORMAT, Manifest};
 use super::segment::SegmentFile;
 use super::shard::ShardLog;
@@ -125,11 +125,15 @@ impl Checkpoint {
     pub(super) fn write(&self) -> io::Result<()> {
         let mut failed = self.failed_shards.lock().clone();
         let chunks = self.chunks().filter(|chunk| !failed.contains(&chunk.shard));
-        self.write_chunks(&Vec::from_iter(chunks.cloned()), |shard, error| {
+        self.write_chunks(&Vec::from_iter(chunks.cloned()), |chunk, error| {
             if is_full(&error) {
                 return Err(error);
             }
-            failed.insert(shard);
+            // A missing file has expired meanwhile, or is reported as damage.
+            if error.kind() != io::ErrorKind::NotFound {
+                warn_of_file(&chunk.path(&self.path), &error);
+            }
+            failed.insert(chunk.shard);
             Ok(())
         })?;
         self.failed_shards.lock().clone_from(&failed);
@@ -161,18 +165,18 @@ impl Checkpoint {
     fn write_chunks(
         &self,
         chunks: &[Arc<Chunk>],
-        mut on_error: impl FnMut(ShardId, io::Error) -> io::Result<()>,
+        mut on_error: impl FnMut(&Chunk, io::Error) -> io::Result<()>,
     ) -> io::Result<()> {
         for chunks in chunks.chunks(OPEN_FILES_MAX) {
             let mut files = Vec::new();
             for chunk in chunks.iter().filter(|chunk| !chunk.is_durable()) {
                 match chunk.append(&self.path) {
                     Ok(file) => files.push((&**chunk, file)),
-                    Err(error) => on_error(chunk.shard, error)?,
+                    Err(error) => on_error(chunk, error)?,
                 }
             }
             for ((chunk, _), result) in files.iter().zip(self.sync_chunks(&files)?) {
-                result.or_else(|error| on_error(chunk.shard, error))?;
+                result.or_else(|error| on_error(chunk, error))?;
             }
         }
         Ok(())

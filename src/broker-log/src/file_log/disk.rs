@@ -4,6 +4,14 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
+/// Builders filter the lines by this target, which has the name of the crate that they depend on.
+const LOG_TARGET: &str = "placement_broker::file_log";
+
+/// Logs the error of a segment's file that the log works around.
+pub(super) fn warn_of_file(path: &Path, error: &io::Error) {
+    log::warn!(target: LOG_TARGET, "cannot write {}: {error}", path.display());
+}
+
 /// Makes the data and the length of `file`, which is at `path`, durable.
 pub(super) fn sync_data(file: &File, path: &Path) -> io::Result<()> {
     simulated(path).unwrap_or_else(|| file.sync_data())

@@ -7,11 +7,11 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-use bytes::BufMut;
+use bytes::{Buf, BufMut};
 
 use super::chunk::Chunk;
 use super::segment::{CorruptRange, RecordHeader, Segment, walk};
-use crate::storage::HEADER_BYTES;
+use crate::storage::{HEADER_BYTES, numbered};
 use crate::{Appended, NewBatch, Record};
 
 /// What a shard's segments may contain.
@@ -69,16 +69,22 @@ impl Filler {
     }
 }
 
-/// The headers of a repair's chunk, whose real records begin at `offset`. A filler at the start of the file gets the
-/// checksum of the segment's first record, or else the file would pass for another segment's.
+/// The headers of a repair's chunk, whose real records begin at `offset`. Each filler gets a wrong checksum, since a
+/// crash may undo the expiry of its offsets. At the start of the file, that is the checksum of the segment's first
+/// record, or else the file would pass for another segment's.
 pub(super) fn headers(chunk: &Chunk, offset: u64) -> impl Iterator<Item = RecordHeader> {
-    let Segment { start, end, .. } = chunk.segment;
-    let mut first_checksum =
-        (chunk.segment.first_checksum).filter(|_| start == end && end < offset);
-    chunk.headers().map(move |mut header| {
-        if let Some(checksum) = first_checksum.take() {
-            (&mut header[..]).put_u32(checksum);
-        }
-        header
-    })
+    let segment = &chunk.segment;
+    let records = numbered(segment.end, &chunk.records);
+    records
+        .zip(chunk.headers())
+        .map(move |((own, _), mut header)| {
+            if own.start < offset {
+                let first = segment
+                    .first_checksum
+                    .filter(|_| own.start == segment.start);
+                let wrong = first.unwrap_or(!(&header[..]).get_u32());
+                (&mut header[..]).put_u32(wrong);
+            }
+            header
+        })
 }

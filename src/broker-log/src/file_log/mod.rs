@@ -208,6 +208,7 @@ impl FileLog {
     fn admit(&mut self, bytes: u64) -> io::Result<()> {
         self.poll_checkpoint();
         if let Some(cause) = &self.checkpoint_failure {
+            self.deleter.set_pace(Pace::WithoutPauses);
             return Err(io::Error::other(cause.clone()));
         }
         if bytes >= self.unchecked_bytes {

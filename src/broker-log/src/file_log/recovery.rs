@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::fs;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::checkpoint::{Checkpoint, Running};
 use super::deleter::delete_now;
@@ -51,6 +51,8 @@ struct Recovery {
     shards: Shards,
     replay: Replay,
     splitter: Splitter,
+    /// The highest segment number that had been assigned at the last checkpoint.
+    checkpointed_segment: u64,
     /// The segments that the replayed changes have dropped.
     garbage: Garbage,
     /// Whether segments may have records that were only in the lost part of the write-ahead log.
@@ -93,6 +95,7 @@ impl Recovery {
             let base = manifest.base.map(|name| name.path(&path));
             keep_corrupt_files(names.map(|name| path.join(name)).chain(base), &manifest);
         }
+        let checkpointed_segment = manifest.last_segment;
         let pointers = replay.batches.iter().flat_map(Replayed::pointers);
         let last_pointed = pointers.map(|(_, pointer)| pointer.segment.number).max();
         manifest.last_segment = manifest.last_segment.max(last_pointed.unwrap_or(0));
@@ -122,6 +125,7 @@ impl Recovery {
             shards,
             replay,
             splitter,
+            checkpointed_segment,
             garbage: Garbage::default(),
             may_have_orphans,
             has_written_once,
@@ -210,7 +214,6 @@ impl Recovery {
                 self.path.display()
             );
         }
-        self.replay.erase_torn(&self.path)?;
         let mut wal = Wal::open(&self.path, self.manifest.salt, self.manifest.generation)?;
         let leftovers = self.check_files()?;
         let mut unfinished = None;
@@ -229,6 +232,10 @@ impl Recovery {
         }
         if let Some(last) = batches.last() {
             wal.resume_after(last, self.garbage);
+        }
+        // The torn changes would return if a checkpoint wrote their records to the same place again.
+        if self.replay.is_last_torn {
+            wal.seal_batch(false)()?;
         }
         let mut log = FileLog::new(self.path, self.shards, wal, self.splitter, &self.manifest);
         log.checkpoint = unfinished.map(|checkpoint| Running::start(checkpoint.into()));
@@ -277,6 +284,17 @@ impl Recovery {
         checkpoint
     }
 
+    /// Whether an unlisted segment precedes both the last checkpoint and the records that its shard still has. No lost
+    /// batch of the write-ahead log can have named it.
+    fn awaited_deletion(&self, path: &Path) -> bool {
+        SegmentFile::at(path).is_some_and(|file| {
+            let shard = self.shards.get(&file.shard);
+            let first = shard.and_then(|shard| shard.segments.front());
+            file.number <= self.checkpointed_segment
+                && first.is_none_or(|first| file.number < first.number)
+        })
+    }
+
     /// Finds the segments that are missing, and the files that no shard lists and no pointer has yet to. Returns those
     /// that can be deleted in the background, and deletes the others.
     fn check_files(&mut self) -> io::Result<Vec<SegmentFile>> {
@@ -291,7 +309,8 @@ impl Recovery {
             unlisted.remove(&pointer.segment.path(&self.path, id));
         }
         if self.may_have_orphans {
-            keep_corrupt_files(unlisted.iter().cloned(), &self.manifest);
+            let orphans = unlisted.iter().filter(|path| !self.awaited_deletion(path));
+            keep_corrupt_files(orphans.cloned(), &self.manifest);
         }
         let mut leftovers = Vec::new();
         for path in unlisted {

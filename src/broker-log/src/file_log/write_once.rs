@@ -95,8 +95,6 @@ pub(crate) struct Pointer {
 pub(super) enum Found {
     Records,
     OtherBytes,
-    /// The records are there, but cannot be made durable.
-    Unwritable,
     BadSectors,
 }
 

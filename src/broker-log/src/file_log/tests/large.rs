@@ -54,6 +54,25 @@ fn start_ends_the_deletions_that_a_stop_has_left_even_on_a_full_disk() {
 }
 
 #[test]
+fn pending_deletions_are_not_kept_after_a_loss() {
+    let (disk, mut log) = with_segments(SplitManifest::IfNew);
+    log.deleter.close();
+    log.reset(ONE, 0).unwrap();
+    log.sync().unwrap();
+    let path = log.path.clone();
+    drop(log);
+    fs::remove_file(path.join("wal-0")).unwrap();
+    open(&disk.directory, SplitManifest::IfNew);
+    let names = path
+        .read_dir()
+        .unwrap()
+        .flatten()
+        .map(|file| file.file_name());
+    let left = Vec::from_iter(names.filter(|name| name.as_encoded_bytes().starts_with(b"1-0-")));
+    assert!(left.is_empty(), "{left:?}");
+}
+
+#[test]
 fn file_whose_name_will_be_used_again_is_not_left_to_the_background() {
     let (disk, log) = with_segments(SplitManifest::Never);
     let next = Segment {

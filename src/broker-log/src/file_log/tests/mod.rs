@@ -445,6 +445,21 @@ fn damage_that_begins_in_expired_records_is_repaired() {
 }
 
 #[test]
+fn filler_is_not_served_if_a_crash_undoes_the_expiry_of_its_offset() {
+    let (_kept, directory) = written(&["first", "second", "third"]);
+    let mut log = FileLog::open(&directory).unwrap();
+    log.expire(ONE, Retention::older_than(Retention::END_OF_TIME_MS, 2))
+        .unwrap();
+    let records = log.read(ONE, 2, 1).unwrap();
+    fs::remove_file(log.shards[&ONE].segments[0].path(&log.path, ONE)).unwrap();
+    log.read(ONE, 2, 1).unwrap_err();
+    log.repair(ONE, 2, &records).unwrap();
+    log = FileLog::open(&directory).unwrap();
+    assert_eq!(log.damaged_ranges(ONE).pop(), Some(0..2));
+    assert_eq!(values(&mut log, 2), ["third"]);
+}
+
+#[test]
 fn seek_ends_near_the_first_late_record_although_times_decrease() {
     const RECORDS: u64 = 4_000;
     let time_at = |offset: u64| 10 * offset + offset * 7_919 % 500;

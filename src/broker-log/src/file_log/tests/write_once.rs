@@ -2,10 +2,11 @@
 
 use std::fs;
 use std::io::ErrorKind;
+use std::path::PathBuf;
 
 use tempfile::TempDir;
 
-use super::disk::{Image, Target};
+use super::disk::{Disk, Image, Target};
 use super::{ONE, OTHER, edit, has_reported_loss};
 use crate::file_log::checkpoint::{Running, STALL_TIME};
 use crate::file_log::write_once::LARGE_BYTES;
@@ -177,6 +178,37 @@ fn bad_large_batch_is_torn_only_if_nothing_shows_its_sync() {
             log.repair(ONE, offset, &records[index..=index]).unwrap();
             assert_eq!(log.read(ONE, 0, usize::MAX).unwrap(), records);
         }
+    }
+}
+
+/// A disk whose last batch has a large batch of one shard and a small record of the other, but no stamp.
+fn with_unstamped_batch() -> (Disk, PathBuf) {
+    let disk = Image::default().mount();
+    let mut log = open(&disk.directory);
+    write(&mut log, &["first"]);
+    let stamp = fs::read(log.path.join("synced")).unwrap();
+    log.append(OTHER, &[Record::new(5, 1, "small")]).unwrap();
+    write(&mut log, &["second"]);
+    fs::write(log.path.join("synced"), stamp).unwrap();
+    (disk, log.shards[&ONE].segments[0].path(&log.path, ONE))
+}
+
+#[test]
+fn last_batch_stays_if_its_segment_cannot_be_synced_again() {
+    let (disk, segment) = with_unstamped_batch();
+    disk.state.lock().bad_file = segment.file_name().map(Into::into);
+    let mut log = open(&disk.directory);
+    assert_eq!(log.read(ONE, 10, 1).unwrap(), [large(10, "second")]);
+}
+
+#[test]
+fn other_shards_of_a_torn_batch_outlast_a_kill_on_a_full_disk() {
+    let (disk, segment) = with_unstamped_batch();
+    fs::remove_file(segment).unwrap();
+    disk.state.lock().is_full = true;
+    for _ in 0..2 {
+        let log = open(&disk.directory);
+        assert_eq!([ONE, OTHER].map(|id| log.extent(id).offsets.end), [10, 1]);
     }
 }
 

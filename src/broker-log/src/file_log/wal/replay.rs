@@ -1,9 +1,7 @@
 //! Reads the write-ahead log after a stop, and tells a torn write from corruption.
 
 use std::collections::{HashMap, HashSet};
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use bytes::{Buf, Bytes};
@@ -11,10 +9,10 @@ use bytes::{Buf, Bytes};
 use super::format::{Change, Content, HEADER_BYTES, batch_at, decode};
 use super::{SYNCED_FILE, path};
 use crate::ShardId;
-use crate::file_log::disk::{sync_data, sync_path};
-use crate::file_log::sectors::{is_corruption, salvage};
+use crate::file_log::disk::{sync_path, warn_of_file};
+use crate::file_log::sectors::salvage;
 use crate::file_log::write_once::{Found, Pointer};
-use crate::storage::corrupt;
+use crate::storage::{corrupt, is_full};
 
 /// What a replay has found in the files of the write-ahead log.
 #[derive(Default)]
@@ -24,21 +22,7 @@ pub(in crate::file_log) struct Replay {
     pub(in crate::file_log) is_complete: bool,
     pub(in crate::file_log) has_bad_sectors: bool,
     /// Whether the last batch has lost the changes of a shard, because a segment lacks their records.
-    is_last_torn: bool,
-}
-
-impl Replay {
-    /// Erases the header of a torn batch, which would otherwise return if its records were written to the same place
-    /// again. A write-ahead log that is continued needs that, and then writes what is left of the batch.
-    pub(in crate::file_log) fn erase_torn(&self, directory: &Path) -> io::Result<()> {
-        let Some(torn) = self.batches.last().filter(|_| self.is_last_torn) else {
-            return Ok(());
-        };
-        let path = path(directory, torn.generation);
-        let file = File::options().write(true).open(&path)?;
-        file.write_all_at(&[0; HEADER_BYTES], torn.position)?;
-        sync_data(&file, &path)
-    }
+    pub(in crate::file_log) is_last_torn: bool,
 }
 
 /// An intact batch that a replay has read.
@@ -72,8 +56,13 @@ impl Replayed {
             let found = match pointer.recover(directory, shard) {
                 Ok(Found::Records) => continue,
                 Ok(found) => found,
-                Err(error) if is_corruption(&error) => Found::Unwritable,
-                Err(error) => return Err(error),
+                Err(error) if is_full(&error) => return Err(error),
+                // Nothing shows that the write is torn, and it may be acknowledged. If the records are missing after
+                // all, they are repaired like any others.
+                Err(error) => {
+                    warn_of_file(&pointer.segment.path(directory, shard), &error);
+                    continue;
+                }
             };
             let worst = torn.entry(shard).or_insert(found);
             *worst = found.max(*worst);
