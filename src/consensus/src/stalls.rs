@@ -10,6 +10,9 @@ const STAGES: [&str; 3] = [
     "applying committed entries",
 ];
 
+/// Each stage waits for the one before it, which is named if both have stalled within this time of each other.
+const SAME_CAUSE: Duration = Duration::from_millis(500);
+
 /// What each of [`STAGES`] is working on, and since when.
 pub(crate) struct Stalls(Mutex<[(Option<u64>, Stopwatch); 3]>);
 
@@ -33,8 +36,10 @@ impl Stalls {
         // The driver always has work: its next tick.
         let mut longest = (STAGES[0], stages[0].1.elapsed());
         for (name, (work, since)) in STAGES.into_iter().zip(stages) {
-            if work.is_some() && since.elapsed() > longest.1 {
-                longest = (name, since.elapsed());
+            let time = since.elapsed();
+            if work.is_some() && time > longest.1 {
+                let is_own = longest.1 < SAME_CAUSE || time > longest.1 + SAME_CAUSE;
+                longest = (if is_own { name } else { longest.0 }, time);
             }
         }
         longest

@@ -139,6 +139,9 @@ pub struct NodeStatus {
     /// Its links to the other members; version 0.1.0 reports none.
     #[serde(default)]
     pub links: Vec<LinkProtocol>,
+    /// Which of its parts has had work for seconds without finishing any, as on a hung disk; absent if none has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stall: Option<String>,
 }
 
 /// The protocol of a member's link to another member.

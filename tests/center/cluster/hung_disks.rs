@@ -126,6 +126,30 @@ async fn hang_of_the_leader_costs_no_lock_and_no_write() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and loop devices: make test"]
+async fn follower_with_a_hung_disk_is_named_and_does_not_count_for_a_restart() -> Result<()> {
+    let mut center = on_disks()?;
+    let leader = center.leader(DEADLINE)?;
+    let (hung, healthy) = (center.others(leader)[0], center.others(leader)[1]);
+    let (ctl, check) = (center.ctl(&[leader])?, format!("member check {healthy}"));
+    ctl.retry(&check, DEADLINE)?;
+    let frozen = center.disk(hung)?.freeze()?;
+    ctl.run("kv put key value")?;
+    for (line, fails) in [(&*check, true), ("doctor", true), ("status --all", false)] {
+        let output = wait::until(line, DEADLINE / 3, || {
+            let output = ctl.output(line).ok()?;
+            let printed = String::from_utf8_lossy(&output.stdout);
+            printed
+                .contains("writing the Raft log has made no progress")
+                .then_some(output)
+        })?;
+        ensure!(output.status.success() != fails, "{line}: {output:?}");
+    }
+    drop(frozen);
+    ctl.retry(&check, DEADLINE).map(drop)
+}
+
 /// Each sync takes so long that no election would end, so a transfer would leave the center without a leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_stays_while_all_disks_are_slow() -> Result<()> {

@@ -12,6 +12,7 @@ use prost::Message;
 use protocol::placement::internal::v1::MembershipContext;
 use state::integrity::Alarm;
 use state::members::MemberRecord;
+use std::collections::BTreeMap;
 use tokio::time::{Instant, timeout_at};
 
 /// Maximum lag, in entries, of a voter that counts towards the quorum during another member's restart.
@@ -249,13 +250,13 @@ impl Cluster {
         timeout_at(deadline.min(soon), leading).await.is_ok()
     }
 
-    /// The voters, other than this member and `except`, that answer a request now.
-    async fn answering_voters(&self, except: u64) -> Vec<u64> {
+    /// The voters other than `except` that answer a request now, each with its stall if it has one.
+    async fn answering_voters(&self, except: u64) -> BTreeMap<u64, Option<String>> {
         let mut voters = self.handle.status().voters.clone();
-        voters.retain(|voter| ![self.node_id, except].contains(voter));
+        voters.retain(|voter| *voter != except);
         let answers = voters
             .into_iter()
-            .map(|voter| async move { self.status_of(voter).await.is_ok().then_some(voter) });
+            .map(|voter| async move { Some((voter, self.status_of(voter).await.ok()?.stall)) });
         join_all(answers).await.into_iter().flatten().collect()
     }
 
@@ -277,8 +278,10 @@ impl Cluster {
                     .is_none_or(|ticks| ticks > UNRESPONSIVE_TICKS_MAX)
             });
             let lag = progress.map_or(0, |peer| status.last_index.saturating_sub(peer.matched));
-            if *voter != self.node_id && (is_unresponsive || !answering.contains(voter)) {
+            if *voter != self.node_id && (is_unresponsive || !answering.contains_key(voter)) {
                 reasons.push(format!("member {voter} is unresponsive"));
+            } else if let Some(Some(stall)) = answering.get(voter) {
+                reasons.push(format!("member {voter} is stuck: {stall}"));
             } else if self.published.integrity.is_active(Alarm::corrupt(*voter)) {
                 reasons.push(format!("member {voter} is corrupt"));
             } else if lag > RESTART_LAG_MAX {

@@ -29,6 +29,8 @@ use tokio_util::sync::CancellationToken;
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Timeout for another member's status, so that one that is down does not delay the response.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+/// A member that has had work for this long without finishing any reports that in its status.
+const STALL_TIME: Duration = Duration::from_secs(3);
 /// The time for a removed member to reconnect, and so learn of its removal.
 const DISMISSAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum audit entries per response: a few hundred kilobytes.
@@ -311,6 +313,7 @@ impl Cluster {
             ),
             data_format: Some(self.state.directory_format()),
             orphaned_brokers: self.published.placement.has_orphaned_brokers(),
+            stall: describe_stall(&self.handle, STALL_TIME + self.heartbeat),
         }
     }
 
@@ -363,6 +366,12 @@ impl Cluster {
             Err(error) => Err(error.to_string()),
         }
     }
+}
+
+/// Names the part of a member that has made no progress for longer than `stall_max`, if there is one.
+pub(crate) fn describe_stall(handle: &Handle<Reply>, stall_max: Duration) -> Option<String> {
+    let (what, time) = handle.longest_stall();
+    (time > stall_max).then(|| format!("{what} has made no progress for {} s", time.as_secs()))
 }
 
 fn millis(age: Duration) -> u64 {

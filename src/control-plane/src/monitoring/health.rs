@@ -4,7 +4,7 @@
 //! quorum: it also needs a linearizable read, a vote, links to the other voters and no corruption.
 
 use super::Shared;
-use crate::members::MemberView;
+use crate::members::{MemberView, describe_stall};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
@@ -188,13 +188,7 @@ pub async fn is_ready(shared: &Shared) -> bool {
 fn progress(shared: &Shared, stall_max: Duration) -> Result<(), String> {
     // The Raft task is seen once per heartbeat.
     let stall_max = stall_max + shared.service.config.raft.heartbeat;
-    match shared.raft.handle.longest_stall() {
-        (what, time) if time > stall_max => Err(format!(
-            "{what} has made no progress for {} s",
-            time.as_secs()
-        )),
-        _ => Ok(()),
-    }
+    describe_stall(&shared.raft.handle, stall_max).map_or(Ok(()), Err)
 }
 
 /// A voter that is down is not this member's fault, so only those count that the leader is connected to.

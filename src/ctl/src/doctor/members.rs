@@ -13,7 +13,7 @@ use super::rotation::RevocationLists;
 use super::{CheckResult, Finding};
 use crate::Error;
 use crate::http::Client;
-use crate::status::all::{Cluster, age, failure, lags};
+use crate::status::all::{Cluster, age, failure, lags, stall};
 use crate::status::centers;
 use crate::tables::cell;
 use placement_center::clock;
@@ -67,6 +67,7 @@ pub async fn check(client: &Client) -> Vec<Finding> {
         leader(&cluster),
         voters(&cluster),
     ];
+    findings.extend(cluster.members.iter().filter_map(stuck));
     findings.extend(
         [
             progress(&cluster),
@@ -172,6 +173,7 @@ fn leader(cluster: &Cluster) -> Finding {
 fn voters(cluster: &Cluster) -> Finding {
     let voters = cluster.voters().count();
     let responding = cluster.voters().filter(|it| it.status.is_some()).count();
+    let stuck = cluster.voters().filter_map(stall).count();
     let Some(spare) = responding.checked_sub(voters / 2 + 1) else {
         return Finding::new(
             "voters",
@@ -185,6 +187,15 @@ fn voters(cluster: &Cluster) -> Finding {
     };
     let summary = format!("{voters}, of which {spare} may fail");
     match voters {
+        _ if stuck > 0 => Finding::new(
+            "voters",
+            CheckResult::Warning,
+            format!(
+                "{} of {voters} work, and {} more may fail",
+                responding - stuck,
+                spare.saturating_sub(stuck)
+            ),
+        ),
         _ if responding < voters => Finding::new(
             "voters",
             CheckResult::Warning,
@@ -196,6 +207,13 @@ fn voters(cluster: &Cluster) -> Finding {
             .advise("an even number tolerates no more failures than one less: add or remove one"),
         _ => Finding::good("voters", summary),
     }
+}
+
+fn stuck(entry: &MemberStatus) -> Option<Finding> {
+    let found = format!("{}: {}", entry.member.alias, stall(entry)?);
+    Some(Finding::new("progress", CheckResult::Bad, found).advise(
+        "its disk may hang: repair that, or replace the member, and restart no other meanwhile",
+    ))
 }
 
 fn progress(cluster: &Cluster) -> Finding {
@@ -396,7 +414,9 @@ fn check_member(
             lists.add(&member.alias, &metrics);
             let now = clock::unix_seconds();
             let clock = date.map(|date| clock_of(&member.alias, date, now));
-            let disk = sync_seconds(&metrics).map(|seconds| disk_of(&member.alias, seconds));
+            // The histogram has only the syncs that have ended.
+            let seconds = sync_seconds(&metrics).filter(|_| stall(entry).is_none());
+            let disk = seconds.map(|seconds| disk_of(&member.alias, seconds));
             let certificates = super::certificates::check(&member.alias, &metrics, now);
             clock
                 .into_iter()

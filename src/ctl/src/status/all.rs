@@ -13,7 +13,7 @@ use crate::arguments::Status;
 use crate::http::Client;
 use crate::http::response::Response;
 use crate::member::{contact, dash, lag};
-use crate::output::{Output, notify, table};
+use crate::output::{Output, notify, printable, table};
 use crate::tables::cell;
 
 /// Refresh interval of `--watch`.
@@ -84,6 +84,11 @@ pub fn failure(report: &MemberStatus) -> Option<String> {
     })
 }
 
+/// What makes no progress on a member that responds.
+pub fn stall(report: &MemberStatus) -> Option<String> {
+    report.status.as_ref()?.stall.as_deref().map(printable)
+}
+
 /// Shows all members; with `--watch`, repeatedly until all have caught up. Fails if there are two centers.
 pub async fn run(client: &Client, output: &Output, arguments: &Status) -> Result<(), Error> {
     loop {
@@ -149,7 +154,9 @@ fn row(report: &MemberStatus) -> Vec<String> {
         of(|status| status.oldest_entry_age_ms.map_or_else(dash, age)),
         of(|status| status.version.clone()),
         of(links),
-        failure(report).unwrap_or_default(),
+        failure(report)
+            .or_else(|| stall(report))
+            .unwrap_or_default(),
     ]
 }
 
@@ -224,6 +231,7 @@ mod tests {
     fn report(role: MemberRole, progress: Option<ProgressView>, responds: bool) -> MemberStatus {
         let status = NodeStatus {
             orphaned_brokers: false,
+            stall: None,
             node_id: 4,
             alias: "four".to_owned(),
             version: "1.2.3".to_owned(),
