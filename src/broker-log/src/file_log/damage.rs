@@ -16,6 +16,7 @@ use super::chunk::Chunk;
 use super::disk::{sync_data, sync_path};
 use super::filler::{self, Filler};
 use super::recovery::CORRUPT_EXTENSION;
+use super::sectors::is_denied;
 use super::segment::{Cache, CorruptRange, Reader, Segment, find_corrupt_ranges};
 use super::wal::Change;
 use super::{FileLog, holding};
@@ -81,7 +82,12 @@ pub(super) fn examine(
         fs::rename(path, path.with_extension(CORRUPT_EXTENSION))?;
     }
     let offsets = offset..segment.end;
-    let (ranges, intact_bytes) = find_corrupt_ranges(path, offsets.clone(), position)?;
+    let (ranges, intact_bytes) = if is_denied(path) {
+        let offsets = offsets.clone();
+        (vec![CorruptRange { offsets, position }], 0)
+    } else {
+        find_corrupt_ranges(path, offsets.clone(), position)?
+    };
     Ok(Examined {
         offsets,
         ranges,
@@ -159,6 +165,10 @@ impl Place {
     ) -> io::Result<()> {
         let path = self.path();
         let write = || {
+            // The file may be whole, so it keeps its name until another replica supplies its records.
+            if is_denied(&path) {
+                fs::rename(&path, path.with_extension(CORRUPT_EXTENSION))?;
+            }
             let (segment, mut all) = filler.lead_up_to(self.offset, range, &self.segment, &path)?;
             all.extend_from_slice(&records);
             let chunk = Chunk::new(self.shard, segment, all);

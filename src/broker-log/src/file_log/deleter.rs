@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,12 +14,15 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::time::Instant;
 
+use super::disk::LOG_TARGET;
 use super::segment::SegmentFile;
 use crate::pool;
 
 /// The pause after an unlink is as long as the unlink, and at least this long. That leaves the file system's journal to
 /// the syncs for half of the time.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
+/// The files that could not be unlinked are tried again after this time.
+const RETRY_TIME: Duration = Duration::from_millis(if cfg!(test) { 10 } else { 10_000 });
 
 /// Deletes files, and ignores errors. The next start deletes any segments that are left.
 pub(super) fn delete_now(paths: impl IntoIterator<Item = PathBuf>) {
@@ -66,10 +70,13 @@ impl Deleter {
         if queue.is_closed {
             return;
         }
+        let was_idle = queue.files.is_empty();
         queue.files.extend(files);
         if !queue.files.is_empty() && !std::mem::replace(&mut queue.has_worker, true) {
             let shared = Arc::clone(&self.0);
             pool::spawn(move || shared.work());
+        } else if was_idle && !queue.files.is_empty() {
+            self.0.changed.notify_all();
         }
     }
 
@@ -85,7 +92,7 @@ impl Deleter {
         files.drain(..count.min(files.len())).collect()
     }
 
-    /// Blocks until the queue is empty and no unlink is running.
+    /// Blocks until all files are gone, or the deleter is closed and no unlink is running.
     pub(super) fn wait(&self) {
         let mut queue = self.0.queue.lock();
         self.0
@@ -107,9 +114,31 @@ impl Deleter {
 impl Shared {
     fn work(&self) {
         let mut queue = self.queue.lock();
-        while let Some(file) = queue.files.pop_front() {
-            let began = Instant::now();
-            MutexGuard::unlocked(&mut queue, || delete_now([file.path(&self.directory)]));
+        let (mut failed, mut has_warned) = (Vec::new(), false);
+        let mut retry = Instant::now() + RETRY_TIME;
+        while !queue.is_closed {
+            if retry <= Instant::now() && queue.files.is_empty() {
+                queue.files.extend(failed.drain(..));
+                retry = Instant::now() + RETRY_TIME;
+            }
+            let Some(file) = queue.files.pop_front() else {
+                if failed.is_empty() {
+                    break;
+                }
+                self.changed.wait_until(&mut queue, retry.into_std());
+                continue;
+            };
+            let (path, began) = (file.path(&self.directory), Instant::now());
+            MutexGuard::unlocked(&mut queue, || match fs::remove_file(&path) {
+                Err(error) if error.kind() != ErrorKind::NotFound => {
+                    failed.push(file);
+                    if !std::mem::replace(&mut has_warned, true) {
+                        let path = path.display();
+                        log::warn!(target: LOG_TARGET, "cannot delete {path}, and keeps trying: {error}");
+                    }
+                }
+                _ => {}
+            });
             let pauses = |queue: &mut Queue| queue.pace == Pace::WithPauses && !queue.is_closed;
             self.changed
                 .wait_while_for(&mut queue, pauses, began.elapsed().max(PAUSE_MIN));

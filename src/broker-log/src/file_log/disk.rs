@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 /// Builders filter the lines by this target, which has the name of the crate that they depend on.
-const LOG_TARGET: &str = "placement_broker::file_log";
+pub(super) const LOG_TARGET: &str = "placement_broker::file_log";
 
 /// Logs the error of a segment's file that the log works around.
 pub(super) fn warn_of_file(path: &Path, error: &io::Error) {

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::FileLog;
 use super::checkpoint::{Checkpoint, Running};
+use super::disk::LOG_TARGET;
 use super::manifest::{self, Manifest};
 use super::shard::ShardLog;
 use super::write_once::LargeBatches;
@@ -69,8 +70,12 @@ impl FileLog {
             writes_once: self.large.is_some(),
             ..Manifest::default()
         };
+        let was_split = self.splitter.is_split();
         let checkpoint =
             Checkpoint::plan(&self.path, &mut self.shards, &mut self.splitter, manifest);
+        if self.splitter.is_split() && !was_split {
+            log::info!(target: LOG_TARGET, "{}: the manifest is split", self.path.display());
+        }
         self.last_segment = checkpoint.manifest.last_segment;
         for chunk in checkpoint.chunks() {
             self.reader.remember_end(&chunk.segment);

@@ -21,6 +21,19 @@ pub(super) fn is_corruption(error: &io::Error) -> bool {
     Errno::from_io_error(error).is_some_and(|errno| CORRUPTION.contains(&errno))
 }
 
+/// Whether an error says that no byte of this one file can be read, as when another user has restored it.
+pub(super) fn is_denial(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::PermissionDenied | ErrorKind::IsADirectory
+    )
+}
+
+pub(super) fn is_denied(path: &Path) -> bool {
+    let read = File::open(path).and_then(|file| file.read_at(&mut [0], 0));
+    read.is_err_and(|error| is_denial(&error))
+}
+
 #[derive(Default)]
 pub(super) struct Salvaged {
     /// The file's content, with zeros for each bad sector, so that the checksums show what is lost.

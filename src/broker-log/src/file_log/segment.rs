@@ -14,7 +14,7 @@ use bytes::{Buf, BufMut};
 use crc32c::crc32c_append;
 use parking_lot::Mutex;
 
-use super::sectors::{is_corruption, salvage};
+use super::sectors::{is_corruption, is_denial, salvage};
 use super::window::Window;
 use crate::batch::Header;
 use crate::storage::{HEADER_BYTES, corrupt};
@@ -309,7 +309,8 @@ impl Reader {
             Err(error) if records.is_empty() => {
                 let is_lost =
                     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof)
-                        || is_corruption(&error);
+                        || is_corruption(&error)
+                        || is_denial(&error);
                 Err(io::Error::new(
                     if is_lost {
                         ErrorKind::InvalidData

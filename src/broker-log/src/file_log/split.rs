@@ -22,8 +22,8 @@ const SEGMENT_ENTRY_BYTES: usize = 64;
 /// The bases take these names in turn, so that a crash leaves the one that the manifest names.
 const FILES: [&str; 2] = ["manifest-0", "manifest-1"];
 
-/// Whether a [`FileLog`](super::FileLog) with more than 2,000 segments splits its manifest, so that a checkpoint writes
-/// only the recent ones. Version 0.7.0 refuses a directory whose manifest is split. See
+/// Whether a [`FileLog`](super::FileLog) with 2,000 full segments splits its manifest, so that a checkpoint writes only
+/// the recent ones. Version 0.7.0 refuses a directory whose manifest is split. See
 /// [`FileLog::opener_with`](super::FileLog::opener_with).
 ///
 /// As text, the variants are `never`, `if-new` and `always`.
@@ -92,6 +92,10 @@ impl Splitter {
             repeated: 0,
             segments: shards.map(|shard| shard.segments.len()).sum(),
         }
+    }
+
+    pub(super) fn is_split(&self) -> bool {
+        self.base.is_some()
     }
 
     pub(super) fn segments(&self) -> usize {

@@ -257,7 +257,9 @@ impl ShardLog {
                 .partition_point(|range| range.offsets.start < offset)
         });
         self.corrupt_ranges.splice(first..last, found);
-        self.close_segment();
+        if index + 1 == self.segments.len() {
+            self.close_segment();
+        }
     }
 
     /// Drops the parts of corrupt ranges whose records were truncated or have expired.

@@ -136,8 +136,9 @@ impl State {
             .map(|entry| entry.file_name())
             .collect();
         for name in names {
-            // Another thread may have deleted the file.
-            let Ok(mut file) = File::open(self.path.join(&name)) else {
+            // Another thread may have deleted the file, or a test has put a directory in its place.
+            let file = File::open(self.path.join(&name)).ok();
+            let Some(mut file) = file.filter(|file| file.metadata().unwrap().is_file()) else {
                 continue;
             };
             let mut content = Vec::new();

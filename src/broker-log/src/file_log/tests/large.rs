@@ -54,6 +54,28 @@ fn start_ends_the_deletions_that_a_stop_has_left_even_on_a_full_disk() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn failed_unlink_is_tried_again() {
+    let (_disk, mut log) = with_segments(SplitManifest::IfNew);
+    let path = log.shards[&ONE].segments[0].path(&log.path, ONE);
+    fs::remove_file(&path).unwrap();
+    fs::create_dir(&path).unwrap();
+    log.reset(ONE, 0).unwrap();
+    log.sync().unwrap();
+    // The first file has had its turn once the later ones are gone.
+    let began = tokio::time::Instant::now();
+    while segment::list(&log.path).unwrap().len() > 1 {
+        assert!(began.elapsed().as_secs() < 60);
+        std::thread::yield_now();
+    }
+    let file = log.path.join("file");
+    fs::write(&file, "").unwrap();
+    let (cwd, exchange) = (rustix::fs::CWD, rustix::fs::RenameFlags::EXCHANGE);
+    rustix::fs::renameat_with(cwd, &file, cwd, &path, exchange).unwrap();
+    assert_eq!(files(&log), 0);
+}
+
+#[test]
 fn pending_deletions_are_not_kept_after_a_loss() {
     let (disk, mut log) = with_segments(SplitManifest::IfNew);
     log.deleter.close();

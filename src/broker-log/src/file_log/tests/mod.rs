@@ -445,6 +445,25 @@ fn damage_that_begins_in_expired_records_is_repaired() {
 }
 
 #[test]
+fn file_that_may_not_be_read_is_damage_and_is_kept_beside_its_repair() {
+    let (_kept, directory) = written(&["first", "second"]);
+    let mut log = FileLog::open(&directory).unwrap();
+    let records = log.read(ONE, 0, 1_000).unwrap();
+    let path = log.shards[&ONE].segments[0].path(&log.path, ONE);
+    // No permission would stop root.
+    fs::remove_file(&path).unwrap();
+    fs::create_dir(&path).unwrap();
+    assert_eq!(
+        log.read(ONE, 0, 1).unwrap_err().kind(),
+        ErrorKind::InvalidData
+    );
+    assert!(log.extent(ONE).damage.is_some() && path.is_dir());
+    log.repair(ONE, 0, &records).unwrap();
+    assert_eq!(log.read(ONE, 0, 1_000).unwrap(), records);
+    assert!(path.with_extension("damaged").is_dir());
+}
+
+#[test]
 fn filler_is_not_served_if_a_crash_undoes_the_expiry_of_its_offset() {
     let (_kept, directory) = written(&["first", "second", "third"]);
     let mut log = FileLog::open(&directory).unwrap();
