@@ -151,9 +151,9 @@ class Member:
         self.instance, self.id, self.generation, self.count = instance, "", 0, 0
         self.connection = coordinator()
 
-    def begin_join(self) -> None:
+    def begin_join(self, rebalance_ms: int = 2_000) -> None:
         protocols = string("consumer") + array(string("range") + sized(b""))
-        body = string("readers") + struct.pack(">ii", 60_000, 2_000) + string(self.id) + string(self.instance)
+        body = string("readers") + struct.pack(">ii", 60_000, rebalance_ms) + string(self.id) + string(self.instance)
         self.connection.send(wire.JOIN, 5, body + protocols)
 
     def end_join(self) -> None:

@@ -18,6 +18,7 @@ from confluent_kafka.admin import ConfigResource, NewPartitions
 
 import kafka_faults
 import kafka_protocol
+import kafka_surroundings
 from kafka_fleet import BROKERS, CONFIG, Fleet, enter_namespace, read, refusal, write
 from kafka_outage import clients_go_on
 from kafka_released import REQUEST_COUNTS, released_directories_keep_their_records_and_commits
@@ -194,7 +195,7 @@ def bad_requests_close_only_their_connections(directory: Path) -> None:
         body = bytes(draw.choices([0, 1, 97, 255], [12, 3, 1, 1], k=draw.randrange(80)))
         # Not Fetch, which may wait. Produce may have no response.
         response(frame(draw.choice([0, *range(2, 23), 32, 33, 37, 42, 44]), draw.randrange(6), body), is_last=True)
-    # These announce the largest request, and send half of it or what the broker takes.
+    # These announce a large request, and send half of it or what the broker takes.
     stalled = [socket.create_connection(("127.0.0.1", 9092), 0.02) for _ in range(200)]
     for connection in stalled:
         with contextlib.suppress(TimeoutError):
@@ -255,6 +256,7 @@ TESTS: dict[str, Callable[[Path], None]] = {
         test.__name__: test
         for test in (
             *kafka_protocol.TESTS,
+            *kafka_surroundings.TESTS,
             upgrade_keeps_producers_and_offsets,
             compressed_batches_are_kept_and_found_by_time,
             topics_are_created_grown_expired_and_deleted,

@@ -164,10 +164,21 @@ fn describe_topic(server: &Server, group: &Group) -> Vec<DescribeConfigsResource
             .with_name(name.into())
             .with_value(Some(value.into()))
             .with_config_source(source)
-            .with_read_only(source == DEFAULT_SOURCE)
     };
-    let own = configs.entries().map(|entry| describe(entry, TOPIC_SOURCE));
-    let fixed = fixed_configs().map(|entry| describe(entry, DEFAULT_SOURCE));
+    // The center does not know whether a default was chosen on purpose. Tools copy only the other values.
+    let defaults = Configs::new(configs.policy).entries();
+    let own = configs.entries().map(|entry| {
+        let is_default = defaults.contains(&entry);
+        describe(
+            entry,
+            if is_default {
+                DEFAULT_SOURCE
+            } else {
+                TOPIC_SOURCE
+            },
+        )
+    });
+    let fixed = fixed_configs().map(|entry| describe(entry, DEFAULT_SOURCE).with_read_only(true));
     own.into_iter().chain(fixed).collect()
 }
 

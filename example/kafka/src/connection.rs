@@ -18,7 +18,8 @@ use crate::api::{self, Response};
 use crate::produce::Appenders;
 use crate::server::Server;
 
-const PRODUCE_BYTES_MAX: usize = 8 << 20;
+/// As Kafka's `socket.request.max.bytes`.
+const PRODUCE_BYTES_MAX: usize = 100 << 20;
 const REQUEST_BYTES_MAX: usize = 1 << 20;
 /// Of one connection.
 const IN_FLIGHT_MAX: usize = 16;

@@ -1,11 +1,9 @@
 //! Metadata and FindCoordinator, from the center's layout. A topic is a group there, and a partition a shard.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 use std::time::Duration;
 
 use anyhow::ensure;
-use futures::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -18,8 +16,7 @@ use placement_broker::ShardId;
 use placement_broker::client::cluster::{
     ClusterView, Group, Layout, NodeState, is_assignment_group,
 };
-use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use crate::api::check_items;
 use crate::groups::{self, OFFSETS_TOPIC};
@@ -31,9 +28,7 @@ use crate::topics;
 const GROUP_KEY: i8 = 0;
 /// One Metadata creates at most this many topics. Its client asks again for the others.
 const CREATIONS_MAX: usize = 100;
-/// The newest version of Metadata that kafkajs speaks.
-const KAFKAJS_VERSION: i16 = 6;
-const PROBE_TIME: Duration = Duration::from_millis(50);
+/// For this long after a crash, a request waits for the next leaders.
 const FAILOVER_TIME: Duration = Duration::from_secs(1);
 
 /// A broker that is cut off would go on naming itself as a leader. Its client asks another if the connection closes.
@@ -69,8 +64,17 @@ fn leads(layout: &Layout, id: u32) -> bool {
     layout.shards.values().any(|shard| shard.leader == id)
 }
 
+/// Whether all shards of a broker have other leaders. In an election, a shard has none for a moment.
+fn has_failed_over(layout: &Layout, id: u32) -> bool {
+    let mut own = layout
+        .shards
+        .values()
+        .filter(|shard| shard.replicas.contains(&id));
+    own.all(|shard| ![0, id].contains(&shard.leader))
+}
+
 /// A broker that is stopping stays live for a lease after its end, so it is left out once it leads nothing.
-pub fn live_brokers(layout: &Layout) -> Vec<MetadataResponseBroker> {
+fn live_brokers(layout: &Layout) -> Vec<MetadataResponseBroker> {
     let staying = layout
         .nodes
         .values()
@@ -91,21 +95,38 @@ fn responsive_brokers(layout: &Layout) -> Vec<MetadataResponseBroker> {
     brokers
 }
 
-/// kafkajs uses up its five retries on a dead broker. So this waits briefly for the shards of the brokers that refuse
-/// connections to fail over, and returns those brokers.
-async fn await_failovers(view: &ClusterView) -> Vec<BrokerId> {
-    let brokers = responsive_brokers(&view.layout());
-    let probes = brokers.iter().map(async |broker| {
-        let connecting = TcpStream::connect((broker.host.as_str(), broker.port as u16));
-        let result = timeout(PROBE_TIME, connecting).await;
-        matches!(result, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
-            .then_some(broker.node_id)
-    });
-    let dead = Vec::from_iter(join_all(probes).await.into_iter().flatten());
+/// A client that is sent to a dead broker asks again only after a pause, and kafkajs uses up its five retries. So this
+/// waits briefly for the shards of the brokers that have just crashed to fail over, and returns all crashed brokers.
+async fn await_failovers(server: &Server, view: &ClusterView) -> Vec<BrokerId> {
+    let crashed = server.broker.crashed_brokers().await;
+    let deadlines = {
+        let mut noticed = server.noticed_crashes.lock();
+        noticed.retain(|(node, epoch), _| {
+            crashed
+                .iter()
+                .any(|run| (run.node, run.epoch) == (*node, *epoch))
+        });
+        Vec::from_iter(crashed.iter().map(|run| {
+            *noticed
+                .entry((run.node, run.epoch))
+                .or_insert_with(Instant::now)
+                + FAILOVER_TIME
+        }))
+    };
     let mut view = view.clone();
-    let failover = view.wait_for(|layout| dead.iter().all(|id| !leads(layout, id.0 as u32)));
-    drop(timeout(FAILOVER_TIME, failover).await);
-    dead
+    for (run, deadline) in crashed.iter().zip(deadlines) {
+        drop(
+            timeout_at(
+                deadline,
+                view.wait_for(|layout| has_failed_over(layout, run.node)),
+            )
+            .await,
+        );
+    }
+    crashed
+        .iter()
+        .map(|run| BrokerId(run.node as i32))
+        .collect()
 }
 
 pub async fn describe(
@@ -114,10 +135,7 @@ pub async fn describe(
     version: i16,
 ) -> anyhow::Result<MetadataResponse> {
     let view = current_view(server).await?;
-    let dead = match version {
-        ..=KAFKAJS_VERSION => await_failovers(&view).await,
-        _ => Vec::new(),
-    };
+    let dead = await_failovers(server, &view).await;
     // Each with its error in case it does not exist.
     let mut wanted = BTreeMap::new();
     if let Some(named) = request
@@ -213,6 +231,7 @@ pub async fn find_coordinator(
             .with_error_message(Some("this broker has no transactions".into())));
     }
     let view = current_view(server).await?;
+    await_failovers(server, &view).await;
     let shard = groups::shard_of(server, &request.key).ok();
     let layout = view.layout();
     Ok(

@@ -1,5 +1,6 @@
 //! What all connections share.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
@@ -7,6 +8,7 @@ use kafka_protocol::ResponseError;
 use parking_lot::Mutex;
 use placement_broker::client::{Client, cluster::ClusterName};
 use placement_broker::{Broker, Error, ShardId};
+use tokio::time::Instant;
 
 use crate::Flags;
 use crate::groups::{Coordinator, OFFSETS_TOPIC};
@@ -20,6 +22,8 @@ pub struct Server {
     pub cluster: ClusterName,
     pub broker: Broker,
     pub coordinator: Arc<Coordinator>,
+    /// When a request has first met the crash of a broker, by its id and epoch.
+    pub noticed_crashes: Mutex<HashMap<(u32, u64), Instant>>,
     last_id_micros: Mutex<i64>,
 }
 
@@ -37,6 +41,7 @@ impl Server {
             cluster,
             broker,
             coordinator,
+            noticed_crashes: Mutex::default(),
             last_id_micros: Mutex::new(0),
         }
     }

@@ -20,7 +20,6 @@ use placement_broker::client::{self, Code};
 
 use crate::configs::Configs;
 use crate::groups::OFFSETS_TOPIC;
-use crate::metadata::live_brokers;
 use crate::server::Server;
 
 /// As in Kafka.
@@ -154,9 +153,10 @@ fn plan(server: &Server, topic: &CreatableTopic) -> Result<NewGroup, Refusal> {
         -1 => server.flags.replicas,
         count => count.max(0) as u32,
     };
-    let brokers = live_brokers(&server.broker.view().layout()).len();
+    // As in Kafka, a broker that is down counts. The center decides whether it gets a replica.
+    let brokers = server.broker.view().layout().nodes.len();
     if !(1..=brokers).contains(&(replicas as usize)) {
-        let reason = format!("{replicas} replicas do not fit on {brokers} live brokers");
+        let reason = format!("{replicas} replicas do not fit on {brokers} brokers");
         return refuse(ResponseError::InvalidReplicationFactor, reason);
     }
     let mut configs = Configs::new(Policy {

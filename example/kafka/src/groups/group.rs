@@ -21,7 +21,7 @@ use tokio::sync::oneshot;
 pub use stored::StoredGroup;
 use stored::Unstored;
 
-/// A new group waits this long for further members.
+/// A new group waits until no further member has joined for this long.
 const FIRST_DELAY: Duration = Duration::from_secs(3);
 /// As Kafka's `offsets.retention.check.interval.ms`, after which it forgets an empty group without offsets.
 const EMPTY_TIME: Duration = Duration::from_secs(600);
@@ -254,6 +254,14 @@ impl Group {
             self.replace(index, member, now);
         } else {
             self.members.push(member);
+            if let Phase::Joining {
+                not_before,
+                deadline,
+            } = &mut self.phase
+                && now < *not_before
+            {
+                *not_before = (*deadline).min(now + FIRST_DELAY);
+            }
             self.rebalance(now);
         }
         self.tick(now);

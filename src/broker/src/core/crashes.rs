@@ -34,6 +34,13 @@ impl Core {
         self.context.crashes.crashed().collect()
     }
 
+    /// The same peers, as far as the center counts them as live.
+    pub(crate) fn crashed_members(&self) -> Vec<IsrMember> {
+        let members = self.context.crashes.crashed_members();
+        let live = members.filter(|peer| self.context.peer(peer.node).is_live_in(peer.epoch));
+        live.collect()
+    }
+
     /// Has this broker send beats, and act on the neighbors whose beats fail for `limit_ms`. Call it before the first
     /// layout.
     pub(crate) fn watch_for_silence(&mut self, limit_ms: u64) {

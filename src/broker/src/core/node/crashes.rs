@@ -90,14 +90,16 @@ impl Crashes {
         self.runs.get(&node).is_some_and(|run| run.has_crashed)
     }
 
-    pub(crate) fn crashed(&self) -> impl Iterator<Item = CrashedPeer> {
+    pub(crate) fn crashed_members(&self) -> impl Iterator<Item = IsrMember> {
         let crashed = self.runs.iter().filter(|(_, run)| run.has_crashed);
-        crashed.map(|(&node, run)| {
-            self.describe(IsrMember {
-                node,
-                epoch: run.epoch,
-            })
+        crashed.map(|(&node, run)| IsrMember {
+            node,
+            epoch: run.epoch,
         })
+    }
+
+    pub(crate) fn crashed(&self) -> impl Iterator<Item = CrashedPeer> {
+        self.crashed_members().map(|member| self.describe(member))
     }
 
     /// A registration as a report names it.

@@ -17,6 +17,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const FENCED_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// After a pause of this length that has outlasted the lease, the center may have fenced the broker.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
+/// How long a call waits for the core to give a hint.
+const HINT_TIME: Duration = Duration::from_millis(100);
 
 pub(super) fn is_live(node: &Node) -> bool {
     matches!(node.state(), NodeState::Serving | NodeState::Draining)
@@ -147,6 +149,15 @@ impl Broker {
     /// The brokers that the center counts as alive, by id. A broker that has restarted has a new epoch.
     pub fn live_brokers(&self) -> Vec<IsrMember> {
         live_members(&self.0.view.layout())
+    }
+
+    /// The [live brokers](Broker::live_brokers) whose process seems to have ended: each has closed its stream to this
+    /// broker, and its replication port refuses connections. Use that only as a hint, since a firewall looks the same.
+    /// The list is empty while this broker's log blocks. Cancel-safe.
+    pub async fn crashed_brokers(&self) -> Vec<IsrMember> {
+        let asking = self.0.control.request(|state| state.core.crashed_members());
+        let crashed = self.0.requests.within(HINT_TIME, asking).await;
+        crashed.and_then(Result::ok).unwrap_or_default()
     }
 
     /// Waits until the [live brokers](Broker::live_brokers) are other than the `known` ones, and returns them.
