@@ -1,7 +1,8 @@
 //! Batches of records. A batch is stored as one [`Record`] that takes many offsets, so no crash, message or commit can
 //! tear it.
 //!
-//! The value of that record is a [`Header`], followed by `(length: u32, value)*`, all in big-endian.
+//! The value of that record is a [`Header`], followed by `(length: u32, value)*`, all in big-endian. In place of
+//! the values that compaction has removed stands their count, with the highest bit set.
 
 use std::ops::Range;
 
@@ -11,6 +12,8 @@ use crate::Record;
 
 /// Encodes a missing timestamp or sequence number in a [`Header`].
 const ABSENT: u64 = u64::MAX;
+/// Marks the count of removed values, where a length would be.
+pub(crate) const SKIP_BIT: u32 = 1 << 31;
 
 /// Identifies a batch, so that a repeat is not appended again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -231,8 +234,11 @@ pub struct StoredBatch {
     /// When the leader appended the batch, in Unix milliseconds.
     pub time_ms: u64,
     /// One value for each offset, or the single value of an opaque batch. Empty for a chunk of a state machine's
-    /// snapshot.
+    /// snapshot. In a compacted shard, some or [all](StoredBatch::is_gap) values may be missing, so take their offsets
+    /// from [`StoredBatch::entries`].
     pub values: Vec<Bytes>,
+    /// The offset of each value, if compaction has removed some.
+    kept: Option<Vec<u64>>,
 }
 
 impl StoredBatch {
@@ -246,20 +252,61 @@ impl StoredBatch {
                 epoch,
                 time_ms,
                 values: vec![record.value],
+                kept: None,
             };
         };
         let mut rest = record.value.slice(Header::BYTES..);
-        let values = std::iter::from_fn(|| {
-            let length = rest.try_get_u32().ok()? as usize;
-            (length <= rest.len() && header.content != Content::Snapshot)
-                .then(|| rest.split_to(length))
-        });
-        StoredBatch {
+        let mut batch = StoredBatch {
             offsets: header.offset..header.end(),
             epoch,
             time_ms: header.time_ms,
-            values: values.collect(),
+            values: Vec::new(),
+            kept: None,
+        };
+        let mut next = header.offset;
+        while header.content != Content::Snapshot
+            && let Ok(length) = rest.try_get_u32()
+        {
+            if length >= SKIP_BIT {
+                batch
+                    .kept
+                    .get_or_insert_with(|| (header.offset..next).collect());
+                next += u64::from(length ^ SKIP_BIT);
+            } else if length as usize <= rest.len() {
+                batch.values.push(rest.split_to(length as usize));
+                batch.kept.iter_mut().for_each(|kept| kept.push(next));
+                next += 1;
+            } else {
+                break;
+            }
         }
+        batch
+    }
+
+    /// Each value with its offset. The value of an opaque batch has the batch's first offset.
+    pub fn entries(&self) -> impl Iterator<Item = (u64, &Bytes)> {
+        self.values.iter().enumerate().map(|(index, value)| {
+            let kept = self.kept.as_ref().and_then(|kept| kept.get(index).copied());
+            (kept.unwrap_or(self.offsets.start + index as u64), value)
+        })
+    }
+
+    /// Whether these offsets have no value, as when compaction has removed their records. A reader goes on at their
+    /// end.
+    pub fn is_gap(&self) -> bool {
+        self.values.is_empty()
+    }
+
+    /// Whether compaction has removed some of the values, and left others.
+    #[doc(hidden)]
+    pub fn is_thinned(&self) -> bool {
+        self.kept.is_some()
+    }
+
+    /// Whether one value takes all of several offsets.
+    #[doc(hidden)]
+    pub fn is_opaque(&self) -> bool {
+        !self.is_thinned() && self.values.len() == 1 && self.offsets.end - self.offsets.start > 1
     }
 
     #[doc(hidden)]

@@ -7,6 +7,7 @@
 pub mod auxiliary;
 pub mod batch;
 pub mod clock;
+pub mod compaction;
 pub mod conformance;
 mod file_log;
 pub mod mutation;
@@ -17,6 +18,7 @@ pub mod storage;
 use placement_client::cluster::ShardId;
 
 pub use batch::{Appended, NewBatch, Sequence, StoredBatch};
+pub use compaction::CompactionMarks;
 pub use file_log::{FileLog, SplitManifest, WriteOnce};
 pub use producer_table::ProducerTable;
 pub use storage::{Directory, Extent, Log, ReadJob, Record, Retention, SyncJob};

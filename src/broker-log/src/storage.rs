@@ -10,7 +10,7 @@ use bytes::Bytes;
 use placement_client::broker::DataDirectory;
 
 use crate::batch::Header;
-use crate::{ProducerTable, ShardId};
+use crate::{CompactionMarks, ProducerTable, ShardId};
 
 /// The bytes that a record takes besides its value.
 pub const HEADER_BYTES: usize = 24;
@@ -318,6 +318,46 @@ pub trait Log: Send + 'static {
         _start: u64,
         _producers: ProducerTable,
     ) -> io::Result<()> {
+        Err(ErrorKind::Unsupported.into())
+    }
+
+    /// The marks of a shard's last [`Log::set_compaction`] since its last `reset`, or else the default ones. `None`
+    /// says that the log supports no compaction. One that does also [keeps batches](Log::keeps_batches), and implements
+    /// the next three methods. Serve this one from memory.
+    fn compaction(&self, _shard: ShardId) -> Option<CompactionMarks> {
+        None
+    }
+
+    /// Stores a shard's marks, even if it has no records, and replaces its table of producers in the same change if
+    /// one is given.
+    fn set_compaction(
+        &mut self,
+        _shard: ShardId,
+        _marks: CompactionMarks,
+        _producers: Option<ProducerTable>,
+    ) -> io::Result<()> {
+        Err(ErrorKind::Unsupported.into())
+    }
+
+    /// Prepares to replace the committed records from `offset` on with `records`, which take the same offsets in the
+    /// same epochs. Nothing visible changes yet, and what an earlier call has prepared for the shard is void.
+    ///
+    /// The job does the slow part, and runs like those of [`Log::start_read`]. After [`ErrorKind::WouldBlock`], the
+    /// broker syncs the log and calls again. The range begins and ends between two records, except in a
+    /// [corrupt range](Log::damaged_ranges), whose rest stays corrupt.
+    fn start_rewrite(
+        &mut self,
+        _shard: ShardId,
+        _offset: u64,
+        _records: Arc<[Record]>,
+    ) -> io::Result<SyncJob> {
+        Err(ErrorKind::Unsupported.into())
+    }
+
+    /// Puts the records of the shard's last [`Log::start_rewrite`] in place, as one change that leaves the table of
+    /// producers as it is. It is called only if the job has succeeded, and the shard was neither truncated nor reset
+    /// since. Records that have expired meanwhile stay expired.
+    fn finish_rewrite(&mut self, _shard: ShardId) -> io::Result<()> {
         Err(ErrorKind::Unsupported.into())
     }
 }

@@ -156,6 +156,52 @@ impl HiddenData {
     }
 }
 
+/// Why a replica's log is not compacted, although its group asks for that. The text completes "broker 1 reports that".
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum CompactionFault {
+    #[error("nothing is compacted, because it cannot read the setting compaction={0:?}")]
+    Malformed(String),
+    #[error("nothing is compacted, because the group is elastic or has a state machine")]
+    UnfitGroup,
+    #[error("nothing is compacted, because broker {0} cannot compact")]
+    Unsupported(u32),
+    #[error(
+        "a follower gets no records, because the log is compacted and broker {0} cannot compact"
+    )]
+    Excluded(u32),
+    #[error("compaction is stuck, because its compactor has failed: {0}")]
+    Compactor(String),
+    #[error("compaction is stuck, because its compactor or its log has panicked")]
+    Panic,
+    #[error("compaction is stuck, because a step has taken over a minute")]
+    Hangs,
+    #[error("compaction is stuck, because the disk has no room for a new segment")]
+    DiskFull,
+    #[error("compaction is stuck, because its log has failed: {0}")]
+    Log(String),
+    #[error("compaction is behind: a pass has been due for over ten minutes")]
+    Behind,
+}
+
+impl CompactionFault {
+    pub(crate) fn remedy(&self) -> &'static str {
+        match self {
+            CompactionFault::Malformed(_) => broker_contract::compaction::SUGGESTION,
+            CompactionFault::UnfitGroup => "remove the setting with `placement-ctl group settings`",
+            CompactionFault::Unsupported(_) | CompactionFault::Excluded(_) => {
+                "give it version 0.8.0, a compactor, and a log that supports compaction"
+            }
+            CompactionFault::Compactor(_) | CompactionFault::Panic => {
+                "correct the compactor, or delete the records that it fails on"
+            }
+            CompactionFault::Hangs => "check its compactor and its disk",
+            CompactionFault::DiskFull => "free 64 MiB on its disk",
+            CompactionFault::Log(_) => "check its disk",
+            CompactionFault::Behind => "slow the producers, or add brokers or faster disks",
+        }
+    }
+}
+
 /// Why a replica's state machine cannot serve. The replica is reported to the center as failing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum MachineFault {

@@ -78,6 +78,7 @@
 mod backoff;
 mod cause;
 mod clock;
+mod compaction;
 pub mod core;
 mod error;
 mod pool;
@@ -91,11 +92,12 @@ use broker_log::{auxiliary, batch, producer_table, storage};
 pub use broker_contract::retention::Limit as RetentionLimit;
 #[doc(inline)]
 pub use broker_log::{
-    APPEND_BYTES_MAX, Appended, BATCHES_IN_FLIGHT_MAX, Directory, Extent, FileLog, Log, NewBatch,
-    ProducerTable, ReadJob, Record, Retention, Sequence, SplitManifest, StoredBatch, SyncJob,
-    WriteOnce, conformance,
+    APPEND_BYTES_MAX, Appended, BATCHES_IN_FLIGHT_MAX, CompactionMarks, Directory, Extent, FileLog,
+    Log, NewBatch, ProducerTable, ReadJob, Record, Retention, Sequence, SplitManifest, StoredBatch,
+    SyncJob, WriteOnce, conformance,
 };
 pub use bytes::Bytes;
+pub use compaction::{Compactor, RecordKey};
 pub use error::Error;
 pub use placement_client as client;
 pub use placement_client::cluster::ShardId;
@@ -109,5 +111,5 @@ pub use crate::core::Batch;
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/guides/build-a-broker.md")]
 #[doc = include_str!("../../../docs/guides/state-machines.md")]
-#[doc = include_str!("../../../docs/reference/broker-library.md")]
+#[doc = include_str!("../../../docs/reference/broker-storage.md")]
 pub struct Guide;

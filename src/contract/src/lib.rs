@@ -1,6 +1,7 @@
 //! The texts whose meaning brokers and the center share: labels, the details of a replica's status, and the syntax of
-//! a retention. One side writes them and the other reads them, across versions, so their forms never change.
+//! a group's settings. One side writes them and the other reads them, across versions, so their forms never change.
 
+pub mod compaction;
 pub mod detail;
 pub mod labels;
 pub mod retention;

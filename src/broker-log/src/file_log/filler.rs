@@ -42,7 +42,7 @@ impl Filler {
             let mut later = walk(path, expired.start..segment.end, range.position)?
                 .skip_while(|step| step.offsets.start < offset);
             if let Some(own) = later.next().filter(|own| own.offsets.start == offset)
-                && (own.is_intact || later.any(|step| step.is_intact))
+                && (own.is_intact() || later.any(|step| step.is_intact()))
             {
                 return Ok((before(offset, own.positions.start), Vec::new()));
             }

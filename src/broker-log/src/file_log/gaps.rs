@@ -25,6 +25,8 @@ pub(crate) struct Anchor {
     previous_epoch: Option<u64>,
     #[prost(bool, tag = "5")]
     has_batches: bool,
+    #[prost(bool, tag = "6")]
+    is_compacted: bool,
 }
 
 impl ShardLog {
@@ -35,10 +37,12 @@ impl ShardLog {
             last_epoch: self.epochs.last().cloned(),
             previous_epoch: self.epochs.iter().nth_back(1).map(|start| start.epoch),
             has_batches: self.producers.is_some(),
+            is_compacted: self.marks.if_set().is_some(),
         }
     }
 
-    /// Whether this log is a prefix of the anchor's, and the epochs of the records between them are known.
+    /// Whether this log is a prefix of the anchor's, and the epochs of the records between them are known. A
+    /// compacted log is never continued, because a lost rewrite would make its later marks untrue.
     pub(super) fn leads_to(&self, anchor: &Anchor) -> bool {
         let has_same_history = match (self.epochs.last(), &anchor.last_epoch) {
             (own, None) => own.is_none() && self.end == anchor.end,
@@ -47,7 +51,11 @@ impl ShardLog {
                 own == last || anchor.previous_epoch == Some(own.epoch) && self.end <= last.offset
             }
         };
-        has_same_history && self.start <= anchor.start && self.end <= anchor.end
+        has_same_history
+            && !anchor.is_compacted
+            && self.marks.if_set().is_none()
+            && self.start <= anchor.start
+            && self.end <= anchor.end
     }
 
     /// Extends the log to an anchor that it [leads to](ShardLog::leads_to). A segment without a file stands for the

@@ -24,6 +24,8 @@ pub(super) const BATCHES_FORMAT: u32 = 2;
 pub(super) const WRITTEN_ONCE_FORMAT: u32 = 3;
 /// The format of a manifest that is [split](super::split), and of its base. Version 0.7.0 rejects this format.
 pub(super) const SPLIT_FORMAT: u32 = 4;
+/// The format for a log with a compacted shard. Version 0.7.0 rejects this format.
+pub(super) const COMPACTED_FORMAT: u32 = 5;
 /// How many copies of the manifest its file has, each followed by a checksum. Every shard depends on the manifest.
 pub(super) const COPIES: usize = 2;
 /// Each copy of the manifest is padded to a multiple of this size. A disk loses whole blocks, so the copies share none.
@@ -122,9 +124,9 @@ impl Manifest {
         let bytes = salvage(path, 0)?.bytes;
         let intact = intact_copies(&bytes).find_map(|body| Manifest::decode(body).ok());
         match intact.ok_or_else(|| unusable(path))? {
-            manifest if (FORMAT..=SPLIT_FORMAT).contains(&manifest.format) => Ok(manifest),
+            manifest if (FORMAT..=COMPACTED_FORMAT).contains(&manifest.format) => Ok(manifest),
             Manifest { format, .. } => Err(io::Error::other(format!(
-                "{} has format {format}, but this version reads only up to {SPLIT_FORMAT}",
+                "{} has format {format}, but this version reads only up to {COMPACTED_FORMAT}",
                 path.display()
             ))),
         }

@@ -12,8 +12,10 @@
 //!
 //! New records stay in memory until a checkpoint has appended them to their segments, in the background. Large batches
 //! can be [written once](write_once) instead. Only a repair changes bytes that the manifest covers, so recovery needs
-//! only the manifest and the write-ahead log. No segment stays open.
+//! only the manifest and the write-ahead log. Compaction [rewrites](rewrite) segments into new files.
+//! No segment stays open.
 
+mod admission;
 mod checkpoint;
 mod chunk;
 mod damage;
@@ -23,6 +25,7 @@ mod filler;
 mod gaps;
 mod manifest;
 mod recovery;
+mod rewrite;
 mod schedule;
 mod sectors;
 mod segment;
@@ -43,17 +46,22 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 
+use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
 use crate::storage::bytes_of;
-use crate::{Directory, Extent, Log, ProducerTable, ReadJob, Record, Retention, ShardId, SyncJob};
+use crate::{
+    CompactionMarks, Directory, Extent, Log, ProducerTable, ReadJob, Record, Retention, ShardId,
+    SyncJob,
+};
 use checkpoint::Running;
 use damage::Findings;
-use deleter::{Deleter, Pace};
+use deleter::Deleter;
 use manifest::{Manifest, WRITTEN_ONCE_FORMAT};
+use rewrite::Draft;
 use segment::{Cache, Reader, SegmentFile};
 use shard::ShardLog;
-use space::{Gauge, Space};
+use space::Gauge;
 pub use split::SplitManifest;
 use split::Splitter;
 use wal::{Change, Garbage, Wal};
@@ -66,12 +74,6 @@ const SUBDIRECTORY: &str = "logs";
 const CHECKPOINT_BYTES: u64 = 8 << 20;
 /// A value up to this size is copied, because it would keep its whole network buffer in memory until the checkpoint.
 const COPIED_BYTES_MAX: usize = 64 << 10;
-/// Appends leave this much of the disk free, besides what the next checkpoint needs.
-const RESERVED_BYTES: u64 = 8 << 20;
-/// With less free space than this beyond the reserve, dropped segments are deleted without pauses.
-const SCARCE_BYTES: u64 = 1 << 30;
-/// The free space is checked again after this many appended bytes.
-const SPACE_CHECK_BYTES: u64 = 1 << 20;
 
 type Shards = HashMap<ShardId, ShardLog>;
 
@@ -91,6 +93,14 @@ pub struct FileLog {
     deleter: Deleter,
     splitter: Splitter,
     checkpoint: Option<Running>,
+    /// A rewrite waits for records that are in no segment yet.
+    is_checkpoint_wanted: bool,
+    /// The rewrite that each shard has started last, until that is finished or void.
+    drafts: HashMap<ShardId, Arc<Mutex<Draft>>>,
+    /// A rewrite holds this lock for each write, because the next start assigns the numbers of its files again.
+    is_closed: Arc<RwLock<bool>>,
+    /// Whether a shard was compacted at the last checkpoint, or has been since.
+    has_compacted: bool,
     /// The shards whose segments the last checkpoint has failed to write, until those are ended.
     failed_shards: HashSet<ShardId>,
     /// The files that the last checkpoint has written in their place.
@@ -150,6 +160,10 @@ impl FileLog {
         FileLog {
             deleter: wal.deleter(),
             splitter,
+            is_checkpoint_wanted: false,
+            drafts: HashMap::new(),
+            is_closed: Arc::default(),
+            has_compacted: has_compacted(&shards),
             failed_shards: HashSet::new(),
             stand_ins: Vec::new(),
             space: Gauge::new(&path),
@@ -184,6 +198,9 @@ impl FileLog {
                 .unwrap_or_default()
         };
         self.wal.anchors.entry(id).or_insert_with(anchor);
+        if matches!(change, Change::Truncate(_) | Change::Reset(_)) {
+            self.drafts.remove(&id);
+        }
         self.wal.push(id, change.clone());
         apply(&mut self.shards, id, change, &mut self.wal.garbage);
     }
@@ -202,56 +219,10 @@ impl FileLog {
         self.take_findings();
         self.read_job(shard, offset, bytes, cache).ok()
     }
+}
 
-    /// Checks that an append of `bytes` may proceed. A full disk must not stop checkpoints and deletions, so appends
-    /// are rejected before the disk is full.
-    fn admit(&mut self, bytes: u64) -> io::Result<()> {
-        self.poll_checkpoint();
-        if let Some(cause) = &self.checkpoint_failure {
-            self.deleter.set_pace(Pace::WithoutPauses);
-            return Err(io::Error::other(cause.clone()));
-        }
-        if bytes >= self.unchecked_bytes {
-            let Space {
-                free_bytes,
-                block_bytes,
-            } = self.space.read()?;
-            let wanted = if bytes == 0 {
-                self.refused_bytes
-            } else {
-                bytes
-            };
-            let unwritten = self.wal.bytes()
-                + self.large.as_ref().map_or(0, LargeBatches::unwritten_bytes)
-                + self.producers_bytes
-                + self.splitter.rewrite_bytes()
-                + self
-                    .checkpoint
-                    .as_ref()
-                    .map_or(0, |_| self.checkpoint_size());
-            // Each record may be written twice, and each shard may need another block.
-            let needed =
-                RESERVED_BYTES + unwritten + 2 * wanted + self.shards.len() as u64 * block_bytes;
-            self.deleter
-                .set_pace(if free_bytes < needed + SCARCE_BYTES {
-                    Pace::WithoutPauses
-                } else {
-                    Pace::WithPauses
-                });
-            if free_bytes < needed {
-                self.unchecked_bytes = 0;
-                self.refused_bytes = wanted;
-                return Err(io::Error::new(
-                    ErrorKind::StorageFull,
-                    format!("the disk of {} is full", self.path.display()),
-                ));
-            }
-            self.unchecked_bytes = bytes + SPACE_CHECK_BYTES;
-        }
-        self.unchecked_bytes -= bytes;
-        self.space.use_bytes(2 * bytes);
-        Ok(())
-    }
+fn has_compacted(shards: &Shards) -> bool {
+    shards.values().any(|shard| shard.marks.if_set().is_some())
 }
 
 /// Applies a change to a shard in memory, and adds the segments that the shard has dropped to `garbage`.
@@ -265,13 +236,18 @@ fn apply(shards: &mut Shards, id: ShardId, change: Change, garbage: &mut Garbage
             Vec::new()
         }
         Change::Pointer(pointer) => shard.adopt(pointer.segment),
+        Change::Marks(marks) => {
+            shard.marks = *marks;
+            Vec::new()
+        }
+        Change::Replace(replacement) => shard.replace(replacement.segments),
         Change::Truncate(end) => shard.truncate(end),
         Change::Trim(start) => shard.trim(start),
         Change::Reset(start) => std::mem::replace(shard, ShardLog::empty(id, start))
             .segments
             .remove_from(0),
     };
-    if shard.end == 0 {
+    if shard.end == 0 && shard.marks.if_set().is_none() {
         shards.remove(&id);
     }
     garbage.extend(dropped.iter().map(|segment| segment.file(id)));
@@ -399,6 +375,38 @@ impl Log for FileLog {
         Ok(())
     }
 
+    fn compaction(&self, shard: ShardId) -> Option<CompactionMarks> {
+        let log = self.shards.get(&shard);
+        Some(log.map(|log| log.marks).unwrap_or_default())
+    }
+
+    fn set_compaction(
+        &mut self,
+        shard: ShardId,
+        marks: CompactionMarks,
+        producers: Option<ProducerTable>,
+    ) -> io::Result<()> {
+        self.has_compacted = true;
+        self.change(shard, Change::Marks(marks.into()));
+        if let Some(producers) = producers {
+            self.change(shard, Change::Producers(producers.into()));
+        }
+        Ok(())
+    }
+
+    fn start_rewrite(
+        &mut self,
+        shard: ShardId,
+        offset: u64,
+        records: Arc<[Record]>,
+    ) -> io::Result<SyncJob> {
+        self.rewrite_job(shard, offset, records)
+    }
+
+    fn finish_rewrite(&mut self, shard: ShardId) -> io::Result<()> {
+        self.list_draft(shard)
+    }
+
     fn last_time_ms(&mut self, shard: ShardId) -> io::Result<u64> {
         Ok(self.shards.get(&shard).map_or(0, ShardLog::last_time_ms))
     }
@@ -425,8 +433,9 @@ impl Log for FileLog {
             .as_ref()
             .map_or(0, |large| large.since_checkpoint);
         // The records of stand-ins stay in memory until another checkpoint has written them.
-        let is_due =
-            self.wal.bytes() + written_once >= self.checkpoint_size() || !self.stand_ins.is_empty();
+        let is_due = self.wal.bytes() + written_once >= self.checkpoint_size()
+            || !self.stand_ins.is_empty()
+            || self.is_checkpoint_wanted;
         let begins_checkpoint = self.checkpoint.is_none() && is_due && self.wal.is_written();
         let changed = self.unstored_commits.drain();
         self.wal
@@ -481,8 +490,9 @@ fn holding(shards: &mut Shards, id: ShardId, offset: u64) -> io::Result<&mut Sha
 }
 
 impl Drop for FileLog {
-    /// Waits for the running checkpoint and unlink, which must not outlive the lock on the directory.
+    /// Waits for the running checkpoint, rewrite and unlink, which must not outlive the lock on the directory.
     fn drop(&mut self) {
+        *self.is_closed.write() = true;
         self.deleter.close();
         self.checkpoint.take().map(Running::join);
     }

@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use super::checkpoint::{Checkpoint, Running};
 use super::deleter::delete_now;
 use super::disk::sync_path;
-use super::manifest::{self, Manifest, WRITTEN_ONCE_FORMAT};
+use super::manifest::{self, COMPACTED_FORMAT, Manifest, WRITTEN_ONCE_FORMAT};
 use super::segment::{self, SegmentFile};
 use super::shard::ShardLog;
 use super::split::{SplitManifest, Splitter};
 use super::wal::{self, Change, Garbage, Replay, Replayed, Wal};
 use super::write_once::WriteOnce;
-use super::{FileLog, SUBDIRECTORY, Shards, apply};
+use super::{FileLog, SUBDIRECTORY, Shards, apply, has_compacted};
 use crate::storage::is_full;
 use crate::{Directory, ShardId};
 
@@ -96,11 +96,16 @@ impl Recovery {
             keep_corrupt_files(names.map(|name| path.join(name)).chain(base), &manifest);
         }
         let checkpointed_segment = manifest.last_segment;
-        let pointers = replay.batches.iter().flat_map(Replayed::pointers);
-        let last_pointed = pointers.map(|(_, pointer)| pointer.segment.number).max();
-        manifest.last_segment = manifest.last_segment.max(last_pointed.unwrap_or(0));
+        let listed = replay.batches.iter().flat_map(Replayed::segments);
+        let last_listed = listed.map(|(_, segment)| segment.number).max();
+        manifest.last_segment = manifest.last_segment.max(last_listed.unwrap_or(0));
+        let mut batches = replay.batches.iter();
+        let has_pointers = batches.clone().any(|batch| batch.pointers().count() > 0);
+        let is_compacted = manifest.format == COMPACTED_FORMAT
+            || batches.any(|batch| batch.compacted().count() > 0);
         let may_have_orphans =
-            !replay.is_complete && (manifest.writes_once || last_pointed.is_some());
+            !replay.is_complete && (manifest.writes_once || has_pointers || is_compacted);
+        let wrote_once = manifest.writes_once;
         manifest.writes_once = match write_once {
             WriteOnce::Never => false,
             WriteOnce::IfNew => is_new || manifest.writes_once,
@@ -112,7 +117,9 @@ impl Recovery {
             SplitManifest::Always => true,
         };
         let splitter = Splitter::new(&manifest);
-        let has_written_once = manifest.format == WRITTEN_ONCE_FORMAT || last_pointed.is_some();
+        let has_written_once = manifest.format == WRITTEN_ONCE_FORMAT
+            || manifest.format == COMPACTED_FORMAT && wrote_once
+            || has_pointers;
         manifest.format = manifest::lowest_format(has_written_once && manifest.writes_once);
         let mut shards = Shards::new();
         for stored in manifest.shards.drain(..) {
@@ -166,6 +173,12 @@ impl Recovery {
     /// Says how the log is written from now on, and which version can open it again.
     fn log_layout(&self) {
         let path = self.path.display();
+        if has_compacted(&self.shards) {
+            return log::info!(
+                target: LOG_TARGET,
+                "{path}: some shards are compacted, so version 0.7.0 cannot open the log"
+            );
+        }
         if self.manifest.writes_once {
             log::info!(target: LOG_TARGET, "{path}: large batches are written once");
         } else if self.has_written_once && self.manifest.base.is_none() {
@@ -253,6 +266,10 @@ impl Recovery {
                 shard.bridge(anchor, &self.path, &mut self.manifest.last_segment)?;
             }
         }
+        // A rewrite assumes the segments that the lost batches have listed.
+        for id in batch.compacted() {
+            bridged.remove(&id);
+        }
         batch.content.changes.retain(|(id, _)| bridged.contains(id));
         batch.content.commits.retain(|(id, _)| bridged.contains(id));
         Ok(())
@@ -295,7 +312,7 @@ impl Recovery {
         })
     }
 
-    /// Finds the segments that are missing, and the files that no shard lists and no pointer has yet to. Returns those
+    /// Finds the segments that are missing, and the files that no shard lists and no change has yet to. Returns those
     /// that can be deleted in the background, and deletes the others.
     fn check_files(&mut self) -> io::Result<Vec<SegmentFile>> {
         let mut unlisted: HashSet<PathBuf> = segment::list(&self.path)?.into_iter().collect();
@@ -305,8 +322,8 @@ impl Recovery {
                 unlisted.remove(&segment.path(&self.path, shard.id));
             }
         }
-        for (id, pointer) in self.replay.batches.iter().flat_map(Replayed::pointers) {
-            unlisted.remove(&pointer.segment.path(&self.path, id));
+        for (id, segment) in self.replay.batches.iter().flat_map(Replayed::segments) {
+            unlisted.remove(&segment.path(&self.path, id));
         }
         if self.may_have_orphans {
             let orphans = unlisted.iter().filter(|path| !self.awaited_deletion(path));

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::FileLog;
 use super::checkpoint::{Checkpoint, Running};
 use super::disk::LOG_TARGET;
 use super::manifest::{self, Manifest};
 use super::shard::ShardLog;
 use super::write_once::LargeBatches;
+use super::{FileLog, has_compacted};
 
 /// For every this many shards, the write-ahead log may grow by its initial limit again.
 const CHECKPOINT_SHARDS: u64 = 1_000;
@@ -60,6 +60,8 @@ impl FileLog {
     }
 
     pub(super) fn plan_checkpoint(&mut self) -> Checkpoint {
+        self.is_checkpoint_wanted = false;
+        self.has_compacted = has_compacted(&self.shards);
         self.release_memory();
         let has_written_once = self.large.as_ref().is_some_and(|large| large.has_written);
         let manifest = Manifest {

@@ -10,7 +10,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bytes::{Buf, BufMut};
+use bytes::{Buf, BufMut, Bytes};
 use crc32c::crc32c_append;
 use parking_lot::Mutex;
 
@@ -183,7 +183,14 @@ pub(super) struct CorruptRange {
 pub(super) struct Step {
     pub(super) offsets: Range<u64>,
     pub(super) positions: Range<u64>,
-    pub(super) is_intact: bool,
+    /// The record, if it is intact.
+    pub(super) record: Option<Record>,
+}
+
+impl Step {
+    pub(super) fn is_intact(&self) -> bool {
+        self.record.is_some()
+    }
 }
 
 /// Walks over the `offsets` of a segment, whose first record is at `position`. A wrong length hides all later records
@@ -193,7 +200,7 @@ pub(super) fn walk(
     mut offsets: Range<u64>,
     position: u64,
 ) -> io::Result<impl Iterator<Item = Step>> {
-    let bytes = salvage(path, position)?.bytes;
+    let bytes = Bytes::from(salvage(path, position)?.bytes);
     let mut passed = 0;
     Ok(std::iter::from_fn(move || {
         let offset = Some(offsets.start).filter(|_| !offsets.is_empty())?;
@@ -215,7 +222,12 @@ pub(super) fn walk(
         Some(Step {
             offsets: offset..offsets.start,
             positions: start..start + record.len() as u64,
-            is_intact,
+            record: is_intact.then(|| {
+                let mut fields = &record[CHECKSUM_BYTES..];
+                let is_batch = fields.get_u32() >= BATCH_BIT;
+                let (epoch, time_ms) = (fields.get_u64(), fields.get_u64());
+                Record::new(epoch, time_ms, bytes.slice_ref(fields)).batch(is_batch)
+            }),
         })
     }))
 }
@@ -230,7 +242,7 @@ pub(super) fn find_corrupt_ranges(
     let mut intact_bytes = 0;
     for step in walk(path, offsets, position)? {
         match ranges.last_mut() {
-            _ if step.is_intact => intact_bytes = step.positions.end,
+            _ if step.is_intact() => intact_bytes = step.positions.end,
             Some(last) if last.offsets.end == step.offsets.start => {
                 last.offsets.end = step.offsets.end;
             }

@@ -5,7 +5,9 @@
 use broker_contract::detail::{self, Detail};
 use placement_client::cluster::ShardState;
 
-use crate::cause::{Corruption, HiddenData, LacksBatches, LogFault, MachineFault, Unavailable};
+use crate::cause::{
+    CompactionFault, Corruption, HiddenData, LacksBatches, LogFault, MachineFault, Unavailable,
+};
 use crate::clock::Skew;
 
 const READ_STUCK: &str = "a read from its disk hangs";
@@ -71,6 +73,12 @@ pub(crate) enum Warning {
     ExcludedFollower(LacksBatches),
     SnapshotOverdue,
     MachineBehind,
+    Compaction(CompactionFault),
+    /// A restore of the center has brought back an older value of `compaction`, which would remove more.
+    OutdatedCompaction {
+        group: String,
+        outdated: String,
+    },
 }
 
 impl Condition {
@@ -137,6 +145,10 @@ impl Warning {
                 "a log grows, because its state machine finishes no snapshot".to_owned()
             }
             Warning::MachineBehind => Unavailable::MachineBehind.to_string(),
+            Warning::Compaction(fault) => fault.to_string(),
+            Warning::OutdatedCompaction { group, outdated } => {
+                format!("group {group} has its older compaction={outdated} again, which it ignores")
+            }
         }
     }
 
@@ -149,7 +161,8 @@ impl Warning {
             Warning::SlowFollower { .. } => "check that broker's disk and network",
             Warning::Overloaded => "slow the producers, or add brokers or faster disks",
             Warning::SlowSyncs | Warning::ReadStuck => "check its disk",
-            Warning::OutdatedRetention { .. } => {
+            Warning::Compaction(fault) => fault.remedy(),
+            Warning::OutdatedRetention { .. } | Warning::OutdatedCompaction { .. } => {
                 "change or remove that value with `placement-ctl group settings`"
             }
             Warning::WrongClock(_) => "synchronize the clocks of both machines",

@@ -1,12 +1,14 @@
 //! What all replicas of a broker share: its identity, clock and storage, and the parts in [`node`](super::node).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use broker_contract::labels::SERVES_WITHOUT_CENTER;
 use placement_client::cluster::{IsrMember, Node, NodeState};
 
 use super::event::Event;
 use super::key::Key;
+use super::message::GapSupport;
 use super::mutation::mutant;
 use super::node::admission::Admission;
 use super::node::authority::Authority;
@@ -20,7 +22,7 @@ use super::node::reads::BackgroundReads;
 use super::node::silences::{Presence, Silences};
 use super::node::syncs::Syncs;
 use super::node::totals::Totals;
-use crate::Log;
+use crate::{Compactor, Log, ShardId};
 
 /// The state that exists once for a broker. Every call of a replica borrows it, and it refers to no replica.
 pub(crate) struct Context {
@@ -28,6 +30,7 @@ pub(crate) struct Context {
     pub(crate) me: IsrMember,
     /// The stored logs of all replicas.
     pub(crate) storage: Box<dyn Log>,
+    pub(crate) compactor: Option<Arc<dyn Compactor>>,
     /// The shards whose floor the storage has listed at the start, or has been given since.
     pub(crate) floored: BTreeSet<Key>,
     /// The driver's monotonic time.
@@ -127,6 +130,7 @@ impl Context {
         Context {
             me,
             storage,
+            compactor: None,
             floored: BTreeSet::new(),
             now_ms: 0,
             lag_ms,
@@ -158,6 +162,15 @@ impl Context {
     /// What entitles this broker's leaders to serve, as of the driver's last report of the lease.
     pub(crate) fn authority(&self) -> Authority {
         self.leases.authority()
+    }
+
+    /// How far this broker takes part in compaction.
+    pub(crate) fn gap_support(&self) -> GapSupport {
+        match (self.storage.compaction(ShardId::default()), &self.compactor) {
+            (None, _) => GapSupport::Absent,
+            (Some(_), None) => GapSupport::Stores,
+            (Some(_), Some(_)) => GapSupport::Compacts,
+        }
     }
 
     pub(crate) fn next_sequence(&mut self) -> u64 {

@@ -8,11 +8,14 @@ use placement_client::cluster::IsrMember;
 use super::Core;
 use super::key::key;
 use super::message::{
-    Departure, Envelope, LEVEL, MESSAGE_BYTES, Message, PATCH_BYTES, Sender, Update, entry_bytes,
+    Departure, Envelope, GapSupport, LEVEL, MESSAGE_BYTES, Message, PATCH_BYTES, RetentionSetting,
+    Sender, entry_bytes,
 };
 use super::node::lease::Lease;
 use super::node::outbox::{Lane, Link};
+use super::node::settings::Setting;
 use super::requests::leading;
+use crate::ShardId;
 
 impl Core {
     /// The links that may have a message.
@@ -45,6 +48,7 @@ impl Core {
             wall_ms: context.clocks.wall_ms,
             level: LEVEL,
             keeps_batches: context.storage.keeps_batches(),
+            gap_support: context.gap_support().into(),
             has_lease: context.leases.own == Lease::Held,
             always_confirms: context.leases.options.always_confirms,
             is_deaf: context.silences.is_deaf_to(node),
@@ -55,7 +59,7 @@ impl Core {
             && lane == Lane::Main
             && let Some(patch) = context.outboxes.pop_supplied(link)
         {
-            bytes += entry_bytes(&patch.records);
+            bytes += entry_bytes(&patch.records) + entry_bytes(&patch.cleaned_records);
             envelope.patches.push(patch);
         }
         while bytes < PATCH_BYTES
@@ -66,7 +70,7 @@ impl Core {
                 continue;
             };
             for patch in replica.build_patches(link, task, context) {
-                bytes += entry_bytes(&patch.records);
+                bytes += entry_bytes(&patch.records) + entry_bytes(&patch.cleaned_records);
                 envelope.patches.push(patch);
             }
         }
@@ -86,7 +90,12 @@ impl Core {
             } else if let Some(mut leading) = replica.leading(context)
                 && let Some(mut update) = leading.next_update(envelope.to, lane, fetched)
             {
-                update.retention = self.settings.retention_override(update.shard.group);
+                update.retention = self
+                    .settings
+                    .override_of(Setting::Retention, update.shard.group);
+                update.compaction_setting = self
+                    .settings
+                    .override_of(Setting::Compaction, update.shard.group);
                 bytes += entry_bytes(&update.records);
                 bytes += update
                     .producers
@@ -101,6 +110,7 @@ impl Core {
 
     /// Handles a message from the registration `from`.
     pub fn receive(&mut self, from: IsrMember, message: Message) {
+        let gap_support = message.0.gap_support();
         let Envelope {
             to,
             positions,
@@ -113,12 +123,16 @@ impl Core {
             has_lease,
             always_confirms,
             is_deaf,
+            gap_support: _,
         } = message.0;
         if to != self.context.me {
             return;
         }
         self.settings.keeps_batches.insert(from.node, keeps_batches);
         self.settings.levels.insert(from.node, level);
+        self.settings
+            .compacts
+            .insert(from.node, gap_support == GapSupport::Compacts);
         self.context.crashes.record_message(from, always_confirms);
         self.context.silences.record_message(from, is_deaf);
         if !positions.is_empty() {
@@ -154,6 +168,7 @@ impl Core {
             member: from,
             level,
             keeps_batches,
+            gap_support,
         };
         for position in positions {
             if let Some(replica) = self.replicas.get_mut(&key(position.shard)) {
@@ -161,7 +176,12 @@ impl Core {
             }
         }
         for mut update in updates {
-            self.adopt_retention(&mut update);
+            self.adopt_setting(Setting::Retention, update.shard, update.retention.take());
+            self.adopt_setting(
+                Setting::Compaction,
+                update.shard,
+                update.compaction_setting.take(),
+            );
             if let Some(replica) = self.replicas.get_mut(&key(update.shard)) {
                 replica.receive_update(from, update, &mut self.context);
             }
@@ -197,12 +217,17 @@ impl Core {
         std::mem::take(&mut self.context.has_new_upstreams)
     }
 
-    /// Takes over the retention that a leader applies in place of the center's, for all replicas of the group.
-    fn adopt_retention(&mut self, update: &mut Update) {
-        let group = update.shard.group;
-        if let Some(retention) = update.retention.take()
-            && self.replicas.contains_key(&key(update.shard))
-            && self.settings.adopt_override(group, *retention)
+    /// Takes over the value that a shard's leader applies in place of the center's, for all replicas of the group.
+    fn adopt_setting(
+        &mut self,
+        setting: Setting,
+        shard: ShardId,
+        value: Option<Box<RetentionSetting>>,
+    ) {
+        let group = shard.group;
+        if let Some(value) = value
+            && self.replicas.contains_key(&key(shard))
+            && self.settings.adopt_override(setting, group, *value)
         {
             for (_, replica) in self.replicas.range_mut((group, 0)..=(group, u32::MAX)) {
                 replica.log.configure(&self.settings, &mut self.context);

@@ -5,7 +5,7 @@ use placement_client::cluster::{IsrMember, Shard};
 use prost::Message as _;
 
 use crate::storage::HEADER_BYTES;
-use crate::{Error, Record, ShardId};
+use crate::{CompactionMarks, Error, Record, ShardId};
 
 /// The version of this protocol. Release 0.5.0 has level 0. From level 1 on, a follower stays with its leader during a
 /// handover.
@@ -73,6 +73,18 @@ pub(crate) struct Envelope {
     /// As in a [`Beat`].
     #[prost(bool, tag = "11")]
     pub(super) is_deaf: bool,
+    #[prost(enumeration = "GapSupport", tag = "12")]
+    pub(super) gap_support: i32,
+}
+
+/// How far a broker takes part in compaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
+pub(crate) enum GapSupport {
+    /// The broker is of version 0.7.0, or its log supports no compaction.
+    Absent = 0,
+    /// Its log can store cleaned records, but it has no compactor.
+    Stores = 1,
+    Compacts = 2,
 }
 
 /// Tells a neighbor that the sender's process runs. Beats have a connection of their own.
@@ -95,6 +107,7 @@ pub(crate) struct Sender {
     pub(crate) member: IsrMember,
     pub(crate) level: u32,
     pub(crate) keeps_batches: bool,
+    pub(crate) gap_support: GapSupport,
 }
 
 /// A request for the records `begin..end`, which the sender cannot read, or a response with the first of them.
@@ -109,6 +122,13 @@ pub(crate) struct Patch {
     /// The records from `begin` on; empty in a request.
     #[prost(message, repeated, tag = "4")]
     pub(super) records: Vec<Entry>,
+    /// Takes the place of `records` if they may be cleaned. Version 0.7.0 would write those over others, so it must not
+    /// see them.
+    #[prost(message, repeated, tag = "5")]
+    pub(super) cleaned_records: Vec<Entry>,
+    /// The marks of the log that has supplied `cleaned_records`.
+    #[prost(message, optional, boxed, tag = "6")]
+    pub(super) marks: Option<Box<CompactionMarks>>,
 }
 
 /// Where a follower's synced log ends.
@@ -148,6 +168,9 @@ pub(crate) struct Position {
     /// The offset before which the follower has durably deleted the records. Version 0.6.0 leaves it out.
     #[prost(uint64, optional, tag = "12")]
     pub(super) floor: Option<u64>,
+    /// The follower's durable marks, if its log is compacted.
+    #[prost(message, optional, boxed, tag = "13")]
+    pub(super) marks: Option<Box<CompactionMarks>>,
 }
 
 /// Tells a leader that a replica no longer follows it, or tells any replica of an election that it has missed.
@@ -210,7 +233,8 @@ pub(crate) struct Update {
     /// The end of the leader's log; 0 from a leader of version 0.5.0.
     #[prost(uint64, tag = "14")]
     pub(super) end: u64,
-    /// For `Restart`: the table of producers at `offset`, if the shard has had batches.
+    /// For `Restart`: the table of producers at `offset`, if the shard has had batches. With records: the table at
+    /// `begin`, for a follower that has taken cleaned records.
     #[prost(bytes = "bytes", optional, tag = "15")]
     pub(super) producers: Option<Bytes>,
     /// The leader's latest round, which a follower confirms with its next position; 0 before the first.
@@ -219,9 +243,25 @@ pub(crate) struct Update {
     /// The offset before which a builder has deleted the records.
     #[prost(uint64, tag = "17")]
     pub(super) floor: u64,
+    #[prost(message, optional, boxed, tag = "18")]
+    pub(super) compaction: Option<Box<CompactionOrder>>,
+    /// The leader's value of the setting `compaction`, if that is not the center's.
+    #[prost(message, optional, boxed, tag = "19")]
+    pub(super) compaction_setting: Option<Box<RetentionSetting>>,
 }
 
-/// The retention of one group. Brokers also store this message.
+/// What a leader says about the compaction of its shard.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct CompactionOrder {
+    /// The marks of the leader's log, which hold for the records of the same update.
+    #[prost(message, required, tag = "1")]
+    pub(super) marks: CompactionMarks,
+    /// The offset up to which the follower is to clean its log; absent if it is to run no pass.
+    #[prost(uint64, optional, tag = "2")]
+    pub(super) target: Option<u64>,
+}
+
+/// The retention of one group, or the lifetime of its tombstones. Brokers also store this message.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct RetentionSetting {
     /// The value in effect; empty if there is none.

@@ -15,6 +15,16 @@ pub(crate) struct Lag {
     pub(crate) is_slow: bool,
 }
 
+/// The state of compaction, over all replicas.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Backlog {
+    pub(crate) uncleaned_bytes: u64,
+    /// The replicas whose last pass has failed, or that cannot be compacted as their group asks.
+    pub(crate) failing: u64,
+    /// The longest time for which a pass has been due.
+    pub(crate) longest_ms: u64,
+}
+
 /// The metrics at one moment. Unassigned replicas do not count.
 #[derive(Clone, Default)]
 pub(crate) struct Snapshot {
@@ -32,6 +42,8 @@ pub(crate) struct Snapshot {
     /// `None` unless this broker watches for silence.
     pub(crate) silent_peers: Option<u64>,
     pub(crate) false_silences: u64,
+    /// `None` without a compactor.
+    pub(crate) compaction: Option<Backlog>,
 }
 
 impl Core {
@@ -43,6 +55,7 @@ impl Core {
             unsynced_bytes: self.unsynced_bytes(),
             silent_peers: (context.silences.limit_ms).map(|_| self.silent_peers().len() as u64),
             false_silences: context.silences.false_signs,
+            compaction: context.compactor.as_ref().map(|_| Backlog::default()),
             ..Snapshot::default()
         };
         for replica in self
@@ -55,6 +68,15 @@ impl Core {
             snapshot.corrupt += u64::from(replica.log.is_corrupt());
             snapshot.log_bytes += replica.log.bytes(context);
             snapshot.uncommitted_bytes += replica.pending.bytes();
+            if let Some(backlog) = &mut snapshot.compaction {
+                let compaction = &replica.log.compaction;
+                if compaction.lifetime_ms.is_some() {
+                    backlog.uncleaned_bytes += replica.log.uncleaned_bytes(context);
+                }
+                backlog.failing +=
+                    u64::from(compaction.failure.is_some() || compaction.obstacle.is_some());
+                backlog.longest_ms = backlog.longest_ms.max(replica.compaction_wait_ms(context));
+            }
             let Some(leader) = replica.leader() else {
                 continue;
             };

@@ -42,6 +42,7 @@ mod leader;
 mod replica;
 
 // The calls of `Core`, which find a replica and its role.
+mod cleaner;
 mod copies;
 mod crashes;
 mod layouts;
@@ -63,6 +64,7 @@ use std::ops::RangeInclusive;
 
 use placement_client::cluster::IsrMember;
 
+pub(crate) use cleaner::Cleaning;
 pub(crate) use context::{UnknownProducers, serves_without_center};
 pub use event::{Batch, Event};
 pub(crate) use leader::{Chance, ChunkOutcome, Deletion};
@@ -86,6 +88,7 @@ pub use status::Status;
 use crate::Log;
 use crate::auxiliary::{floor_for, staged_for};
 use assertions::CHECKS_BOOKKEEPING;
+use cleaner::Cleaner;
 use condition::Warning;
 use context::{Context, LagPolicy};
 use key::{Key, key};
@@ -99,6 +102,7 @@ pub struct Core {
     replicas: BTreeMap<Key, Replica>,
     context: Context,
     scrubber: Scrubber,
+    cleaner: Cleaner,
     /// When the replicas were last checked for timeouts.
     scanned_ms: u64,
     /// The error with which the log has refused the last probe, although no replica may have tried to write.
@@ -139,6 +143,7 @@ impl Core {
             replicas,
             context,
             scrubber: Scrubber::default(),
+            cleaner: Cleaner::default(),
             scanned_ms: 0,
             probe_error: None,
             settings: Settings::default(),
@@ -207,6 +212,7 @@ impl Core {
         }
         self.admit_waiting();
         self.scrubber.tick(&self.replicas, &mut self.context);
+        self.cleaner.tick(&mut self.replicas, &mut self.context);
     }
 
     /// Deletes the records that have expired at this Unix time. Call it every second. A leader's decision holds for all
@@ -217,6 +223,7 @@ impl Core {
         let confirmed_ms = context.clocks.confirmed_ms(time_ms, &context.contacts);
         for replica in self.replicas.values_mut() {
             replica.expire(time_ms, confirmed_ms, context);
+            replica.plan_compaction(&self.settings, time_ms, confirmed_ms, context);
         }
     }
 

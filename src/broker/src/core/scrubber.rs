@@ -65,6 +65,7 @@ impl Scrubber {
                     shard: log.id(),
                     leader_epoch: replica.assignment.shard.leader_epoch,
                     offset,
+                    cleanliness: log.cleanliness(),
                     content: job,
                 });
             }

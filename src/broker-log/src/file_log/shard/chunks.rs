@@ -69,7 +69,7 @@ impl ShardLog {
     }
 
     /// The offset before which all records are durable in a segment.
-    fn written_end(&mut self) -> u64 {
+    pub(super) fn written_end(&mut self) -> u64 {
         let assigned_end = self.segments_end();
         // A truncation may have ended a segment before its chunk.
         let first = self.unwritten().next();

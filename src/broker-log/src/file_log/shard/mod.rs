@@ -1,6 +1,7 @@
 //! One shard of the file log in memory: its segments, its epochs and its newest records.
 
 mod chunks;
+mod rewrites;
 mod segments;
 
 use std::collections::VecDeque;
@@ -9,12 +10,13 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
+pub(super) use self::rewrites::SegmentLimits;
 use self::segments::Segments;
 use super::chunk::Chunk;
 use super::damage::{Examined, examine};
 use super::segment::{CorruptRange, Reader, Segment};
 use crate::storage::{corrupt, numbered};
-use crate::{Extent, ProducerTable, Record, Retention, ShardId};
+use crate::{CompactionMarks, Extent, ProducerTable, Record, Retention, ShardId};
 
 /// A segment is closed once it spans the retention divided by this number, in time or in bytes. That bounds how long
 /// expired records stay.
@@ -44,6 +46,9 @@ pub(crate) struct StoredShard {
     pub(super) based_start: u64,
     #[prost(uint64, tag = "9")]
     pub(super) based_end: u64,
+    /// Only a manifest of format 5 has this field.
+    #[prost(message, optional, tag = "10")]
+    pub(super) marks: Option<CompactionMarks>,
 }
 
 /// The first record of a leader epoch.
@@ -77,6 +82,9 @@ pub(super) struct ShardLog {
     corrupt_ranges: Vec<CorruptRange>,
     /// How many repairs have ended.
     pub(super) repairs: u64,
+    pub(super) marks: CompactionMarks,
+    /// What the last retention allows the segments of a rewrite.
+    pub(super) segment_limits: SegmentLimits,
 }
 
 impl ShardLog {
@@ -87,6 +95,7 @@ impl ShardLog {
             segments: Segments::new(stored.segments),
             epochs: stored.epochs,
             committed: stored.committed,
+            marks: stored.marks.unwrap_or_default(),
             producers: producers.transpose()?.map(Arc::new),
             ..ShardLog::empty(stored.id, stored.start)
         };
@@ -119,6 +128,7 @@ impl ShardLog {
             producers: None,
             based_start: based.start as u64,
             based_end: based.end as u64,
+            marks: self.marks.if_set(),
         }
     }
 
@@ -299,10 +309,15 @@ impl ShardLog {
             return None;
         }
         let (before, end) = (self.producers.clone(), self.segments[index].end);
+        // In a compacted shard, such a segment can also come from a rewrite, and then the table has seen its records.
+        let is_counted =
+            self.marks.if_set().is_some() && before.as_ref().is_none_or(|table| table.missing == 0);
         for (_, record) in numbered(offset, records).take_while(|(offsets, _)| offsets.end <= end) {
             self.segments
                 .update(index, |listed| listed.note_times(record));
-            self.note_found(record);
+            if !is_counted {
+                self.note_found(record);
+            }
         }
         self.producers
             .clone()
@@ -399,6 +414,7 @@ impl ShardLog {
             return Some(retention.keep_from.min(self.end)).filter(|start| *start > self.start);
         }
         let newest_ms = self.last_time_ms();
+        self.segment_limits = SegmentLimits::under(retention, newest_ms);
         self.segments.update_last(|last| {
             let newest_ms = newest_ms.max(last.last_ms);
             last.is_closed |= last.bytes > retention.bytes_max / SEGMENTS_PER_RETENTION

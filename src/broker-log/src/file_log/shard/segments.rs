@@ -89,6 +89,19 @@ impl Segments {
         removed
     }
 
+    /// Puts `segments` in place of those at the indexes `replaced`, and returns those.
+    pub(super) fn splice(
+        &mut self,
+        replaced: Range<usize>,
+        segments: Vec<Segment>,
+    ) -> Vec<Segment> {
+        let mut later = self.list.split_off(replaced.end);
+        let removed = self.remove_from(replaced.start);
+        segments.into_iter().for_each(|segment| self.push(segment));
+        self.list.append(&mut later);
+        removed
+    }
+
     fn unbase_from(&mut self, index: usize) {
         self.based.end = self.based.end.min(self.based.start + index);
     }

@@ -8,8 +8,9 @@ use prost::Message;
 
 use crate::batch::Header;
 use crate::file_log::gaps::Anchor;
+use crate::file_log::rewrite::Replacement;
 use crate::file_log::write_once::Pointer;
-use crate::{ProducerTable, Record, ShardId};
+use crate::{CompactionMarks, ProducerTable, Record, ShardId};
 
 const MARK_BYTES: usize = size_of::<u64>();
 /// The size of a batch's mark and checksum, which precede the part that the checksum covers.
@@ -38,6 +39,9 @@ const APPEND_BATCH: u8 = 6;
 const PRODUCERS: u8 = 7;
 /// The kind of change that is a [`Pointer`]. Version 0.6.0 rejects a log with this kind.
 const POINTER: u8 = 8;
+/// The kinds of change of a compacted shard. Version 0.7.0 rejects a log with either.
+const MARKS: u8 = 9;
+const REPLACE: u8 = 10;
 /// The size of a change's kind, shard and number.
 const CHANGE_BYTES: usize = size_of::<u8>() + 2 * size_of::<u32>() + size_of::<u64>();
 /// The size of an append's time and length.
@@ -55,6 +59,8 @@ pub(in crate::file_log) enum Change {
     Reset(u64),
     Producers(Arc<ProducerTable>),
     Pointer(Box<Pointer>),
+    Marks(Box<CompactionMarks>),
+    Replace(Replacement),
 }
 
 /// The decoded content of a batch.
@@ -100,7 +106,7 @@ impl Values {
 }
 
 impl Change {
-    /// The size of the encoded change, without a table of producers or a pointer.
+    /// The size of the encoded change, without the body of one that is no append.
     pub(super) fn bytes(&self, values: Values) -> u64 {
         match self {
             Change::Append(record) => {
@@ -114,11 +120,15 @@ impl Change {
         let body = match self {
             Change::Producers(producers) => producers.encode(),
             Change::Pointer(pointer) => pointer.encode_to_vec(),
+            Change::Marks(marks) => marks.encode_to_vec(),
+            Change::Replace(replacement) => replacement.encode_to_vec(),
             _ => Vec::new(),
         };
         let (kind, number) = match self {
             Change::Producers(_) => (PRODUCERS, body.len() as u64),
             Change::Pointer(_) => (POINTER, body.len() as u64),
+            Change::Marks(_) => (MARKS, body.len() as u64),
+            Change::Replace(_) => (REPLACE, body.len() as u64),
             Change::Append(record) if record.is_batch => (APPEND_BATCH, record.epoch),
             Change::Append(record) => (APPEND, record.epoch),
             Change::Truncate(end) => (TRUNCATE, *end),
@@ -200,6 +210,7 @@ pub(super) fn decode(mut bytes: Bytes) -> Option<Content> {
         }
         let shard = decode_shard(&mut bytes)?;
         let number = bytes.try_get_u64().ok()?;
+        let mut body = || (number <= bytes.len() as u64).then(|| bytes.split_to(number as usize));
         let change = match kind {
             APPEND | APPEND_BATCH => {
                 let time_ms = bytes.try_get_u64().ok()?;
@@ -207,16 +218,10 @@ pub(super) fn decode(mut bytes: Bytes) -> Option<Content> {
                 let value = (length <= bytes.len()).then(|| bytes.split_to(length))?;
                 Change::Append(Record::new(number, time_ms, value).batch(kind == APPEND_BATCH))
             }
-            PRODUCERS => {
-                let table = ProducerTable::decode(bytes.get(..number as usize)?).ok()?;
-                bytes.advance(number as usize);
-                Change::Producers(table.into())
-            }
-            POINTER => {
-                let pointer = Pointer::decode(bytes.get(..number as usize)?).ok()?;
-                bytes.advance(number as usize);
-                Change::Pointer(pointer.into())
-            }
+            PRODUCERS => Change::Producers(ProducerTable::decode(&body()?).ok()?.into()),
+            POINTER => Change::Pointer(Message::decode(body()?).ok()?),
+            MARKS => Change::Marks(Message::decode(body()?).ok()?),
+            REPLACE => Change::Replace(Message::decode(body()?).ok()?),
             TRUNCATE => Change::Truncate(number),
             TRIM => Change::Trim(number),
             RESET => Change::Reset(number),

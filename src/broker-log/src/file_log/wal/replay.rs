@@ -11,6 +11,7 @@ use super::{SYNCED_FILE, path};
 use crate::ShardId;
 use crate::file_log::disk::{sync_path, warn_of_file};
 use crate::file_log::sectors::salvage;
+use crate::file_log::segment::Segment;
 use crate::file_log::write_once::{Found, Pointer};
 use crate::storage::{corrupt, is_full};
 
@@ -47,6 +48,26 @@ impl Replayed {
             Change::Pointer(pointer) => Some((*shard, &**pointer)),
             _ => None,
         })
+    }
+
+    /// The segments that the batch's pointers and rewrites list.
+    pub(in crate::file_log) fn segments(&self) -> impl Iterator<Item = (ShardId, &Segment)> {
+        self.content.changes.iter().flat_map(|(shard, change)| {
+            let segments = match change {
+                Change::Pointer(pointer) => std::slice::from_ref(&pointer.segment),
+                Change::Replace(replacement) => &replacement.segments[..],
+                _ => &[],
+            };
+            segments.iter().map(|segment| (*shard, segment))
+        })
+    }
+
+    /// The shards that the batch marks as compacted, or rewrites.
+    pub(in crate::file_log) fn compacted(&self) -> impl Iterator<Item = ShardId> {
+        let changes = self.content.changes.iter();
+        changes
+            .filter(|(_, change)| matches!(change, Change::Marks(_) | Change::Replace(_)))
+            .map(|(shard, _)| *shard)
     }
 
     /// The shards whose pointers do not lead to their records, each with the worst that is found.

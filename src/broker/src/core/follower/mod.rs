@@ -176,6 +176,7 @@ impl Following<'_> {
             credit: is_throttled.then_some(self.follower.copy.credit),
             confirmed_round: confirms.then_some(self.follower.round),
             floor: Some(self.log.synced_floor()),
+            marks: self.log.synced_marks().if_set().map(Box::new),
             awaits_commit: std::mem::take(&mut self.follower.awaits_commit),
         })
     }

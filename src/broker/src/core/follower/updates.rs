@@ -1,9 +1,11 @@
 //! Carries out a leader's update: appends its records, or cuts the log until that is a prefix of the leader's.
 
+use broker_log::compaction::clip_gaps;
+
 use super::{Following, LeaderStart};
 use crate::cause::LogFault;
 use crate::core::event::Event;
-use crate::core::message::{Kind, Update};
+use crate::core::message::{Kind, Patch, Update};
 use crate::core::mutation::mutant;
 use crate::storage::{bytes_of, numbered};
 use crate::{Error, ProducerTable, Record};
@@ -60,11 +62,12 @@ impl Following<'_> {
             self.follower.copy.record(&update, self.context);
         }
         let is_refetch = self.is_refetch(&update);
-        if is_refetch
-            && self
-                .log
-                .apply_patch(update.begin, &update.records, self.context)
-        {
+        let patch = || Patch {
+            begin: update.begin,
+            records: update.records.clone(),
+            ..Patch::default()
+        };
+        if is_refetch && self.log.apply_patch(patch(), self.context) {
             self.request_patches();
         }
         if update.kind() == Kind::Probe || is_refetch {
@@ -85,9 +88,15 @@ impl Following<'_> {
             .take_while(|(offsets, _)| offsets.end <= end)
             .count();
         records.drain(..known);
-        // After an unclean election, an empty log can end within a batch.
+        if !mutant!(SendsWholeGaps) {
+            clip_gaps(&mut records, end..u64::MAX);
+        }
+        // After an unclean election, an empty log can end within a batch. And a leader of version 0.7.0 cannot
+        // complete a copy of a compacted log.
         let first_batch = records.first().and_then(Record::header);
-        if first_batch.is_some_and(|first| first.offset < end) {
+        if first_batch.is_some_and(|first| first.offset < end)
+            || update.compaction.is_none() && self.log.is_partly_copied()
+        {
             // The log records a failure, and the handshake reports it.
             let _ = self.start_over(0, None, update.committed);
             return self.restart_handshake();
@@ -103,6 +112,16 @@ impl Following<'_> {
             }
             return;
         }
+        let order = update.compaction.as_deref().copied().unwrap_or_default();
+        if let Some(table) = update.producers.filter(|_| update.begin == end) {
+            self.log.complete_producers(&table, self.context);
+        }
+        if !records.is_empty() && !self.log.prepare_append(order.marks, self.context) {
+            // The leader sees in the next position that this log has to start over.
+            return self.begin_handshake();
+        }
+        self.log.follow_horizon(order.marks, self.context);
+        self.log.compaction.target = order.target;
         let mut committed = update.committed;
         if records.is_empty() || self.log.write(&records, self.context).is_ok() {
             self.traffic.bytes_in += bytes_of(&records);

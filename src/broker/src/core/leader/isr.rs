@@ -43,7 +43,8 @@ pub(crate) struct FollowerStatus {
     pub(crate) listing: Listing,
     /// The follower has been behind, or has left a probe without a response, for longer than the lag limit.
     pub(crate) is_lagging: bool,
-    /// The follower has every record that this leader or an earlier one may have committed, and the leader's floor.
+    /// The follower has every record that this leader or an earlier one may have committed, their producers, and
+    /// the leader's floor.
     pub(crate) is_complete: bool,
     /// The follower's log refuses writes.
     pub(crate) is_failing: bool,

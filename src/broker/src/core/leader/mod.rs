@@ -9,12 +9,14 @@
 //! | `commit` | the commit offset |
 //! | `snapshots` | the chunks of a state machine's snapshot |
 //! | `deletions` | a builder's deletion of the first records |
+//! | `compaction` | how far the replicas clean their logs, and when tombstones go |
 //! | `rounds` | commits and answers that a lease does not cover |
 //! | `isr`, `proposals` | who is in sync, and the reports to the center |
 //! | `reads`, `repair`, `copies`, `seal` | clients' reads, corruption, learners, and the end of an elastic shard |
 
 mod append;
 mod commit;
+mod compaction;
 mod copies;
 mod deletions;
 mod isr;
@@ -73,6 +75,8 @@ pub(crate) struct Leader {
     next_expiry_ms: u64,
     /// The times of the last records; `None` until the first append of this epoch.
     last_times: Option<LastTimes>,
+    /// The horizon of compaction, and since when this leader has seen it.
+    horizon_seen: (u64, u64),
 }
 
 /// A leader at work, for the length of one call of the core.

@@ -37,9 +37,11 @@ impl Leading<'_> {
         else {
             return;
         };
+        progress.gap_support = sender.gap_support;
         // A restart that was ordered stays pending, because the follower may carry it out at any moment.
-        progress.is_restart_pending =
-            may_restart || progress.is_restart_pending && position.is_corrupt;
+        progress.is_restart_pending = may_restart
+            || progress.is_restart_pending
+                && (position.is_corrupt || progress.is_stale && position.last_epoch != 0);
         progress.lacks_batches = !sender.keeps_batches;
         progress.lacks_rounds = sender.level < ROUNDS_LEVEL;
         if position.awaits_commit {
@@ -50,10 +52,17 @@ impl Leading<'_> {
                 .matched
                 .is_some_and(|matched| matched <= position.end)
             && (self.log.start()..=self.log.end()).contains(&position.end);
-        let check = if progress.is_excluded(self.log, self.context) {
+        let is_excluded = progress.is_excluded(position.end, self.log, self.context);
+        let is_restart_pending = progress.is_restart_pending;
+        progress.is_stale &= is_restart_pending;
+        let check = if is_excluded {
             LogCheck::Deferred
-        } else if progress.is_restart_pending {
+        } else if is_restart_pending {
             LogCheck::Diverges(Control::restart_at(self.log.start()))
+        } else if position.end >= self.log.start()
+            && self.is_stale(from.node, &position, has_only_grown)
+        {
+            self.check_stale_log(from.node)
         } else if has_only_grown {
             LogCheck::StillMatches
         } else {
@@ -68,6 +77,18 @@ impl Leading<'_> {
         if !self.assignment.is_in_isr(from.node) || !self.assignment.is_open() {
             self.report();
         }
+    }
+
+    /// Has a follower whose log does not fit the compacted one start over, once that is safe.
+    fn check_stale_log(&mut self, node: u32) -> LogCheck {
+        let may_restart = self.may_discard_stale_log(node);
+        if let Some(progress) = self.leader.follower_mut(node) {
+            (progress.is_stale, progress.is_restart_pending) = (true, may_restart);
+        }
+        if may_restart {
+            return LogCheck::Diverges(Control::restart_at(self.log.start()));
+        }
+        LogCheck::Deferred
     }
 
     fn record_position(&mut self, from: IsrMember, position: Position, check: LogCheck) {

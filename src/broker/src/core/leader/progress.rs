@@ -6,7 +6,7 @@ use placement_client::cluster::IsrMember;
 
 use crate::ShardId;
 use crate::core::context::Context;
-use crate::core::message::{Kind, Position};
+use crate::core::message::{GapSupport, Kind, Position};
 use crate::core::mutation::mutant;
 use crate::core::node::outbox::{Lane, Link, Queue};
 use crate::core::node::slowness::Wait;
@@ -36,6 +36,11 @@ pub(crate) struct Progress {
     pub(super) lacks_batches: bool,
     /// The follower's registration is of a version that confirms no rounds.
     pub(super) lacks_rounds: bool,
+    pub(super) gap_support: GapSupport,
+    /// The follower's log cannot go on with this leader's compacted one, and has to start over.
+    pub(super) is_stale: bool,
+    /// When the follower was last sent the table of producers for its cleaned records.
+    pub(super) producers_sent_ms: u64,
     /// The follower has said that it is in a later leader epoch, under another leader or none.
     pub(crate) has_departed: bool,
     /// The follower's synced end, once its log is known to be a prefix of the leader's.
@@ -86,6 +91,8 @@ pub(super) struct Sent {
     pub(super) end: u64,
     /// When the last update was sent.
     pub(super) time_ms: u64,
+    /// The [gist](super::compaction::gist) of the leader's order for compaction.
+    pub(super) compaction: (Option<u64>, u64, u64),
     /// The lane of the last records.
     lane: Lane,
     in_flight: VecDeque<InFlight>,
@@ -284,9 +291,14 @@ impl Progress {
             && !context.presence(self.node()).is_lost()
     }
 
-    /// Whether the shard has had batches, which the follower cannot keep. Such a follower is sent nothing, so it
-    /// neither ends a copy nor joins the ISR.
-    pub(super) fn is_excluded(&self, log: &ReplicaLog, context: &Context) -> bool {
+    /// Whether the follower cannot keep the records that it needs, if its log ends at `end`. Such a follower is sent
+    /// nothing, so it neither ends a copy nor joins the ISR.
+    pub(super) fn is_excluded(&self, end: u64, log: &ReplicaLog, context: &Context) -> bool {
+        self.cannot_take_batches(log, context) || self.cannot_take_gaps(end, log, context)
+    }
+
+    /// Whether the shard has had batches, which the follower cannot keep.
+    pub(super) fn cannot_take_batches(&self, log: &ReplicaLog, context: &Context) -> bool {
         self.lacks_batches && log.has_had_batches(context) && !mutant!(SendsBatchesToAnyLog)
     }
 

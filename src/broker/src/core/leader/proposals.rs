@@ -211,6 +211,7 @@ impl Leading<'_> {
             listing,
             is_lagging: progress.is_lagging(self.context),
             is_complete: progress.matched >= Some(needed)
+                && !progress.position.marks().lacks_producers
                 && (!progress.lacks_floor(self.log.floor()) || mutant!(JoinsWithoutFloor)),
             is_failing: progress.position.is_failing,
             is_corrupt: progress.position.is_corrupt,

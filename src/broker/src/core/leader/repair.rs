@@ -84,6 +84,17 @@ impl Leading<'_> {
         self.can_do_without(follower) && self.leader.is_verified()
     }
 
+    /// Whether a follower that has to start over for compaction is of no use to the shard. It cannot catch up in any
+    /// other way, so a shard below its min ISR would wait for it for ever.
+    fn can_do_without_stale(&self, node: u32) -> bool {
+        !self.leader.is_in_maximal_isr(node, self.assignment) && !self.log.is_corrupt()
+    }
+
+    /// Whether such a follower may discard its log and copy the leader's.
+    pub(super) fn may_discard_stale_log(&self, follower: u32) -> bool {
+        self.can_do_without_stale(follower) && self.leader.is_verified()
+    }
+
     /// Whether the shard needs none of a follower's records. Below the min ISR, the center may also elect a replica
     /// outside the ISR.
     fn can_do_without(&self, node: u32) -> bool {
@@ -95,8 +106,10 @@ impl Leading<'_> {
     /// Reads this scan's share of the log, while another replica waits to be discarded.
     pub(super) fn verify_log(&mut self) {
         let mut followers = self.leader.followers.iter();
-        let is_awaited = followers
-            .any(|progress| progress.position.is_corrupt && self.can_do_without(progress.node()));
+        let is_awaited = followers.any(|progress| {
+            progress.position.is_corrupt && self.can_do_without(progress.node())
+                || progress.is_stale && self.can_do_without_stale(progress.node())
+        });
         let is_needed =
             (is_awaited || self.assignment.has_surplus()) && !mutant!(DiscardsDamagedLog);
         match &mut self.leader.verification {

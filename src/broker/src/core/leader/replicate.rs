@@ -3,6 +3,7 @@
 
 use placement_client::cluster::IsrMember;
 
+use super::compaction::gist;
 use super::progress::Control;
 use super::{Leader, Leading};
 use crate::Record;
@@ -32,7 +33,7 @@ impl Leader {
         context: &Context,
     ) -> Option<LacksBatches> {
         let excluded = self.followers.iter().find(|progress| {
-            progress.is_excluded(log, context) && assignment.has_replica_on(progress.node())
+            progress.cannot_take_batches(log, context) && assignment.has_replica_on(progress.node())
         })?;
         Some(LacksBatches {
             node: excluded.node(),
@@ -95,6 +96,9 @@ impl Leading<'_> {
             let kind = match progress.matched {
                 None if is_overdue => Kind::RequestPosition,
                 Some(_) if is_overdue || lacks_floor => Kind::Probe,
+                Some(_) if progress.needs_compaction_probe(self.log, self.context.now_ms) => {
+                    Kind::Probe
+                }
                 Some(matched) if sent.committed < log.committed.min(matched) => Kind::Records,
                 Some(_) if sent.start < log.start => Kind::Records,
                 _ => continue,
@@ -124,7 +128,9 @@ impl Leading<'_> {
                 .take()
                 .filter(|_| progress.matched.is_some()),
         };
-        if progress.member == to && progress.is_excluded(self.log, self.context) {
+        if progress.member == to
+            && progress.is_excluded(progress.position.end, self.log, self.context)
+        {
             progress.matched = None;
             return None;
         }
@@ -166,6 +172,14 @@ impl Leading<'_> {
                     .queue(progress.link(), update.shard, Queue::Bulk);
             }
         }
+        if control.is_some()
+            && update.begin == progress.sent.end
+            && progress.awaits_producers(self.log, self.context.now_ms)
+        {
+            progress.producers_sent_ms = self.context.now_ms;
+            let table = self.log.producers_at(update.begin, self.context);
+            update.producers = Some(table.unwrap_or_default().encode().into());
+        }
         let records = self.next_records(to.node, lane, fetched);
         if records.is_none() && control.is_none() {
             return None;
@@ -179,6 +193,7 @@ impl Leading<'_> {
         sent.time_ms = self.context.now_ms;
         sent.committed = update.committed.min(follower_end);
         sent.start = start;
+        sent.compaction = gist(self.log);
         update.records = records.into_iter().flatten().map(Entry::from).collect();
         Some(update)
     }
@@ -193,6 +208,7 @@ impl Leading<'_> {
             end: self.log.end(),
             round: self.leader.rounds.round,
             floor: self.log.floor(),
+            compaction: self.compaction_order(node),
             ..Update::default()
         };
         if self.assignment.is_learner(node) {
@@ -237,7 +253,10 @@ impl Leading<'_> {
         }
 
         let wanted = allowance.unwrap_or(MESSAGE_BYTES) as usize;
-        let fetched = fetched.filter(|fetched| fetched.fits(offsets.start, epoch));
+        let fetched = fetched.filter(|fetched| {
+            fetched.fits(offsets.start, epoch)
+                && (fetched.cleanliness == self.log.cleanliness() || mutant!(SendsOutdatedReads))
+        });
         if fetched.is_none()
             && let Some(read) = self.log.start_read(
                 Reader::Follower(node),

@@ -33,6 +33,8 @@ pub(crate) struct Read<T = ReadJob> {
     /// The epoch within which the result holds, because a leader removes no record from the end of its log.
     pub(in crate::core) leader_epoch: u64,
     pub(crate) offset: u64,
+    /// How clean the log was when the read began, if the records are for another replica.
+    pub(in crate::core) cleanliness: (u64, u64),
     pub(in crate::core) content: T,
 }
 
@@ -56,6 +58,7 @@ impl Read {
             shard: self.shard,
             leader_epoch: self.leader_epoch,
             offset: self.offset,
+            cleanliness: self.cleanliness,
             content: Err(io::ErrorKind::WouldBlock.into()),
         }
     }

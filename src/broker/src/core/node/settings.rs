@@ -1,9 +1,10 @@
-//! The settings that a broker stores itself: each group's name and retention, and what its peers can do.
+//! The settings that a broker stores itself: each group's name, retention and compaction, and what its peers can do.
 //!
-//! A restore of the center can bring back an older retention, which must delete nothing.
+//! A restore of the center can bring back an older value of either, which must delete nothing.
 
 use std::collections::BTreeMap;
 
+use broker_contract::compaction::COMPACTION;
 use broker_contract::retention::{Limit, RETENTION};
 use placement_client::cluster::Layout;
 
@@ -26,6 +27,19 @@ pub(crate) struct Settings {
     /// The level of each broker's protocol, as it has last said.
     #[prost(btree_map = "uint32, uint32", tag = "4")]
     pub(crate) levels: BTreeMap<u32, u32>,
+    /// The lifetime of each group's tombstones. A shorter one removes more, as a shorter retention does.
+    #[prost(btree_map = "uint32, message", tag = "5")]
+    compactions: BTreeMap<u32, RetentionSetting>,
+    /// Whether each broker can compact, as it has last said.
+    #[prost(btree_map = "uint32, bool", tag = "6")]
+    pub(crate) compacts: BTreeMap<u32, bool>,
+}
+
+/// A setting of a group by which records are removed.
+#[derive(Clone, Copy)]
+pub(crate) enum Setting {
+    Retention,
+    Compaction,
 }
 
 fn may_delete_more(offered: &str, current: &str) -> bool {
@@ -57,36 +71,73 @@ impl Settings {
             .retain(|node, _| layout.nodes.contains_key(node));
         self.levels
             .retain(|node, _| layout.nodes.contains_key(node));
-        self.groups.retain(|id, _| layout.settings.contains_key(id));
-        for (id, settings) in &layout.settings {
-            let value = settings.values.get(RETENTION).map_or("", String::as_str);
-            self.groups
-                .entry(*id)
-                .or_default()
-                .offer(value, settings.version);
+        self.compacts
+            .retain(|node, _| layout.nodes.contains_key(node));
+        for (name, values) in [
+            (RETENTION, &mut self.groups),
+            (COMPACTION, &mut self.compactions),
+        ] {
+            values.retain(|id, _| layout.settings.contains_key(id));
+            for (id, settings) in &layout.settings {
+                let value = settings.values.get(name).map_or("", String::as_str);
+                values
+                    .entry(*id)
+                    .or_default()
+                    .offer(value, settings.version);
+            }
         }
-        self.groups.iter().find_map(|(id, setting)| {
+        let retention = self.groups.iter().find_map(|(id, setting)| {
             Some(Warning::OutdatedRetention {
                 outdated: setting.outdated.clone()?,
                 group: layout.groups.get(id)?.name.clone(),
                 in_effect: setting.value.clone(),
             })
+        });
+        retention.or_else(|| {
+            self.compactions.iter().find_map(|(id, setting)| {
+                Some(Warning::OutdatedCompaction {
+                    outdated: setting.outdated.clone()?,
+                    group: layout.groups.get(id)?.name.clone(),
+                })
+            })
         })
     }
 
-    /// The retention that this broker applies to a group in place of the center's outdated value, if any.
-    pub(crate) fn retention_override(&self, group: u32) -> Option<Box<RetentionSetting>> {
-        let setting = self.groups.get(&group)?;
-        setting.outdated.as_ref().map(|_| setting.clone().into())
+    /// The value that this broker applies to a group in place of the center's outdated one, if any.
+    pub(crate) fn override_of(
+        &self,
+        setting: Setting,
+        group: u32,
+    ) -> Option<Box<RetentionSetting>> {
+        let own = match setting {
+            Setting::Retention => self.groups.get(&group)?,
+            Setting::Compaction => self.compactions.get(&group)?,
+        };
+        own.outdated.as_ref().map(|_| own.clone().into())
     }
 
     /// Takes over a leader's override, because a broker that has joined after the restore knows only the old value.
-    /// Returns whether the retention has changed.
-    pub(crate) fn adopt_override(&mut self, group: u32, leaders: RetentionSetting) -> bool {
-        let own = self.groups.get_mut(&group);
+    /// Returns whether the value has changed.
+    pub(crate) fn adopt_override(
+        &mut self,
+        setting: Setting,
+        group: u32,
+        leaders: RetentionSetting,
+    ) -> bool {
+        let own = match setting {
+            Setting::Retention => self.groups.get_mut(&group),
+            Setting::Compaction => self.compactions.get_mut(&group),
+        };
         own.filter(|own| leaders.outdated.as_ref() == Some(&own.value))
             .map(|own| *own = leaders)
             .is_some()
+    }
+
+    /// The value of `compaction` in effect for a group; empty if there is none.
+    pub(crate) fn compaction(&self, group: u32) -> &str {
+        self.compactions
+            .get(&group)
+            .map_or("", |setting| &setting.value)
     }
 
     /// The retention in effect for a group, and its version.

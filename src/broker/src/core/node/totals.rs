@@ -29,4 +29,7 @@ pub(crate) struct Totals {
     pub(crate) scrubbed: Volume,
     /// How often an intact replica was found corrupt.
     pub(crate) corruptions: u64,
+    pub(crate) compaction_passes: u64,
+    /// The bytes that compaction has removed.
+    pub(crate) compacted_bytes: u64,
 }

@@ -87,7 +87,7 @@ impl Replica {
 
     /// Has a follower report a failure that its log has recorded. A leader's failure reaches the center with the next
     /// status.
-    pub(super) fn report_failure(&mut self, context: &mut Context) {
+    pub(crate) fn report_failure(&mut self, context: &mut Context) {
         if let Some(mut following) = self.following(context) {
             following.report_failure();
         }
@@ -154,13 +154,13 @@ impl Replica {
     /// Handles a patch from broker `from`: its request for records, or its response with records.
     pub(crate) fn receive_patch(&mut self, from: u32, patch: Patch, context: &mut Context) {
         let Patch { begin, end, .. } = patch;
-        if patch.records.is_empty() {
+        if patch.records.is_empty() && patch.cleaned_records.is_empty() {
             let (link, task) = (
                 self.assignment.link_to(from),
                 PatchTask::Supply { begin, end },
             );
             context.outboxes.queue_patch(link, self.log.id(), task);
-        } else if self.log.apply_patch(begin, &patch.records, context) {
+        } else if self.log.apply_patch(patch, context) {
             self.request_patches(context);
         }
     }

@@ -1,6 +1,7 @@
 //! One replica: its role, and the parts that outlast a role. The methods here change the role, or concern all roles.
 //! What only a leader or a follower does is in [`Leading`] and [`Following`].
 
+mod compaction;
 mod handover;
 mod machine;
 mod maintenance;
@@ -240,6 +241,9 @@ impl Replica {
                 let _ = self
                     .log
                     .truncate(end, &mut self.pending, &mut self.machine, context);
+            }
+            if self.log.is_partly_copied() {
+                self.log.accept_partial_copy(context);
             }
             self.role = Role::Leader(Box::new(Leader::new(
                 self.log.end(),

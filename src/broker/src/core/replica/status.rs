@@ -87,6 +87,7 @@ impl Replica {
             .and_then(|leader| leader.excluded_follower(&self.assignment, &self.log, context))
             .map(Warning::ExcludedFollower)
             .or_else(|| self.machine.warning(self.log.bounds()))
+            .or_else(|| self.compaction_fault(context).map(Warning::Compaction))
     }
 
     /// Whether this replica leads, and has corrupt records that no other replica supplies.

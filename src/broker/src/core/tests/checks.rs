@@ -215,7 +215,9 @@ impl World {
             let has_expired =
                 self.history.expires && stored.is_some_and(|stored| **offset < stored.start);
             let own = stored.and_then(|stored| stored.value(**offset));
-            !has_expired && own.map(|own| head(&own)).as_ref() != Some(value)
+            let is_removed = own.is_none()
+                && stored.is_some_and(|stored| **offset < stored.marks.basis.min(stored.end()));
+            !has_expired && !is_removed && own.map(|own| head(&own)).as_ref() != Some(value)
         });
         missing.map(|(offset, _)| *offset)
     }

@@ -5,12 +5,14 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use broker_log::compaction::{clip_gaps, is_gap};
 use parking_lot::Mutex;
 
 use crate::core::{Key, key};
-use crate::storage::{bytes_of, corrupt};
+use crate::storage::{corrupt, end_of, numbered};
 use crate::{
-    Extent, Log, ProducerTable, ReadJob, Record, Retention, ShardId, StoredBatch, SyncJob,
+    CompactionMarks, Extent, Log, ProducerTable, ReadJob, Record, Retention, ShardId, StoredBatch,
+    SyncJob,
 };
 
 /// How many of a shard's last records count as in memory, so that reading them needs no disk.
@@ -29,6 +31,15 @@ pub(super) struct Stored {
     pub(super) flipped: BTreeSet<u64>,
     /// The offsets in `flipped` that a read has run into.
     noticed: BTreeSet<u64>,
+    pub(super) marks: CompactionMarks,
+    /// Counts the changes that can alter the state which the records replay to, other than appends of new records.
+    pub(super) edits: u64,
+}
+
+/// The size of some entries of a [`Stored`].
+fn bytes_of(entries: &[Record]) -> u64 {
+    let values = entries.iter().filter(|record| !is_gap(record));
+    values.map(Record::bytes).sum()
 }
 
 impl Stored {
@@ -40,10 +51,58 @@ impl Stored {
 
     pub(super) fn value(&self, offset: u64) -> Option<bytes::Bytes> {
         let batch = StoredBatch::of(offset, self.get(offset)?.clone());
-        batch
-            .values
-            .get((offset - batch.offsets.start) as usize)
-            .cloned()
+        let entry = batch.entries().find(|(own, _)| *own == offset);
+        entry.map(|(_, value)| value.clone())
+    }
+
+    pub(super) fn has_gap(&self) -> bool {
+        self.records.iter().any(is_gap)
+    }
+
+    /// Makes `offset` the first of its record, if it lies within a gap.
+    fn split_gap(&mut self, offset: u64) {
+        let first = self.start_of(offset);
+        let Some(gap) = self
+            .get(offset)
+            .filter(|record| is_gap(record) && first < offset)
+        else {
+            return;
+        };
+        let (end, gap) = (first + gap.span(), gap.clone());
+        for part in [first..offset, offset..end] {
+            let mut clipped = [gap.clone()];
+            clip_gaps(&mut clipped, part.clone());
+            let indexes = (part.start - self.start) as usize..(part.end - self.start) as usize;
+            self.records[indexes].fill(clipped[0].clone());
+        }
+        for set in [&mut self.flipped, &mut self.noticed] {
+            if set.contains(&first) {
+                set.insert(offset);
+            }
+        }
+    }
+
+    fn rewrite(&mut self, offset: u64, records: &[Record]) {
+        let offsets = offset.max(self.start)..end_of(offset, records);
+        if offsets.is_empty() {
+            return;
+        }
+        self.split_gap(offsets.end);
+        assert_eq!(
+            [offsets.start, offsets.end].map(|own| self.start_of(own)),
+            [offsets.start, offsets.end]
+        );
+        for (own, record) in numbered(offset, records).filter(|(own, _)| own.end > offsets.start) {
+            let mut clipped = [record.clone()];
+            clip_gaps(&mut clipped, offsets.clone());
+            let first = own.start.max(self.start) - self.start;
+            let entries = &mut self.records[first as usize..(own.end - self.start) as usize];
+            assert!(entries.iter().all(|old| old.epoch == record.epoch));
+            entries.fill(clipped[0].clone());
+        }
+        self.flipped.retain(|own| !offsets.contains(own));
+        self.bytes = bytes_of(&self.records);
+        self.edits += 1;
     }
 
     pub(super) fn end(&self) -> u64 {
@@ -66,6 +125,10 @@ pub(super) struct Platter {
     pub(super) is_full: bool,
     /// Whether the log lacks stored commit offsets, repairs and batches, like a log that was written for version 0.5.0.
     pub(super) is_basic: bool,
+    /// Whether the log supports no compaction, like that of version 0.7.0.
+    pub(super) lacks_compaction: bool,
+    /// The rewrite that each shard has started last.
+    drafts: BTreeMap<Key, (u64, Arc<[Record]>)>,
     /// The number of reads of old records for which the core's thread has waited.
     pub(super) blocking_reads: u64,
 }
@@ -94,6 +157,18 @@ impl Platter {
 pub(super) struct Disk(pub(super) Arc<Mutex<Platter>>);
 
 impl Disk {
+    /// A disk with what is durable on this one.
+    pub(super) fn copy(&self) -> Disk {
+        let platter = self.0.lock();
+        Disk(Arc::new(Mutex::new(Platter {
+            visible: platter.durable.clone(),
+            durable: platter.durable.clone(),
+            is_basic: platter.is_basic,
+            lacks_compaction: platter.lacks_compaction,
+            ..Platter::default()
+        })))
+    }
+
     fn is_old(&self, id: ShardId, offset: u64) -> bool {
         offset + MEMORY_RECORDS < self.extent(id).offsets.end
     }
@@ -181,7 +256,8 @@ impl Log for Disk {
                     Arc::make_mut(stored.producers.get_or_insert_default())
                         .record(&record, stored.committed);
                 }
-                stored.bytes += record.bytes() * record.span();
+                stored.bytes += bytes_of(std::slice::from_ref(&record)) * record.span();
+                stored.edits += u64::from(stored.end() < stored.marks.basis || is_gap(&record));
                 stored
                     .records
                     .extend(std::iter::repeat_n(record.clone(), record.span() as usize));
@@ -190,6 +266,7 @@ impl Log for Disk {
     }
 
     fn truncate(&mut self, id: ShardId, end: u64) -> io::Result<()> {
+        self.0.lock().drafts.remove(&key(id));
         self.change(id, move |stored| {
             stored.committed = stored.committed.min(end);
             if let Some(table) = &mut stored.producers {
@@ -201,9 +278,11 @@ impl Log for Disk {
     }
 
     fn reset(&mut self, id: ShardId, start: u64) -> io::Result<()> {
+        self.0.lock().drafts.remove(&key(id));
         self.change(id, move |stored| {
             *stored = Stored {
                 start,
+                edits: stored.edits + 1,
                 ..Stored::default()
             }
         })
@@ -222,9 +301,55 @@ impl Log for Disk {
             *stored = Stored {
                 start,
                 producers: Some(producers.clone().into()),
+                edits: stored.edits + 1,
                 ..Stored::default()
             }
         })
+    }
+
+    fn compaction(&self, id: ShardId) -> Option<CompactionMarks> {
+        let platter = self.0.lock();
+        let marks = platter.visible.get(&key(id)).map(|stored| stored.marks);
+        (!platter.is_basic && !platter.lacks_compaction).then(|| marks.unwrap_or_default())
+    }
+
+    fn set_compaction(
+        &mut self,
+        id: ShardId,
+        marks: CompactionMarks,
+        producers: Option<ProducerTable>,
+    ) -> io::Result<()> {
+        assert!(self.compaction(id).is_some());
+        self.change(id, move |stored| {
+            stored.marks = marks;
+            stored.edits += 1;
+            stored.producers = producers.clone().map(Arc::new).or(stored.producers.take());
+        })
+    }
+
+    fn start_rewrite(
+        &mut self,
+        id: ShardId,
+        offset: u64,
+        records: Arc<[Record]>,
+    ) -> io::Result<SyncJob> {
+        let mut platter = self.0.lock();
+        platter.drafts.remove(&key(id));
+        if platter.is_full {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        // Like a log whose records are not in their files yet.
+        if platter.unsynced.len() % 5 == 4 {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        platter.drafts.insert(key(id), (offset, records));
+        Ok(Box::new(|| Ok(())))
+    }
+
+    fn finish_rewrite(&mut self, id: ShardId) -> io::Result<()> {
+        let draft = self.0.lock().drafts.remove(&key(id));
+        let (offset, records) = draft.expect("a rewrite that is not void");
+        self.change(id, move |stored| stored.rewrite(offset, &records))
     }
 
     fn sync(&mut self) -> io::Result<()> {
@@ -287,6 +412,7 @@ impl Log for Disk {
                 .take_while(|record| record.time_ms < retention.oldest_ms)
                 .count()
                 .min(retention.keep_from.saturating_sub(stored.start) as usize);
+            stored.split_gap(stored.start + count as u64);
             stored.start += count as u64;
             stored.bytes -= bytes_of(stored.records.drain(..count).as_slice());
         })

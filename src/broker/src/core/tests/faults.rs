@@ -16,11 +16,13 @@ impl World {
     pub(super) fn play(&mut self) -> Checked {
         let min_isr = *self.random.pick(&[1, 2, 2, 2]);
         self.history.expires = self.random.one_in(3);
-        let is_basic = self.random.one_in(4) && !self.states.is_active;
+        let is_basic =
+            self.random.one_in(4) && !self.states.is_active && !self.compactions.is_active;
         for machine in self.machines.values() {
             machine.disk.0.lock().is_basic = is_basic;
         }
-        self.states.is_active |= !is_basic && !self.is_elastic && self.random.one_in(3);
+        self.states.is_active |=
+            !is_basic && !self.is_elastic && !self.compactions.is_active && self.random.one_in(3);
         let retention = if self.history.expires { "5s" } else { "7d" };
         self.history.expires |= self.states.is_active;
         self.begin(min_isr, Some(retention))?;
@@ -106,6 +108,17 @@ impl World {
         let other = 1 + self.random.below(BROKERS.into()) as u32;
         let until_ms = self.now() + self.random.below(8_000);
         let name = match self.random.below(28) {
+            _ if self.compactions.is_active && self.random.one_in(5) => {
+                self.disturb_compaction(node, may_destroy)
+            }
+            20..=25
+                if self.compactions.is_active
+                    && self.random.one_in(3)
+                    && std::mem::take(may_destroy) =>
+            {
+                self.flip_bits(id.number);
+                "corruption"
+            }
             0..=1 => {
                 self.fail(node, until_ms);
                 "crash"
@@ -242,6 +255,9 @@ impl World {
         if nodes.len() < 2 || end == 0 || shard.replicas().count() > wanted.into() {
             return;
         }
+        if self.compactions.is_active {
+            self.random.shuffle(&mut nodes);
+        }
         let is_basic = self.machine(nodes[0]).disk.0.lock().is_basic;
         for _ in 0..if is_basic { 1 } else { 4 } {
             // A lost segment has consecutive records.
@@ -266,7 +282,10 @@ impl World {
                 continue;
             }
             self.history.flipped.push((number, offset));
-            self.random.shuffle(&mut nodes);
+            // A corrupt gap takes many offsets with it, so one replica has to stay intact.
+            if !self.compactions.is_active {
+                self.random.shuffle(&mut nodes);
+            }
             let victims = if is_basic {
                 1
             } else {
@@ -275,7 +294,7 @@ impl World {
             for node in &nodes[..victims] {
                 let mut platter = self.machines[node].disk.0.lock();
                 platter.overwrite((GROUP.0, number), |stored| {
-                    _ = stored.flipped.insert(offset)
+                    _ = stored.flipped.insert(stored.start_of(offset))
                 });
             }
         }
@@ -309,6 +328,7 @@ impl World {
         self.load = LOAD;
         self.cuts.clear();
         self.upgrade_old_log();
+        self.recover_compaction();
         for machine in self.machines.values_mut() {
             machine.resumes_ms = 0;
             machine.sync_ms = 0;
@@ -342,6 +362,7 @@ impl World {
                 self.load = 0;
                 self.allow_copies();
                 self.await_shards("become whole", World::is_whole)?;
+                self.await_shards("get clean", World::is_clean)?;
                 self.await_shards("free their disks", World::is_bounded)?;
                 self.await_shards("respond alike to producers", World::responds_alike)?;
                 return self.check_last(usize::MAX);

@@ -4,6 +4,7 @@
 
 mod center;
 mod checks;
+mod compaction;
 mod consumers;
 mod copies;
 mod crashes;
@@ -103,6 +104,17 @@ pub(crate) enum Mutation {
     ForgetsPauses,
     AdoptsNoState,
     AdoptsOlderStates,
+    DropsTombstonesAtOnce,
+    IgnoresLifetime,
+    IgnoresDeadReplicas,
+    MixesAnyLogs,
+    TakesAnyPatch,
+    ForgetsCleanedProducers,
+    SendsGapsToAnyLog,
+    SendsWholeGaps,
+    SendsOutdatedReads,
+    MergesEpochs,
+    IgnoresBasis,
 }
 
 thread_local! {
@@ -142,6 +154,8 @@ enum Group {
     Sites,
     /// A group of any kind, whose brokers fail over fast, with true and false silence.
     Silences,
+    /// A compacted group, in a run of another kind.
+    Compaction,
 }
 
 /// Simulates one seed, and returns the hash of the run, or the violation.
@@ -165,6 +179,7 @@ fn play_in(mut world: World, seed: u64, group: Group) -> Result<u64, String> {
         Group::Relays => world.play_relays(),
         Group::Sites => world.play_sites(),
         Group::Silences => world.play_silences(),
+        Group::Compaction => world.play_compaction(seed),
         _ => world.play(),
     };
     played.map_err(|violation| {
@@ -210,7 +225,7 @@ fn check_seeds(default_count: u64, group: Group) {
 fn one_seed_of_each_kind_passes() {
     use Group::*;
     for group in [
-        Fixed, Elastic, States, Outages, Crashes, Relays, Sites, Silences,
+        Fixed, Elastic, States, Outages, Crashes, Relays, Sites, Silences, Compaction,
     ] {
         assert_eq!(play(0, group).err(), None);
     }
@@ -305,6 +320,17 @@ fn true_and_false_silence_does_no_harm_in_a_sample_of_seeds() {
 #[ignore = "takes minutes: make test-long"]
 fn true_and_false_silence_does_no_harm_in_thousands_of_seeds() {
     check_seeds(5_000, Group::Silences);
+}
+
+#[test]
+fn compacted_logs_keep_their_state_in_a_sample_of_seeds() {
+    check_seeds(50, Group::Compaction);
+}
+
+#[test]
+#[ignore = "takes minutes: make test-long"]
+fn compacted_logs_keep_their_state_in_thousands_of_seeds() {
+    check_seeds(5_000, Group::Compaction);
 }
 
 #[test]

@@ -201,8 +201,9 @@ impl World {
             .read_batches(id_of(number), from, 10_000, has_lease);
         for batch in read.into_iter().flat_map(|read| read.records) {
             *audited = batch.offsets.end;
-            self.history
-                .note(number, batch.offsets.start, batch.values)?;
+            for (offset, value) in batch.entries() {
+                self.history.note(number, offset, [value.clone()])?;
+            }
         }
         Ok(())
     }

@@ -16,7 +16,9 @@ use super::disk::Disk;
 use super::pressure::Pressure;
 use super::signals::Signals;
 use crate::clock::Reference;
-use crate::core::{Beat, Core, Event, Lane, Link, Message, Read, Reader, Report, Verdict, mutant};
+use crate::core::{
+    Beat, Cleaning, Core, Event, Lane, Link, Message, Read, Reader, Report, Verdict, mutant,
+};
 use crate::{Error, ShardId, SyncJob};
 
 pub(super) const BROKERS: u32 = 5;
@@ -87,6 +89,7 @@ pub(super) enum Input {
     Layout(Box<Layout>),
     Verdict(Report, Verdict),
     Read(Read),
+    Cleaning(Cleaning),
 }
 
 pub(super) struct World {
@@ -118,6 +121,7 @@ pub(super) struct World {
     pub(super) outages: super::outages::Outages,
     pub(super) crashes: super::crashes::Crashes,
     pub(super) relays: super::relays::Relays,
+    pub(super) compactions: super::compaction::Compactions,
     pub(super) signals: Signals,
     pub(super) silences: super::silences::Silences,
     pub(super) sites: super::sites::Sites,
@@ -154,6 +158,7 @@ impl World {
             outages: Default::default(),
             crashes: Default::default(),
             relays: Default::default(),
+            compactions: Default::default(),
             signals: Signals::Drawn(Random::scrambled(!seed)),
             silences: Default::default(),
             sites: Default::default(),
@@ -185,6 +190,12 @@ impl World {
             settings: retention
                 .map(|time| ("retention".to_owned(), time.to_owned()))
                 .into_iter()
+                .chain(self.compactions.is_active.then(|| {
+                    (
+                        "compaction".to_owned(),
+                        super::compaction::LIFETIME.to_owned(),
+                    )
+                }))
                 .collect(),
             ..NewGroup::default()
         };
@@ -260,6 +271,7 @@ impl World {
             self.step_crashes();
             self.check_electable()?;
             self.check_last_copies()?;
+            self.check_compacted_states()?;
             if self.is_elastic && self.center.state().group(GROUP).is_some() {
                 self.step_elastic()?;
             }
@@ -297,6 +309,10 @@ impl World {
         }
         if has_runtime {
             core.adapt_lag();
+        }
+        if self.compactions.is_active && has_runtime {
+            let compactor = self.compactions.compactors.entry(node).or_default();
+            core.set_compactor(std::sync::Arc::new(compactor.clone()));
         }
         if self.outages.serves_on {
             core.serve_without_center();
@@ -388,6 +404,7 @@ impl World {
                         .read_fetched(read.run(), 1, crate::core::Authority::Lease),
                 ),
                 Input::Read(read) => process.core.finish_read(read.run()),
+                Input::Cleaning(step) => process.core.finish_cleaning(step.run()),
                 Input::Layout(_) => {}
             }
         }
@@ -412,6 +429,9 @@ impl World {
         self.send_beats(process);
         for read in process.core.take_reads() {
             self.start_read(process, read);
+        }
+        if let Some(step) = process.core.take_cleaning() {
+            process.inbox.insert(self.arrival(0), Input::Cleaning(step));
         }
         for event in process.core.take_events() {
             self.digest.add(now, node, &event);
@@ -458,6 +478,7 @@ impl World {
                 _ => {}
             }
         }
+        self.step_compaction(process)?;
         self.step_states(process)
     }
 

@@ -86,6 +86,35 @@ fn write_core(page: &mut Page, core: &Snapshot) {
     let help = "1 if a follower is much slower than the other replicas.";
     family(page, ["follower_slow", "follower"], help, slow);
 
+    if let Some(backlog) = core.compaction {
+        let help = "Passes of compaction that have ended.";
+        page.counter(
+            &prefixed("compaction_passes_total"),
+            help,
+            totals.compaction_passes,
+        );
+        let help = "Bytes that compaction has removed.";
+        page.counter(
+            &prefixed("compaction_removed_bytes_total"),
+            help,
+            totals.compacted_bytes,
+        );
+        let help = "Bytes of compacted groups that no pass has cleaned yet.";
+        page.gauge(
+            &prefixed("compaction_uncleaned_bytes"),
+            help,
+            backlog.uncleaned_bytes,
+        );
+        let help = "Replicas that cannot be compacted as their group asks.";
+        page.gauge(
+            &prefixed("compaction_failing_replicas"),
+            help,
+            backlog.failing,
+        );
+        let help = "Longest time for which a pass of compaction has been due.";
+        let seconds = Duration::from_millis(backlog.longest_ms).as_secs_f64();
+        page.gauge(&prefixed("compaction_wait_seconds"), help, seconds);
+    }
     if let Some(silent) = core.silent_peers {
         let help = "Brokers that are silent to this one, and not fenced yet.";
         page.gauge(&prefixed("silent_peers"), help, silent);

@@ -112,8 +112,8 @@ impl Requests {
 
 impl Broker {
     /// Reads up to about `bytes` of committed records, one for each offset, and at least one unless `offset` is their
-    /// end. The read stops before an opaque batch, and fails with [`Error::Invalid`] within one. Only the leader reads.
-    /// Cancel-safe.
+    /// end. The read stops before an opaque batch or a record that compaction has removed, and fails with
+    /// [`Error::Invalid`] at one. Only the leader reads. Cancel-safe.
     ///
     /// The records come in the order of their offsets, and any record that was acknowledged before the call can be
     /// read. The call does not wait for new records; see [`Broker::wait_for`].
@@ -126,8 +126,8 @@ impl Broker {
         self.with_leader(shard, read).await?.unpack(offset, bytes)
     }
 
-    /// Like [`Broker::read`], but returns whole batches, including opaque ones. The first batch may begin before
-    /// `offset`. The order and the errors are the same. Cancel-safe.
+    /// Like [`Broker::read`], but returns whole batches, including opaque ones and [gaps](StoredBatch::is_gap). The
+    /// first batch may begin before `offset`. The order and the errors are the same. Cancel-safe.
     pub async fn read_batches(
         &self,
         shard: ShardId,

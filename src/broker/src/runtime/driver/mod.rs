@@ -3,6 +3,7 @@
 
 pub(super) mod answers;
 pub(super) mod calls;
+mod cleanings;
 pub(super) mod disk_reads;
 mod journal;
 pub(super) mod lost_groups;
@@ -191,6 +192,11 @@ impl Driver {
         }
         for read in state.core.take_reads() {
             state.jobs.spawn(self.read(read));
+        }
+        if let Some(step) = state.core.take_cleaning() {
+            let cleaning =
+                cleanings::run(step, state.synced, self.calls.clone(), self.outside.clone());
+            state.jobs.spawn(cleaning);
         }
         for lane in [Lane::Main, Lane::Bulk] {
             for link in state.core.ready_on(lane) {

@@ -14,7 +14,7 @@ use super::duties::LeaderTask;
 use crate::core::UnknownProducers;
 use crate::runtime::api::relay::OnCall;
 use crate::state_machine::Binding;
-use crate::{Broker, Error, ShardId, StateMachine};
+use crate::{Broker, Compactor, Error, ShardId, StateMachine};
 
 /// The default of [`Options::lag`].
 pub(super) const LAG: Duration = Duration::from_secs(10);
@@ -47,6 +47,7 @@ pub struct Options {
     pub(super) shutdown_timeout: Duration,
     pub(super) capacity: Resources,
     pub(super) machines: Vec<Binding>,
+    pub(super) compactor: Option<Arc<dyn Compactor>>,
     pub(super) groups: Vec<NewGroup>,
     pub(super) leader_tasks: Vec<LeaderTask>,
     pub(super) on_call: Option<OnCall>,
@@ -73,6 +74,7 @@ impl Options {
             shutdown_timeout: SHUTDOWN_TIMEOUT,
             capacity: Resources::default(),
             machines: Vec::new(),
+            compactor: None,
             groups: Vec::new(),
             leader_tasks: Vec::new(),
             on_call: None,
@@ -206,6 +208,16 @@ impl Options {
             matches: Arc::new(matches),
             factory: Arc::new(move || Box::new(new())),
         });
+        self
+    }
+
+    /// Compacts the groups that have the setting `compaction`, whose value is the lifetime of tombstones. Their logs
+    /// then keep at least the last record of each key, at its offset. Read them with [`Broker::read_batches`].
+    ///
+    /// Nothing is compacted until every replica of a shard has a compactor, and a log that
+    /// [supports that](crate::Log::compaction). From then on, version 0.7.0 refuses the broker's directory.
+    pub fn compactor(mut self, compactor: impl Compactor) -> Options {
+        self.compactor = Some(Arc::new(compactor));
         self
     }
 

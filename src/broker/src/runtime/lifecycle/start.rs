@@ -95,7 +95,7 @@ impl Broker {
             .transpose()
             .map_err(Error::cannot("listen for other brokers"))?;
         let me = session.member();
-        let opened = directory.clone();
+        let (opened, compactor) = (directory.clone(), options.compactor.clone());
         let core = blocking("remove the mark of the last shutdown", move || {
             opened.set_clean_shutdown(0)?;
             let lag_ms = options.lag.unwrap_or(LAG).as_millis().min(u32::MAX.into()) as u64;
@@ -103,6 +103,9 @@ impl Broker {
             core.settings = settings::read(opened.path()).unwrap_or_default();
             core.has_new_groups = true;
             core.read_in_background();
+            if let Some(compactor) = compactor {
+                core.set_compactor(compactor);
+            }
             if options.unknown_producers == UnknownProducers::Accept {
                 core.accept_unknown_producers();
             }

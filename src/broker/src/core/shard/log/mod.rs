@@ -6,6 +6,7 @@
 //!
 //! A failing call of the storage is only recorded here. The replica's role reacts to the failure afterwards.
 
+mod compaction;
 mod floor;
 mod reads;
 mod repair;
@@ -15,6 +16,8 @@ mod staging;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
+use self::compaction::Compaction;
+pub(crate) use self::compaction::{Goal, mix};
 use self::floor::Floor;
 use self::repair::Repair;
 pub(crate) use self::repair::RepairStep;
@@ -60,6 +63,7 @@ pub(crate) struct ReplicaLog {
     /// The table of producers was opened from the disk, and may lack records that the log has lost.
     has_unchecked_table: bool,
     expiry: Expiry,
+    pub(crate) compaction: Compaction,
     /// The leader's records that will replace this log.
     staged: Option<Box<Staged>>,
 }
@@ -106,6 +110,7 @@ impl ReplicaLog {
         let mut log = ReplicaLog {
             id,
             floor: Floor::open(id, context),
+            compaction: Compaction::open(id, context),
             has_unchecked_table: context.storage.producers(id).is_some(),
             ..ReplicaLog::default()
         };
@@ -236,8 +241,11 @@ impl ReplicaLog {
         machine: &mut MachineSlot,
         context: &mut Context,
     ) -> Result<(), Error> {
-        // After an unclean election, the rest may lack the snapshot that has replaced the first records.
-        if end < self.committed && machine.has_state(self.id, context) {
+        // After an unclean election, the rest may lack the snapshot that has replaced the first records, or the
+        // values for which compaction has removed earlier ones.
+        if end < self.committed && machine.has_state(self.id, context)
+            || end < self.marks().basis && !mutant!(IgnoresBasis)
+        {
             return self.restart(0, None, pending, machine, context);
         }
         if end <= self.start {
@@ -262,6 +270,7 @@ impl ReplicaLog {
         self.call(context, |storage, id| reset(storage, id, start, producers))?;
         machine.discard_state(self.id, context);
         self.repair = None;
+        self.compaction.reset();
         pending.abandon(0, Unknown::LogDiscarded, context);
         self.reload(context);
         Ok(())
@@ -283,6 +292,7 @@ impl ReplicaLog {
         };
         self.committed = self.committed.clamp(offsets.start, offsets.end);
         self.expiry.truncate(self.committed);
+        self.compaction.interrupt();
         self.clamp_floor(context);
         self.await_sync(context);
     }
@@ -298,6 +308,7 @@ impl ReplicaLog {
     pub(crate) fn begin_sync(&mut self) {
         self.syncing = Some(self.tip);
         self.floor.begin_sync();
+        self.compaction.begin_sync();
         if let Some(staged) = &mut self.staged {
             staged.begin_sync();
         }
@@ -308,6 +319,7 @@ impl ReplicaLog {
     pub(crate) fn finish_sync(&mut self) {
         let covered = self.syncing.take();
         self.floor.finish_sync();
+        self.compaction.finish_sync();
         if let Some(staged) = &mut self.staged {
             staged.finish_sync();
         }
@@ -378,9 +390,10 @@ impl ReplicaLog {
         true
     }
 
-    /// Asserts that no more of the floor counts as durable than a sync has covered.
+    /// Asserts that no more of the floor counts as durable than a sync has covered, and the order of the marks.
     pub(crate) fn assert_invariants(&self) {
         self.floor.assert_invariants();
+        self.compaction.assert_invariants();
     }
 
     /// Asserts the order of the offsets of the log and of its staged log, if the build [checks them](CHECKS_OFFSETS).

@@ -3,9 +3,12 @@
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 
+use broker_log::compaction::clip_gaps;
+
 use super::ReplicaLog;
 use crate::cause::Unavailable;
 use crate::core::context::Context;
+use crate::core::mutation::mutant;
 use crate::core::node::reads::{Fetched, Read, Reader};
 use crate::storage::{NO_RECORD, numbered};
 use crate::{Error, Record};
@@ -29,6 +32,7 @@ impl ReplicaLog {
             shard: self.id,
             leader_epoch,
             offset,
+            cleanliness: self.cleanliness(),
             content: job,
         })
     }
@@ -91,6 +95,9 @@ impl ReplicaLog {
             .take_while(|(own, _)| own.start < offsets.end)
             .count();
         records.truncate(wanted);
+        if !mutant!(SendsWholeGaps) {
+            clip_gaps(&mut records, offsets);
+        }
         Ok(records)
     }
 

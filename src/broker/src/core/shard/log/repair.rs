@@ -3,13 +3,17 @@
 //! A follower requests a patch for the corrupt range from its leader, and a leader from all its followers. A leader
 //! that cannot read a requested range either thereby finds its own corruption, so records reach any replica from any
 //! other. A log that cannot be patched is copied anew, once its leader has verified its own.
+//!
+//! A patch overwrites the corrupt bytes, unless either log is compacted there. Its records then differ from the lost
+//! ones, so it takes a rewrite.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 
+use broker_log::compaction::clip_gaps;
+
 use super::ReplicaLog;
-use crate::Record;
 use crate::cause::Corruption;
 use crate::core::context::Context;
 use crate::core::event::Event;
@@ -19,6 +23,7 @@ use crate::core::node::outbox::{Link, PatchTask};
 use crate::core::node::reads::{Fetched, Read, Reader};
 use crate::core::timing::RETRY_MS;
 use crate::storage::{is_full, numbered};
+use crate::{CompactionMarks, Record};
 
 /// Corruption that is patched within this time causes no failover.
 const GRACE_MS: u64 = 1_000;
@@ -38,9 +43,17 @@ pub(super) struct Repair {
     /// When to request patches again.
     retry_ms: u64,
     /// The patches that wait to be written, by their first offset.
-    received: BTreeMap<u64, Vec<Record>>,
-    /// A job is writing a patch.
-    is_writing: bool,
+    received: BTreeMap<u64, (Vec<Record>, CompactionMarks)>,
+    /// Set while a job is writing a patch.
+    writing: Option<Writing>,
+}
+
+/// How a patch is written.
+#[derive(Clone, Copy)]
+enum Writing {
+    InPlace,
+    /// By a rewrite that began in this generation of the log.
+    Rewrite(u64),
 }
 
 /// How a corrupt log gets its records back.
@@ -85,7 +98,7 @@ impl ReplicaLog {
             supplied_ms: context.now_ms,
             retry_ms: 0,
             received: BTreeMap::new(),
-            is_writing: false,
+            writing: None,
         });
     }
 
@@ -166,7 +179,7 @@ impl ReplicaLog {
         };
         repair.retry_ms = context.now_ms + RETRY_MS;
         match context.storage.damaged_ranges(self.id).first() {
-            Some(first) if repair.method == Method::Patch && !repair.is_writing => {
+            Some(first) if repair.method == Method::Patch && repair.writing.is_none() => {
                 RepairStep::RequestFrom(first.start)
             }
             Some(_) => RepairStep::Wait,
@@ -199,7 +212,7 @@ impl ReplicaLog {
                     shard,
                     begin: range.start,
                     end: range.end,
-                    records: Vec::new(),
+                    ..Patch::default()
                 })
                 .collect();
         };
@@ -229,7 +242,8 @@ impl ReplicaLog {
         context: &mut Context,
     ) -> Option<Patch> {
         let Range { start: begin, end } = offsets;
-        if begin < self.start {
+        let is_outdated = |fetched: &Fetched| fetched.cleanliness != self.cleanliness();
+        if begin < self.start || fetched.as_ref().is_some_and(is_outdated) {
             return None;
         }
         let records = self
@@ -243,31 +257,34 @@ impl ReplicaLog {
             .ok()?;
         let records = Vec::from_iter(records.into_iter().map(Entry::from));
         // A patch without records would be taken for a request.
-        (!records.is_empty()).then_some(Patch {
+        let records = Some(records).filter(|records| !records.is_empty())?;
+        let mut patch = Patch {
             shard: self.id,
             begin,
             end,
-            records,
-        })
+            ..Patch::default()
+        };
+        if begin < self.marks().basis {
+            (patch.cleaned_records, patch.marks) = (records, Some(self.marks().into()));
+        } else {
+            patch.records = records;
+        }
+        Some(patch)
     }
 
-    /// Takes records to replace the corrupt ones from `begin` on, and returns whether any have been replaced already.
-    /// The entries may come from any replica: two records with the same offset and epoch are the same.
-    pub(crate) fn apply_patch(
-        &mut self,
-        begin: u64,
-        entries: &[Entry],
-        context: &mut Context,
-    ) -> bool {
+    /// Takes records to replace the corrupt ones, and returns whether any have been replaced already. The patch may
+    /// come from any replica: two records with the same offset and epoch were the same when they were appended.
+    pub(crate) fn apply_patch(&mut self, patch: Patch, context: &mut Context) -> bool {
         let repair = self.repair.as_mut();
         let Some(repair) = repair
             .filter(|repair| repair.method == Method::Patch && repair.received.len() < RANGES_MAX)
         else {
             return false;
         };
-        repair
-            .received
-            .insert(begin, entries.iter().cloned().map(Record::from).collect());
+        let entries = patch.records.into_iter().chain(patch.cleaned_records);
+        let marks = patch.marks.as_deref().copied().unwrap_or_default();
+        let records = entries.map(Record::from).collect();
+        repair.received.insert(patch.begin, (records, marks));
         self.write_patches(context)
     }
 
@@ -277,8 +294,8 @@ impl ReplicaLog {
         while let Some(repair) = self
             .repair
             .as_mut()
-            .filter(|repair| repair.method == Method::Patch && !repair.is_writing)
-            && let Some((begin, mut records)) = repair.received.pop_first()
+            .filter(|repair| repair.method == Method::Patch && repair.writing.is_none())
+            && let Some((begin, (mut records, suppliers))) = repair.received.pop_first()
         {
             let mut ranges = context.storage.damaged_ranges(self.id).into_iter();
             let offsets = ranges
@@ -292,34 +309,62 @@ impl ReplicaLog {
             if records.is_empty() {
                 continue;
             }
-            repair.supplied_ms = context.now_ms;
-            if context.reads.is_enabled
+            clip_gaps(&mut records, offsets);
+            let is_cleaned = begin < suppliers.basis.max(self.marks().basis);
+            if is_cleaned && !self.prepare_patch(suppliers, begin, context) {
+                continue;
+            }
+            let (writing, job) = if is_cleaned {
+                let job = self.start_rewrite(begin, records.into(), context);
+                let job = job.unwrap_or_else(|error| Box::new(|| Err(error)));
+                (Writing::Rewrite(self.generation()), job)
+            } else if context.reads.is_enabled
                 && let Some(job) = context.storage.start_repair(self.id, begin, &records)
             {
-                repair.is_writing = true;
-                let content = Box::new(|| job().map(|()| Vec::new()));
-                context.reads.queued.push(Read {
-                    reader: Reader::Repairer,
-                    shard: self.id,
-                    leader_epoch: 0,
-                    offset: begin,
-                    content,
-                });
+                (Writing::InPlace, job)
             } else {
                 let result = context.storage.repair(self.id, begin, &records);
+                self.note_supply(None, context);
                 has_repaired |= self.record_repair(result, context);
+                continue;
+            };
+            self.note_supply(Some(writing), context);
+            if !context.reads.is_enabled {
+                return self.finish_patch(job(), context) | has_repaired;
             }
+            context.reads.queued.push(Read {
+                reader: Reader::Repairer,
+                shard: self.id,
+                leader_epoch: 0,
+                offset: begin,
+                cleanliness: self.cleanliness(),
+                content: Box::new(|| job().map(|()| Vec::new())),
+            });
         }
         has_repaired
+    }
+
+    /// Records that a replica has supplied a patch, and how a job is writing that, if one is.
+    fn note_supply(&mut self, writing: Option<Writing>, context: &Context) {
+        if let Some(repair) = &mut self.repair {
+            (repair.supplied_ms, repair.writing) = (context.now_ms, writing);
+        }
     }
 
     /// Takes the result of the job that has written a patch, and goes on with the next. Returns whether that job or the
     /// next patch has replaced any records.
     pub(crate) fn finish_patch(&mut self, result: io::Result<()>, context: &mut Context) -> bool {
-        let Some(repair) = self.repair.as_mut().filter(|repair| repair.is_writing) else {
-            return false;
+        let result = match self
+            .repair
+            .as_mut()
+            .and_then(|repair| repair.writing.take())
+        {
+            None => return false,
+            Some(Writing::InPlace) => result,
+            Some(Writing::Rewrite(generation)) => {
+                result.and_then(|()| self.finish_rewrite(generation, context))
+            }
         };
-        repair.is_writing = false;
         self.record_repair(result, context) | self.write_patches(context)
     }
 

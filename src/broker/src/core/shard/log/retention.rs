@@ -1,5 +1,6 @@
 //! Deletes the records at the start of a log. The replica's role decides how far that may go.
 
+use broker_contract::compaction::lifetime_ms;
 use broker_contract::retention::{Limit, is_unlimited};
 
 use super::ReplicaLog;
@@ -66,8 +67,9 @@ impl Expiry {
 }
 
 impl ReplicaLog {
-    /// Takes up the group's retention, if that has changed.
+    /// Takes up the group's retention and compaction.
     pub(crate) fn configure(&mut self, settings: &Settings, context: &mut Context) {
+        self.compaction.lifetime_ms = lifetime_ms(settings.compaction(self.id.group));
         let (text, version) = settings.retention(self.id.group);
         if std::mem::replace(&mut self.expiry.settings_version, version) == version {
             return;

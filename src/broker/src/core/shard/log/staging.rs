@@ -262,6 +262,7 @@ impl ReplicaLog {
                     shard: self.id,
                     leader_epoch: 0,
                     offset,
+                    cleanliness: self.cleanliness(),
                     content,
                 });
                 self.set_step(Step::Reading);

@@ -21,7 +21,7 @@ use crate::runtime::api::{Broker, Handle};
 use crate::runtime::driver::state::State;
 use crate::runtime::transport::RelayService;
 use crate::runtime::transport::peers::MESSAGE_BYTES_MAX;
-use crate::{Error, NewBatch, ShardId};
+use crate::{Error, NewBatch, Record, ShardId, StoredBatch};
 
 /// The service that carries out relayed requests on `broker`, without keeping that alive.
 pub(crate) fn service(broker: &Broker) -> RelayService {
@@ -104,7 +104,14 @@ impl Broker {
             }
             Operation::Read => {
                 let read = self.0.requests.read(shard, offset, request.bytes as usize);
-                Response::of_read(self.with_leader(shard, read.await).await?)
+                let batch = self.with_leader(shard, read.await).await?;
+                let is_thinned =
+                    |record: &Record| StoredBatch::of(offset, record.clone()).is_thinned();
+                if !request.reads_thinned && batch.records.iter().any(is_thinned) {
+                    let cause = "the shard is compacted, so reading it needs version 0.8.0";
+                    return Err(Error::Invalid(cause.to_owned()));
+                }
+                Response::of_read(batch)
             }
             Operation::OffsetAt => Response::at(self.offset_at(shard, offset).await?),
             Operation::WaitFor => {

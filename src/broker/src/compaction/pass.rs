@@ -1,0 +1,390 @@
+//! One pass of the cleaner over a log, without I/O.
+//!
+//! The pass first *maps* the keys of the uncleaned records, up to its target or until the map is full. It then
+//! *filters* the log from its start, and hands out the result in pieces. The last batch that it has mapped is not
+//! filtered and does not count as clean, so the last batch of a log is never touched.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use broker_log::compaction::{GAP_OFFSETS_MAX, clip_gaps, gap, is_gap, thinned, with_value};
+use bytes::Bytes;
+
+use super::key_map::KeyMap;
+use super::{Compactor, RecordKey};
+use crate::core::mutant;
+use crate::storage::{bytes_of, end_of, numbered};
+use crate::{CompactionMarks, Record, StoredBatch};
+
+/// The pass reads this many bytes at a time.
+const READ_BYTES: usize = if cfg!(test) { 1_000 } else { 1 << 20 };
+/// A piece ends with the next short read once it has this size. A short read usually ends a file of the log, which
+/// then has nothing to copy.
+const PIECE_BYTES: u64 = 4 * READ_BYTES as u64;
+/// A piece ends at this size in any case.
+const PIECE_BYTES_MAX: u64 = 6 * PIECE_BYTES;
+/// A piece also counts one byte for this many that it replaces, so that space is freed while the pass runs.
+const REPLACED_FACTOR: u64 = 16;
+/// The memory that a record takes besides its bytes.
+const RECORD_OVERHEAD_BYTES: u64 = 96;
+
+/// What a pass needs next.
+pub(crate) enum Next {
+    /// About `bytes` of the records at `offsets`, for [`Pass::take`].
+    Read { offsets: Range<u64>, bytes: usize },
+    /// The keys are mapped. Raise the log's marks with [`Pass::begin_filtering`].
+    Mapped,
+    /// Replace the records from this offset on, and call [`Pass::end_piece`].
+    Rewrite(u64, Arc<[Record]>),
+    /// Raise the log's marks with [`Pass::finish`].
+    Finished,
+}
+
+/// The filtered records that no rewrite has taken yet.
+#[derive(Default)]
+struct Piece {
+    offset: u64,
+    records: Vec<Record>,
+    /// The records, once the piece is complete.
+    complete: Option<Arc<[Record]>>,
+    /// The gap that follows `records`, and may still grow.
+    open_gap: Option<OpenGap>,
+    bytes: u64,
+    replaced_bytes: u64,
+    is_changed: bool,
+}
+
+struct OpenGap {
+    offsets: Range<u64>,
+    epoch: u64,
+    time_ms: u64,
+}
+
+impl Piece {
+    fn close_gap(&mut self) {
+        if let Some(open) = self.open_gap.take() {
+            let record = gap(open.offsets, open.epoch, open.time_ms);
+            self.bytes += record.bytes();
+            self.records.push(record);
+        }
+    }
+
+    fn keep(&mut self, mut record: Record) {
+        self.close_gap();
+        // The value would keep the whole buffer of its read in memory.
+        record.value = Bytes::copy_from_slice(&record.value);
+        self.bytes += record.bytes();
+        self.records.push(record);
+    }
+
+    /// Adds the `offsets` of `record` to a gap. No gap crosses a leader epoch, by which replicas compare their logs.
+    fn remove(&mut self, offsets: Range<u64>, record: &Record) {
+        match &mut self.open_gap {
+            Some(open)
+                if (open.epoch == record.epoch || mutant!(MergesEpochs))
+                    && offsets.end - open.offsets.start <= GAP_OFFSETS_MAX =>
+            {
+                open.offsets.end = offsets.end;
+                open.time_ms = open.time_ms.max(record.time_ms);
+            }
+            _ => {
+                self.close_gap();
+                self.open_gap = Some(OpenGap {
+                    offsets,
+                    epoch: record.epoch,
+                    time_ms: record.time_ms,
+                });
+            }
+        }
+    }
+
+    fn weight(&self) -> u64 {
+        self.bytes
+            + RECORD_OVERHEAD_BYTES * self.records.len() as u64
+            + self.replaced_bytes / REPLACED_FACTOR
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Mapping,
+    Mapped,
+    Filtering,
+}
+
+pub(crate) struct Pass {
+    phase: Phase,
+    /// The offsets that this phase has yet to read.
+    rest: Range<u64>,
+    map: KeyMap,
+    /// The first offset that the pass has had to map.
+    first: u64,
+    /// The offsets of the last batch that was mapped, and its epoch.
+    last_mapped: Range<u64>,
+    last_epoch: u64,
+    /// The tombstones below this offset go.
+    expired: u64,
+    /// A piece ends with the next short read at this size.
+    piece_bytes: u64,
+    piece: Piece,
+    first_tombstone: Option<u64>,
+    kept_bytes: u64,
+}
+
+fn malformed(batch: &StoredBatch, cause: &str) -> io::Error {
+    io::Error::other(format!("offsets {:?}: {cause}", batch.offsets))
+}
+
+/// The builder's keys of a batch, if their offsets fit it.
+fn keys_of(compactor: &dyn Compactor, batch: &StoredBatch) -> io::Result<Vec<RecordKey>> {
+    let keys = compactor.keys(batch);
+    let keys = keys.map_err(|error| malformed(batch, &error.to_string()))?;
+    let offsets = keys.iter().map(|key| key.offset);
+    let fits = if batch.is_opaque() {
+        offsets
+            .clone()
+            .all(|offset| batch.offsets.contains(&offset))
+            && offsets.is_sorted_by(|one, next| one < next)
+    } else {
+        offsets.eq(batch.entries().map(|(offset, _)| offset))
+    };
+    if !fits {
+        let cause = "`Compactor::keys` must return each record's offset, in order";
+        return Err(malformed(batch, cause));
+    }
+    Ok(keys)
+}
+
+impl Pass {
+    /// A pass that maps the `uncleaned` offsets of a log with these `marks`.
+    pub(crate) fn new(uncleaned: Range<u64>, marks: CompactionMarks) -> Pass {
+        Pass {
+            phase: Phase::Mapping,
+            first: uncleaned.start,
+            last_mapped: uncleaned.start..uncleaned.start,
+            rest: uncleaned,
+            map: KeyMap::default(),
+            last_epoch: 0,
+            expired: marks.expired,
+            piece_bytes: PIECE_BYTES,
+            piece: Piece::default(),
+            first_tombstone: None,
+            kept_bytes: 0,
+        }
+    }
+
+    /// Makes the pieces as small as the log's files, for a disk that is short of room.
+    pub(crate) fn save_room(&mut self) {
+        self.piece_bytes = 0;
+    }
+
+    /// The end of the records whose keys the pass has seen.
+    pub(crate) fn mapped_end(&self) -> u64 {
+        self.last_mapped.end
+    }
+
+    /// What to do next in a log that begins at `start`.
+    pub(crate) fn next(&mut self, start: u64) -> Next {
+        if let Some(records) = &self.piece.complete {
+            if self.piece.offset >= start {
+                return Next::Rewrite(self.piece.offset, Arc::clone(records));
+            }
+            let unexpired = numbered(self.piece.offset, records).filter(|(own, _)| own.end > start);
+            let mut records = Vec::from_iter(unexpired.map(|(_, record)| record.clone()));
+            clip_gaps(&mut records, start..u64::MAX);
+            if !records.is_empty() {
+                self.piece.offset = start;
+                return Next::Rewrite(
+                    start,
+                    Arc::clone(self.piece.complete.insert(records.into())),
+                );
+            }
+        }
+        if self.rest.start < start || self.piece.complete.is_some() {
+            self.rest.start = self.rest.start.max(start);
+            self.begin_piece();
+        }
+        match self.phase {
+            Phase::Mapping | Phase::Filtering if !self.rest.is_empty() => Next::Read {
+                offsets: self.rest.clone(),
+                bytes: READ_BYTES,
+            },
+            Phase::Mapping | Phase::Mapped => Next::Mapped,
+            Phase::Filtering => Next::Finished,
+        }
+    }
+
+    /// Takes the records of a [`Next::Read`]. This calls the builder's code.
+    pub(crate) fn take(
+        &mut self,
+        mut records: Vec<Record>,
+        compactor: &dyn Compactor,
+    ) -> io::Result<()> {
+        let is_short = bytes_of(&records) < READ_BYTES as u64;
+        let wanted = numbered(self.rest.start, &records);
+        let wanted = wanted.take_while(|(own, _)| own.start < self.rest.end);
+        records.truncate(wanted.count());
+        clip_gaps(&mut records, self.rest.clone());
+        let first = self.rest.start;
+        self.rest.start = end_of(first, &records);
+        for (offsets, record) in numbered(first, &records) {
+            match self.phase {
+                Phase::Mapping => self.map_record(offsets, record, compactor)?,
+                Phase::Mapped => break,
+                Phase::Filtering => self.filter_record(offsets, record, compactor)?,
+            }
+        }
+        let limit = if is_short {
+            self.piece_bytes
+        } else {
+            PIECE_BYTES_MAX
+        };
+        if self.phase == Phase::Filtering && (self.rest.is_empty() || self.piece.weight() >= limit)
+        {
+            self.complete_piece();
+        }
+        Ok(())
+    }
+
+    fn map_record(
+        &mut self,
+        offsets: Range<u64>,
+        record: &Record,
+        compactor: &dyn Compactor,
+    ) -> io::Result<()> {
+        if !is_gap(record) {
+            let batch = StoredBatch::of(offsets.start, record.clone());
+            for RecordKey { offset, key, .. } in keys_of(compactor, &batch)? {
+                let inserted = key.map_or(Some(()), |key| self.map.insert(&key, offset));
+                inserted.ok_or_else(|| malformed(&batch, "the keys are too large"))?;
+            }
+        }
+        // A pass that has mapped only one batch would clean nothing.
+        if self.map.is_full() && offsets.start > self.first {
+            self.phase = Phase::Mapped;
+        }
+        (self.last_mapped, self.last_epoch) = (offsets, record.epoch);
+        Ok(())
+    }
+
+    /// Ends the mapping. Returns the marks that the log needs before the first rewrite, or `None` if the pass would
+    /// change nothing.
+    pub(crate) fn begin_filtering(
+        &mut self,
+        start: u64,
+        mut marks: CompactionMarks,
+    ) -> Option<CompactionMarks> {
+        let has_new_keys = self.last_mapped.start > self.first;
+        if self.last_mapped.is_empty() || !has_new_keys && marks.purged >= self.expired {
+            return None;
+        }
+        self.phase = Phase::Filtering;
+        self.rest = start..self.last_mapped.start;
+        self.begin_piece();
+        if self.last_mapped.end > marks.basis {
+            (marks.basis, marks.basis_epoch) = (self.last_mapped.end, self.last_epoch);
+        }
+        Some(marks)
+    }
+
+    fn stays(&self, record: &RecordKey) -> bool {
+        let Some(key) = &record.key else {
+            return true;
+        };
+        let has_expired = record.offset < self.expired || mutant!(DropsTombstonesAtOnce);
+        self.map.get(key) <= Some(record.offset) && !(record.is_tombstone && has_expired)
+    }
+
+    fn filter_record(
+        &mut self,
+        offsets: Range<u64>,
+        record: &Record,
+        compactor: &dyn Compactor,
+    ) -> io::Result<()> {
+        self.piece.replaced_bytes += record.bytes();
+        if is_gap(record) {
+            self.piece.remove(offsets, record);
+            return Ok(());
+        }
+        let batch = StoredBatch::of(offsets.start, record.clone());
+        let mut keys = keys_of(compactor, &batch)?;
+        let count = keys.len();
+        keys.retain(|key| self.stays(key));
+        let tombstone = keys.iter().find(|key| key.is_tombstone);
+        self.first_tombstone = self.first_tombstone.or(tombstone.map(|key| key.offset));
+        self.piece.is_changed |= keys.len() < count;
+        if keys.len() == count {
+            self.piece.keep(record.clone());
+        } else if keys.is_empty() {
+            self.piece.remove(offsets, record);
+        } else {
+            self.piece.keep(retain(record, &batch, &keys, compactor)?);
+        }
+        Ok(())
+    }
+
+    fn complete_piece(&mut self) {
+        if self.rest.is_empty() {
+            // The map is large, and is freed here, away from the driver's thread.
+            self.map = KeyMap::default();
+        }
+        self.piece.close_gap();
+        if self.piece.is_changed {
+            self.piece.complete = Some(std::mem::take(&mut self.piece.records).into());
+        } else {
+            self.kept_bytes += self.piece.replaced_bytes;
+            self.begin_piece();
+        }
+    }
+
+    fn begin_piece(&mut self) {
+        self.piece = Piece {
+            offset: self.rest.start,
+            ..Piece::default()
+        };
+    }
+
+    /// Goes on after a [`Next::Rewrite`], and returns how many bytes that frees.
+    pub(crate) fn end_piece(&mut self) -> u64 {
+        let freed = self.piece.replaced_bytes.saturating_sub(self.piece.bytes);
+        self.kept_bytes += self.piece.bytes;
+        self.begin_piece();
+        freed
+    }
+
+    /// The log's marks after all rewrites of the pass.
+    pub(crate) fn finish(&self, mut marks: CompactionMarks) -> CompactionMarks {
+        marks.clean = marks.clean.max(self.last_mapped.start);
+        marks.purged = self.first_tombstone.unwrap_or(self.last_mapped.start);
+        marks.clean_bytes = self.kept_bytes;
+        marks
+    }
+}
+
+/// The `record` of a `batch` with only the records that are `kept`.
+fn retain(
+    record: &Record,
+    batch: &StoredBatch,
+    kept: &[RecordKey],
+    compactor: &dyn Compactor,
+) -> io::Result<Record> {
+    let offsets = Vec::from_iter(kept.iter().map(|key| key.offset));
+    if !batch.is_opaque() {
+        let entries = batch.entries();
+        let values = entries.filter(|(offset, _)| offsets.binary_search(offset).is_ok());
+        return Ok(thinned(record, values));
+    }
+    let value = compactor.retain(batch, &offsets);
+    let value = value.map_err(|error| malformed(batch, &error.to_string()))?;
+    let result = with_value(record, &value);
+    if keys_of(
+        compactor,
+        &StoredBatch::of(batch.offsets.start, result.clone()),
+    )? != kept
+    {
+        let cause = "`Compactor::retain` has kept other records than it was asked to";
+        return Err(malformed(batch, cause));
+    }
+    Ok(result)
+}

@@ -1,0 +1,92 @@
+//! Whether a replica's shard may be compacted, and what to report if it is not.
+
+use super::Replica;
+use crate::cause::CompactionFault;
+use crate::core::context::Context;
+use crate::core::message::GapSupport;
+use crate::core::node::settings::Settings;
+
+/// A replica whose pass has been due for this long is reported as behind.
+const BEHIND_MS: u64 = 600_000;
+
+impl Replica {
+    /// Checks each second what stands against compaction, and has a leader direct it. The times are those by which
+    /// records expire.
+    pub(crate) fn plan_compaction(
+        &mut self,
+        settings: &Settings,
+        time_ms: u64,
+        confirmed_ms: u64,
+        context: &mut Context,
+    ) {
+        let is_wanted = context.compactor.is_some()
+            && self.is_assigned()
+            && !settings.compaction(self.log.id().group).is_empty();
+        let obstacle = is_wanted
+            .then(|| self.obstacle(settings, context))
+            .flatten();
+        let lifetime_ms = self.log.compaction.lifetime_ms.filter(|_| {
+            is_wanted && obstacle.is_none() && self.knows_all_replicas(settings, context)
+        });
+        if let Some(mut leading) = self.leading(context) {
+            match lifetime_ms {
+                Some(lifetime_ms) => leading.direct_compaction(lifetime_ms, time_ms, confirmed_ms),
+                None => leading.log.compaction.target = None,
+            }
+        }
+        let is_due = context.compactor.is_some() && self.log.due_goal().is_some();
+        let compaction = &mut self.log.compaction;
+        compaction.obstacle = obstacle;
+        compaction.due_since_ms = is_due.then(|| compaction.due_since_ms.unwrap_or(context.now_ms));
+        compaction.failure.take_if(|_| !is_due);
+    }
+
+    fn other_replicas(&self, context: &Context) -> impl Iterator<Item = u32> {
+        let (shard, me) = (&self.assignment.shard, context.me.node);
+        let all = shard.replicas.iter().chain(&shard.learners).copied();
+        all.filter(move |node| *node != me)
+    }
+
+    fn obstacle(&self, settings: &Settings, context: &Context) -> Option<CompactionFault> {
+        let id = self.log.id();
+        if self.log.compaction.lifetime_ms.is_none() {
+            let value = settings.compaction(id.group).to_owned();
+            return Some(CompactionFault::Malformed(value));
+        }
+        if self.assignment.lineage.is_some() || self.machine.has_state(id, context) {
+            return Some(CompactionFault::UnfitGroup);
+        }
+        if context.gap_support() != GapSupport::Compacts {
+            return Some(CompactionFault::Unsupported(context.me.node));
+        }
+        let mut others = self.other_replicas(context);
+        let unable = others.find(|node| settings.compacts.get(node) == Some(&false));
+        unable.map(CompactionFault::Unsupported)
+    }
+
+    /// Whether every replica has said at some time what it can do, or else the shard is compacted already. So a broker
+    /// that is down holds up only a shard's first pass, and only if this one has never heard from it.
+    fn knows_all_replicas(&self, settings: &Settings, context: &Context) -> bool {
+        let mut others = self.other_replicas(context);
+        self.log.marks().basis > 0 || others.all(|node| settings.compacts.contains_key(&node))
+    }
+
+    /// Why the replica's log is not compacted as its group asks, if that is so.
+    pub(super) fn compaction_fault(&self, context: &Context) -> Option<CompactionFault> {
+        let compaction = &self.log.compaction;
+        let excluded = self
+            .leader()
+            .and_then(|leader| leader.follower_without_gaps(&self.assignment, &self.log, context));
+        let is_behind = self.compaction_wait_ms(context) >= BEHIND_MS;
+        (excluded.map(CompactionFault::Excluded))
+            .or_else(|| compaction.obstacle.clone())
+            .or_else(|| compaction.failure.clone().map(|(fault, _)| fault))
+            .or(is_behind.then_some(CompactionFault::Behind))
+    }
+
+    /// For how long a pass has been due.
+    pub(crate) fn compaction_wait_ms(&self, context: &Context) -> u64 {
+        let due_since_ms = self.log.compaction.due_since_ms;
+        due_since_ms.map_or(0, |since_ms| context.now_ms - since_ms)
+    }
+}

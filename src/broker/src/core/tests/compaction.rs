@@ -1,0 +1,340 @@
+//! Compaction beside the operations and faults of any other run. A record's key follows from its value.
+//!
+//! The *truth* is the full history of each shard, taken from the first replica that commits each record. Every replica
+//! that may lead, and every reader that keeps within the tombstones' lifetime, must arrive at its state.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use bytes::Bytes;
+use placement_model::{Command, GroupChange};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::Checked;
+use super::center::{GROUP, node_key, shard_id};
+use super::disk::{Disk, Stored};
+use super::pressure::ensure;
+use super::world::{BROKERS, Process, World};
+use crate::{Compactor, Error, RecordKey, ShardId, StoredBatch};
+
+pub(super) const LIFETIME: &str = "3s";
+/// A reader reaches the end within this time. The rest of the lifetime allows for the estimates of the clocks.
+const READER_MS: u64 = 2_500;
+const HOT_KEYS: u64 = 4;
+const COLD_KEYS: u64 = 50;
+
+/// What a record does to its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Write {
+    key: u8,
+    is_tombstone: bool,
+}
+
+/// The write of a value, unless that has no key.
+fn write_of(value: &[u8]) -> Option<Write> {
+    let [kind, heat, key, ..] = xxh3_64(&value[..value.len().min(32)]).to_be_bytes();
+    let keys = if heat < 128 { HOT_KEYS } else { COLD_KEYS };
+    (kind > 0).then_some(Write {
+        key: key % keys as u8,
+        is_tombstone: kind % 3 == 0,
+    })
+}
+
+/// The compactor of all brokers, which fails while its flag is set.
+#[derive(Clone, Default)]
+pub(super) struct HashedKeys(Arc<AtomicBool>);
+
+impl Compactor for HashedKeys {
+    fn keys(&self, batch: &StoredBatch) -> io::Result<Vec<RecordKey>> {
+        if self.0.load(Relaxed) {
+            return Err(io::Error::other("a fault"));
+        }
+        let keys = batch
+            .entries()
+            .map(|(offset, value)| match write_of(value) {
+                None => RecordKey::keyless(offset),
+                Some(write) if write.is_tombstone => RecordKey::tombstone(offset, vec![write.key]),
+                Some(write) => RecordKey::value(offset, vec![write.key]),
+            });
+        Ok(keys.collect())
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Compactions {
+    pub(super) is_active: bool,
+    pub(super) compactors: BTreeMap<u32, HashedKeys>,
+    truth: BTreeMap<u32, Vec<Bytes>>,
+    /// How often each broker's log of each shard had been edited when it was last found right.
+    checked: BTreeMap<(u32, u32), u64>,
+    readers: BTreeMap<u32, Reader>,
+    /// An earlier state of a broker's disk.
+    backup: Option<(u32, Disk)>,
+}
+
+struct Reader {
+    offsets: std::ops::Range<u64>,
+    /// When the reader began, or last reached the end.
+    since_ms: u64,
+    resumes_ms: u64,
+    state: State,
+}
+
+/// The offset of each key's value.
+type State = BTreeMap<u8, u64>;
+
+fn apply(state: &mut State, offset: u64, value: &[u8]) {
+    match write_of(value) {
+        Some(write) if write.is_tombstone => drop(state.remove(&write.key)),
+        Some(write) => drop(state.insert(write.key, offset)),
+        None => {}
+    }
+}
+
+fn values_of(stored: &Stored) -> impl Iterator<Item = (u64, Bytes)> {
+    (stored.start..stored.end()).filter_map(|offset| Some((offset, stored.value(offset)?)))
+}
+
+/// The state that the values of a log have, up to the offset `end`.
+pub(super) fn replay(stored: &Stored, end: u64) -> State {
+    let mut state = State::new();
+    for (offset, value) in values_of(stored).take_while(|(offset, _)| *offset < end) {
+        apply(&mut state, offset, &value);
+    }
+    state
+}
+
+impl Compactions {
+    /// The state of a shard's history up to `offsets.end`, without the values before `offsets.start`.
+    fn true_state(&self, number: u32, offsets: std::ops::Range<u64>) -> State {
+        let mut state = State::new();
+        for offset in offsets {
+            apply(&mut state, offset, &self.truth[&number][offset as usize]);
+        }
+        state
+    }
+}
+
+impl World {
+    /// Plays a run of another kind with compaction.
+    pub(super) fn play_compaction(&mut self, seed: u64) -> Checked {
+        self.compactions.is_active = true;
+        match seed % 8 {
+            0..=2 => self.play(),
+            3 | 4 => self.play_relays(),
+            5 => self.play_crashes(),
+            6 => self.play_partitions(),
+            _ => self.play_silences(),
+        }
+    }
+
+    pub(super) fn is_compacted(&self) -> bool {
+        self.compactions.is_active && !self.is_elastic && !self.states.is_active
+    }
+
+    pub(super) fn set_compaction(&mut self, value: Option<&str>) {
+        self.center.apply(Command::UpdateGroup(GroupChange {
+            group: GROUP,
+            settings: [("compaction".to_owned(), value.map(str::to_owned))].into(),
+            ..GroupChange::default()
+        }));
+    }
+
+    /// Causes one of the faults that only concern compaction.
+    pub(super) fn disturb_compaction(&mut self, node: u32, may_destroy: &mut bool) -> &'static str {
+        match (self.random.below(8), self.compactions.backup.take()) {
+            (0..=3, Some((owner, disk))) if std::mem::take(may_destroy) => {
+                self.fail(owner, 0);
+                (self.machine(owner).disk, self.machine(owner).is_wiped) = (disk, true);
+                self.compactions.checked.clear();
+                "old disk"
+            }
+            (0..=3, _) => {
+                self.compactions.backup = Some((node, self.machines[&node].disk.copy()));
+                "backup"
+            }
+            (draw, backup) => {
+                self.compactions.backup = backup;
+                match draw {
+                    4 => self.set_compaction(None),
+                    5 => self.compactions.compactors[&node].0.store(true, Relaxed),
+                    _ => self.mend_compaction(),
+                }
+                ["compaction off", "failing compactor", "mended"][(draw as usize - 4).min(2)]
+            }
+        }
+    }
+
+    fn mend_compaction(&mut self) {
+        self.set_compaction(Some(LIFETIME));
+        for compactor in self.compactions.compactors.values() {
+            compactor.0.store(false, Relaxed);
+        }
+    }
+
+    /// Ends the faults of compaction, and upgrades a broker whose log does not support it.
+    pub(super) fn recover_compaction(&mut self) {
+        if self.compactions.is_active {
+            self.mend_compaction();
+            if std::mem::take(&mut self.machine(BROKERS).disk.0.lock().lacks_compaction) {
+                self.crash(BROKERS, 0);
+            }
+        }
+    }
+
+    /// Adds what a broker has committed to the truth, and lets the readers go on.
+    pub(super) fn step_compaction(&mut self, process: &mut Process) -> Checked {
+        if !self.compactions.is_active {
+            return Ok(());
+        }
+        let platter = self.machines[&process.member.node].disk.0.lock();
+        for (&(_, number), stored) in &platter.visible {
+            if !self.is_compacted() {
+                ensure(
+                    stored.marks.if_set().is_none(),
+                    "an unfit group is compacted",
+                )?;
+            } else if let Some(replica) = process.core.replicas.get(&(GROUP.0, number)) {
+                let truth = self.compactions.truth.entry(number).or_default();
+                let new = truth.len() as u64..replica.log.committed();
+                truth.extend(new.map_while(|offset| stored.value(offset)));
+            }
+        }
+        drop(platter);
+        let number = self.pick_shard();
+        if self.is_compacted() && self.now() < process.lease_end_ms && !self.crashes.always_confirms
+        {
+            self.step_reader(process, number)?;
+        }
+        Ok(())
+    }
+
+    fn step_reader(&mut self, process: &mut Process, number: u32) -> Checked {
+        let id = ShardId {
+            group: GROUP.0,
+            number,
+        };
+        let Ok(committed) = process.core.committed(id, true) else {
+            return Ok(());
+        };
+        let now = self.now();
+        let known = self.compactions.readers.remove(&number);
+        let known = known.filter(|reader| now <= reader.since_ms + READER_MS);
+        let mut reader = known.unwrap_or_else(|| Reader {
+            offsets: committed.start..committed.start,
+            since_ms: now,
+            resumes_ms: now,
+            state: State::new(),
+        });
+        // A reader that has just read the first records pauses for most of the time that it has.
+        let mut pauses = reader.offsets.is_empty() || self.random.one_in(50);
+        while now >= reader.resumes_ms && reader.offsets.end < committed.end {
+            let read = match process
+                .core
+                .read_batches(id, reader.offsets.end, 1_500, true)
+            {
+                Ok(read) => read,
+                Err(Error::OutOfRange(_)) => return Ok(()),
+                Err(_) => break,
+            };
+            for batch in read.records {
+                for (offset, value) in batch
+                    .entries()
+                    .filter(|(own, _)| *own >= reader.offsets.end)
+                {
+                    let truth = self.compactions.truth[&number].get(offset as usize);
+                    ensure(
+                        truth == Some(value),
+                        format!("a reader finds {value:?} at {offset}"),
+                    )?;
+                    apply(&mut reader.state, offset, value);
+                }
+                reader.offsets.end = batch.offsets.end;
+            }
+            if std::mem::take(&mut pauses) {
+                reader.resumes_ms = now + self.random.below(READER_MS - 200);
+            }
+        }
+        if reader.offsets.end == committed.end {
+            let truth = self.compactions.true_state(number, reader.offsets.clone());
+            ensure(
+                reader.state == truth,
+                format!(
+                    "a reader of shard {number} has {:?}, not {truth:?}",
+                    reader.state
+                ),
+            )?;
+            if self.random.one_in(3) {
+                return Ok(());
+            }
+            reader.since_ms = now;
+        }
+        self.compactions.readers.insert(number, reader);
+        Ok(())
+    }
+
+    /// Checks that each replica that the center could elect replays to the true state, after a crash too.
+    pub(super) fn check_compacted_states(&mut self) -> Checked {
+        if !self.is_compacted() {
+            return Ok(());
+        }
+        let state = self.center.state();
+        for (number, shard) in state.numbered(GROUP) {
+            for node in shard.isr().chain(shard.elr()).map(|node| node.0) {
+                let machine = &self.machines[&node];
+                let platter = machine.disk.0.lock();
+                let is_trusted = !machine.is_wiped
+                    && !self.sites.restored.contains(&node)
+                    && state
+                        .node(node_key(node))
+                        .is_some_and(|broker| !broker.unclean);
+                let durable = platter.durable.get(&(GROUP.0, number));
+                let (Some(stored), Some(truth)) = (durable, self.compactions.truth.get(&number))
+                else {
+                    continue;
+                };
+                if !is_trusted
+                    || self
+                        .compactions
+                        .checked
+                        .insert((node, number), stored.edits)
+                        == Some(stored.edits)
+                {
+                    continue;
+                }
+                let end = stored.end().min(truth.len() as u64);
+                let expected = self.compactions.true_state(number, stored.start..end);
+                let keyless = (stored.start..end)
+                    .filter(|offset| write_of(&truth[*offset as usize]).is_none());
+                let found = replay(stored, end);
+                ensure(
+                    found == expected
+                        && keyless.clone().all(|offset| stored.value(offset).is_some())
+                        && !stored.marks.lacks_producers
+                        && !(platter.lacks_compaction && stored.edits > 0 && stored.has_gap()),
+                    format!("broker {node} has {found:?} in shard {number}, not {expected:?}"),
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether each replica of an idle shard has only the last value of each key, apart from its last batch.
+    pub(super) fn is_clean(&mut self, number: u32) -> bool {
+        let shard = self.center.state().shard(shard_id(number));
+        let mut replicas = shard.expect("a shard").replicas();
+        !self.is_compacted()
+            || replicas.all(|node| {
+                let platter = self.machines[&node.0].disk.0.lock();
+                let stored = &platter.visible[&(GROUP.0, number)];
+                let last = stored.start_of(stored.end().saturating_sub(1));
+                let state = replay(stored, stored.end());
+                let mut earlier = values_of(stored).filter(|(offset, _)| *offset < last);
+                earlier.all(|(offset, value)| {
+                    write_of(&value).is_none_or(|write| state.get(&write.key) == Some(&offset))
+                })
+            })
+    }
+}
