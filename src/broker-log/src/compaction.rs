@@ -95,15 +95,15 @@ pub fn is_gap(record: &Record) -> bool {
     record.is_batch && record.value.len() == Header::BYTES
 }
 
-/// Cuts the gaps at both ends of the consecutive `records` to `offsets`, which overlap each of the records. Replicas
-/// merge their gaps differently, so an offset between two records of one may lie within a gap of another.
+/// Cuts the gaps at both ends of the consecutive `records` to `offsets`, if they overlap those. Replicas merge
+/// their gaps differently, so an offset between two records of one may lie within a gap of another.
 pub fn clip_gaps(records: &mut [Record], offsets: Range<u64>) {
     for index in [0, records.len().saturating_sub(1)] {
         if let Some(record) = records.get_mut(index).filter(|record| is_gap(record))
             && let Some(header) = record.header()
-            && (header.offset < offsets.start || header.end() > offsets.end)
+            && let kept = (header.offset.max(offsets.start)..header.end().min(offsets.end))
+            && (1..header.span.into()).contains(&kept.end.saturating_sub(kept.start))
         {
-            let kept = header.offset.max(offsets.start)..header.end().min(offsets.end);
             *record = gap(kept, record.epoch, record.time_ms);
         }
     }

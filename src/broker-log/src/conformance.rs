@@ -1,5 +1,7 @@
 //! A test for implementations of [`Log`].
 
+pub(crate) mod rewrites;
+
 use std::io;
 use std::path::Path;
 
@@ -8,7 +10,8 @@ use bytes::Bytes;
 use crate::auxiliary::{floor_id, staged_id};
 use crate::storage::{end_of, numbered};
 use crate::{
-    Appended, Directory, Log, NewBatch, ProducerTable, Record, Retention, Sequence, ShardId,
+    Appended, CompactionMarks, Directory, Log, NewBatch, ProducerTable, Record, Retention,
+    Sequence, ShardId,
 };
 
 const STEPS: u64 = 2_000;
@@ -36,7 +39,7 @@ const STEPS_PER_EPOCH: u64 = 10;
 /// compares the log with a model. `value` makes a record's value from a number, in a form that the log accepts.
 ///
 /// Shard numbers with the highest bit are tested if the log [keeps auxiliary logs](Log::keeps_auxiliary_logs), which
-/// state machines and deletions need.
+/// state machines and deletions need. Marks and rewrites are tested if it [supports compaction](Log::compaction).
 ///
 /// A restart in this test only drops and reopens the log, which finds a missing write, but not a missing `fsync`.
 ///
@@ -123,6 +126,15 @@ pub fn check<L: Log>(
                     .timestamp(LARGE + draw(5, STEPS));
                 ("append", model.append_batch(&mut log, batch, record(0)))
             }
+            23..=24 if log.compaction(model.id).is_some() => ("mark", model.mark(&mut log, step)),
+            25..=26 if log.compaction(model.id).is_some() => {
+                let start = model.content().start;
+                let offset = start + draw(3, model.committed.saturating_sub(start) + 1) / 2;
+                (
+                    "rewrite",
+                    model.rewrite(&mut log, offset, draw(5, u64::MAX)),
+                )
+            }
             _ => (
                 "append",
                 model.append(&mut log, (0..draw(3, 4)).map(record).collect()),
@@ -146,6 +158,7 @@ struct Content {
     records: Vec<Record>,
     /// The next sequence number of producer 0, by the table of producers, which outlasts the records.
     next_sequence: u64,
+    marks: CompactionMarks,
 }
 
 impl Content {
@@ -170,6 +183,7 @@ impl Content {
             start: offsets.start,
             records: Vec::new(),
             next_sequence: next_sequence(log, id),
+            marks: log.compaction(id).unwrap_or_default(),
         };
         while content.end() < offsets.end {
             let records = log.read(id, content.end(), bytes)?;
@@ -305,6 +319,7 @@ impl Model {
             start,
             records: Vec::new(),
             next_sequence,
+            marks: CompactionMarks::default(),
         });
         self.committed_max = self.committed_max.max(self.committed);
         self.committed = start;
@@ -362,7 +377,7 @@ impl Model {
         let committed = self
             .committed
             .max(log.stored_commit(self.id).min(self.committed_max));
-        self.committed = found.start_of(committed);
+        self.committed = found.start_of(committed.max(found.marks.basis));
         self.states = vec![found];
         Ok(())
     }
@@ -392,6 +407,10 @@ impl Model {
         ensure(
             found.next_sequence == expected.next_sequence,
             "the table of producers differs from the batches",
+        )?;
+        ensure(
+            found.marks == expected.marks,
+            "the marks differ from the last ones",
         )?;
         if let Some((offsets, record)) =
             numbered(expected.start, &expected.records).nth(bytes % expected.records.len().max(1))

@@ -73,6 +73,7 @@ fn hit_running_log(
     fault: Fault,
 ) -> Result<bool, String> {
     let mut run = Run::new(seed, layout, None);
+    run.compacts = seed % 2 == 1;
     work(&mut run, step)?;
     run.wait_for_checkpoint();
     run.log.deleter.wait();

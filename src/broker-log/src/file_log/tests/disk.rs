@@ -16,6 +16,9 @@ use test_random::Random;
 use crate::file_log::SUBDIRECTORY;
 use crate::{Directory, pool};
 
+/// The name of the threads that run the jobs of rewrites.
+pub(super) const REWRITE_THREAD: &str = "rewrite";
+
 /// Smaller than any real sector, so that small records tear too.
 const SECTOR_BYTES: usize = 64;
 
@@ -48,6 +51,10 @@ pub(super) enum Target {
     NewSegment,
     /// A segment that a checkpoint or a recovery has written.
     Segment,
+    /// A segment that a rewrite has written.
+    Rewrite,
+    /// The directory, after a rewrite has created its segments.
+    RewriteNames,
     Other,
 }
 
@@ -93,7 +100,10 @@ impl State {
     fn sync(&mut self, path: &Path) -> io::Result<()> {
         let name = path.file_name().unwrap();
         let is_large = std::thread::current().name() == Some(pool::THREAD_NAME);
+        let is_rewrite = std::thread::current().name() == Some(REWRITE_THREAD);
         let target = match name.to_str().unwrap() {
+            SUBDIRECTORY if is_rewrite => Target::RewriteNames,
+            _ if is_rewrite => Target::Rewrite,
             SUBDIRECTORY if is_large => Target::NewSegment,
             _ if is_large => Target::LargeBatch,
             name if name.starts_with("wal-") => Target::WriteAheadLog,

@@ -4,6 +4,7 @@ mod bad_files;
 pub(super) mod disk;
 mod large;
 mod power_loss;
+mod rewrites;
 mod run;
 mod write_once;
 

@@ -6,7 +6,7 @@ use crate::Log;
 use crate::file_log::WriteOnce;
 
 const SYNCS: u64 = 25;
-const SEEDS: u64 = 12;
+const SEEDS: u64 = 20;
 
 /// Runs one sync, in which a write may fail, and checks a power loss at each of its steps.
 fn sync(run: &mut Run) -> Result<(), String> {
@@ -15,6 +15,7 @@ fn sync(run: &mut Run) -> Result<(), String> {
         Target::NewSegment,
         Target::WriteAheadLog,
         Target::Segment,
+        Target::Rewrite,
     ];
     let failing = failing.get(run.random.index(16)).copied();
     // A checkpoint survives one failure, and appends are refused once a stand-in fails too.
@@ -51,6 +52,7 @@ fn restart(run: &mut Run, mut image: Image, expected: &Expected) -> Result<(), S
 
 fn simulate(seed: u64, skipped: Option<Target>) -> Result<(), String> {
     let mut run = Run::new(seed, WriteOnce::Always, skipped);
+    run.compacts = seed % 2 == 1;
     for _ in 0..SYNCS {
         run.change_some(5);
         sync(&mut run).map_err(|error| format!("seed {seed}: {error}"))?;
@@ -73,6 +75,8 @@ fn power_loss_finds_each_missing_sync() {
         Target::LargeBatch,
         Target::NewSegment,
         Target::Segment,
+        Target::Rewrite,
+        Target::RewriteNames,
     ] {
         let is_found = (0..10 * SEEDS).any(|seed| simulate(seed, Some(target)).is_err());
         assert!(is_found, "{target:?}");

@@ -2,12 +2,13 @@
 
 use test_random::Random;
 
-use super::disk::{Disk, Image, Target};
+use super::disk::{Disk, Image, REWRITE_THREAD, Target};
 use super::has_reported_loss;
+use crate::conformance::rewrites::with_gaps;
 use crate::file_log::segment::header;
 use crate::file_log::{FileLog, SplitManifest, WriteOnce};
 use crate::storage::{end_of, numbered};
-use crate::{Appended, Log, NewBatch, Record, Retention, Sequence, ShardId};
+use crate::{Appended, CompactionMarks, Log, NewBatch, Record, Retention, Sequence, ShardId};
 
 const SHARDS: [ShardId; 3] = [shard(0), shard(1), shard(2)];
 const LARGE_BYTES: u64 = 400;
@@ -23,6 +24,7 @@ pub(super) struct Content {
     records: Vec<Record>,
     /// The end of the last batch, by the table of producers.
     batches_end: u64,
+    marks: CompactionMarks,
 }
 
 impl Content {
@@ -39,10 +41,13 @@ impl Content {
         };
         log.extent(id).offsets == (self.start..self.end())
             && log.producers(id).map_or(0, |table| table.end) == self.batches_end
-            && records().all(|(own, record)| match log.read(id, own.start, 1) {
-                Ok(found) => found.first() == Some(record),
-                Err(_) => may_be_lost(own.start, record),
-            })
+            && log.compaction(id) == Some(self.marks)
+            && records().all(
+                |(own, record)| match log.read(id, own.start.max(self.start), 1) {
+                    Ok(found) => found.first() == Some(record),
+                    Err(_) => may_be_lost(own.start, record),
+                },
+            )
             && log.damaged_ranges(id).into_iter().flatten().all(is_lost)
     }
 
@@ -59,7 +64,11 @@ impl Content {
     fn boundary(&self, random: &mut Random) -> Option<(u64, usize)> {
         let index = random.index(self.records.len().max(1));
         Some((
-            numbered(self.start, &self.records).nth(index)?.0.start,
+            numbered(self.start, &self.records)
+                .nth(index)?
+                .0
+                .start
+                .max(self.start),
             index,
         ))
     }
@@ -125,6 +134,10 @@ pub(super) struct Run {
     pub(super) log: FileLog,
     pub(super) disk: Disk,
     pub(super) expected: Expected,
+    /// Whether the changes include marks and rewrites.
+    pub(super) compacts: bool,
+    /// The rewrite that each shard has prepared, with its first offset.
+    drafts: [Option<(u64, Vec<Record>)>; 3],
 }
 
 fn open(disk: &Disk, layout: WriteOnce, split: SplitManifest) -> Result<FileLog, String> {
@@ -155,6 +168,8 @@ impl Run {
             layout,
             log,
             disk,
+            compacts: false,
+            drafts: Default::default(),
             expected: Expected {
                 states: SHARDS.map(|_| vec![Content::default()]),
                 replaced: Default::default(),
@@ -181,11 +196,13 @@ impl Run {
             (0, _) => {
                 content.start = self.random.below(2) * content.end();
                 content.records.clear();
+                (content.marks, self.drafts[index]) = Default::default();
                 self.log.reset(id, content.start).unwrap();
             }
             (1..=2, Some((end, count))) => {
                 self.expected.epoch += 1;
                 content.records.truncate(count);
+                self.drafts[index] = None;
                 self.log.truncate(id, end).unwrap();
             }
             (3..=4, Some((start, count))) => {
@@ -195,6 +212,7 @@ impl Run {
                 self.log.expire(id, retention).unwrap();
             }
             (5, Some(_)) => self.log.shards.get_mut(&id).unwrap().close_segment(),
+            (6..=11, Some(first)) if self.compacts => self.compact(index, first, &mut content),
             _ => {
                 let record = self.record(content.end());
                 self.log.append(id, std::slice::from_ref(&record)).unwrap();
@@ -203,6 +221,32 @@ impl Run {
         }
         content.batches_end = self.log.producers(id).map_or(0, |table| table.end);
         self.expected.states[index].push(content);
+    }
+
+    /// Finishes the rewrite of the shard with this `index`, or prepares one from the record `first` on.
+    fn compact(&mut self, index: usize, first: (u64, usize), content: &mut Content) {
+        let id = SHARDS[index];
+        if let Some((offset, records)) = self.drafts[index].take() {
+            self.log.finish_rewrite(id).unwrap();
+            let end = end_of(offset, &records);
+            let old = || numbered(content.start, &content.records);
+            let all = (old().filter(|(own, _)| own.end <= offset))
+                .chain(numbered(offset, &records).filter(|(own, _)| own.end > content.start))
+                .chain(old().filter(|(own, _)| own.end > end));
+            content.records = all.map(|(_, record)| record.clone()).collect();
+            return;
+        }
+        content.marks.basis = 1 + self.random.below(1_000);
+        self.log.set_compaction(id, content.marks, None).unwrap();
+        let (offset, rest) = (first.0, &content.records[first.1..]);
+        let replaced = &rest[..=self.random.index(rest.len())];
+        let mut records = with_gaps(offset, replaced, self.random.bits());
+        crate::compaction::clip_gaps(&mut records, offset..u64::MAX);
+        if let Ok(job) = self.log.start_rewrite(id, offset, records[..].into()) {
+            let thread = std::thread::Builder::new().name(REWRITE_THREAD.to_owned());
+            let result = thread.spawn(job).unwrap().join().unwrap();
+            self.drafts[index] = result.ok().map(|()| (offset, records));
+        }
     }
 
     fn record(&mut self, offset: u64) -> Record {
@@ -300,6 +344,8 @@ impl Run {
             log,
             disk,
             expected,
+            compacts: self.compacts,
+            drafts: Default::default(),
         })
     }
 }

@@ -17,7 +17,7 @@ use crate::core::timing::RETRY_MS;
 /// Fewer uncleaned bytes than this begin no pass by their size.
 const UNCLEANED_BYTES_MIN: u64 = if cfg!(test) { 1_000 } else { 1 << 20 };
 /// Passes that only time has made due are at least this many times as far apart as one takes.
-const IDLE_FACTOR: u64 = 10;
+const IDLE_FACTOR: u64 = if cfg!(test) { 2 } else { 10 };
 /// A follower that has not reported the result of an order gets it again after this time.
 const REMINDER_MS: u64 = 2_000;
 

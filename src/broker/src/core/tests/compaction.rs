@@ -157,12 +157,32 @@ impl World {
             }
             (draw, backup) => {
                 self.compactions.backup = backup;
-                match draw {
-                    4 => self.set_compaction(None),
-                    5 => self.compactions.compactors[&node].0.store(true, Relaxed),
-                    _ => self.mend_compaction(),
-                }
-                ["compaction off", "failing compactor", "mended"][(draw as usize - 4).min(2)]
+                self.change_compaction(draw, node)
+            }
+        }
+    }
+
+    fn change_compaction(&mut self, draw: u64, node: u32) -> &'static str {
+        let disk = self.machines[&BROKERS].disk.clone();
+        let is_uncompacted = |stored: &Stored| stored.marks.if_set().is_none();
+        match draw {
+            4 => {
+                self.set_compaction(None);
+                "compaction off"
+            }
+            5 => {
+                self.compactions.compactors[&node].0.store(true, Relaxed);
+                "failing compactor"
+            }
+            6 if disk.0.lock().visible.values().all(is_uncompacted) => {
+                self.fail(BROKERS, 0);
+                let mut platter = disk.0.lock();
+                platter.lacks_compaction = platter.visible.values().all(is_uncompacted);
+                "version 0.7.0"
+            }
+            _ => {
+                self.mend_compaction();
+                "compaction mended"
             }
         }
     }
@@ -189,18 +209,14 @@ impl World {
         if !self.compactions.is_active {
             return Ok(());
         }
-        let platter = self.machines[&process.member.node].disk.0.lock();
-        for (&(_, number), stored) in &platter.visible {
-            if !self.is_compacted() {
-                ensure(
-                    stored.marks.if_set().is_none(),
-                    "an unfit group is compacted",
-                )?;
-            } else if let Some(replica) = process.core.replicas.get(&(GROUP.0, number)) {
-                let truth = self.compactions.truth.entry(number).or_default();
-                let new = truth.len() as u64..replica.log.committed();
-                truth.extend(new.map_while(|offset| stored.value(offset)));
-            }
+        let mut platter = self.machines[&process.member.node].disk.0.lock();
+        let mut logs = platter.visible.values();
+        let is_untouched =
+            self.is_compacted() || logs.all(|stored| stored.marks.if_set().is_none());
+        ensure(is_untouched, "an unfit group is compacted")?;
+        for (number, offset, value) in platter.commits.replace(Vec::new()).into_iter().flatten() {
+            let truth = self.compactions.truth.entry(number).or_default();
+            truth.extend((offset == truth.len() as u64).then_some(value));
         }
         drop(platter);
         let number = self.pick_shard();

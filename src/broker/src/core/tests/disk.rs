@@ -127,6 +127,8 @@ pub(super) struct Platter {
     pub(super) is_basic: bool,
     /// Whether the log supports no compaction, like that of version 0.7.0.
     pub(super) lacks_compaction: bool,
+    /// The shard, the offset and the value of each newly committed record, if the run takes them.
+    pub(super) commits: Option<Vec<(u32, u64, bytes::Bytes)>>,
     /// The rewrite that each shard has started last.
     drafts: BTreeMap<Key, (u64, Arc<[Record]>)>,
     /// The number of reads of old records for which the core's thread has waited.
@@ -366,6 +368,17 @@ impl Log for Disk {
     }
 
     fn commit(&mut self, id: ShardId, end: u64) {
+        if let Platter {
+            visible,
+            commits: Some(commits),
+            ..
+        } = &mut *self.0.lock()
+            && let Some(stored) = visible.get(&key(id))
+        {
+            let new = stored.committed.max(stored.start)..end;
+            commits
+                .extend(new.filter_map(|offset| Some((id.number, offset, stored.value(offset)?))));
+        }
         if !self.0.lock().is_basic {
             self.change(id, move |stored| {
                 stored.committed = end;

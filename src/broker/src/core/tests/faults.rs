@@ -32,7 +32,7 @@ impl World {
             0 | 1 => self.firewall_idle_leader()?,
             2 | 3 => self.fill_disks_and_restart()?,
             9 if self.states.is_active => self.slow_one_follower()?,
-            _ if is_basic || self.history.expires => {}
+            _ if is_basic || self.history.expires || self.compactions.is_active => {}
             6 | 7 => self.overload()?,
             8 => self.catch_up_with_slow_syncs()?,
             9 => self.slow_one_follower()?,

@@ -387,6 +387,17 @@ fn group_for(mutant: Mutation) -> Group {
         | ForgetsPauses
         | AdoptsNoState
         | AdoptsOlderStates => Group::Silences,
+        DropsTombstonesAtOnce
+        | IgnoresLifetime
+        | IgnoresDeadReplicas
+        | MixesAnyLogs
+        | TakesAnyPatch
+        | ForgetsCleanedProducers
+        | SendsGapsToAnyLog
+        | SendsWholeGaps
+        | SendsOutdatedReads
+        | MergesEpochs
+        | IgnoresBasis => Group::Compaction,
         _ => Group::Fixed,
     }
 }
@@ -473,6 +484,17 @@ fn every_mutant_is_found() {
         ForgetsPauses,
         AdoptsNoState,
         AdoptsOlderStates,
+        DropsTombstonesAtOnce,
+        IgnoresLifetime,
+        IgnoresDeadReplicas,
+        MixesAnyLogs,
+        TakesAnyPatch,
+        ForgetsCleanedProducers,
+        SendsGapsToAnyLog,
+        SendsWholeGaps,
+        SendsOutdatedReads,
+        MergesEpochs,
+        IgnoresBasis,
     ] {
         if std::env::var("SIM_MUTANTS").is_ok_and(|names| !names.contains(&format!("{mutant:?}"))) {
             continue;

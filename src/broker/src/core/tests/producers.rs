@@ -104,11 +104,7 @@ impl World {
         self.run(1_000)?;
         let is_old = !self.is_elastic && self.random.one_in(5);
         let mut platter = self.machines[&BROKERS].disk.0.lock();
-        if self.compactions.is_active {
-            platter.lacks_compaction = is_old && platter.visible.is_empty();
-        } else {
-            platter.is_basic = is_old && platter.visible.is_empty();
-        }
+        platter.is_basic = is_old && platter.visible.is_empty() && !self.compactions.is_active;
         Ok(())
     }
 

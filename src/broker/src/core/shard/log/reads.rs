@@ -8,7 +8,6 @@ use broker_log::compaction::clip_gaps;
 use super::ReplicaLog;
 use crate::cause::Unavailable;
 use crate::core::context::Context;
-use crate::core::mutation::mutant;
 use crate::core::node::reads::{Fetched, Read, Reader};
 use crate::storage::{NO_RECORD, numbered};
 use crate::{Error, Record};
@@ -95,9 +94,8 @@ impl ReplicaLog {
             .take_while(|(own, _)| own.start < offsets.end)
             .count();
         records.truncate(wanted);
-        if !mutant!(SendsWholeGaps) {
-            clip_gaps(&mut records, offsets);
-        }
+        // A first gap keeps its beginning, because `offsets.start` may lie within a batch on other replicas.
+        clip_gaps(&mut records, 0..offsets.end);
         Ok(records)
     }
 

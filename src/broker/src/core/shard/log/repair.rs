@@ -301,6 +301,7 @@ impl ReplicaLog {
             let offsets = ranges
                 .find(|range| range.start == begin)
                 .unwrap_or_default();
+            clip_gaps(&mut records, begin..u64::MAX);
             let fitting = numbered(begin, &records).take_while(|(own, record)| {
                 offsets.contains(&own.start)
                     && context.storage.epoch_at(self.id, own.start).ok() == Some(record.epoch)
