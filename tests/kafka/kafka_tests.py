@@ -16,6 +16,7 @@ import kafka
 from confluent_kafka import OFFSET_INVALID, Consumer, Producer, TopicPartition
 from confluent_kafka.admin import ConfigResource, NewPartitions
 
+import kafka_degraded
 import kafka_faults
 import kafka_protocol
 import kafka_surroundings
@@ -257,6 +258,7 @@ TESTS: dict[str, Callable[[Path], None]] = {
         for test in (
             *kafka_protocol.TESTS,
             *kafka_surroundings.TESTS,
+            *kafka_degraded.TESTS,
             upgrade_keeps_producers_and_offsets,
             compressed_batches_are_kept_and_found_by_time,
             topics_are_created_grown_expired_and_deleted,

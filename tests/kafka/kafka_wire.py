@@ -9,7 +9,7 @@ from rig import DEADLINE_S
 
 PRODUCE, LIST_OFFSETS, OFFSET_COMMIT, FIND_COORDINATOR, JOIN, HEARTBEAT, SYNC = 0, 2, 8, 10, 11, 12, 14
 FETCH, OFFSET_FETCH, DESCRIBE_GROUPS, CREATE_TOPICS, DELETE_RECORDS, DESCRIBE_CONFIGS = 1, 9, 15, 19, 21, 32
-METADATA = 3
+METADATA, LIST_GROUPS, INIT_PRODUCER, CREATE_PARTITIONS, INCREMENTAL_ALTER_CONFIGS = 3, 16, 22, 37, 44
 GZIP = 1
 CASTAGNOLI = 0x82F63B78
 
@@ -83,6 +83,9 @@ class Reader:
         """Takes a field of bytes."""
         return str(self.take(f"{self.take('i')}s").decode())
 
+    def numbers(self) -> list[int]:
+        return [self.take("i") for _ in range(self.take("i"))]
+
     def first_partition(self) -> "Reader":
         """Skips to the fields after the index of the first topic's first partition."""
         self.take("i")
@@ -107,8 +110,8 @@ class Connection:
         self.send(key, version, body)
         return self.receive()
 
-    def produce(self, topic: str, records: bytes, partition: int = 0) -> tuple[int, int, int]:
+    def produce(self, topic: str, records: bytes, partition: int = 0, timeout_ms: int = 10_000) -> tuple[int, int, int]:
         """Returns the error, the batch's offset and the partition's first offset."""
-        body = string(None) + struct.pack(">hi", -1, 10_000) + of_partition(topic, partition, sized(records))
+        body = string(None) + struct.pack(">hi", -1, timeout_ms) + of_partition(topic, partition, sized(records))
         error, offset, _time, start = self.call(PRODUCE, 7, body).first_partition().take("hqqq")
         return error, offset, start

@@ -175,7 +175,8 @@ async fn serve_legacy(server: &Server, key: ApiKey, mut request: Request) -> Res
             response.encode(fields, version + 1)?
         }
         ApiKey::ListOffsets => {
-            let response = list_offsets::list_offsets(server, legacy::list_offsets(body)?).await?;
+            let response =
+                list_offsets::list_offsets(server, legacy::list_offsets(body)?, version).await?;
             legacy::put_offsets(&response, fields)
         }
         ApiKey::DescribeConfigs => {
@@ -209,7 +210,7 @@ async fn serve(
             Ok(Some(frame))
         }
         ApiKey::ListOffsets => {
-            request.reply(list_offsets::list_offsets(server, request.decode()?).await?)
+            request.reply(list_offsets::list_offsets(server, request.decode()?, version).await?)
         }
         ApiKey::JoinGroup => {
             let client_id = request.header.client_id.clone().unwrap_or_default();

@@ -9,7 +9,7 @@ use kafka_protocol::messages::delete_records_response::{
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
 use crate::api::check_items;
-use crate::server::{Server, code, partition_error};
+use crate::server::{Server, code, deadline, partition_error, within};
 
 /// The offset that stands for the end of the committed records.
 const HIGH_WATERMARK: i64 = -1;
@@ -19,9 +19,10 @@ pub async fn delete_records(
     request: DeleteRecordsRequest,
 ) -> anyhow::Result<DeleteRecordsResponse> {
     check_items(request.topics.iter().map(|topic| topic.partitions.len()))?;
+    let deadline = deadline(request.timeout_ms);
     let topics = request.topics.into_iter().map(async |topic| {
         let partitions = topic.partitions.iter().map(async |partition| {
-            let result = delete(server, &topic.name, partition).await;
+            let result = within(deadline, delete(server, &topic.name, partition)).await;
             DeleteRecordsPartitionResult::default()
                 .with_partition_index(partition.partition_index)
                 .with_error_code(code(&result))

@@ -15,12 +15,15 @@ use crate::server::{Server, code, partition_error};
 /// The special timestamps of ListOffsets.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
+/// The first version that has `OFFSET_NOT_AVAILABLE`.
+const OFFSET_NOT_AVAILABLE_VERSION: i16 = 5;
 /// A lookup reads about this much at a time.
 const SEARCH_BYTES: usize = 64 << 10;
 
 pub async fn list_offsets(
     server: &Server,
     request: ListOffsetsRequest,
+    version: i16,
 ) -> anyhow::Result<ListOffsetsResponse> {
     check_items(request.topics.iter().map(|topic| topic.partitions.len()))?;
     let mut response = ListOffsetsResponse::default();
@@ -29,7 +32,9 @@ pub async fn list_offsets(
         for partition in topic.partitions {
             let result = match server.partition(&topic.name, partition.partition_index) {
                 Ok(_) if partition.timestamp < EARLIEST => Err(ResponseError::UnsupportedVersion),
-                Ok(shard) => look_up(&server.broker, &topic.name, shard, partition.timestamp).await,
+                Ok(shard) => look_up(&server.broker, &topic.name, shard, partition.timestamp)
+                    .await
+                    .map_err(|error| of_leader(server, shard, error, version)),
                 Err(error) => Err(error),
             };
             let answer = ListOffsetsPartitionResponse::default()
@@ -45,6 +50,17 @@ pub async fn list_offsets(
         response.topics.push(listed.with_name(topic.name));
     }
     Ok(response)
+}
+
+/// A leader that does not know yet what is committed says so, and does not send the client to look for another.
+fn of_leader(server: &Server, shard: ShardId, error: ResponseError, version: i16) -> ResponseError {
+    if error != ResponseError::NotLeaderOrFollower || !server.leads(shard) {
+        error
+    } else if version >= OFFSET_NOT_AVAILABLE_VERSION {
+        ResponseError::OffsetNotAvailable
+    } else {
+        ResponseError::LeaderNotAvailable
+    }
 }
 
 /// The library finds the batch, and the record is searched within that.

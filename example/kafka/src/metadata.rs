@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 };
 use placement_broker::ShardId;
 use placement_broker::client::cluster::{
-    ClusterView, Group, Layout, NodeState, is_assignment_group,
+    ClusterView, Group, Layout, Node, NodeState, is_assignment_group,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -45,11 +45,13 @@ fn is_topic(group: &Group) -> bool {
     group.shards > 0 && !is_assignment_group(group)
 }
 
+fn live_node(layout: &Layout, id: u32) -> Option<&Node> {
+    let node = layout.nodes.get(&id);
+    node.filter(|node| matches!(node.state(), NodeState::Serving | NodeState::Draining))
+}
+
 fn live_broker(layout: &Layout, id: u32) -> Option<MetadataResponseBroker> {
-    let node = layout
-        .nodes
-        .get(&id)
-        .filter(|node| matches!(node.state(), NodeState::Serving | NodeState::Draining))?;
+    let node = live_node(layout, id)?;
     let (host, port) = node.addresses.first()?.rsplit_once(':')?;
     let rack = node.labels.as_ref().map(|labels| labels.rack.clone());
     let broker = MetadataResponseBroker::default()
@@ -64,12 +66,12 @@ fn leads(layout: &Layout, id: u32) -> bool {
     layout.shards.values().any(|shard| shard.leader == id)
 }
 
-/// Whether all shards of a broker have other leaders. In an election, a shard has none for a moment.
+/// Whether all shards of a broker that can have another leader have one. In an election, a shard has none for a moment.
 fn has_failed_over(layout: &Layout, id: u32) -> bool {
     let mut own = layout
         .shards
         .values()
-        .filter(|shard| shard.replicas.contains(&id));
+        .filter(|shard| shard.replicas.contains(&id) && shard.replicas.len() > 1);
     own.all(|shard| ![0, id].contains(&shard.leader))
 }
 
@@ -154,7 +156,7 @@ pub async fn describe(
                 }
                 ResponseError::LeaderNotAvailable
             } else {
-                server.unknown_topic(ResponseError::LeaderNotAvailable)
+                server.unknown_topic(&name, ResponseError::LeaderNotAvailable)
             };
             wanted.insert(name, error);
         }
@@ -184,10 +186,11 @@ pub async fn describe(
         !dead.contains(&broker.node_id) || leads(&layout, broker.node_id.0 as u32)
     });
     // Any broker serves the requests that clients send to the controller.
-    let controller = brokers.first().map_or(BrokerId(-1), |first| first.node_id);
+    let mut ids = brokers.iter().map(|broker| broker.node_id);
+    let controller = ids.find(|id| !dead.contains(id) && !layout.is_silent(id.0 as u32));
     Ok(MetadataResponse::default()
         .with_cluster_id(Some(server.flags.cluster.clone().into()))
-        .with_controller_id(controller)
+        .with_controller_id(controller.unwrap_or(BrokerId(server.flags.node as i32)))
         .with_brokers(brokers)
         .with_topics(topics.collect()))
 }
@@ -204,9 +207,12 @@ fn describe_topic(layout: &Layout, group: &Group) -> MetadataResponseTopic {
             })
             .cloned()
             .unwrap_or_default();
+        let mut offline = shard.replicas.clone();
+        offline.retain(|id| live_node(layout, *id).is_none());
         let partition = MetadataResponsePartition::default()
             .with_partition_index(number as i32)
             .with_replica_nodes(ids(&shard.replicas))
+            .with_offline_replicas(ids(&offline))
             .with_isr_nodes(ids(&shard.isr));
         match live_broker(layout, shard.leader) {
             Some(leader) => partition.with_leader_id(leader.node_id),
@@ -226,6 +232,10 @@ pub async fn find_coordinator(
 ) -> anyhow::Result<FindCoordinatorResponse> {
     let response = FindCoordinatorResponse::default().with_node_id(BrokerId(-1));
     if request.key_type != GROUP_KEY {
+        let id = request.key.as_str();
+        log::warn!(
+            "a client asks for transactions, which this broker lacks, with the id {id:.200?}"
+        );
         return Ok(response
             .with_error_code(NO_TRANSACTIONS.code())
             .with_error_message(Some("this broker has no transactions".into())));

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 use placement_broker::{Appended, Appender, ShardId};
 
 use crate::records;
-use crate::server::{Server, code, partition_error};
+use crate::server::{Server, code, deadline, partition_error, within};
 
 /// Clients give up at once after this error, while they retry most others.
 pub const NO_TRANSACTIONS: ResponseError = ResponseError::TransactionalIdAuthorizationFailed;
@@ -56,12 +56,19 @@ pub async fn produce<'a>(
         }
         topics.push((topic.name, partitions));
     }
+    // As in Kafka, the timeout is for the replicas that `acks=all` asks for.
+    let timeout_ms = if request.acks == -1 {
+        request.timeout_ms
+    } else {
+        0
+    };
     async move {
+        let deadline = deadline(timeout_ms);
         let mut response = ProduceResponse::default();
         for (name, partitions) in topics {
             let mut topic = TopicProduceResponse::default().with_name(name);
             for (index, shard, queued) in partitions {
-                let result = async { queued?.await }.await;
+                let result = within(deadline, async { queued?.await }).await;
                 let partition = PartitionProduceResponse::default()
                     .with_index(index)
                     .with_error_code(code(&result))

@@ -2,13 +2,13 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use kafka_protocol::ResponseError;
 use parking_lot::Mutex;
 use placement_broker::client::{Client, cluster::ClusterName};
 use placement_broker::{Broker, Error, ShardId};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::Flags;
 use crate::groups::{Coordinator, OFFSETS_TOPIC};
@@ -47,19 +47,24 @@ impl Server {
     }
 
     pub fn partition(&self, topic: &str, index: i32) -> Result<ShardId, ResponseError> {
-        self.broker
-            .shard(topic, index as u32)
-            .map_err(|_| self.unknown_topic(ResponseError::NotLeaderOrFollower))
+        let shard = self.broker.shard(topic, index as u32);
+        shard.map_err(|error| missing(&error, ResponseError::NotLeaderOrFollower))
     }
 
-    /// The error for a topic or partition that the view lacks. Without a lease, that may exist all the same, and the
-    /// error is the one for a `stale` view.
-    pub fn unknown_topic(&self, stale: ResponseError) -> ResponseError {
-        if self.broker.has_lease() {
-            ResponseError::UnknownTopicOrPartition
-        } else {
-            stale
-        }
+    /// The error for a topic that the view lacks, which is `stale` if the topic may exist all the same.
+    pub fn unknown_topic(&self, topic: &str, stale: ResponseError) -> ResponseError {
+        let found = self.broker.shard(topic, 0);
+        found.map_or_else(
+            |error| missing(&error, stale),
+            |_| ResponseError::UnknownTopicOrPartition,
+        )
+    }
+
+    /// Whether this broker serves, and is a shard's leader as far as it knows.
+    pub fn leads(&self, shard: ShardId) -> bool {
+        let view = self.broker.view();
+        let leader = view.layout().shards.get(&shard).map(|known| known.leader);
+        leader == Some(self.flags.node) && self.broker.is_serving()
     }
 
     /// The shard of a partition that clients may change.
@@ -76,6 +81,32 @@ impl Server {
         let mut last = self.last_id_micros.lock();
         *last = now.max(*last + 1);
         *last * NODES_MAX + i64::from(self.flags.node)
+    }
+}
+
+/// Kafka's error for a failed lookup. The library knows whether its view is in touch with the center.
+fn missing(error: &Error, stale: ResponseError) -> ResponseError {
+    match error {
+        Error::Unavailable(_) => stale,
+        _ => ResponseError::UnknownTopicOrPartition,
+    }
+}
+
+/// When a request with this `timeout_ms` is due. Without a positive one, only the library limits the wait.
+pub fn deadline(timeout_ms: i32) -> Option<Instant> {
+    (timeout_ms > 0).then(|| Instant::now() + Duration::from_millis(timeout_ms as u64))
+}
+
+/// Stops waiting for a change at the `deadline`. The change may still take effect.
+pub async fn within<T>(
+    deadline: Option<Instant>,
+    change: impl Future<Output = Result<T, ResponseError>>,
+) -> Result<T, ResponseError> {
+    match deadline {
+        Some(deadline) => timeout_at(deadline, change)
+            .await
+            .unwrap_or(Err(ResponseError::RequestTimedOut)),
+        None => change.await,
     }
 }
 

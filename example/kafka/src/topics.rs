@@ -72,7 +72,7 @@ pub fn existing(server: &Server, name: &str) -> Result<Group, Refusal> {
     match server.broker.view().layout().group(name) {
         Some(group) => Ok(group.clone()),
         None => refuse(
-            server.unknown_topic(ResponseError::RequestTimedOut),
+            server.unknown_topic(name, ResponseError::RequestTimedOut),
             "this broker knows no such topic",
         ),
     }
@@ -210,7 +210,13 @@ fn check_growth(server: &Server, topic: &CreatePartitionsTopic) -> Result<(), Re
 
 async fn grow_group(server: &Server, name: &str, shards: u32) -> Result<(), Refusal> {
     let change = GroupChange::new(name).shards(shards);
-    server.center.update_group(&server.cluster, change).await?;
+    match server.center.update_group(&server.cluster, change).await {
+        // Too many brokers are down. Kafka would not refuse, so the client gets an error that it may retry.
+        Err(error) if error.code() == Some(Code::FailedPrecondition) => {
+            return refuse(ResponseError::RequestTimedOut, error.to_string());
+        }
+        result => result?,
+    };
     await_view(server, |layout| {
         layout
             .group(name)

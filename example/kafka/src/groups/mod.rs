@@ -63,9 +63,7 @@ fn coordinator_error(error: Error) -> ResponseError {
 
 /// The groups of a shard that this broker coordinates.
 fn groups_of(server: &Server, shard: ShardId) -> Result<Arc<Groups>, ResponseError> {
-    let view = server.broker.view();
-    let leader = view.layout().shards.get(&shard).map(|known| known.leader);
-    if leader != Some(server.flags.node) || !server.broker.is_serving() {
+    if !server.leads(shard) {
         return Err(ResponseError::NotCoordinator);
     }
     let groups = server.coordinator.groups(shard);

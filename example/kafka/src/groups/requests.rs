@@ -133,7 +133,7 @@ pub async fn list(server: &Server, request: ListGroupsRequest) -> ListGroupsResp
             groups_of(server, shard),
         ) {
             (Ok(names), Ok(groups)) => (names, groups),
-            (Err(Error::NotLeader(Some(_))), _) => continue,
+            (Err(Error::NotLeader(_)), _) => continue,
             _ => return response.with_error_code(ResponseError::CoordinatorLoadInProgress.code()),
         };
         listed.extend(
