@@ -3,6 +3,7 @@
 import signal
 import struct
 import time
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -12,7 +13,7 @@ from confluent_kafka.admin import NewTopic
 import kafka_wire as wire
 from kafka_fleet import Fleet, write
 from kafka_wire import Connection, array, batch, of_partition, string
-from rig import DEADLINE_S, until
+from rig import DEADLINE_S, NODES, until
 
 TOPIC = "news"
 LATEST = -1
@@ -46,7 +47,7 @@ def led_by(node: int, directory: Path) -> Fleet:
     fleet.ctl("cluster balance manual")
     fleet.create(TOPIC, 1)
     write(TOPIC, {1: b"first"})
-    until("the transfer", lambda: fleet.leader(TOPIC) == node or not fleet.ctl(f"shard transfer {TOPIC}/0 --to {node}"))
+    fleet.transfer(TOPIC, node)
     until("a write", lambda: Connection(node).produce(TOPIC, batch())[0] == 0)
     return fleet
 
@@ -74,6 +75,24 @@ def down_broker_with_the_only_replica_is_not_the_controller(directory: Path) -> 
     fleet.kill(1)
     time.sleep(0.1)
     assert metadata(2).controller == 2
+
+
+def down_leader_hands_over_without_a_leaderless_moment(directory: Path) -> None:
+    def restart_all() -> None:
+        for node in NODES[1:] * 2:
+            fleet.transfer(TOPIC, node)
+            fleet.stop(node)
+            fleet.start(node)
+            fleet.await_replicas()
+
+    fleet = led_by(2, directory)
+    leaders = set()
+    with ThreadPoolExecutor() as pool:
+        restarts = pool.submit(restart_all)
+        while not restarts.done():
+            leaders.update(metadata(1).leaders)
+        restarts.result()
+    assert {2, 3} <= leaders <= set(NODES), leaders
 
 
 def down_followers_hold_a_write_only_for_its_timeout(directory: Path) -> None:
@@ -152,6 +171,7 @@ def down_coordinators_do_not_fail_the_list_of_groups(directory: Path) -> None:
 TESTS = (
     down_brokers_are_offline_replicas,
     down_broker_with_the_only_replica_is_not_the_controller,
+    down_leader_hands_over_without_a_leaderless_moment,
     down_followers_hold_a_write_only_for_its_timeout,
     down_majority_leaves_the_offsets_unavailable,
     down_majority_makes_new_partitions_wait,

@@ -9,8 +9,9 @@ from pathlib import Path
 from typing import Any
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 
+from kafka_wire import Connection
 from rig import BINARIES, DEADLINE_S, run, until
 
 BROKERS = "127.0.0.1:9092,127.0.0.1:9093,127.0.0.1:9094"
@@ -61,11 +62,28 @@ class Fleet:
     def leader(self, topic: str) -> int:
         return int(until("a leader", lambda: self.show(f"shard show {topic}/0")["leader"]))
 
+    def transfer(self, topic: str, node: int) -> None:
+        def is_done() -> bool:
+            if self.leader(topic) != node:
+                self.ctl(f"shard transfer {topic}/0 --to {node}")
+            return Connection(node).fetch(topic, 0)[0] in (0, KafkaError.OFFSET_OUT_OF_RANGE)
+
+        until("the transfer", is_done)
+
     def await_replicas(self) -> None:
         until("full replication", lambda: self.show("cluster health")["under_replicated"] == 0)
 
     def create(self, topic: str, partitions: int, config: dict[str, str] | None = None) -> None:
         self.admin.create_topics([NewTopic(topic, partitions, config=config or {})])[topic].result(DEADLINE_S)
+
+    def alter(self, topic: str, config: dict[str, str], operation: Any = AlterConfigOpType.SET) -> None:
+        entries = [ConfigEntry(name, value, incremental_operation=operation) for name, value in config.items()]
+        resource = ConfigResource("topic", topic, incremental_configs=entries)
+        self.admin.incremental_alter_configs([resource])[resource].result(DEADLINE_S)
+
+    def configs(self, topic: str) -> dict[str, str]:
+        [described] = self.admin.describe_configs([ConfigResource("topic", topic)]).values()
+        return {name: entry.value for name, entry in described.result(DEADLINE_S).items()}
 
 
 def refusal(call: Callable[[], Any]) -> str:

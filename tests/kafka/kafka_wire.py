@@ -10,7 +10,7 @@ from rig import DEADLINE_S
 PRODUCE, LIST_OFFSETS, OFFSET_COMMIT, FIND_COORDINATOR, JOIN, HEARTBEAT, SYNC = 0, 2, 8, 10, 11, 12, 14
 FETCH, OFFSET_FETCH, DESCRIBE_GROUPS, CREATE_TOPICS, DELETE_RECORDS, DESCRIBE_CONFIGS = 1, 9, 15, 19, 21, 32
 METADATA, LIST_GROUPS, INIT_PRODUCER, CREATE_PARTITIONS, INCREMENTAL_ALTER_CONFIGS = 3, 16, 22, 37, 44
-GZIP = 1
+GZIP, SNAPPY = 1, 2
 CASTAGNOLI = 0x82F63B78
 
 
@@ -47,9 +47,10 @@ def crc32c(data: bytes) -> int:
     return checksum ^ 0xFFFFFFFF
 
 
-def record(index: int, value: bytes = b"value") -> bytes:
-    """A record without a key, whose time is ten times its index."""
-    fields = b"\0" + varint(10 * index) + varint(index) + varint(-1) + varint(len(value)) + value + varint(0)
+def record(index: int, value: bytes = b"value", key: bytes | None = None) -> bytes:
+    """A record whose time is ten times its index."""
+    sized_key = varint(-1) if key is None else varint(len(key)) + key
+    fields = b"\0" + varint(10 * index) + varint(index) + sized_key + varint(len(value)) + value + varint(0)
     return varint(len(fields)) + fields
 
 
@@ -109,6 +110,13 @@ class Connection:
     def call(self, key: int, version: int, body: bytes) -> Reader:
         self.send(key, version, body)
         return self.receive()
+
+    def fetch(self, topic: str, offset: int, partition: int = 0, bytes_max: int = 1 << 20) -> tuple[int, bytes]:
+        """Returns the error and the batches."""
+        limits = struct.pack(">iiiib", -1, 0, 0, bytes_max, 0)
+        response = self.call(FETCH, 4, limits + of_partition(topic, partition, struct.pack(">qi", offset, bytes_max)))
+        response.take("i")
+        return response.first_partition().take("hqqii")[0], response.rest
 
     def produce(self, topic: str, records: bytes, partition: int = 0, timeout_ms: int = 10_000) -> tuple[int, int, int]:
         """Returns the error, the batch's offset and the partition's first offset."""

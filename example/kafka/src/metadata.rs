@@ -16,7 +16,7 @@ use placement_broker::ShardId;
 use placement_broker::client::cluster::{
     ClusterView, Group, Layout, Node, NodeState, is_assignment_group,
 };
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::api::check_items;
 use crate::groups::{self, OFFSETS_TOPIC};
@@ -28,7 +28,7 @@ use crate::topics;
 const GROUP_KEY: i8 = 0;
 /// One Metadata creates at most this many topics. Its client asks again for the others.
 const CREATIONS_MAX: usize = 100;
-/// For this long after a crash, a request waits for the next leaders.
+/// For this long after a crash or the start of an election, a request waits for the next leaders.
 const FAILOVER_TIME: Duration = Duration::from_secs(1);
 
 /// A broker that is cut off would go on naming itself as a leader. Its client asks another if the connection closes.
@@ -131,6 +131,34 @@ async fn await_failovers(server: &Server, view: &ClusterView) -> Vec<BrokerId> {
         .collect()
 }
 
+/// The shards that have no leader although an in-sync replica is up, each with its leader epoch.
+fn elections(layout: &Layout) -> impl Iterator<Item = (ShardId, u64)> {
+    let leaderless = layout.shards.iter().filter(|(_, shard)| shard.leader == 0);
+    leaderless
+        .filter(|(_, shard)| shard.isr.iter().any(|id| live_node(layout, *id).is_some()))
+        .map(|(id, shard)| (*id, shard.leader_epoch))
+}
+
+/// Whether an election in one of the `wanted` topics has just begun.
+fn is_electing(
+    server: &Server,
+    layout: &Layout,
+    wanted: &BTreeMap<TopicName, ResponseError>,
+) -> bool {
+    let is_wanted = |shard: &ShardId| {
+        let group = layout.groups.get(&shard.group);
+        group.is_some_and(|group| wanted.contains_key(&TopicName(group.name.clone().into())))
+    };
+    let mut noticed = server.noticed_elections.lock();
+    let since = |election| noticed.get(&election).copied().unwrap_or_else(Instant::now);
+    *noticed = elections(layout)
+        .map(|election| (election, since(election)))
+        .collect();
+    noticed
+        .iter()
+        .any(|((shard, _), since)| since.elapsed() < FAILOVER_TIME && is_wanted(shard))
+}
+
 pub async fn describe(
     server: &Server,
     request: MetadataRequest,
@@ -173,7 +201,15 @@ pub async fn describe(
             );
         }
     }
-    let layout = view.layout();
+    // Kafka changes a leader in one step, while a shard has none for a moment even in a transfer. librdkafka takes such
+    // a partition for unknown when it looks up offsets, which ends Quix Streams.
+    let mut watched = view.clone();
+    let elected = watched.wait_for(|layout| !is_electing(server, layout, &wanted));
+    let elected = timeout(FAILOVER_TIME, elected).await;
+    let layout = elected
+        .ok()
+        .and_then(Result::ok)
+        .unwrap_or_else(|| view.layout());
     let topics = wanted.into_iter().map(|(name, error)| {
         let topic = match layout.group(&name).filter(|group| is_topic(group)) {
             Some(group) => describe_topic(&layout, group),

@@ -24,6 +24,8 @@ pub struct Server {
     pub coordinator: Arc<Coordinator>,
     /// When a request has first met the crash of a broker, by its id and epoch.
     pub noticed_crashes: Mutex<HashMap<(u32, u64), Instant>>,
+    /// When a request has first met the election of a shard, by its id and leader epoch.
+    pub noticed_elections: Mutex<HashMap<(ShardId, u64), Instant>>,
     last_id_micros: Mutex<i64>,
 }
 
@@ -42,6 +44,7 @@ impl Server {
             broker,
             coordinator,
             noticed_crashes: Mutex::default(),
+            noticed_elections: Mutex::default(),
             last_id_micros: Mutex::new(0),
         }
     }
