@@ -64,12 +64,14 @@ PYTHON := $(wildcard example/*/*.py tests/*/*.py tests/*/*/*.py src/python/*.py 
 KAFKA_MANIFEST := --manifest-path example/kafka/Cargo.toml
 KAFKA_FLAGS := $(KAFKA_MANIFEST) --release --locked --target-dir "$(TARGET_DIR)/kafka"
 KAFKA_BASELINE := $(TARGET_DIR)/kafka-45a35ea2/kafka-example
+KAFKA_WITHOUT_COMPACTION := $(TARGET_DIR)/kafka-2d078ddf/kafka-example
 # Debian keeps the sources of Go libraries here.
 GO := CGO_ENABLED=0 GO111MODULE=off GOPATH=/usr/share/gocode go
 # The tests of the examples run the binaries of PROFILE.
 EXAMPLE_TESTS = BINARIES="$(BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.sh python
 KAFKA_TESTS = KAFKA="$(TARGET_DIR)/kafka/release/kafka-example" KAFKA_CLIENTS="$(TOOLS)/kafka-clients" \
-    KAFKA_BASELINE="$(KAFKA_BASELINE)" EXTRA_PYTHONPATH="$(TOOLS)/kafka-clients/python" $(EXAMPLE_TESTS)
+    KAFKA_BASELINE="$(KAFKA_BASELINE)" KAFKA_WITHOUT_COMPACTION="$(KAFKA_WITHOUT_COMPACTION)" \
+    EXTRA_PYTHONPATH="$(TOOLS)/kafka-clients/python" $(EXAMPLE_TESTS)
 
 .PHONY: help setup build examples dist server run cluster cluster-stop demo demo-stop demo-redis demo-redis-stop \
 	test-programs test test-all test-long corruption-test upgrade-test semver-test console-test installation-test \
@@ -309,8 +311,8 @@ compat-test: needs-conda test-programs
 	@tests/etcd/compat/install.sh "$(abspath $(COMPAT_DIR))"
 	@COMPAT_DIR="$(abspath $(COMPAT_DIR))" $(CARGO_TEST) --test system -- --ignored --nocapture --test-threads 1 compat::
 
-kafka-test: ## lint the Kafka example, and test it with seven clients, faults and an upgrade; installs them
-kafka-test: $(if $(ARGS),,kafka-check) needs-kafka $(KAFKA_BASELINE) kafka-tools programs
+kafka-test: ## lint the Kafka example, and test it with seven clients, faults and upgrades; installs them
+kafka-test: $(if $(ARGS),,kafka-check) needs-kafka $(KAFKA_BASELINE) $(KAFKA_WITHOUT_COMPACTION) kafka-tools programs
 	@$(KAFKA_TESTS) tests/kafka/kafka_tests.py $(ARGS)
 
 redis-test: ## test Redis under the agent's driver and under the example's hooks; installs servers and clients
@@ -349,6 +351,7 @@ bench-broker: setup ## benchmark the broker library beside 0.4.0's example and N
 bench-kafka: ## benchmark the Kafka example with librdkafka, beside 0.6.0's and the disk's limit; ARGS selects a part
 bench-kafka: needs-kafka $(KAFKA_BASELINE) kafka-tools programs
 	@$(KAFKA_TESTS) tests/kafka/kafka_bench.py $(ARGS)
+	@$(KAFKA_TESTS) tests/kafka/kafka_bench_compaction.py $(ARGS)
 
 bench-elastic: build examples ## benchmark splits, consumer groups, and a failover with 100,000 sealed shards
 	@$(CARGO) bench --profile release --locked --workspace --bench elastic -- $(ARGS)

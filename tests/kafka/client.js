@@ -1,4 +1,4 @@
-// kafkajs with its defaults. Usage: client.js produce|consume BROKERS TOPIC, with one record for each line.
+// kafkajs with its defaults. Usage: client.js produce|consume|transact BROKERS TOPIC, with one record for each line.
 import process from 'node:process';
 import { createInterface } from 'node:readline';
 import { Kafka, logLevel } from 'kafkajs';
@@ -13,6 +13,8 @@ if (mode === 'produce') {
         await producer.send({ topic, messages: [{ key: value, value }] });
     }
     await producer.disconnect();
+} else if (mode === 'transact') {
+    await kafka.producer({ transactionalId: 'kafkajs' }).transaction();
 } else {
     const consumer = kafka.consumer({ groupId: 'readers' });
     await consumer.subscribe({ topic, fromBeginning: true });

@@ -15,3 +15,4 @@ install -D -m 644 -t "$clients" tests/kafka/{package.json,client.js}
 npm install --prefix "$clients" --ignore-scripts --no-audit --no-fund --loglevel=error
 pip_install python tests/kafka/requirements.txt
 pip_install quix tests/kafka/requirements-quix.txt
+pip_install faust tests/kafka/requirements-faust.txt

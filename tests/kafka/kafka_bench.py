@@ -182,7 +182,8 @@ def measure(part: str, program: str, rate: float) -> Figures:
 def compare(selection: str) -> None:
     programs = [os.environ["KAFKA"], os.environ["KAFKA_BASELINE"]]
     rate = 0.0
-    print("| | This build | Baseline | Ratio |\n|---|--:|--:|--:|")
+    if any(selection in part for part in PARTS):
+        print("| | This build | Baseline | Ratio |\n|---|--:|--:|--:|")
     for part in PARTS:
         # The fixed rate is half of the baseline's peak.
         if selection not in part and not (part == "full_speed" and selection in "fixed_rate"):

@@ -16,6 +16,8 @@ import kafka
 from confluent_kafka import OFFSET_INVALID, Consumer, Producer, TopicPartition
 from confluent_kafka.admin import ConfigResource, NewPartitions
 
+import kafka_compaction
+import kafka_configs
 import kafka_degraded
 import kafka_faults
 import kafka_protocol
@@ -24,6 +26,8 @@ from kafka_fleet import BROKERS, CONFIG, Fleet, enter_namespace, read, refusal, 
 from kafka_outage import clients_go_on
 from kafka_released import REQUEST_COUNTS, released_directories_keep_their_records_and_commits
 from kafka_restarts import consumers_go_on, upgrade_keeps_producers_and_offsets
+from kafka_stateful import state_is_restored
+from kafka_transactions import transactions_are_refused
 from rig import BINARIES, DEADLINE_S, ROOT, run, run_tests, until
 
 TOPIC = "news"
@@ -36,8 +40,16 @@ LIBRARIES = {
     "aiokafka": [sys.executable, str(Path(__file__).with_name("kafka_aio.py"))],
     "sarama": [f"{CLIENTS}/sarama"],
 }
-QUIX = ["env", f"PYTHONPATH={CLIENTS}/quix", sys.executable, str(Path(__file__).with_name("kafka_quix.py"))]
 KCAT = {"produce": "-P -t", "consume": "-u -X auto.offset.reset=earliest -G readers"}
+
+
+def application(packages: str, script: str) -> list[str]:
+    return ["env", f"PYTHONPATH={CLIENTS}/{packages}", sys.executable, str(Path(__file__).with_name(script))]
+
+
+QUIX = [*application("quix", "kafka_quix.py"), "consume", BROKERS, TOPIC]
+QUIX_COUNTER = application("quix", "kafka_quix_counter.py")
+FAUST_COUNTER = application("faust", "kafka_faust_counter.py")
 
 
 def client_command(client: str, mode: str) -> list[str]:
@@ -115,7 +127,7 @@ def topics_are_created_grown_expired_and_deleted(directory: Path) -> None:
     assert fleet.show("group show endless")["settings"] == {"retention": "1000000B"}
 
     assert refusal(lambda: fleet.create("a b", 1)) == "TOPIC_EXCEPTION"
-    assert refusal(lambda: fleet.create(TOPIC, 1, {"cleanup.policy": "compact"})) == "INVALID_CONFIG"
+    assert refusal(lambda: fleet.create(TOPIC, 1, {"compression.type": "gzip"})) == "INVALID_CONFIG"
     fleet.create(TOPIC, 1)
     assert refusal(lambda: fleet.create(TOPIC, 1)) == "TOPIC_ALREADY_EXISTS"
     fleet.admin.create_partitions([NewPartitions(TOPIC, 3)])[TOPIC].result()
@@ -247,7 +259,15 @@ TESTS: dict[str, Callable[[Path], None]] = {
     **{f"restart_{client}": partial(consumers_go_on, client_command(client, "consume")) for client in LIBRARIES},
     # kafkajs rejoins when a fetch finds another leader, and drops the commits that are in flight then.
     "restart_kafkajs": partial(consumers_go_on, client_command("kafkajs", "consume"), may_repeat=True),
-    "restart_quix": partial(consumers_go_on, [*QUIX, "consume", BROKERS, TOPIC]),
+    "restart_quix": partial(consumers_go_on, QUIX),
+    "state_quix": partial(state_is_restored, QUIX_COUNTER, f"changelog__counter--{TOPIC}--default", True),
+    "state_faust": partial(state_is_restored, FAUST_COUNTER, "counter-counts-changelog", False),
+    **{
+        f"gaps_{client}": partial(kafka_compaction.client_reads_past_gaps, client_command(client, "consume"))
+        for client in ("kcat", *LIBRARIES)
+    },
+    "gaps_quix": partial(kafka_compaction.client_reads_past_gaps, QUIX),
+    "transactions": partial(transactions_are_refused, QUIX_COUNTER, LIBRARIES["kafkajs"]),
     **{
         f"released_directories_{release}": partial(released_directories_keep_their_records_and_commits, release)
         for release in REQUEST_COUNTS
@@ -259,6 +279,8 @@ TESTS: dict[str, Callable[[Path], None]] = {
             *kafka_protocol.TESTS,
             *kafka_surroundings.TESTS,
             *kafka_degraded.TESTS,
+            *kafka_configs.TESTS,
+            *kafka_compaction.TESTS,
             upgrade_keeps_producers_and_offsets,
             compressed_batches_are_kept_and_found_by_time,
             topics_are_created_grown_expired_and_deleted,

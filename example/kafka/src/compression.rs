@@ -1,12 +1,13 @@
-//! Decompresses batches within limits. The decoders of `kafka-protocol` have none, so a small batch could take all
-//! memory.
+//! Decompresses batches within limits, and compresses what compaction leaves of them. The decoders of `kafka-protocol`
+//! have no limits, so a small batch could take all memory.
 
-use std::io::Read;
+use std::io::{Read, Write};
 
-use anyhow::{Context, Result};
-use bytes::{Buf, Bytes};
+use anyhow::{Context, Result, ensure};
+use bytes::{Buf, BufMut, Bytes};
 use kafka_protocol::ResponseError;
 use kafka_protocol::records::Compression;
+use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
 use tokio::sync::Semaphore;
 
 /// The most bytes of the records of one batch.
@@ -17,6 +18,7 @@ static OPEN: Semaphore = Semaphore::const_new(4);
 /// Java's clients put their snappy blocks behind a header that begins so.
 const SNAPPY_MAGIC: &[u8] = b"\x82SNAPPY\0";
 const SNAPPY_HEADER_BYTES: usize = 16;
+const SNAPPY_BLOCK_BYTES: usize = 32 << 10;
 
 /// Passes the decompressed records to `read`, on another thread, and takes their size from the request's `budget`.
 pub async fn inspect<T: Send + 'static>(
@@ -42,6 +44,59 @@ pub async fn inspect<T: Send + 'static>(
     let (result, bytes) = inspecting.await.map_err(|_| ResponseError::InvalidRecord)?;
     *budget = budget.saturating_sub(bytes);
     result
+}
+
+/// Decompresses on the caller's thread.
+pub fn open(records: &[u8], codec: Compression) -> Result<Bytes> {
+    let mut plain = Vec::new();
+    let result = decompress(records, codec, &mut plain);
+    ensure!(
+        plain.len() <= PLAIN_BYTES_MAX,
+        "it has over {PLAIN_BYTES_MAX} bytes when decompressed"
+    );
+    result.map(|()| plain.into())
+}
+
+/// Appends `plain` to `output`, compressed in the same format as the `old` records.
+pub fn compress(plain: &[u8], codec: Compression, old: &[u8], output: &mut Vec<u8>) -> Result<()> {
+    match codec {
+        Compression::None => output.extend_from_slice(plain),
+        Compression::Gzip => {
+            let mut encoder = flate2::write::GzEncoder::new(output, flate2::Compression::default());
+            encoder.write_all(plain)?;
+            encoder.finish()?;
+        }
+        Compression::Lz4 => {
+            // As Java's clients write it.
+            let format = FrameInfo::new().block_size(BlockSize::Max64KB);
+            let mut encoder = FrameEncoder::with_frame_info(format, output);
+            encoder.write_all(plain)?;
+            encoder.finish()?;
+        }
+        // In one call, which puts the size into the frame. kafka-python needs that beyond 1 MiB.
+        Compression::Zstd => output.extend(zstd::bulk::compress(
+            plain,
+            zstd::DEFAULT_COMPRESSION_LEVEL,
+        )?),
+        Compression::Snappy => compress_snappy(plain, old, output)?,
+    }
+    Ok(())
+}
+
+fn compress_snappy(plain: &[u8], old: &[u8], output: &mut Vec<u8>) -> Result<()> {
+    let mut encoder = snap::raw::Encoder::new();
+    let header = old.get(..SNAPPY_HEADER_BYTES);
+    let Some(header) = header.filter(|header| header.starts_with(SNAPPY_MAGIC)) else {
+        output.extend(encoder.compress_vec(plain)?);
+        return Ok(());
+    };
+    output.extend_from_slice(header);
+    for block in plain.chunks(SNAPPY_BLOCK_BYTES) {
+        let block = encoder.compress_vec(block)?;
+        output.put_u32(block.len() as u32);
+        output.extend(block);
+    }
+    Ok(())
 }
 
 /// Stops once `plain` has more than [`PLAIN_BYTES_MAX`].

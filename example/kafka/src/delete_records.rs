@@ -9,6 +9,7 @@ use kafka_protocol::messages::delete_records_response::{
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
 use crate::api::check_items;
+use crate::configs::Configs;
 use crate::server::{Server, code, deadline, partition_error, within};
 
 /// The offset that stands for the end of the committed records.
@@ -47,6 +48,10 @@ async fn delete(
         .await
         .map_err(partition_error)?
         .end;
+    let configs = Configs::shown(&server.broker.view().layout(), shard.group);
+    if configs.is_some_and(|configs| !configs.deletes()) {
+        return Err(ResponseError::PolicyViolation);
+    }
     let offset = match partition.offset {
         HIGH_WATERMARK => end,
         offset => u64::try_from(offset)

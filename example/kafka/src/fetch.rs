@@ -10,7 +10,7 @@ use futures::stream::FuturesUnordered;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::FetchPartition;
-use placement_broker::{Broker, ShardId, StoredBatch};
+use placement_broker::{Batch, Broker, Error, ShardId, StoredBatch};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::api::check_items;
@@ -22,6 +22,8 @@ use crate::server::{Server, code, partition_error};
 const RESPONSE_BYTES_MAX: i32 = 8 << 20;
 /// How long a fetch waits for the ends of its partitions. One that has records can be read without.
 const ENDS_TIME: Duration = Duration::from_millis(100);
+/// A read among gaps asks for at least this much, so that it passes many at a time.
+const GAPS_BYTES: usize = 64 << 10;
 /// The first versions with a partition's first offset, with sessions, and with a preferred replica.
 const LOG_START_VERSION: i16 = 5;
 const SESSIONS_VERSION: i16 = 7;
@@ -173,7 +175,7 @@ impl Partition {
             return;
         }
         let room = self.size.room().min(response.room());
-        let read = match broker.read_batches(shard, self.offset, room).await {
+        let read = match self.read_past_gaps(broker, shard, room).await {
             Ok(read) => read,
             Err(error) => {
                 self.shard = Err(partition_error(error));
@@ -184,6 +186,10 @@ impl Partition {
         self.committed = Some(read.committed);
         for mut batch in read.records {
             let end = batch.offsets.end;
+            if self.is_gap(&batch) {
+                self.offset = end;
+                continue;
+            }
             if self.scale > 1 {
                 let Ok(translated) = feed::translate(broker, batch) else {
                     self.shard = Err(ResponseError::CorruptMessage);
@@ -205,6 +211,36 @@ impl Partition {
             response.bytes += bytes;
             self.offset = end;
             self.batches.push(batch);
+        }
+    }
+
+    /// A chunk of a state machine's snapshot has no values either.
+    fn is_gap(&self, batch: &StoredBatch) -> bool {
+        self.scale == 1 && batch.is_gap()
+    }
+
+    /// Reads from the next record that compaction has left. Only a record moves every client on, so one that got none
+    /// would ask for the same offset forever.
+    async fn read_past_gaps(
+        &mut self,
+        broker: &Broker,
+        shard: ShardId,
+        mut bytes: usize,
+    ) -> Result<Batch<StoredBatch>, Error> {
+        loop {
+            let mut read = broker.read_batches(shard, self.offset, bytes).await?;
+            let mut passed = 0;
+            for batch in &read.records {
+                if !self.is_gap(batch) && !records::ends_before(batch, self.offset).await {
+                    break;
+                }
+                (self.offset, passed) = (batch.offsets.end, passed + 1);
+            }
+            read.records.drain(..passed);
+            if passed == 0 || !read.records.is_empty() {
+                return Ok(read);
+            }
+            bytes = bytes.max(GAPS_BYTES);
         }
     }
 

@@ -94,7 +94,9 @@ async fn look_up(
         let read = broker.read_batches(shard, offset, SEARCH_BYTES).await;
         for batch in read.map_err(partition_error)?.records {
             let (from, end) = (offset, batch.offsets.end);
-            if let Some(found) = records::find(batch, from, timestamp).await? {
+            if !batch.is_gap()
+                && let Some(found) = records::find(batch, from, timestamp).await?
+            {
                 return Ok(found);
             }
             offset = end;

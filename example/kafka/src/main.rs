@@ -1,6 +1,7 @@
 //! A replicated broker that speaks Kafka's protocol. `docs/guides/kafka.md` walks through it.
 
 mod api;
+mod compactor;
 mod compression;
 mod configs;
 mod connection;
@@ -24,6 +25,8 @@ use placement_broker::client::{Client, broker::Registration, cluster::cluster};
 use placement_broker::{Broker, FileLog, Options, SplitManifest, WriteOnce};
 use tokio::net::TcpListener;
 
+use compactor::KafkaCompactor;
+use configs::KNOWS_CLEANUP_POLICY;
 use groups::{Coordinator, STORES_MEMBERS};
 use server::Server;
 
@@ -91,10 +94,12 @@ async fn main() -> anyhow::Result<()> {
     let registration = Registration::new(cluster.clone(), flags.node)?
         .address(flags.advertise.as_ref().unwrap_or(&flags.listen))
         .label(STORES_MEMBERS, "true")
+        .label(KNOWS_CLEANUP_POLICY, "true")
         .rack(&flags.rack);
     let options = Options::new(registration, &flags.data)
         .replication(&flags.replication)
         .fail_over_fast()
+        .compactor(KafkaCompactor)
         .accept_unknown_producers();
     let coordinator = Arc::<Coordinator>::default();
     let options = groups::configure(options, flags.replicas, Arc::clone(&coordinator));

@@ -11,6 +11,7 @@ use kafka_protocol::messages::{
 };
 use placement_broker::{Appended, Appender, ShardId};
 
+use crate::configs::is_compacted;
 use crate::records;
 use crate::server::{Server, code, deadline, partition_error, within};
 
@@ -91,7 +92,8 @@ async fn queue(
     records: Bytes,
     plain_bytes: &mut usize,
 ) -> Result<impl Future<Output = Result<Appended, ResponseError>> + use<>, ResponseError> {
-    let batch = records::parse(records, plain_bytes).await?;
+    let needs_keys = is_compacted(&server.broker.view().layout(), shard.group);
+    let batch = records::parse(records, needs_keys, plain_bytes).await?;
     let appender = appenders
         .entry(shard)
         .or_insert_with(|| server.broker.appender(shard));

@@ -164,12 +164,10 @@ fn plan(server: &Server, topic: &CreatableTopic) -> Result<NewGroup, Refusal> {
         ..Policy::default()
     });
     for config in &topic.configs {
-        configs.set(
-            &config.name,
-            Some(config.value.as_deref().unwrap_or_default()),
-        )?;
+        configs.set(&config.name, config.value.as_deref().unwrap_or_default())?;
     }
-    Ok(configs.apply_to(NewGroup::new(topic.name.as_str(), partitions)))
+    let group = NewGroup::new(topic.name.as_str(), partitions);
+    Ok(configs.apply_to(group, &server.broker.view().layout()))
 }
 
 pub async fn grow(server: &Server, request: CreatePartitionsRequest) -> CreatePartitionsResponse {

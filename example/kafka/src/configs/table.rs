@@ -1,0 +1,144 @@
+//! Kafka's configs of a topic, with their defaults and the values that this broker can honor.
+
+use crate::records::{BATCH_BYTES_MAX, FUTURE_MS_MAX};
+
+pub const CLEANUP_POLICY: &str = "cleanup.policy";
+pub const RETENTION_MS: &str = "retention.ms";
+pub const RETENTION_BYTES: &str = "retention.bytes";
+pub const DELETE_RETENTION_MS: &str = "delete.retention.ms";
+pub const MIN_ISR: &str = "min.insync.replicas";
+/// The items of [`CLEANUP_POLICY`].
+pub const COMPACT: &str = "compact";
+pub const DELETE: &str = "delete";
+
+const DAY_MS: i64 = 24 * 3_600_000;
+/// Clients spell "forever" as the highest number, which the center's setting cannot hold.
+const TOMBSTONE_MS_MAX: i64 = 36_500 * DAY_MS;
+
+/// The values of a config.
+#[derive(Clone, Copy)]
+pub enum Kind {
+    /// `compact`, `delete` or both.
+    Cleanup,
+    /// From 1 to the number of replicas. The default is a majority.
+    MinIsr,
+    Number {
+        default: i64,
+        least: i64,
+    },
+    Ratio {
+        default: f64,
+    },
+    /// False by default.
+    Flag,
+    /// Another value would promise what this broker does not do.
+    FixedText(&'static str),
+    FixedNumber(i64),
+}
+
+const fn number(default: i64, least: i64) -> Kind {
+    Kind::Number { default, least }
+}
+
+pub const CONFIGS: [(&str, Kind); 24] = [
+    (RETENTION_MS, number(7 * DAY_MS, -1)),
+    (RETENTION_BYTES, number(-1, -1)),
+    (MIN_ISR, Kind::MinIsr),
+    (CLEANUP_POLICY, Kind::Cleanup),
+    (DELETE_RETENTION_MS, number(DAY_MS, 0)),
+    // These tune Kafka's files and its cleaner, and have no effect here.
+    ("file.delete.delay.ms", number(60_000, 0)),
+    ("index.interval.bytes", number(4_096, 0)),
+    ("min.cleanable.dirty.ratio", Kind::Ratio { default: 0.5 }),
+    ("preallocate", Kind::Flag),
+    ("segment.bytes", number(1 << 30, 14)),
+    ("segment.index.bytes", number(10 << 20, 4)),
+    ("segment.jitter.ms", number(0, 0)),
+    ("segment.ms", number(7 * DAY_MS, 1)),
+    // Every value is kept, because each write is synced before its response.
+    ("flush.messages", number(i64::MAX, 1)),
+    ("flush.ms", number(i64::MAX, 0)),
+    ("compression.type", Kind::FixedText("producer")),
+    ("max.compaction.lag.ms", Kind::FixedNumber(i64::MAX)),
+    (
+        "max.message.bytes",
+        Kind::FixedNumber(BATCH_BYTES_MAX as i64),
+    ),
+    (
+        "message.timestamp.after.max.ms",
+        Kind::FixedNumber(FUTURE_MS_MAX),
+    ),
+    (
+        "message.timestamp.before.max.ms",
+        Kind::FixedNumber(i64::MAX),
+    ),
+    ("message.timestamp.type", Kind::FixedText("CreateTime")),
+    ("min.compaction.lag.ms", Kind::FixedNumber(0)),
+    ("remote.storage.enable", Kind::FixedText("false")),
+    ("unclean.leader.election.enable", Kind::FixedText("false")),
+];
+
+pub fn find(name: &str) -> Option<(&'static str, Kind)> {
+    CONFIGS.into_iter().find(|(known, _)| *known == name)
+}
+
+/// The items of a list, such as `compact, delete`.
+pub fn items(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim)
+}
+
+impl Kind {
+    pub fn is_fixed(self) -> bool {
+        matches!(self, Kind::FixedText(_) | Kind::FixedNumber(_))
+    }
+
+    pub fn default(self, replicas: u32) -> String {
+        match self {
+            Kind::Cleanup => DELETE.to_owned(),
+            Kind::MinIsr => (replicas / 2 + 1).to_string(),
+            Kind::Number { default, .. } | Kind::FixedNumber(default) => default.to_string(),
+            Kind::Ratio { default } => default.to_string(),
+            Kind::Flag => false.to_string(),
+            Kind::FixedText(text) => text.to_owned(),
+        }
+    }
+
+    /// The usual spelling of a value, or else what to use in its place.
+    pub fn parse(self, name: &str, value: &str, replicas: u32) -> Result<String, String> {
+        let value = value.trim();
+        match (self, value.parse::<i64>()) {
+            (Kind::Cleanup, _) => {
+                parse_cleanup(value).ok_or(format!("use {COMPACT}, {DELETE} or both"))
+            }
+            (Kind::MinIsr, Ok(count @ 1..)) if count <= replicas.into() => Ok(count.to_string()),
+            (Kind::MinIsr, _) => Err(format!("use 1 to {replicas}")),
+            (Kind::Number { .. }, Ok(TOMBSTONE_MS_MAX..)) if name == DELETE_RETENTION_MS => {
+                Ok(TOMBSTONE_MS_MAX.to_string())
+            }
+            (Kind::Number { least, .. }, Ok(number)) if number >= least => Ok(number.to_string()),
+            (Kind::Number { least: -1, .. }, _) => Err("use a number, or -1".to_owned()),
+            (Kind::Number { least, .. }, _) => Err(format!("use a number of at least {least}")),
+            (Kind::Ratio { .. }, _) => match value.parse::<f64>() {
+                Ok(ratio @ 0.0..=1.0) => Ok(ratio.to_string()),
+                _ => Err("use 0 to 1".to_owned()),
+            },
+            (Kind::Flag, _) => match value.to_lowercase().parse::<bool>() {
+                Ok(flag) => Ok(flag.to_string()),
+                Err(_) => Err("use true or false".to_owned()),
+            },
+            (Kind::FixedText(_) | Kind::FixedNumber(_), _) => match self.default(replicas) {
+                fixed if fixed == value => Ok(fixed),
+                fixed => Err(format!("it is always {fixed}")),
+            },
+        }
+    }
+}
+
+fn parse_cleanup(list: &str) -> Option<String> {
+    if !items(list).all(|item| [COMPACT, DELETE].contains(&item)) {
+        return None;
+    }
+    let mut policies = vec![COMPACT, DELETE];
+    policies.retain(|policy| items(list).any(|item| item == *policy));
+    Some(policies.join(","))
+}

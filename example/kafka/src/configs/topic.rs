@@ -1,0 +1,241 @@
+//! The configs of one topic, and how the center's settings hold them.
+//!
+//! `retention` and `compaction`, which the library reads, have only what is in effect. All else that differs from its
+//! default is stored under Kafka's name behind a prefix. So the `retention.ms` of a topic that is only compacted is
+//! where no library of any version looks for it.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::ResponseError;
+use placement_broker::RetentionLimit;
+use placement_broker::client::cluster::{Group, GroupSettings, Layout, NewGroup, Policy};
+
+use super::table::{
+    self, CLEANUP_POLICY, COMPACT, CONFIGS, DELETE, DELETE_RETENTION_MS, Kind, MIN_ISR,
+    RETENTION_BYTES, RETENTION_MS,
+};
+use crate::topics::{Refusal, refuse};
+
+/// The label of a broker that knows `cleanup.policy`. Version 0.7.0 lacks it.
+pub const KNOWS_CLEANUP_POLICY: &str = "knows-cleanup-policy";
+
+/// The names of the center's settings.
+const RETENTION: &str = "retention";
+const COMPACTION: &str = "compaction";
+const PREFIX: &str = "kafka.";
+const FILLER: &str = "kafka.filler-against-0.7.0";
+/// The center's limit for the names and values of a group's settings.
+const SETTINGS_BYTES_MAX: usize = 4_096;
+
+pub type Settings = BTreeMap<String, String>;
+
+#[derive(Clone, PartialEq)]
+pub struct Configs {
+    /// Its min ISR follows the config.
+    pub policy: Policy,
+    /// The values that are not the defaults. The center does not know whether a default was chosen on purpose.
+    own: BTreeMap<&'static str, String>,
+}
+
+/// Whether the records of a group need keys.
+pub fn is_compacted(layout: &Layout, group: u32) -> bool {
+    let settings = layout.settings.get(&group);
+    settings.is_some_and(|settings| settings.values.contains_key(COMPACTION))
+}
+
+impl Configs {
+    /// The defaults for a topic with this policy.
+    pub fn new(policy: Policy) -> Configs {
+        let mut configs = Configs {
+            policy,
+            own: BTreeMap::new(),
+        };
+        configs.reset(MIN_ISR);
+        configs
+    }
+
+    /// The library's settings come first, because an operator may have changed them.
+    pub fn of(group: &Group, settings: Option<&GroupSettings>) -> Configs {
+        let policy = group.policy.unwrap_or_default();
+        let mut configs = Configs::new(policy);
+        let setting = |name: &str| settings.and_then(|settings| settings.values.get(name));
+        for (name, _) in CONFIGS {
+            if let Some(value) = setting(&format!("{PREFIX}{name}")) {
+                // A value that this broker would have refused counts as absent.
+                let _ = configs.set(name, value);
+            }
+        }
+        configs.put(MIN_ISR, policy.min_isr.to_string());
+        let limit = |name| setting(name).and_then(|text| RetentionLimit::parse(text));
+        let retention = limit(RETENTION);
+        match limit(COMPACTION).and_then(|lifetime| lifetime.age_ms) {
+            Some(lifetime_ms) => {
+                let was_both = configs.has(COMPACT) && configs.has(DELETE);
+                let policy = if was_both || retention.is_some() {
+                    format!("{COMPACT},{DELETE}")
+                } else {
+                    COMPACT.to_owned()
+                };
+                configs.put(CLEANUP_POLICY, policy);
+                configs.put(DELETE_RETENTION_MS, lifetime_ms.to_string());
+            }
+            None => configs.reset(CLEANUP_POLICY),
+        }
+        if configs.deletes() {
+            let RetentionLimit { age_ms, bytes } = retention.unwrap_or_default();
+            for (name, limit) in [(RETENTION_MS, age_ms), (RETENTION_BYTES, bytes)] {
+                configs.put(name, limit.map_or(-1, i128::from).to_string());
+            }
+        }
+        configs
+    }
+
+    /// The configs of a group as a layout shows them.
+    pub fn shown(layout: &Layout, group: u32) -> Option<Configs> {
+        Some(Configs::of(
+            layout.groups.get(&group)?,
+            layout.settings.get(&group),
+        ))
+    }
+
+    pub fn get(&self, name: &str) -> String {
+        let own = self.own.get(name).cloned();
+        own.unwrap_or_else(|| self.default(name))
+    }
+
+    pub fn is_default(&self, name: &str) -> bool {
+        !self.own.contains_key(name)
+    }
+
+    /// Whether the retention applies, and records may be deleted.
+    pub fn deletes(&self) -> bool {
+        self.has(DELETE)
+    }
+
+    /// A value whose promise this broker would not keep is refused.
+    pub fn set(&mut self, name: &str, value: &str) -> Result<(), Refusal> {
+        let parsed = table::find(name)
+            .ok_or_else(|| "this broker has no such config".to_owned())
+            .and_then(|(name, kind)| Ok((name, kind.parse(name, value, self.policy.replicas)?)));
+        match parsed {
+            Ok((name, value)) => self.put(name, value),
+            Err(allowed) => {
+                let reason = format!("{name:.200}={value:.200} is not supported: {allowed}");
+                return refuse(ResponseError::InvalidConfig, reason);
+            }
+        }
+        Ok(())
+    }
+
+    pub fn reset(&mut self, name: &str) {
+        if let Some((name, _)) = table::find(name) {
+            self.put(name, self.default(name));
+        }
+    }
+
+    pub fn append(&mut self, name: &str, items: &str) -> Result<(), Refusal> {
+        check_list(name)?;
+        self.set(name, &format!("{},{items}", self.get(name)))
+    }
+
+    pub fn subtract(&mut self, name: &str, items: &str) -> Result<(), Refusal> {
+        check_list(name)?;
+        let old = self.get(name);
+        let rest = table::items(&old).filter(|item| table::items(items).all(|gone| gone != *item));
+        self.set(name, &Vec::from_iter(rest).join(","))
+    }
+
+    pub fn apply_to(&self, group: NewGroup, layout: &Layout) -> NewGroup {
+        let settings = self.settings(&Settings::new(), layout).into_iter();
+        settings.fold(group.policy(self.policy), |group, (name, value)| {
+            group.setting(name, value)
+        })
+    }
+
+    /// All settings of a group that has the `old` ones, and is to get these configs.
+    pub fn settings(&self, old: &Settings, layout: &Layout) -> Settings {
+        let mut settings = old.clone();
+        settings.retain(|name, _| {
+            !name.starts_with(PREFIX) && ![RETENTION, COMPACTION].contains(&name.as_str())
+        });
+        let mut stored = self.own.clone();
+        stored.remove(MIN_ISR);
+        if self.has(COMPACT) {
+            stored.remove(DELETE_RETENTION_MS);
+            settings.insert(
+                COMPACTION.to_owned(),
+                format!("{}ms", self.get(DELETE_RETENTION_MS)),
+            );
+        }
+        if self.deletes() {
+            stored.retain(|name, _| ![RETENTION_MS, RETENTION_BYTES].contains(name));
+            settings.extend(self.retention().map(|limit| (RETENTION.to_owned(), limit)));
+        }
+        settings.extend(
+            stored
+                .into_iter()
+                .map(|(name, value)| (format!("{PREFIX}{name}"), value)),
+        );
+        if !self.deletes() && has_older_broker(layout) {
+            fill(&mut settings);
+        }
+        settings
+    }
+
+    /// Clients spell "forever" as the highest number, which the center's setting cannot hold.
+    fn retention(&self) -> Option<String> {
+        let limit = RetentionLimit {
+            age_ms: self.get(RETENTION_MS).parse().ok(),
+            bytes: self.get(RETENTION_BYTES).parse().ok(),
+        };
+        let limit = limit.representable();
+        (limit != RetentionLimit::default()).then(|| limit.to_string())
+    }
+
+    fn has(&self, policy: &str) -> bool {
+        table::items(&self.get(CLEANUP_POLICY)).any(|item| item == policy)
+    }
+
+    fn default(&self, name: &str) -> String {
+        let found = table::find(name).map(|(_, kind)| kind.default(self.policy.replicas));
+        found.unwrap_or_default()
+    }
+
+    fn put(&mut self, name: &'static str, value: String) {
+        if let (MIN_ISR, Ok(count)) = (name, value.parse()) {
+            self.policy.min_isr = count;
+        }
+        if value == self.default(name) {
+            self.own.remove(name);
+        } else {
+            self.own.insert(name, value);
+        }
+    }
+}
+
+fn check_list(name: &str) -> Result<(), Refusal> {
+    match table::find(name) {
+        Some((_, Kind::Cleanup)) => Ok(()),
+        _ => refuse(
+            ResponseError::InvalidConfig,
+            format!("{name:.200} is no list"),
+        ),
+    }
+}
+
+fn has_older_broker(layout: &Layout) -> bool {
+    let mut labels = layout.nodes.values().map(|node| node.labels.as_ref());
+    !labels
+        .all(|labels| labels.is_some_and(|labels| labels.others.contains_key(KNOWS_CLEANUP_POLICY)))
+}
+
+/// Leaves no room for a further setting. A broker of version 0.7.0 would write a client's `retention.ms` to `retention`
+/// whatever the policy, and so delete the last records of keys. This is the only way to have the center refuse that.
+fn fill(settings: &mut Settings) {
+    let used: usize = settings
+        .iter()
+        .map(|(name, value)| name.len() + value.len())
+        .sum();
+    let room = SETTINGS_BYTES_MAX.saturating_sub(used + FILLER.len());
+    settings.insert(FILLER.to_owned(), "-".repeat(room));
+}

@@ -1,0 +1,229 @@
+"""What compaction leaves on the disks of the Kafka example, and what it costs.
+
+Each part has a new fleet. An argument selects the parts by their names.
+"""
+
+import contextlib
+import os
+import random
+import statistics
+import struct
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from confluent_kafka import Producer
+
+from kafka_bench import PARTITIONS, RECORD, ROUNDS, SAMPLE, TOPIC, UNANSWERED, connect, counters, cpu_ms
+from kafka_fleet import BROKERS, CONFIG, Fleet
+from kafka_wire import Connection
+from rig import DEADLINE_S, NODES, isolated
+
+COMPACTED = "table"
+KEYS = 100_000
+UPDATE_BYTES = 5_000_000_000
+MANY_KEYS = 10_000_000
+# The cleaner of a round finds this many records, with half as many keys.
+BACKLOG = 600_000
+CLEANING_S_MAX = 600
+# Brokers that use less CPU time than this in each of five seconds have no cleaner at work.
+IDLE_MS = 60
+
+
+def report(name: str, value: float) -> None:
+    print(f"| {name} | {value:.2f} |", flush=True)
+
+
+def disk_bytes(fleet: Fleet) -> int:
+    """The fullest data directory, with all that is in it."""
+
+    def size(file: Path) -> int:
+        with contextlib.suppress(FileNotFoundError):
+            return 512 * file.stat().st_blocks
+        return 0
+
+    return max(sum(map(size, (fleet.directory / str(node)).rglob("*"))) for node in NODES)
+
+
+def await_condition(what: str, check: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + CLEANING_S_MAX
+    while not check():
+        assert time.monotonic() < deadline, f"{what}: not within {CLEANING_S_MAX} s"
+        time.sleep(0.2)
+
+
+def await_idle(fleet: Fleet) -> None:
+    def is_idle_second() -> bool:
+        before = cpu_ms(fleet)
+        time.sleep(1)
+        return cpu_ms(fleet) - before < IDLE_MS
+
+    await_condition("idle brokers", lambda: all(is_idle_second() for _ in range(5)))
+
+
+def update(count: int, keys: int, meanwhile: Callable[[], None] = lambda: None) -> None:
+    """Writes records with random keys."""
+    errors: list[object] = []
+    settings = {"enable.idempotence": True, "delivery.report.only.error": True}
+    producer = Producer(CONFIG | settings | {"on_delivery": lambda error, _: errors.append(error)})
+    names, draw = [b"key-%08d" % number for number in range(keys)], random.Random(0)
+    for _ in range(count // UNANSWERED):
+        for key in draw.choices(names, k=UNANSWERED):
+            producer.produce(COMPACTED, RECORD, key)
+        while len(producer) > UNANSWERED:
+            producer.poll(0.01)
+        meanwhile()
+    assert (producer.flush(DEADLINE_S), errors) == (0, [])
+
+
+def mark_ends(partitions: int) -> Callable[[], bool]:
+    """Ends each partition with an obsolete record. The result says whether all leaders have removed theirs."""
+
+    def is_removed(partition: int) -> bool:
+        answers = [connection.fetch(COMPACTED, offsets[partition], partition, 1) for connection in connections]
+        batches = [stored for error, stored in answers if stored and not error]
+        return bool(batches) and struct.unpack_from(">q", batches[0])[0] > offsets[partition]
+
+    offsets: dict[int, int] = {}
+    producer = Producer(CONFIG)
+    for partition in [*range(partitions)] * 3:
+        producer.produce(
+            COMPACTED, b"", b"end", partition, lambda _, it: offsets.setdefault(it.partition(), it.offset())
+        )
+        assert producer.flush(DEADLINE_S) == 0
+    connections = [Connection(node) for node in NODES]
+    return lambda: all(map(is_removed, offsets))
+
+
+def count_records() -> int:
+    kcat = f"kcat -q -C -e -b {BROKERS} -t {COMPACTED} -f . -X queued.min.messages=1000000"
+    return len(subprocess.check_output(kcat.split(), timeout=CLEANING_S_MAX))
+
+
+def compaction_disk(fleet: Fleet) -> None:
+    fleet.create(COMPACTED, PARTITIONS, {"cleanup.policy": "compact"})
+    sizes: list[int] = []
+    began = time.monotonic()
+    update(UPDATE_BYTES // len(RECORD), KEYS, lambda: sizes.append(disk_bytes(fleet)))
+    report(f"5 GB of updates to {KEYS} keys, MB/s", UPDATE_BYTES / 1e6 / (time.monotonic() - began))
+    live = KEYS * len(RECORD)
+    report("... the fullest disk meanwhile / live data", max(sizes) / live)
+    report("... after the last write / live data", disk_bytes(fleet) / live)
+    await_idle(fleet)
+    report("... once the brokers are idle / live data", disk_bytes(fleet) / live)
+    report("... records that remain for each key", count_records() / KEYS)
+
+
+def produce_until(producer: Producer, is_over: Callable[[], bool], rate: float | None) -> tuple[float, float]:
+    """Writes to the other topic, at `rate` MB/s or at full speed. Returns the MB/s, and the p99 in ms."""
+
+    def note(error: Any, message: Any) -> None:
+        assert error is None, error
+        latencies.append(1_000 * message.latency())
+
+    latencies: list[float] = []
+    samples, sample_mb, began = 0, SAMPLE * len(RECORD) / 1e6, time.monotonic()
+    while samples % SAMPLE or not is_over():
+        assert time.monotonic() < began + CLEANING_S_MAX
+        producer.poll(0)
+        while len(producer) > UNANSWERED:
+            producer.poll(0.01)
+        if rate:
+            time.sleep(max(0, began + samples * sample_mb / rate - time.monotonic()))
+        producer.produce(TOPIC, RECORD, None, samples % PARTITIONS, note)
+        for _ in range(SAMPLE - 1):
+            producer.produce(TOPIC, RECORD, None, samples % PARTITIONS)
+        samples += 1
+    assert producer.flush(DEADLINE_S) == 0
+    return samples * sample_mb / (time.monotonic() - began), statistics.quantiles(latencies, n=100)[-1]
+
+
+def after(seconds: float) -> Callable[[], bool]:
+    end = time.monotonic() + seconds
+    return lambda: time.monotonic() > end
+
+
+def compare_producers(fleet: Fleet, share: float | None) -> None:
+    """Each round produces for as long as the cleaner works on a backlog, and then for as long without it."""
+    fleet.ctl("cluster balance manual")
+    producer = connect(fleet, PARTITIONS)
+    fleet.alter(TOPIC, {"retention.bytes": "200000000"})
+    peak, _ = produce_until(producer, after(5), None)
+    rate = share and share * peak
+    rounds = []
+    for _ in range(ROUNDS):
+        fleet.create(COMPACTED, PARTITIONS)
+        update(BACKLOG, BACKLOG // 2)
+        is_cleaned = mark_ends(PARTITIONS)
+        os.sync()
+        fleet.alter(COMPACTED, {"cleanup.policy": "compact"})
+        began = time.monotonic()
+        beside = produce_until(producer, is_cleaned, rate)
+        seconds = time.monotonic() - began
+        await_idle(fleet)
+        os.sync()
+        rounds.append((*beside, *produce_until(producer, after(seconds), rate), seconds))
+        fleet.admin.delete_topics([COMPACTED])[COMPACTED].result(DEADLINE_S)
+        await_idle(fleet)
+    speed, p99, usual_speed, usual_p99, seconds = map(statistics.median, zip(*rounds, strict=True))
+    report(f"another topic at {'half of its' if share else 'full'} speed, MB/s", usual_speed)
+    report("... beside the cleaner, MB/s", speed)
+    report("... ratio", statistics.median(figures[0] / figures[2] for figures in rounds))
+    report("... p99, ms", usual_p99)
+    report("... p99 beside the cleaner, ms", p99)
+    report("... ratio", statistics.median(figures[1] / figures[3] for figures in rounds))
+    report(f"... the cleaner's time for {BACKLOG * len(RECORD) / 1e6:.0f} MB, s", seconds)
+
+
+def compaction_throughput(fleet: Fleet) -> None:
+    compare_producers(fleet, None)
+
+
+def compaction_latency(fleet: Fleet) -> None:
+    compare_producers(fleet, 0.5)
+
+
+def compaction_memory(fleet: Fleet) -> None:
+    """One partition has each key twice before its compaction begins."""
+    fleet.create(COMPACTED, 1)
+    for value in ("old", "new"):
+        lines = f"seq --format key-%012.0f:{value} {MANY_KEYS}"
+        kcat = f"kcat -P -K : -b {BROKERS} -t {COMPACTED} -X enable.idempotence=true"
+        subprocess.run(["bash", "-o", "pipefail", "-c", f"{lines} | {kcat}"], timeout=CLEANING_S_MAX, check=True)
+    is_cleaned = mark_ends(1)
+    report("a broker's most memory before compaction, MiB", max(counters(fleet, "status", "VmHWM")) / 1_024)
+    fleet.alter(COMPACTED, {"cleanup.policy": "compact", "delete.retention.ms": "1000"})
+    began = time.monotonic()
+    await_condition("the compaction", is_cleaned)
+    seconds = time.monotonic() - began
+    await_idle(fleet)
+    report(f"... until {MANY_KEYS} keys are cleaned, MiB", max(counters(fleet, "status", "VmHWM")) / 1_024)
+    report("... the cleaner's time, s", seconds)
+    report("... records that remain for each key", count_records() / MANY_KEYS)
+
+
+PARTS = {
+    part.__name__: part for part in (compaction_disk, compaction_throughput, compaction_latency, compaction_memory)
+}
+
+
+def measure(selection: str) -> None:
+    selected = [part for part in PARTS if selection in part]
+    if selected:
+        print("\n| Compaction | |\n|---|--:|", flush=True)
+    for part in selected:
+        with tempfile.TemporaryDirectory(prefix="kafka-") as directory:
+            subprocess.run(isolated([sys.executable, __file__, "--inside", part, directory]), check=True)
+        os.sync()
+
+
+if __name__ == "__main__":
+    match sys.argv[1:]:
+        case ["--inside", part, directory]:
+            PARTS[part](Fleet(Path(directory)))
+        case selection:
+            measure("".join(selection))

@@ -1,0 +1,152 @@
+"""The configs of compacted topics, also beside a broker of version 0.7.0."""
+
+import os
+import time
+from functools import partial
+from pathlib import Path
+
+from confluent_kafka import KafkaError, TopicPartition
+from confluent_kafka.admin import AlterConfigOpType, ConfigResource
+
+import kafka_wire as wire
+from kafka_compaction import QUICK, Entry, contents, write_batches
+from kafka_fleet import Fleet, refusal
+from kafka_restarts import restart
+from kafka_wire import Connection, array, batch, record, string
+from rig import DEADLINE_S, until
+
+TOPIC = "news"
+# The library applies a retention within this time, and begins a pass of a quick topic.
+PATIENCE_S = 5
+# From the sources of Kafka 3.9 and of the Python packages, with the center's settings for each.
+APPLICATIONS = {
+    "streams-repartition": (
+        {"cleanup.policy": "delete", "segment.bytes": "52428800", "retention.ms": "-1"},
+        {},
+    ),
+    "streams-changelog": (
+        {"cleanup.policy": "compact", "message.timestamp.type": "CreateTime"},
+        {"compaction": "86400000ms"},
+    ),
+    "streams-window": (
+        {"cleanup.policy": "compact,delete", "retention.ms": "172800000", "message.timestamp.type": "CreateTime"},
+        {"compaction": "86400000ms", "retention": "172800000ms"},
+    ),
+    "connect-and-mirrormaker": ({"cleanup.policy": "compact"}, {"compaction": "86400000ms"}),
+    "quix": (
+        {"cleanup.policy": "compact", "retention.ms": "604800000", "retention.bytes": "-1"},
+        {"compaction": "86400000ms"},
+    ),
+    "endless-window": ({"cleanup.policy": "compact,delete", "retention.ms": "-1"}, {"compaction": "86400000ms"}),
+    "tuned": (
+        {
+            "cleanup.policy": "compact",
+            "delete.retention.ms": "0",
+            "min.cleanable.dirty.ratio": "0.01",
+            "min.compaction.lag.ms": "0",
+            "segment.ms": "100",
+            "retention.bytes": "1000",
+        },
+        {"compaction": "0ms"},
+    ),
+    "not-compacted": ({"delete.retention.ms": "5"}, {"retention": "604800000ms"}),
+}
+
+
+def in_effect(fleet: Fleet, topic: str) -> dict[str, str]:
+    """The settings that the library reads."""
+    settings = fleet.show(f"group show {topic}").get("settings") or {}
+    return {name: value for name, value in settings.items() if not name.startswith("kafka.")}
+
+
+def configs_of_applications_are_kept_or_refused(directory: Path) -> None:
+    fleet = Fleet(directory)
+    for topic, (configs, settings) in APPLICATIONS.items():
+        fleet.create(topic, 1, configs)
+        assert in_effect(fleet, topic) == settings, topic
+        assert configs.items() <= fleet.configs(topic).items(), topic
+    for name, value in (
+        ("cleanup.policy", "compact,archive"),
+        ("cleanup.policy", ""),
+        ("delete.retention.ms", "-1"),
+        ("min.compaction.lag.ms", "86400000"),
+        ("max.compaction.lag.ms", "1000"),
+        ("min.cleanable.dirty.ratio", "2"),
+        ("segment.bytes", "many"),
+        ("no.such.config", "1"),
+    ):
+        assert refusal(partial(fleet.create, TOPIC, 1, {name: value})) == "INVALID_CONFIG", name
+
+    fleet.create(TOPIC, 1, {"cleanup.policy": "delete, compact", "delete.retention.ms": str(2**63 - 1)})
+    assert in_effect(fleet, TOPIC) == {"compaction": "3153600000000ms", "retention": "604800000ms"}
+    fleet.alter(TOPIC, {"cleanup.policy": "compact"}, AlterConfigOpType.SUBTRACT)
+    assert in_effect(fleet, TOPIC) == {"retention": "604800000ms"}
+    fleet.alter(TOPIC, {"cleanup.policy": "compact"}, AlterConfigOpType.APPEND)
+    assert fleet.configs(TOPIC)["cleanup.policy"] == "compact,delete"
+    assert refusal(lambda: fleet.alter(TOPIC, {"segment.ms": "1"}, AlterConfigOpType.APPEND)) == "INVALID_CONFIG"
+
+    fleet.ctl(f"group settings {TOPIC} owner=billing")
+    resource = ConfigResource("topic", TOPIC, {"cleanup.policy": "compact"})
+    fleet.admin.alter_configs([resource])[resource].result(DEADLINE_S)
+    assert in_effect(fleet, TOPIC) == {"compaction": "86400000ms", "owner": "billing"}
+    fleet.ctl(f"group settings {TOPIC} retention=1h")
+    shown = {"cleanup.policy": "compact,delete", "retention.ms": "3600000"}
+    until("the operator's retention", lambda: shown.items() <= fleet.configs(TOPIC).items())
+
+
+def compacted_topic_needs_keys_and_has_no_retention(directory: Path) -> None:
+    fleet = Fleet(directory)
+    fleet.ctl("cluster balance manual")
+    fleet.create(TOPIC, 1, {"cleanup.policy": "compact", "retention.ms": "1", "retention.bytes": "1"})
+    written = write_batches(TOPIC, [[Entry(b"%d" % number, b"value")] for number in range(3)])
+    leader = Connection(fleet.leader(TOPIC))
+    for codec in (0, wire.GZIP):
+        mixed = batch(2, records=record(0, key=b"key") + record(1), attributes=codec)
+        assert leader.produce(TOPIC, mixed)[0] == KafkaError.INVALID_RECORD
+    [deletion] = fleet.admin.delete_records([TopicPartition(TOPIC, 0, 1)]).values()
+    assert refusal(deletion.result) == "POLICY_VIOLATION"
+    time.sleep(PATIENCE_S)
+    assert contents(TOPIC) == written
+    assert leader.produce(TOPIC, batch(records=record(0, key=b"")))[0] == 0
+
+    fleet.alter(TOPIC, {"cleanup.policy": "delete"})
+    assert in_effect(fleet, TOPIC) == {"retention": "time:1ms,size:1B"}
+    until("the expiry", lambda: leader.produce(TOPIC, batch())[2] > len(written))
+
+
+def compaction_waits_for_the_upgrade_from_0_7_0(directory: Path) -> None:
+    def alter_through_broker_3() -> int:
+        resource = b"\2" + string(TOPIC) + array(string("retention.ms") + b"\0" + string("1"))
+        response = Connection(3).call(wire.INCREMENTAL_ALTER_CONFIGS, 0, array(resource) + b"\0")
+        return int(response.take("iih")[2])
+
+    def health() -> str:
+        return str(fleet.show("cluster health"))
+
+    fleet = Fleet(directory, program=os.environ["KAFKA_WITHOUT_COMPACTION"])
+    fleet.ctl("cluster balance manual")
+    fleet.program = os.environ["KAFKA"]
+    restart(fleet, (1, 2))
+    fleet.create(TOPIC, 1, QUICK | {"retention.ms": "1"})
+    written = write_batches(TOPIC, [[Entry(b"key", b"%d" % number)] for number in range(9)] + [[Entry(b"last", b"")]])
+    assert alter_through_broker_3() == KafkaError.INVALID_REQUEST
+    for leader in (3, 1):
+        fleet.transfer(TOPIC, leader)
+        time.sleep(PATIENCE_S)
+        assert contents(TOPIC) == written
+    until("the warning", lambda: "cannot compact" in health())
+
+    restart(fleet, (3,))
+    until("the compaction", lambda: contents(TOPIC) == written[-2:])
+    until("the end of the warning", lambda: "cannot compact" not in health())
+    fleet.transfer(TOPIC, 3)
+    until("the compaction of the upgraded replica", lambda: contents(TOPIC) == written[-2:])
+    assert alter_through_broker_3() == 0
+    assert in_effect(fleet, TOPIC) == {"compaction": "1000ms"}
+
+
+TESTS = (
+    configs_of_applications_are_kept_or_refused,
+    compacted_topic_needs_keys_and_has_no_retention,
+    compaction_waits_for_the_upgrade_from_0_7_0,
+)
