@@ -129,10 +129,11 @@ impl Leading<'_> {
         if age_ms >= lifetime_ms || mutant!(IgnoresLifetime) {
             marks.expired = marks.horizon;
         }
-        let assigned = self.leader.followers.iter().filter(|progress| {
-            self.assignment.has_replica_on(progress.node())
-                && (progress.is_live(self.context) || !mutant!(IgnoresDeadReplicas))
-        });
+        let assigned = self
+            .leader
+            .followers
+            .iter()
+            .filter(|progress| self.assignment.has_replica_on(progress.node()));
         let clean = assigned
             .map(|progress| {
                 progress
@@ -154,11 +155,12 @@ impl Leading<'_> {
         if position.last_epoch == 0 || own.if_set().or(followers.if_set()).is_none() {
             return false;
         }
-        let is_electable = self.leader.is_in_maximal_isr(node, self.assignment)
-            || self.assignment.is_eligible(node);
+        // Below the min ISR, the follower may be an eligible replica, and the shard needs it to take writes.
+        let is_needed = self.leader.is_in_maximal_isr(node, self.assignment)
+            || self.assignment.is_below_min_isr();
         let compacts = |progress: &Progress| progress.gap_support == GapSupport::Compacts;
         let is_below_horizon = followers.clean < own.horizon
-            && !is_electable
+            && !is_needed
             && self.leader.follower(node).is_some_and(compacts);
         let has_other_history = !is_matched
             && !mutant!(IgnoresBasis)

@@ -254,8 +254,7 @@ impl Leading<'_> {
 
         let wanted = allowance.unwrap_or(MESSAGE_BYTES) as usize;
         let fetched = fetched.filter(|fetched| {
-            fetched.fits(offsets.start, epoch)
-                && (fetched.cleanliness == self.log.cleanliness() || mutant!(SendsOutdatedReads))
+            fetched.fits(offsets.start, epoch) && fetched.cleanliness == self.log.cleanliness()
         });
         if fetched.is_none()
             && let Some(read) = self.log.start_read(

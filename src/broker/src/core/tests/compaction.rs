@@ -146,9 +146,7 @@ impl World {
     pub(super) fn disturb_compaction(&mut self, node: u32, may_destroy: &mut bool) -> &'static str {
         match (self.random.below(8), self.compactions.backup.take()) {
             (0..=3, Some((owner, disk))) if std::mem::take(may_destroy) => {
-                self.fail(owner, 0);
-                (self.machine(owner).disk, self.machine(owner).is_wiped) = (disk, true);
-                self.compactions.checked.clear();
+                self.restore_disk(owner, disk);
                 "old disk"
             }
             (0..=3, _) => {
@@ -160,6 +158,13 @@ impl World {
                 self.change_compaction(draw, node)
             }
         }
+    }
+
+    /// Restarts a broker on an old disk, of which the center knows only that it may lack records.
+    pub(super) fn restore_disk(&mut self, node: u32, disk: Disk) {
+        self.fail(node, 0);
+        (self.machine(node).disk, self.machine(node).is_wiped) = (disk, true);
+        self.compactions.checked.clear();
     }
 
     fn change_compaction(&mut self, draw: u64, node: u32) -> &'static str {

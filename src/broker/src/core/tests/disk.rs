@@ -34,6 +34,7 @@ pub(super) struct Stored {
     pub(super) marks: CompactionMarks,
     /// Counts the changes that can alter the state which the records replay to, other than appends of new records.
     pub(super) edits: u64,
+    pub(super) resets: u64,
 }
 
 /// The size of some entries of a [`Stored`].
@@ -285,6 +286,7 @@ impl Log for Disk {
             *stored = Stored {
                 start,
                 edits: stored.edits + 1,
+                resets: stored.resets + 1,
                 ..Stored::default()
             }
         })
@@ -304,6 +306,7 @@ impl Log for Disk {
                 start,
                 producers: Some(producers.clone().into()),
                 edits: stored.edits + 1,
+                resets: stored.resets + 1,
                 ..Stored::default()
             }
         })

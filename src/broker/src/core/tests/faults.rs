@@ -55,6 +55,9 @@ impl World {
             15..=17 => self.send_snapshot_to_follower()?,
             _ => {}
         }
+        if self.compactions.is_active {
+            self.meet_stale_log()?;
+        }
         self.noise = *self.random.pick(&[0, 10, 100]);
         // With a minimum ISR of two, each record has two replicas, so one replica may be destroyed in a run.
         let mut may_destroy = min_isr > 1;

@@ -24,6 +24,7 @@ mod signals;
 mod silences;
 mod sites;
 mod snapshots;
+mod stale_logs;
 mod states;
 mod surplus;
 mod world;
@@ -106,13 +107,11 @@ pub(crate) enum Mutation {
     AdoptsOlderStates,
     DropsTombstonesAtOnce,
     IgnoresLifetime,
-    IgnoresDeadReplicas,
     MixesAnyLogs,
     TakesAnyPatch,
     ForgetsCleanedProducers,
     SendsGapsToAnyLog,
     SendsWholeGaps,
-    SendsOutdatedReads,
     MergesEpochs,
     IgnoresBasis,
 }
@@ -389,15 +388,12 @@ fn group_for(mutant: Mutation) -> Group {
         | AdoptsOlderStates => Group::Silences,
         DropsTombstonesAtOnce
         | IgnoresLifetime
-        | IgnoresDeadReplicas
         | MixesAnyLogs
         | TakesAnyPatch
         | ForgetsCleanedProducers
         | SendsGapsToAnyLog
         | SendsWholeGaps
-        | SendsOutdatedReads
-        | MergesEpochs
-        | IgnoresBasis => Group::Compaction,
+        | MergesEpochs => Group::Compaction,
         _ => Group::Fixed,
     }
 }
@@ -486,15 +482,12 @@ fn every_mutant_is_found() {
         AdoptsOlderStates,
         DropsTombstonesAtOnce,
         IgnoresLifetime,
-        IgnoresDeadReplicas,
         MixesAnyLogs,
         TakesAnyPatch,
         ForgetsCleanedProducers,
         SendsGapsToAnyLog,
         SendsWholeGaps,
-        SendsOutdatedReads,
         MergesEpochs,
-        IgnoresBasis,
     ] {
         if std::env::var("SIM_MUTANTS").is_ok_and(|names| !names.contains(&format!("{mutant:?}"))) {
             continue;

@@ -113,7 +113,7 @@ impl World {
     }
 
     /// Approves an unclean election for each shard, once the center has fenced the dead brokers.
-    fn recover_uncleanly(&mut self) -> Checked {
+    pub(super) fn recover_uncleanly(&mut self) -> Checked {
         self.run(8_000)?;
         for shard in (0..SHARDS).map(shard_id) {
             let reports = self.center.0.log_ends(shard).expect("it leads");
