@@ -165,6 +165,8 @@ pub(crate) enum CompactionFault {
     UnfitGroup,
     #[error("nothing is compacted, because broker {0} cannot compact")]
     Unsupported(u32),
+    #[error("nothing is compacted, because broker {0} has yet to say whether it can compact")]
+    Unheard(u32),
     #[error(
         "a follower gets no records, because the log is compacted and broker {0} cannot compact"
     )]
@@ -194,6 +196,7 @@ impl CompactionFault {
             CompactionFault::Compactor(_) | CompactionFault::Panic => {
                 "correct the compactor, or delete the records that it fails on"
             }
+            CompactionFault::Unheard(_) => "start that broker, or replace its replicas",
             CompactionFault::Hangs => "check its compactor and its disk",
             CompactionFault::DiskFull => "free 64 MiB on its disk",
             CompactionFault::Log(_) => "check its disk",

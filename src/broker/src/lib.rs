@@ -72,8 +72,8 @@
 //!
 //! [`Error::outcome`] says whether a write may have taken effect, and [`Error::may_retry`] whether to send it again.
 //!
-//! [`Log`] is the storage, [`StateMachine`] derives a state from a shard, [`Producer`] helps your clients, and [`core`]
-//! has the rules without the runtime.
+//! [`Log`] is the storage, [`StateMachine`] derives a state from a shard, a [`Compactor`] keeps the last record of each
+//! key, [`Producer`] helps your clients, and [`core`] has the rules without the runtime.
 
 mod backoff;
 mod cause;
@@ -111,5 +111,6 @@ pub use crate::core::Batch;
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/guides/build-a-broker.md")]
 #[doc = include_str!("../../../docs/guides/state-machines.md")]
+#[doc = include_str!("../../../docs/guides/compaction.md")]
 #[doc = include_str!("../../../docs/reference/broker-storage.md")]
 pub struct Guide;

@@ -4,6 +4,8 @@ mod access;
 mod anywhere;
 mod batches;
 mod clocks;
+mod compaction;
+mod compaction_guide;
 mod consumer_commands;
 mod consumer_warnings;
 mod consumers;

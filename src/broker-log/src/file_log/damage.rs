@@ -9,8 +9,10 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::chunk::Chunk;
 use super::disk::{sync_data, sync_path};
@@ -25,6 +27,8 @@ use crate::{ReadJob, Record, ShardId, SyncJob, pool};
 
 /// The most failed reads that are remembered. Beyond that, all are dropped.
 const FAILURES_MAX: usize = 10_000;
+/// The least time between two looks of one shard at a file that was unreadable.
+const RECHECK_TIME: Duration = Duration::from_secs(1);
 
 /// What jobs have found.
 #[derive(Default)]
@@ -32,6 +36,16 @@ pub(super) struct Findings {
     new: Arc<Mutex<Vec<Finding>>>,
     /// Why the last job has failed to read a shard at an offset.
     failures: HashMap<(ShardId, u64), io::Error>,
+}
+
+impl Findings {
+    /// Has the failed reads of a shard repeated, because they may succeed after a repair or a rewrite.
+    pub(super) fn void_failures(&mut self, shard: ShardId) {
+        let failures = self.failures.iter_mut();
+        failures
+            .filter(|((own, _), _)| *own == shard)
+            .for_each(|(_, error)| *error = ErrorKind::WouldBlock.into());
+    }
 }
 
 /// The corrupt ranges among some offsets of a segment.
@@ -214,6 +228,55 @@ impl FileLog {
         })
     }
 
+    /// The job for a read at `offset`, unless that record is in memory.
+    pub(super) fn start_job(
+        &mut self,
+        shard: ShardId,
+        offset: u64,
+        bytes: usize,
+        cache: Cache,
+    ) -> Option<ReadJob> {
+        holding(&mut self.shards, shard, offset)
+            .ok()
+            .filter(|log| offset < log.memory_start())?;
+        self.take_findings();
+        self.recheck_job(shard, offset, bytes)
+            .or_else(|| self.read_job(shard, offset, bytes, cache).ok())
+    }
+
+    /// The job that examines a file again of which no record could be read, if that is due. An administrator may have
+    /// restored the file or its permissions.
+    fn recheck_job(&mut self, shard: ShardId, offset: u64, bytes: usize) -> Option<ReadJob> {
+        let log = self.shards.get_mut(&shard)?;
+        let corrupt = log.corrupt_range(offset)?.offsets.clone();
+        let segment = log.segment_of(offset).ok()?;
+        if corrupt.start > segment.start
+            || corrupt.end < segment.end
+            || log
+                .rechecked
+                .is_some_and(|last| last.elapsed() < RECHECK_TIME)
+        {
+            return None;
+        }
+        log.rechecked = Some(Instant::now());
+        let known = self.read_job(shard, offset, bytes, Cache::Use).ok()?;
+        let place = self.place(shard, offset).ok()?;
+        let (reader, findings) = (self.reader.clone(), Arc::clone(&self.findings.new));
+        Some(Box::new(move || {
+            let path = place.path();
+            let examined = examine(&path, &segment, segment.start, 0).ok();
+            let Some(examined) = examined.filter(|examined| !examined.is_corrupt_at(offset)) else {
+                return known();
+            };
+            findings.lock().push(Finding {
+                place,
+                examined: Some(examined),
+                outcome: Outcome::Read,
+            });
+            reader.read(&path, &segment, offset, bytes as u64, Cache::Use)
+        }))
+    }
+
     /// The job that reads a segment at `offset`. It does not touch records that are known to be corrupt.
     pub(super) fn read_job(
         &mut self,
@@ -364,16 +427,13 @@ impl FileLog {
                 self.findings.failures.insert((shard, offset), error);
             }
             Outcome::Repaired(records) => {
-                // The reads that have failed before this repair may succeed now.
-                let failures = self.findings.failures.iter_mut();
-                failures
-                    .filter(|((own, _), _)| *own == shard)
-                    .for_each(|(_, error)| *error = ErrorKind::WouldBlock.into());
+                self.findings.void_failures(shard);
                 if let Some(changed) = log.note_repair(index, offset, &records) {
                     self.change(shard, Change::Producers(changed));
                 }
             }
-            Outcome::Read | Outcome::RepairFailed => {}
+            Outcome::Read => drop(self.findings.failures.remove(&(shard, offset))),
+            Outcome::RepairFailed => {}
         }
     }
 }

@@ -93,7 +93,7 @@ pub struct FileLog {
     deleter: Deleter,
     splitter: Splitter,
     checkpoint: Option<Running>,
-    /// A rewrite waits for records that are in no segment yet.
+    /// A rewrite needs a checkpoint, however little was appended.
     is_checkpoint_wanted: bool,
     /// The rewrite that each shard has started last, until that is finished or void.
     drafts: HashMap<ShardId, Arc<Mutex<Draft>>>,
@@ -203,21 +203,6 @@ impl FileLog {
         }
         self.wal.push(id, change.clone());
         apply(&mut self.shards, id, change, &mut self.wal.garbage);
-    }
-
-    /// The job for a read at `offset`, unless that record is in memory.
-    fn start_job(
-        &mut self,
-        shard: ShardId,
-        offset: u64,
-        bytes: usize,
-        cache: Cache,
-    ) -> Option<ReadJob> {
-        holding(&mut self.shards, shard, offset)
-            .ok()
-            .filter(|log| offset < log.memory_start())?;
-        self.take_findings();
-        self.read_job(shard, offset, bytes, cache).ok()
     }
 }
 

@@ -280,6 +280,9 @@ impl FileLog {
         });
         let segments = segments.ok_or_else(|| invalid("no rewrite is ready"))?;
         self.change(shard, Change::Replace(Replacement { segments }));
+        self.findings.void_failures(shard);
+        // Until a checkpoint lists the new segments, a corrupt write-ahead log would lose them.
+        self.is_checkpoint_wanted = true;
         Ok(())
     }
 }

@@ -7,7 +7,7 @@ use bytes::{Buf, BufMut};
 use hashbrown::HashTable;
 
 /// The map counts as full at this size.
-const BYTES_MAX: usize = if cfg!(test) { 600 } else { 96 << 20 };
+const BYTES_MAX: usize = if cfg!(test) { 900 } else { 96 << 20 };
 /// The most that a key takes in the table, which is between 44 and 88 percent full.
 const SLOT_BYTES: usize = 12;
 const OFFSET_BYTES: usize = size_of::<u64>();
@@ -40,6 +40,12 @@ impl<S: BuildHasher> KeyMap<S> {
     pub(super) fn get(&self, key: &[u8]) -> Option<u64> {
         let position = self.find(self.hasher.hash_one(key), key)?;
         Some((&self.entries[position..]).get_u64())
+    }
+
+    /// The offsets of all keys, in no order.
+    pub(super) fn offsets(&self) -> impl Iterator<Item = u64> {
+        let positions = self.table.iter().map(|position| *position as usize);
+        positions.map(|position| (&self.entries[position..]).get_u64())
     }
 
     /// Sets the offset of a key, even if the map is full. Returns `None` if the entries would exceed 4 GiB.

@@ -2,6 +2,7 @@
 
 mod key_map;
 mod pass;
+mod runs;
 #[cfg(test)]
 mod tests;
 

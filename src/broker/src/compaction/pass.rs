@@ -8,10 +8,11 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use broker_log::compaction::{GAP_OFFSETS_MAX, clip_gaps, gap, is_gap, thinned, with_value};
+use broker_log::compaction::{clip_gaps, gap, is_gap, thinned, with_value};
 use bytes::Bytes;
 
 use super::key_map::KeyMap;
+use super::runs::{Run, Runs};
 use super::{Compactor, RecordKey};
 use crate::core::mutant;
 use crate::storage::{bytes_of, end_of, numbered};
@@ -49,16 +50,10 @@ struct Piece {
     /// The records, once the piece is complete.
     complete: Option<Arc<[Record]>>,
     /// The gap that follows `records`, and may still grow.
-    open_gap: Option<OpenGap>,
+    open_gap: Option<Run>,
     bytes: u64,
     replaced_bytes: u64,
     is_changed: bool,
-}
-
-struct OpenGap {
-    offsets: Range<u64>,
-    epoch: u64,
-    time_ms: u64,
 }
 
 impl Piece {
@@ -78,24 +73,11 @@ impl Piece {
         self.records.push(record);
     }
 
-    /// Adds the `offsets` of `record` to a gap. No gap crosses a leader epoch, by which replicas compare their logs.
-    fn remove(&mut self, offsets: Range<u64>, record: &Record) {
-        match &mut self.open_gap {
-            Some(open)
-                if (open.epoch == record.epoch || mutant!(MergesEpochs))
-                    && offsets.end - open.offsets.start <= GAP_OFFSETS_MAX =>
-            {
-                open.offsets.end = offsets.end;
-                open.time_ms = open.time_ms.max(record.time_ms);
-            }
-            _ => {
-                self.close_gap();
-                self.open_gap = Some(OpenGap {
-                    offsets,
-                    epoch: record.epoch,
-                    time_ms: record.time_ms,
-                });
-            }
+    /// Puts a gap in place of a run.
+    fn remove(&mut self, run: Run) {
+        if !self.open_gap.as_mut().is_some_and(|open| open.merge(&run)) {
+            self.close_gap();
+            self.open_gap = Some(run);
         }
     }
 
@@ -118,6 +100,7 @@ pub(crate) struct Pass {
     /// The offsets that this phase has yet to read.
     rest: Range<u64>,
     map: KeyMap,
+    runs: Runs,
     /// The first offset that the pass has had to map.
     first: u64,
     /// The offsets of the last batch that was mapped, and its epoch.
@@ -165,6 +148,7 @@ impl Pass {
             last_mapped: uncleaned.start..uncleaned.start,
             rest: uncleaned,
             map: KeyMap::default(),
+            runs: Runs::default(),
             last_epoch: 0,
             expired: marks.expired,
             piece_bytes: PIECE_BYTES,
@@ -222,29 +206,52 @@ impl Pass {
         compactor: &dyn Compactor,
     ) -> io::Result<()> {
         let is_short = bytes_of(&records) < READ_BYTES as u64;
-        let wanted = numbered(self.rest.start, &records);
-        let wanted = wanted.take_while(|(own, _)| own.start < self.rest.end);
-        records.truncate(wanted.count());
-        clip_gaps(&mut records, self.rest.clone());
         let first = self.rest.start;
+        let end = match self.phase {
+            Phase::Filtering => self.rest.end.min(self.runs.next_start(first)),
+            _ => self.rest.end,
+        };
+        let wanted = numbered(first, &records).take_while(|(own, _)| own.start < end);
+        records.truncate(wanted.count());
+        clip_gaps(&mut records, first..end);
         self.rest.start = end_of(first, &records);
+        if self.phase == Phase::Filtering {
+            for (offsets, record) in numbered(first, &records) {
+                self.filter_record(offsets, record, compactor)?;
+            }
+            let is_at_file_end = is_short && self.rest.start < end;
+            self.skip_replaced(if is_at_file_end {
+                self.piece_bytes
+            } else {
+                PIECE_BYTES_MAX
+            });
+            return Ok(());
+        }
         for (offsets, record) in numbered(first, &records) {
-            match self.phase {
-                Phase::Mapping => self.map_record(offsets, record, compactor)?,
-                Phase::Mapped => break,
-                Phase::Filtering => self.filter_record(offsets, record, compactor)?,
+            if self.phase == Phase::Mapping {
+                self.map_record(offsets, record, compactor)?;
             }
         }
-        let limit = if is_short {
-            self.piece_bytes
-        } else {
-            PIECE_BYTES_MAX
-        };
-        if self.phase == Phase::Filtering && (self.rest.is_empty() || self.piece.weight() >= limit)
-        {
-            self.complete_piece();
+        if self.phase == Phase::Mapped || self.rest.is_empty() {
+            self.phase = Phase::Mapped;
+            self.runs.drop_needed(self.map.offsets());
         }
         Ok(())
+    }
+
+    /// Passes over the replaced runs that follow, and completes the piece if that reaches the weight `limit`.
+    fn skip_replaced(&mut self, limit: u64) {
+        while self.piece.weight() < limit
+            && let Some(run) = self.runs.take(&self.rest)
+        {
+            self.rest.start = run.offsets.end;
+            self.piece.replaced_bytes += run.bytes;
+            self.piece.is_changed = true;
+            self.piece.remove(run);
+        }
+        if self.rest.is_empty() || self.piece.weight() >= limit {
+            self.complete_piece();
+        }
     }
 
     fn map_record(
@@ -255,7 +262,11 @@ impl Pass {
     ) -> io::Result<()> {
         if !is_gap(record) {
             let batch = StoredBatch::of(offsets.start, record.clone());
-            for RecordKey { offset, key, .. } in keys_of(compactor, &batch)? {
+            let keys = keys_of(compactor, &batch)?;
+            if !keys.is_empty() && keys.iter().all(|record| record.key.is_some()) {
+                self.runs.push(Run::of(offsets.clone(), record));
+            }
+            for RecordKey { offset, key, .. } in keys {
                 let inserted = key.map_or(Some(()), |key| self.map.insert(&key, offset));
                 inserted.ok_or_else(|| malformed(&batch, "the keys are too large"))?;
             }
@@ -278,6 +289,11 @@ impl Pass {
         let has_new_keys = self.last_mapped.start > self.first;
         if self.last_mapped.is_empty() || !has_new_keys && marks.purged >= self.expired {
             return None;
+        }
+        // The last records to map have expired, so nothing has told the needed runs from the others.
+        // And a piece that saves room has to end with a file, which only a read shows.
+        if self.phase == Phase::Mapping || self.piece_bytes == 0 {
+            self.runs = Runs::default();
         }
         self.phase = Phase::Filtering;
         self.rest = start..self.last_mapped.start;
@@ -304,7 +320,7 @@ impl Pass {
     ) -> io::Result<()> {
         self.piece.replaced_bytes += record.bytes();
         if is_gap(record) {
-            self.piece.remove(offsets, record);
+            self.piece.remove(Run::of(offsets, record));
             return Ok(());
         }
         let batch = StoredBatch::of(offsets.start, record.clone());
@@ -317,7 +333,7 @@ impl Pass {
         if keys.len() == count {
             self.piece.keep(record.clone());
         } else if keys.is_empty() {
-            self.piece.remove(offsets, record);
+            self.piece.remove(Run::of(offsets, record));
         } else {
             self.piece.keep(retain(record, &batch, &keys, compactor)?);
         }

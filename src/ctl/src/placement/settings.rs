@@ -122,7 +122,7 @@ pub(super) fn initial(pairs: &[(String, String)]) -> Result<Values, Error> {
     };
     edits.patch(&Values::new())?;
     edits.warn_of_list();
-    typos::explain_retention(pairs);
+    typos::explain_settings(pairs);
     Ok(edits.set.into_iter().collect())
 }
 
@@ -382,7 +382,7 @@ impl OfGroup {
                 },
             )?;
             self.edits.warn_of_list();
-            typos::explain_retention(&self.edits.set);
+            typos::explain_settings(&self.edits.set);
             group = api.client.get(&path)?;
         }
         let shown =

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use broker_contract::compaction::{self, COMPACTION};
 use broker_contract::retention::{self, Limit, RETENTION};
 use placement_model::entity::{GroupMode, NodeState, Rules};
 use rest::brokers::Brokers;
@@ -82,8 +83,34 @@ pub(super) fn keeps_nothing(settings: &[(String, String)]) -> bool {
     })
 }
 
-/// Says how the broker library reads a group's `retention`, if that is among the `settings`.
-pub(super) fn explain_retention(settings: &[(String, String)]) {
+/// Says how the broker library reads those of a group's `settings` that it knows.
+pub(super) fn explain_settings(settings: &[(String, String)]) {
+    explain_retention(settings);
+    for (name, text) in settings {
+        match compaction::lifetime_ms(text).map(Duration::from_millis) {
+            Some(lifetime) if name == COMPACTION => notify(&format!(
+                "brokers with a compactor keep the last record of each key, and tombstones for at least {}",
+                humantime::format_duration(lifetime)
+            )),
+            None if name == COMPACTION => {
+                let remedy = compaction::SUGGESTION;
+                warn(
+                    &format!("the broker library ignores compaction={text}; {remedy}"),
+                    None,
+                );
+            }
+            _ if nearest(&name.to_lowercase(), [COMPACTION].into_iter()).is_some() => {
+                warn(
+                    &format!("the broker library ignores the setting {name:?}"),
+                    Some(COMPACTION),
+                );
+            }
+            _ => {}
+        }
+    }
+}
+
+fn explain_retention(settings: &[(String, String)]) {
     let Some((_, text)) = settings.iter().find(|(name, _)| name == RETENTION) else {
         for (name, _) in settings {
             let lowered = name.to_lowercase();

@@ -10,6 +10,8 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
+use tokio::time::Instant;
+
 pub(super) use self::rewrites::SegmentLimits;
 use self::segments::Segments;
 use super::chunk::Chunk;
@@ -82,6 +84,8 @@ pub(super) struct ShardLog {
     corrupt_ranges: Vec<CorruptRange>,
     /// How many repairs have ended.
     pub(super) repairs: u64,
+    /// When an unreadable file was last examined again.
+    pub(super) rechecked: Option<Instant>,
     pub(super) marks: CompactionMarks,
     /// What the last retention allows the segments of a rewrite.
     pub(super) segment_limits: SegmentLimits,

@@ -465,6 +465,24 @@ fn file_that_may_not_be_read_is_damage_and_is_kept_beside_its_repair() {
 }
 
 #[test]
+fn file_that_may_be_read_again_needs_no_restart() {
+    let (_kept, directory) = written(&["first", "second"]);
+    let mut log = FileLog::open(&directory).unwrap();
+    let records = log.read(ONE, 0, 1_000).unwrap();
+    let path = log.shards[&ONE].segments[0].path(&log.path, ONE);
+    let aside = path.with_extension("aside");
+    fs::rename(&path, &aside).unwrap();
+    fs::create_dir(&path).unwrap();
+    log.read(ONE, 0, 1).unwrap_err();
+    fs::remove_dir(&path).unwrap();
+    fs::rename(aside, path).unwrap();
+    assert_eq!(log.start_read(ONE, 0, 1_000).unwrap()().unwrap(), records);
+    log.finish_jobs();
+    assert_eq!(log.extent(ONE).damage, None);
+    assert_eq!(log.read(ONE, 0, 1_000).unwrap(), records);
+}
+
+#[test]
 fn filler_is_not_served_if_a_crash_undoes_the_expiry_of_its_offset() {
     let (_kept, directory) = written(&["first", "second", "third"]);
     let mut log = FileLog::open(&directory).unwrap();

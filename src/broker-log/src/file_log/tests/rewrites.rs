@@ -102,6 +102,37 @@ fn patch_of_another_size_leaves_other_corrupt_records_to_later_ones() {
 }
 
 #[test]
+fn read_that_has_failed_before_a_patch_is_repeated() {
+    let (_kept, directory) = written(&VALUES);
+    let mut log = FileLog::open(&directory).unwrap();
+    edit(&own_files(&log)[0], "bravo", |rest| rest[0] ^= 1);
+    log.start_read(ONE, 1, 1).unwrap()().unwrap_err();
+    log.finish_jobs();
+    rewrite(&mut log, 1, &[record(1)]);
+    assert_eq!(
+        log.read(ONE, 1, 1).unwrap_err().kind(),
+        std::io::ErrorKind::WouldBlock
+    );
+    assert_eq!(log.start_read(ONE, 1, 1).unwrap()().unwrap(), [record(1)]);
+}
+
+#[test]
+fn rewrite_soon_outlasts_the_write_ahead_log() {
+    let (_kept, directory) = written(&VALUES);
+    let mut log = FileLog::open(&directory).unwrap();
+    rewrite(&mut log, 1, &[gap(1..3, 5, 2)]);
+    let path = log.path.clone();
+    drop(log);
+    for name in ["wal-0", "wal-1"] {
+        fs::remove_file(path.join(name)).unwrap();
+    }
+    assert_eq!(
+        FileLog::open(&directory).unwrap().read(ONE, 0, 1).unwrap(),
+        [record(0)]
+    );
+}
+
+#[test]
 fn rewrite_that_is_not_finished_leaves_no_file() {
     let (_kept, directory) = written(&VALUES);
     let mut log = FileLog::open(&directory).unwrap();
@@ -137,7 +168,10 @@ fn marks_after_a_lost_rewrite_are_not_believed() {
     log.deleter.close();
     log.append(ONE, &[Record::new(5, 6, "beside the rewrite")])
         .unwrap();
-    rewrite(&mut log, 1, &[gap(1..3, 5, 2)]);
+    log.start_rewrite(ONE, 1, [gap(1..3, 5, 2)].into()).unwrap()().unwrap();
+    log.finish_rewrite(ONE).unwrap();
+    log.is_checkpoint_wanted = false;
+    log.sync().unwrap();
     let clean = CompactionMarks {
         basis: 6,
         clean: 5,

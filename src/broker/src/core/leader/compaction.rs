@@ -92,18 +92,32 @@ impl Leading<'_> {
     /// records expire.
     pub(crate) fn direct_compaction(&mut self, lifetime_ms: u64, time_ms: u64, confirmed_ms: u64) {
         let (marks, committed) = (self.log.marks(), self.log.committed());
-        let target = self.log.compaction.target.unwrap_or(0).min(committed);
+        let target = self
+            .log
+            .compaction
+            .target
+            .unwrap_or(0)
+            .max(marks.basis)
+            .min(committed);
         self.log.compaction.target = Some(target);
         if self.log.due_goal().is_none() && committed > target.max(marks.basis) {
             let uncleaned_bytes = self.log.uncleaned_bytes(self.context);
             let is_large = uncleaned_bytes >= self.log.clean_bytes().max(UNCLEANED_BYTES_MIN);
-            // The uncleaned records of a quiet shard may have tombstones. The horizon's time outlasts a restart.
+            // The uncleaned records of a quiet shard may have tombstones, and those on a full disk may make room.
+            let needs_room = self.log.is_failing()
+                || (self.leader.followers.iter()).any(|progress| {
+                    progress.is_failing()
+                        && progress.position.end > target
+                        && self.assignment.has_replica_on(progress.node())
+                });
+            let interval_ms = if needs_room { 0 } else { lifetime_ms };
             let now_ms = self.context.now_ms;
             let is_old = match self.log.compaction.last_pass {
                 Some((ended_ms, took_ms)) => {
-                    now_ms - ended_ms >= lifetime_ms.max(IDLE_FACTOR * took_ms)
+                    now_ms - ended_ms >= interval_ms.max(IDLE_FACTOR * took_ms)
                 }
-                None => now_ms.max(time_ms.saturating_sub(marks.horizon_ms)) >= lifetime_ms,
+                // The horizon's time outlasts a restart.
+                None => now_ms.max(time_ms.saturating_sub(marks.horizon_ms)) >= interval_ms,
             };
             if is_large || is_old {
                 self.log.compaction.target = Some(committed);

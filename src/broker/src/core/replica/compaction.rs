@@ -25,9 +25,15 @@ impl Replica {
         let obstacle = is_wanted
             .then(|| self.obstacle(settings, context))
             .flatten();
-        let lifetime_ms = self.log.compaction.lifetime_ms.filter(|_| {
-            is_wanted && obstacle.is_none() && self.knows_all_replicas(settings, context)
-        });
+        let unheard = is_wanted
+            .then(|| self.unheard_replica(settings, context))
+            .flatten();
+        let lifetime_ms = self.log.compaction.lifetime_ms;
+        let lifetime_ms =
+            lifetime_ms.filter(|_| is_wanted && obstacle.is_none() && unheard.is_none());
+        // A live follower is heard within moments.
+        let absent = unheard.filter(|node| self.leader().is_some() && !context.peer(*node).is_live);
+        let obstacle = obstacle.or(absent.map(CompactionFault::Unheard));
         if let Some(mut leading) = self.leading(context) {
             match lifetime_ms {
                 Some(lifetime_ms) => leading.direct_compaction(lifetime_ms, time_ms, confirmed_ms),
@@ -64,11 +70,10 @@ impl Replica {
         unable.map(CompactionFault::Unsupported)
     }
 
-    /// Whether every replica has said at some time what it can do, or else the shard is compacted already. So a broker
-    /// that is down holds up only a shard's first pass, and only if this one has never heard from it.
-    fn knows_all_replicas(&self, settings: &Settings, context: &Context) -> bool {
+    /// A replica that has never told this broker what it can do. It holds up only the shard's first pass.
+    fn unheard_replica(&self, settings: &Settings, context: &Context) -> Option<u32> {
         let mut others = self.other_replicas(context);
-        self.log.marks().basis > 0 || others.all(|node| settings.compacts.contains_key(&node))
+        others.find(|node| self.log.marks().basis == 0 && !settings.compacts.contains_key(node))
     }
 
     /// Why the replica's log is not compacted as its group asks, if that is so.

@@ -176,7 +176,7 @@ impl World {
                 "compaction off"
             }
             5 => {
-                self.compactions.compactors[&node].0.store(true, Relaxed);
+                self.fail_compactor(node);
                 "failing compactor"
             }
             6 if disk.0.lock().visible.values().all(is_uncompacted) => {
@@ -190,6 +190,10 @@ impl World {
                 "compaction mended"
             }
         }
+    }
+
+    pub(super) fn fail_compactor(&self, node: u32) {
+        self.compactions.compactors[&node].0.store(true, Relaxed);
     }
 
     fn mend_compaction(&mut self) {

@@ -340,7 +340,8 @@ impl Log for Disk {
     ) -> io::Result<SyncJob> {
         let mut platter = self.0.lock();
         platter.drafts.remove(&key(id));
-        if platter.is_full {
+        // A full disk has a reserve for small rewrites.
+        if platter.is_full && records.len() > 40 {
             return Err(io::ErrorKind::StorageFull.into());
         }
         // Like a log whose records are not in their files yet.

@@ -392,7 +392,6 @@ fn group_for(mutant: Mutation) -> Group {
         | TakesAnyPatch
         | ForgetsCleanedProducers
         | SendsGapsToAnyLog
-        | SendsWholeGaps
         | MergesEpochs => Group::Compaction,
         _ => Group::Fixed,
     }
@@ -486,7 +485,6 @@ fn every_mutant_is_found() {
         TakesAnyPatch,
         ForgetsCleanedProducers,
         SendsGapsToAnyLog,
-        SendsWholeGaps,
         MergesEpochs,
     ] {
         if std::env::var("SIM_MUTANTS").is_ok_and(|names| !names.contains(&format!("{mutant:?}"))) {

@@ -7,7 +7,7 @@ use super::center::{GROUP, shard_id};
 use super::compaction::replay;
 use super::disk::{Disk, Stored};
 use super::pressure::ensure;
-use super::world::{BROKERS, LOAD, SHARDS, World};
+use super::world::{BROKERS, LOAD, SHARDS, STEP_MS, World};
 use super::{Checked, Mutation, plant};
 
 /// Long enough for a pass, and for its tombstones to expire and go.
@@ -62,15 +62,20 @@ impl World {
         let ([leader, follower, other], backup) = self.age_backup()?;
         self.load = 0;
         self.run(1_000)?;
-        self.cuts.insert((other, leader), self.now() + 8_000);
         self.restore_disk(follower, backup);
+        for _ in 0..ABSENCE_MS / STEP_MS {
+            if self.machines[&follower].process.is_none() {
+                self.run(STEP_MS)?;
+            }
+        }
+        // The leader finds the corruption when it reads its log, before it has the follower start over.
+        self.cuts.insert((other, leader), self.now() + 1_500);
         let mut platter = self.machines[&leader].disk.0.lock();
         platter.overwrite((GROUP.0, 0), |stored| {
             let firsts = (stored.start..stored.end() / 4).map(|offset| stored.start_of(offset));
             stored.flipped.extend(Vec::from_iter(firsts));
         });
         drop(platter);
-        self.serves_all(0);
         self.run(10_000)?;
         self.load = LOAD;
         self.await_shards("become whole", World::is_whole)?;
@@ -129,7 +134,16 @@ fn compacting(seed: u64, min_isr: u8) -> World {
 }
 
 #[test]
-fn dead_replica_holds_back_only_the_tombstones_and_keeps_its_log() -> Checked {
+fn dead_replica_holds_back_only_the_tombstones_and_keeps_its_log() {
+    assert_eq!(return_after_many_passes(), Ok(()));
+    plant(Some(Mutation::SendsWholeGaps));
+    assert_eq!(
+        return_after_many_passes().unwrap_err(),
+        "the replica has lost its log"
+    );
+}
+
+fn return_after_many_passes() -> Checked {
     let mut world = compacting(0, 2);
     let [leader, follower, _] = world.roles();
     world.crash(follower, u64::MAX);
@@ -139,7 +153,11 @@ fn dead_replica_holds_back_only_the_tombstones_and_keeps_its_log() -> Checked {
     assert!(marks.clean > before.end() + 50 && marks.horizon <= before.marks.clean);
     world.machine(follower).resumes_ms = 0;
     world.await_calm()?;
-    assert_eq!(world.stored(follower, 0).resets, before.resets);
+    let mut logs = (0..SHARDS).map(|number| world.stored(follower, number));
+    ensure(
+        logs.all(|stored| stored.resets == 0),
+        "the replica has lost its log",
+    )?;
     world.load = 0;
     world.await_shards("get clean", World::is_clean)
 }
@@ -177,6 +195,52 @@ fn old_disks_of_both_followers_do_not_stop_the_shard() -> Checked {
     }
     world.run(1_000)?;
     world.await_calm()
+}
+
+#[test]
+fn follower_cleans_although_its_leader_has_forgotten_the_target() -> Checked {
+    let mut world = compacting(0, 2);
+    world.fail_compactor(3);
+    world.run(5_000)?;
+    world.load = 0;
+    world.run(ABSENCE_MS)?;
+    world.set_compaction(None);
+    world.run(2_000)?;
+    world.recover_compaction();
+    world.await_shards("get clean", World::is_clean)
+}
+
+#[test]
+fn follower_on_a_full_disk_cleans_what_it_has() -> Checked {
+    let mut world = compacting(0, 2);
+    world.set_compaction(None);
+    world.run(5_000)?;
+    let [_, follower, _] = world.roles();
+    world.machine(follower).disk.0.lock().is_full = true;
+    world.run(3_000)?;
+    world.set_compaction(Some("1h"));
+    world.run(ABSENCE_MS)?;
+    let stored = world.stored(follower, 0);
+    ensure(
+        stored.marks.clean + 10 > stored.end(),
+        format!("{:?}", stored.marks),
+    )
+}
+
+#[test]
+fn replica_that_was_never_heard_is_named() -> Checked {
+    let mut world = World::new(0);
+    world.compactions.is_active = true;
+    world
+        .cuts
+        .extend([1, 2].map(|leader| ((3, leader), u64::MAX)));
+    world.begin(2, None)?;
+    world.crash(3, u64::MAX);
+    world.run(ABSENCE_MS)?;
+    ensure(
+        world.is_reported("broker 3 has yet to say whether it can compact"),
+        "no status says why",
+    )
 }
 
 /// Whether the replicas have one state after an unclean election of a replica that has missed a pass.

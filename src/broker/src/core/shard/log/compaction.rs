@@ -277,8 +277,14 @@ impl ReplicaLog {
     /// What the next pass has to achieve, if one is due.
     pub(crate) fn due_goal(&self) -> Option<Goal> {
         let Compaction { marks, done, .. } = self.compaction;
+        // A log on a full disk reaches no later target until a pass has made room.
+        let limit = if self.is_failing() {
+            self.committed
+        } else {
+            u64::MAX
+        };
         let goal = Goal {
-            target: self.compaction.target?.max(marks.basis),
+            target: self.compaction.target?.min(limit).max(marks.basis),
             expired: marks.expired,
         };
         let has_expired_tombstones = goal.expired > marks.purged.max(done.expired).max(self.start);
@@ -288,6 +294,14 @@ impl ReplicaLog {
     /// About how many bytes of the log no pass has cleaned.
     pub(crate) fn uncleaned_bytes(&self, context: &Context) -> u64 {
         self.bytes(context).saturating_sub(self.clean_bytes())
+    }
+
+    /// Takes the deletion of `bytes` at the start of the log, which is where its clean records are.
+    pub(super) fn forget_clean_bytes(&mut self, bytes: u64, context: &mut Context) {
+        let mut marks = self.marks();
+        marks.clean_bytes = marks.clean_bytes.saturating_sub(bytes);
+        // The log records a failure.
+        let _ = self.set_marks(marks, context);
     }
 
     /// About how many bytes of the log are clean.

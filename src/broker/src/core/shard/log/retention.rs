@@ -135,11 +135,14 @@ impl ReplicaLog {
     }
 
     fn apply_retention(&mut self, retention: Retention, context: &mut Context) {
+        let bytes_before = context.storage.extent(self.id).bytes;
         // A call that fails may still have deleted some records.
         let _ = self.call(context, |storage, id| storage.expire(id, retention));
-        let start = context.storage.extent(self.id).offsets.start;
+        let extent = context.storage.extent(self.id);
+        let start = extent.offsets.start;
         if std::mem::replace(&mut self.start, start) != start {
             context.syncs.request(self.id);
+            self.forget_clean_bytes(bytes_before.saturating_sub(extent.bytes), context);
         }
         self.assert_offsets();
     }
