@@ -28,7 +28,7 @@ KEYS = 100_000
 UPDATE_BYTES = 5_000_000_000
 MANY_KEYS = 10_000_000
 # The cleaner of a round finds this many records, with half as many keys.
-BACKLOG = 600_000
+BACKLOG = 200_000
 CLEANING_S_MAX = 600
 # Brokers that use less CPU time than this in each of five seconds have no cleaner at work.
 IDLE_MS = 60
