@@ -7,7 +7,7 @@ use bytes::{Buf, BufMut};
 use hashbrown::HashTable;
 
 /// The map counts as full at this size.
-const BYTES_MAX: usize = if cfg!(test) { 900 } else { 96 << 20 };
+const BYTES_MAX: usize = if cfg!(test) { 900 } else { 64 << 20 };
 /// The most that a key takes in the table, which is between 44 and 88 percent full.
 const SLOT_BYTES: usize = 12;
 const OFFSET_BYTES: usize = size_of::<u64>();
@@ -57,6 +57,10 @@ impl<S: BuildHasher> KeyMap<S> {
         }
         let position = u32::try_from(self.entries.len()).ok()?;
         let length = u32::try_from(key.len()).ok()?;
+        // One allocation takes memory only as it is used, while a growing one would leave its earlier copies behind.
+        if self.entries.is_empty() {
+            self.entries.reserve(BYTES_MAX);
+        }
         self.entries.put_u64(offset);
         self.entries.put_u32(length);
         self.entries.put_slice(key);

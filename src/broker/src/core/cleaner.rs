@@ -11,6 +11,7 @@ use super::Core;
 use super::context::Context;
 use super::event::Event;
 use super::key::Key;
+use super::message::GapSupport;
 use super::replica::Replica;
 use super::shard::log::{Goal, ReplicaLog};
 use crate::cause::CompactionFault;
@@ -129,7 +130,7 @@ impl Cleaner {
     fn begin(&mut self, replicas: &mut BTreeMap<Key, Replica>, context: &mut Context) {
         if self.running.is_some()
             || self.busy.len() >= STUCK_JOBS_MAX
-            || context.compactor.is_none()
+            || context.gap_support() != GapSupport::Compacts
         {
             return;
         }

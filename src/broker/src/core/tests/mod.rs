@@ -327,6 +327,11 @@ fn compacted_logs_keep_their_state_in_a_sample_of_seeds() {
 }
 
 #[test]
+fn log_without_compaction_ignores_the_target_of_a_leader_that_does_not_know_that() {
+    assert_eq!(play(1_660, Group::Compaction).err(), None);
+}
+
+#[test]
 #[ignore = "takes minutes: make test-long"]
 fn compacted_logs_keep_their_state_in_thousands_of_seeds() {
     check_seeds(5_000, Group::Compaction);

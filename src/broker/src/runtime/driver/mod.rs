@@ -72,6 +72,7 @@ pub(crate) struct Driver {
     copy_permits: Arc<Semaphore>,
     /// Limits the core's other disk reads to one at a time.
     check_permits: Arc<Semaphore>,
+    cleaner: cleanings::Worker,
     pub(crate) meters: Arc<Mutex<Meters>>,
     wants_sync: Notify,
     sync_began: Notify,
@@ -129,6 +130,7 @@ impl Driver {
             copy_permits: Arc::new(Semaphore::new(READS_MAX)),
             check_permits: Arc::new(Semaphore::new(1)),
             meters: Arc::default(),
+            cleaner: cleanings::Worker::default(),
             wants_sync: Notify::new(),
             sync_began: Notify::new(),
         })
@@ -194,8 +196,12 @@ impl Driver {
             state.jobs.spawn(self.read(read));
         }
         if let Some(step) = state.core.take_cleaning() {
-            let cleaning =
-                cleanings::run(step, state.synced, self.calls.clone(), self.outside.clone());
+            let cleaning = self.cleaner.clone().run(
+                step,
+                state.synced,
+                self.calls.clone(),
+                self.outside.clone(),
+            );
             state.jobs.spawn(cleaning);
         }
         for lane in [Lane::Main, Lane::Bulk] {
