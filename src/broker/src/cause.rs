@@ -156,7 +156,7 @@ impl HiddenData {
     }
 }
 
-/// Why a replica's log is not compacted, although its group asks for that. The text completes "broker 1 reports that".
+/// Why a replica's log is not compacted, although its group asks for that.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CompactionFault {
     #[error("nothing is compacted, because it cannot read the setting compaction={0:?}")]

@@ -282,7 +282,7 @@ async fn compactor_that_panics_stops_only_its_shard_and_shows_in_health() -> Res
     fleet.update(&mut sound, 0..KEYS).await?;
     fleet.await_clean(&sound).await?;
     fleet
-        .await_health(|health| health.contains("compaction is stuck"))
+        .await_health(|health| health.contains("in sick/0, compaction is stuck"))
         .await?;
     let page = fleet.any().metrics().await;
     ensure!(

@@ -29,7 +29,13 @@ impl FileLog {
     }
 
     fn full(&self) -> io::Error {
-        let cause = format!("the disk of {} is full", self.path.display());
+        let mut cause = format!("the disk of {} is full", self.path.display());
+        if self.has_compacted {
+            cause += &format!(
+                ", apart from up to {} MiB for compaction",
+                (RESERVED_BYTES + REWRITE_BYTES) >> 20
+            );
+        }
         io::Error::new(ErrorKind::StorageFull, cause)
     }
 

@@ -73,7 +73,11 @@ pub(crate) enum Warning {
     ExcludedFollower(LacksBatches),
     SnapshotOverdue,
     MachineBehind,
-    Compaction(CompactionFault),
+    Compaction {
+        /// The shard, as `GROUP/NUMBER`.
+        shard: String,
+        fault: CompactionFault,
+    },
     /// A restore of the center has brought back an older value of `compaction`, which would remove more.
     OutdatedCompaction {
         group: String,
@@ -145,7 +149,7 @@ impl Warning {
                 "a log grows, because its state machine finishes no snapshot".to_owned()
             }
             Warning::MachineBehind => Unavailable::MachineBehind.to_string(),
-            Warning::Compaction(fault) => fault.to_string(),
+            Warning::Compaction { shard, fault } => format!("in {shard}, {fault}"),
             Warning::OutdatedCompaction { group, outdated } => {
                 format!("group {group} has its older compaction={outdated} again, which it ignores")
             }
@@ -161,7 +165,7 @@ impl Warning {
             Warning::SlowFollower { .. } => "check that broker's disk and network",
             Warning::Overloaded => "slow the producers, or add brokers or faster disks",
             Warning::SlowSyncs | Warning::ReadStuck => "check its disk",
-            Warning::Compaction(fault) => fault.remedy(),
+            Warning::Compaction { fault, .. } => fault.remedy(),
             Warning::OutdatedRetention { .. } | Warning::OutdatedCompaction { .. } => {
                 "change or remove that value with `placement-ctl group settings`"
             }

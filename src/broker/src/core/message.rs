@@ -233,8 +233,8 @@ pub(crate) struct Update {
     /// The end of the leader's log; 0 from a leader of version 0.5.0.
     #[prost(uint64, tag = "14")]
     pub(super) end: u64,
-    /// For `Restart`: the table of producers at `offset`, if the shard has had batches. With records: the table at
-    /// `begin`, for a follower that has taken cleaned records.
+    /// For `Restart`: the table of producers at `offset`, if the shard has had batches. Otherwise: the table after
+    /// the records, for a follower that has taken cleaned records.
     #[prost(bytes = "bytes", optional, tag = "15")]
     pub(super) producers: Option<Bytes>,
     /// The leader's latest round, which a follower confirms with its next position; 0 before the first.

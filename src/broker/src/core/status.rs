@@ -59,9 +59,14 @@ impl Core {
             });
             let needs_administrator = hidden.is_some();
             let condition = hidden.map(|hidden| Condition::Failing(Fault::GroupLost(hidden)));
-            let Some(condition) =
-                condition.or_else(|| replica.condition(&mut broker_warning, is_isolated, context))
-            else {
+            let Some(condition) = condition.or_else(|| {
+                replica.condition(
+                    &mut broker_warning,
+                    is_isolated,
+                    &self.settings.known_groups,
+                    context,
+                )
+            }) else {
                 continue;
             };
             let resigning = replica.leader().and(replica.assignment.handover.as_ref());

@@ -66,10 +66,14 @@ pub(super) fn check_labels(api: &ClusterApi<'_>, rules: Option<Rules>) {
 /// Warns that a `group` which has grown to this many `shards` finds its keys elsewhere.
 pub(super) fn check_growth(group: &GroupView, shards: u32) {
     if shards as usize > group.shards && group.mode != GroupMode::Assignment {
-        let problem = format!(
-            "keys now map to other shards of {}, and no data moves: a state machine no longer finds those keys",
-            group.name
-        );
+        let effect = if group.settings.contains_key(COMPACTION) {
+            "their old values stay, and no later record or tombstone replaces those"
+        } else {
+            "a state machine no longer finds those keys"
+        };
+        let name = &group.name;
+        let problem =
+            format!("keys now map to other shards of {name}, and no data moves: {effect}");
         warn(&problem, None);
     }
 }
@@ -88,8 +92,15 @@ pub(super) fn explain_settings(settings: &[(String, String)]) {
     explain_retention(settings);
     for (name, text) in settings {
         match compaction::lifetime_ms(text).map(Duration::from_millis) {
+            Some(Duration::ZERO) if name == COMPACTION => {
+                warn(
+                    &format!("with compaction={text}, a reader can miss any tombstone"),
+                    None,
+                );
+            }
             Some(lifetime) if name == COMPACTION => notify(&format!(
-                "brokers with a compactor keep the last record of each key, and tombstones for at least {}",
+                "unless the group is elastic or has a state machine, brokers with a compactor keep the last record \
+                 of each key, and tombstones for at least {}",
                 humantime::format_duration(lifetime)
             )),
             None if name == COMPACTION => {

@@ -7,7 +7,7 @@ use crate::cause::LogFault;
 use crate::core::event::Event;
 use crate::core::message::{Kind, Patch, Update};
 use crate::core::mutation::mutant;
-use crate::storage::{bytes_of, numbered};
+use crate::storage::{bytes_of, end_of, numbered};
 use crate::{Error, ProducerTable, Record};
 
 impl Following<'_> {
@@ -84,6 +84,7 @@ impl Following<'_> {
             return self.begin_handshake();
         }
         let mut records = Vec::from_iter(update.records.into_iter().map(Record::from));
+        let sent_end = end_of(update.begin, &records);
         let known = numbered(update.begin, &records)
             .take_while(|(offsets, _)| offsets.end <= end)
             .count();
@@ -113,9 +114,6 @@ impl Following<'_> {
             return;
         }
         let order = update.compaction.as_deref().copied().unwrap_or_default();
-        if let Some(table) = update.producers.filter(|_| update.begin == end) {
-            self.log.complete_producers(&table, self.context);
-        }
         if !records.is_empty() && !self.log.prepare_append(order.marks, self.context) {
             // The leader sees in the next position that this log has to start over.
             return self.begin_handshake();
@@ -129,6 +127,9 @@ impl Following<'_> {
         } else {
             // A log that refuses records still takes a deletion, which can make room.
             committed = committed.min(update.floor);
+        }
+        if let Some(table) = update.producers.filter(|_| sent_end == self.log.end()) {
+            self.log.complete_producers(&table, self.context);
         }
         let committed = committed.min(self.log.end());
         self.log.commit(committed, self.pending, self.context);

@@ -172,19 +172,23 @@ impl Leading<'_> {
                     .queue(progress.link(), update.shard, Queue::Bulk);
             }
         }
-        if control.is_some()
-            && update.begin == progress.sent.end
-            && progress.awaits_producers(self.log, self.context.now_ms)
-        {
-            progress.producers_sent_ms = self.context.now_ms;
-            let table = self.log.producers_at(update.begin, self.context);
-            update.producers = Some(table.unwrap_or_default().encode().into());
-        }
         let records = self.next_records(to.node, lane, fetched);
         if records.is_none() && control.is_none() {
             return None;
         }
-        let sent = &mut self.leader.follower_mut(to.node)?.sent;
+        let progress = self.leader.follower_mut(to.node)?;
+        // The table of producers goes with the last cleaned records, and again if the follower still lacks it.
+        let (basis, end) = (self.log.marks().basis, progress.sent.end);
+        let ends_cleaned = records.is_some() && (update.begin + 1..=end).contains(&basis);
+        if ends_cleaned
+            || progress.awaits_producers(self.log, self.context.now_ms)
+                && (records.is_some() || update.begin == end)
+        {
+            progress.producers_sent_ms = self.context.now_ms;
+            let table = self.log.producers_at(end, self.context);
+            update.producers = Some(table.unwrap_or_default().encode().into());
+        }
+        let sent = &mut progress.sent;
         let follower_end = if records.is_some() {
             sent.end
         } else {

@@ -34,6 +34,10 @@ struct KnownGroup {
 }
 
 impl KnownGroups {
+    pub(crate) fn name(&self, id: u32) -> Option<&str> {
+        Some(&self.groups.get(&id)?.name)
+    }
+
     /// Takes the groups of a layout. Returns whether that has changed anything.
     pub(crate) fn update(&mut self, layout: &Layout) -> bool {
         let era = layout.revision >> RESTORE_BITS;

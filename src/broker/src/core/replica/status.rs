@@ -4,10 +4,12 @@ use placement_client::broker::CopyProgress;
 use placement_client::cluster::ShardLogEnd;
 
 use super::{Replica, Role};
+use crate::ShardId;
 use crate::cause::MachineFault;
 use crate::core::condition::{Condition, Fault, Warning};
 use crate::core::context::Context;
 use crate::core::key::key;
+use crate::core::node::known_groups::KnownGroups;
 
 impl Replica {
     /// The condition to report; `None` if the ISR says everything, as it does for a follower without a fault.
@@ -18,6 +20,7 @@ impl Replica {
         &self,
         broker_warning: &mut Option<Warning>,
         is_isolated: bool,
+        names: &KnownGroups,
         context: &Context,
     ) -> Option<Condition> {
         if let Some(fault) = self.fault(is_isolated, context) {
@@ -36,7 +39,21 @@ impl Replica {
         if leader.is_some_and(|leader| leader.needs_surplus(&self.assignment, &self.log)) {
             return Some(Condition::Verifying);
         }
-        match self.warning(context).or_else(|| broker_warning.take()) {
+        let compaction = || {
+            let fault = self.compaction_fault(context)?;
+            let ShardId { group, number } = self.log.id();
+            let name = names
+                .name(group)
+                .map_or_else(|| format!("#{group}"), str::to_owned);
+            let shard = format!("{name}/{number}");
+            Some(Warning::Compaction { shard, fault })
+        };
+        // A fault of compaction can be in every shard, and must not hide one of the whole broker.
+        match self
+            .warning(context)
+            .or_else(|| broker_warning.take())
+            .or_else(compaction)
+        {
             Some(warning) => Some(Condition::Warning(warning)),
             None => leader.map(|_| Condition::Ready),
         }
@@ -87,7 +104,6 @@ impl Replica {
             .and_then(|leader| leader.excluded_follower(&self.assignment, &self.log, context))
             .map(Warning::ExcludedFollower)
             .or_else(|| self.machine.warning(self.log.bounds()))
-            .or_else(|| self.compaction_fault(context).map(Warning::Compaction))
     }
 
     /// Whether this replica leads, and has corrupt records that no other replica supplies.

@@ -337,7 +337,7 @@ impl World {
                 ensure(
                     found == expected
                         && keyless.clone().all(|offset| stored.value(offset).is_some())
-                        && !stored.marks.lacks_producers
+                        && !platter.visible[&(GROUP.0, number)].marks.lacks_producers
                         && !(platter.lacks_compaction && stored.edits > 0 && stored.has_gap()),
                     format!("broker {node} has {found:?} in shard {number}, not {expected:?}"),
                 )?;

@@ -332,6 +332,11 @@ fn log_without_compaction_ignores_the_target_of_a_leader_that_does_not_know_that
 }
 
 #[test]
+fn replica_gets_the_producers_together_with_its_last_cleaned_records() {
+    assert_eq!(play(2_799, Group::Compaction).err(), None);
+}
+
+#[test]
 #[ignore = "takes minutes: make test-long"]
 fn compacted_logs_keep_their_state_in_thousands_of_seeds() {
     check_seeds(5_000, Group::Compaction);
