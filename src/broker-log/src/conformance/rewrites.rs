@@ -78,6 +78,10 @@ impl Model {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => log.sync()?,
                 result => return result,
             }
+            #[expect(
+                clippy::disallowed_methods,
+                reason = "a log does not say when it is ready"
+            )]
             std::thread::sleep(PAUSE);
         }
         Err(io::Error::other("a rewrite is put off for ever"))
