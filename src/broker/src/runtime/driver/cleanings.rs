@@ -26,14 +26,14 @@ type Job = Box<dyn FnOnce() + Send>;
 
 /// The cleaner's thread, while that has no job. A step that hangs keeps its thread, and the next one gets another.
 #[derive(Clone, Default)]
-pub(super) struct Worker(Arc<Mutex<Option<mpsc::Sender<Job>>>>);
+pub(super) struct Worker(Arc<Mutex<Option<mpsc::SyncSender<Job>>>>);
 
 impl Worker {
     /// Runs a step within the builder's `runtime`, and passes its result to the core. The last sync ended at `synced`.
     pub(super) async fn run(self, step: Cleaning, synced: Instant, calls: Calls, runtime: Handle) {
         let is_busy = synced.elapsed() < BUSY_TIME && !step.is_urgent;
         let thread = self.0.lock().take().unwrap_or_else(|| {
-            let (thread, jobs) = mpsc::channel::<Job>();
+            let (thread, jobs) = mpsc::sync_channel::<Job>(1);
             spawn_within(&runtime, move || jobs.into_iter().for_each(|job| job()));
             thread
         });
