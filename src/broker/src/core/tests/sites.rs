@@ -187,7 +187,11 @@ impl World {
 
     /// Waits until every replica is in sync again, in the registration that runs.
     fn await_full_isrs(&mut self) -> Checked {
-        for _ in 0..RECOVERY_SECONDS {
+        for second in 0..RECOVERY_SECONDS {
+            // A compacted shard waits for the upgrade of a broker that it moves to.
+            if second == RECOVERY_SECONDS / 2 {
+                self.recover_compaction();
+            }
             self.run(1_000)?;
             let mut nodes = self.machines.keys();
             if nodes.all(|node| self.serves(NodeId(*node)))
