@@ -31,7 +31,7 @@ pub type Settings = BTreeMap<String, String>;
 
 #[derive(Clone, PartialEq)]
 pub struct Configs {
-    /// Its min ISR follows the config.
+    /// The group's policy, whose min ISR follows `min.insync.replicas`.
     pub policy: Policy,
     /// The values that are not the defaults. The center does not know whether a default was chosen on purpose.
     own: BTreeMap<&'static str, String>,

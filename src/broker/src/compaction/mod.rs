@@ -18,7 +18,8 @@ use crate::StoredBatch;
 /// The methods run on a background thread, and must give the same answers on every broker. An error or a panic removes
 /// no record of that batch, stops the compaction of its shard, and shows in the cluster's health.
 pub trait Compactor: Send + Sync + 'static {
-    /// The records that `batch` still has, in the order of their offsets. It is no [gap](StoredBatch::is_gap).
+    /// The records that `batch` still has, in the order of their offsets. `batch` is never a
+    /// [gap](StoredBatch::is_gap).
     ///
     /// For a batch with one value for each offset, go through [`StoredBatch::entries`].
     fn keys(&self, batch: &StoredBatch) -> io::Result<Vec<RecordKey>>;

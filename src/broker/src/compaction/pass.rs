@@ -290,7 +290,7 @@ impl Pass {
         if self.last_mapped.is_empty() || !has_new_keys && marks.purged >= self.expired {
             return None;
         }
-        // The last records to map have expired, so nothing has told the needed runs from the others.
+        // The last records to map have expired, so the runs with live records were never marked.
         // And a piece that saves room has to end with a file, which only a read shows.
         if self.phase == Phase::Mapping || self.piece_bytes == 0 {
             self.runs = Runs::default();

@@ -90,9 +90,9 @@ struct Running {
 
 /// How a pass ends.
 enum End {
-    /// It has mapped the keys up to this offset.
+    /// The pass has mapped the keys up to this offset.
     Finished(u64),
-    /// It has mapped the keys up to this offset, and found nothing to do.
+    /// The pass has mapped the keys up to this offset, and found nothing to do.
     Needless(u64),
     /// The log has changed, or is being repaired.
     Void,

@@ -82,7 +82,7 @@ pub(crate) struct Envelope {
 pub(crate) enum GapSupport {
     /// The broker is of version 0.7.0, or its log supports no compaction.
     Absent = 0,
-    /// Its log can store cleaned records, but it has no compactor.
+    /// The broker's log can store cleaned records, but the broker has no compactor.
     Stores = 1,
     Compacts = 2,
 }

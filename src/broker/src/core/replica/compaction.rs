@@ -70,7 +70,7 @@ impl Replica {
         unable.map(CompactionFault::Unsupported)
     }
 
-    /// A replica that has never told this broker what it can do. It holds up only the shard's first pass.
+    /// A replica whose support for compaction this broker has never learned. It delays only the shard's first pass.
     fn unheard_replica(&self, settings: &Settings, context: &Context) -> Option<u32> {
         let mut others = self.other_replicas(context);
         others.find(|node| self.log.marks().basis == 0 && !settings.compacts.contains_key(node))

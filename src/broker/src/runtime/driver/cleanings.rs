@@ -1,4 +1,4 @@
-//! Runs the cleaner's steps, with pauses that leave the processor and the disk to the commits.
+//! Runs the cleaner's steps, with pauses that leave the CPU and the disk to the commits.
 //!
 //! The steps keep to one thread. The allocator holds freed memory for each thread, so on the pool the cleaner would
 //! take its memory several times over.
