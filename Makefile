@@ -247,7 +247,8 @@ test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARG
 	@$(CARGO) test --release --locked -p controller --lib -- --ignored --nocapture \
 	    $(or $(ARGS),closed_loop:: jobs:: outages::)
 	@$(CARGO_TEST) --lib -- --ignored --nocapture $(or $(ARGS),no_record_is_lost keys_keep_their_order states_survive \
-	    answers_stay_linearizable false_signs relayed_writes racks_and_sites true_and_false_silence)
+	    answers_stay_linearizable false_signs relayed_writes racks_and_sites true_and_false_silence \
+	    compacted_logs_keep versions_never_answer)
 	@$(if $(ARGS),,SIM_SEEDS=5000 $(CARGO_TEST) --tests -- core::tests::one_leader partitions::failsafe_mode_adds \
 	    slow_consumers::every_shard consumer_statuses::warnings_ deletions::no_child)
 	@$(if $(ARGS),,$(MAKE) test ARGS="--ignore-default-filter no_offset_goes_back")
@@ -347,6 +348,7 @@ bench-broker: setup ## benchmark the broker library beside 0.4.0's example and N
 	@tests/release/examples.sh 754ee18 $(FLAGS)
 	@$(CARGO) bench --profile release --locked --workspace --bench broker -- \
 	    --baseline "$(TARGET_DIR)/release/examples/broker-754ee18" $(ARGS)
+	@$(if $(ARGS),,$(CARGO) bench --profile release --locked --workspace --bench waits)
 
 bench-kafka: ## benchmark the Kafka example with librdkafka, beside 0.6.0's and the disk's limit; ARGS selects a part
 bench-kafka: needs-kafka $(KAFKA_BASELINE) kafka-tools programs

@@ -3,6 +3,10 @@
 //!
 //! The value of that record is a [`Header`], followed by `(length: u32, value)*`, all in big-endian. In place of
 //! the values that compaction has removed stands their count, with the highest bit set.
+//!
+//! A command that needs a version of the builder's program is stored as a malformed chunk of a snapshot, whose
+//! timestamp is that version. Release 0.7.0 then stops applying the log, whereas it would apply an unknown kind of
+//! batch.
 
 use std::ops::Range;
 
@@ -14,6 +18,8 @@ use crate::Record;
 const ABSENT: u64 = u64::MAX;
 /// Marks the count of removed values, where a length would be.
 pub(crate) const SKIP_BIT: u32 = 1 << 31;
+/// Precedes the values of a command that needs a version. No chunk of a snapshot can begin with these bytes.
+const VERSION_GUARD: [u8; 5] = [0; 5];
 
 /// Identifies a batch, so that a repeat is not appended again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -96,6 +102,8 @@ pub struct Header {
     timestamp_ms: Option<u64>,
     /// The sequence, if the append is idempotent.
     pub sequence: Option<Sequence>,
+    /// The version of the builder's program that a command needs; 0 if any will do.
+    pub version: u32,
 }
 
 impl Header {
@@ -104,11 +112,15 @@ impl Header {
 
     fn encode(self, mut bytes: &mut [u8]) {
         let sequence = self.sequence.unwrap_or(Sequence::new(0, ABSENT));
-        bytes.put_u8(self.content as u8);
+        let (content, timestamp_ms) = match self.version {
+            0 => (self.content, self.timestamp_ms),
+            version => (Content::Snapshot, Some(version.into())),
+        };
+        bytes.put_u8(content as u8);
         bytes.put_u32(self.span);
         bytes.put_u64(self.offset);
         bytes.put_u64(self.time_ms);
-        bytes.put_u64(self.timestamp_ms.unwrap_or(ABSENT));
+        bytes.put_u64(timestamp_ms.unwrap_or(ABSENT));
         bytes.put_u128(sequence.producer);
         bytes.put_u64(sequence.number);
     }
@@ -116,7 +128,7 @@ impl Header {
     /// Decodes the start of a batch's record; `None` if that is too short, or has an unknown content.
     pub fn decode(bytes: &[u8]) -> Option<Header> {
         let mut bytes = bytes.get(..Header::BYTES)?;
-        Some(Header {
+        let mut header = Header {
             content: i32::from(bytes.get_u8()).try_into().ok()?,
             span: bytes.get_u32().max(1),
             offset: bytes.get_u64(),
@@ -124,7 +136,22 @@ impl Header {
             timestamp_ms: Some(bytes.get_u64()).filter(|time_ms| *time_ms != ABSENT),
             sequence: Some(Sequence::new(bytes.get_u128(), bytes.get_u64()))
                 .filter(|found| found.number != ABSENT),
-        })
+            version: 0,
+        };
+        if header.content == Content::Snapshot
+            && let Some(version) = header.timestamp_ms.take()
+        {
+            (header.content, header.version) = (Content::Command, version as u32);
+        }
+        Some(header)
+    }
+
+    /// The position of the batch's first value in its record.
+    fn values_start(self) -> usize {
+        match self.version {
+            0 => Header::BYTES,
+            _ => Header::BYTES + VERSION_GUARD.len(),
+        }
     }
 
     /// The offset after the batch.
@@ -188,6 +215,48 @@ impl NewBatch {
         let mut batch = NewBatch::new(&[value]);
         batch.header.content = content;
         batch
+    }
+
+    /// The value of a batch that has only one, such as a command.
+    #[doc(hidden)]
+    pub fn single_value(&self) -> &[u8] {
+        let start = self.header.values_start() + size_of::<u32>();
+        self.bytes.get(start..).unwrap_or_default()
+    }
+
+    /// Marks a command as needing at least this version of the builder's program.
+    #[doc(hidden)]
+    pub fn needing(mut self, version: u32) -> NewBatch {
+        if self.header.version == 0 && version > 0 {
+            self.bytes
+                .splice(Header::BYTES..Header::BYTES, VERSION_GUARD);
+        }
+        self.header.version = self.header.version.max(version);
+        self
+    }
+
+    /// Whether the batch is no more than its values, each of which takes one offset.
+    #[doc(hidden)]
+    pub fn is_plain(&self) -> bool {
+        let mut rest = &self.bytes[Header::BYTES..];
+        let values = std::iter::from_fn(|| {
+            let length = rest.try_get_u32().ok()?;
+            rest = rest.get(length as usize..)?;
+            Some(())
+        });
+        let header = self.header;
+        header.content == Content::Records
+            && header.sequence.is_none()
+            && header.timestamp_ms.is_none()
+            && header.span > 0
+            && values.count() == header.span as usize
+    }
+
+    /// Adds the values of a `later` batch. Both must be [plain](NewBatch::is_plain).
+    #[doc(hidden)]
+    pub fn extend(&mut self, later: &NewBatch) {
+        self.bytes.extend_from_slice(&later.bytes[Header::BYTES..]);
+        self.header.span += later.header.span;
     }
 
     /// Makes the append idempotent: the batch is appended only once, and only directly after its producer's previous
@@ -255,7 +324,8 @@ impl StoredBatch {
                 kept: None,
             };
         };
-        let mut rest = record.value.slice(Header::BYTES..);
+        let start = header.values_start().min(record.value.len());
+        let mut rest = record.value.slice(start..);
         let mut batch = StoredBatch {
             offsets: header.offset..header.end(),
             epoch,

@@ -3,14 +3,11 @@
 //! Only committed batches evict producers, one batch at a time and in the order of the log. So replicas with the same
 //! commit offset have the same table, however their records and commits have arrived.
 
+mod encoding;
 mod kafka;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::io;
 use std::ops::RangeInclusive;
-
-use bytes::{Buf, BufMut};
-use prost::encoding::{decode_varint, encode_varint};
 
 use crate::batch::{Content, Numbering};
 use crate::mutation::{has_small_tables, mutant};
@@ -21,8 +18,6 @@ const IDLE_MS: u64 = 7 * 24 * 3_600_000;
 /// The producer of a snapshot's held chunks. Their sequence number is their own offset plus that of the first chunk of
 /// their run, so the table knows the runs without a read from the disk. This producer is never evicted.
 const HELD_CHUNKS: u128 = 0xffff_ffff_ffff_ffff_9d3c_51e7_a6b8_042f;
-/// The version of the table's encoding, which is its first byte.
-const VERSION: u8 = 1;
 
 /// How many producers are kept. Beyond that, the one whose last batch is the oldest is evicted.
 fn producers_max() -> usize {
@@ -54,6 +49,8 @@ pub struct ProducerTable {
     /// How many offsets the table has not seen, because their records were lost.
     #[doc(hidden)]
     pub missing: u64,
+    /// The offset of the first command that has needed each version of the builder's program.
+    rises: BTreeMap<u32, u64>,
     /// The producers of the batches that [`ProducerTable::commit`] has yet to pass, by offset.
     unsettled: BTreeMap<u64, u128>,
     /// Each producer's last batch that `commit` has passed, by offset, with its time. The first is evicted next.
@@ -108,6 +105,7 @@ impl PartialEq for ProducerTable {
         (self.time_ms, self.end, self.has_state, self.missing)
             == (other.time_ms, other.end, other.has_state, other.missing)
             && (&self.forgotten, &self.producers) == (&other.forgotten, &other.producers)
+            && self.rises == other.rises
     }
 }
 
@@ -121,6 +119,10 @@ impl ProducerTable {
         self.time_ms = self.time_ms.max(header.time_ms);
         self.end = self.end.max(header.end());
         self.has_state |= header.content != Content::Records;
+        if header.version > 0 {
+            let first = self.rises.entry(header.version).or_insert(header.offset);
+            *first = header.offset.min(*first);
+        }
         if let Some(Sequence {
             producer, number, ..
         }) = header.sequence
@@ -147,6 +149,12 @@ impl ProducerTable {
             }
         }
         self.commit(committed);
+    }
+
+    /// The highest version of the builder's program that a command has needed.
+    #[doc(hidden)]
+    pub fn program_version(&self) -> u32 {
+        self.rises.keys().next_back().copied().unwrap_or(0)
     }
 
     /// Whether [`ProducerTable::commit`] has anything to do, so that a shared table must be copied for it.
@@ -210,6 +218,7 @@ impl ProducerTable {
     pub fn truncate(&mut self, end: u64) {
         let mut lost = Vec::new();
         self.end = self.end.min(end);
+        self.rises.retain(|_, first| *first < end);
         self.producers.retain(|producer, entries| {
             let had_earlier = entries[0].number > 0 && *producer != HELD_CHUNKS;
             entries.retain(|entry| {
@@ -341,79 +350,6 @@ impl ProducerTable {
             Some(_) => Err(Error::Reused { producer, number }),
             None => Err(Error::Forgotten),
         }
-    }
-
-    /// Encodes the table for storage. Every later version decodes these bytes.
-    pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = vec![VERSION, self.has_state.into()];
-        for number in [
-            self.time_ms,
-            self.end,
-            self.missing,
-            self.forgotten.len() as u64,
-        ] {
-            encode_varint(number, &mut bytes);
-        }
-        for range in &self.forgotten {
-            bytes.put_u128(*range.start());
-            bytes.put_u128(*range.end());
-        }
-        for (producer, entries) in &self.producers {
-            bytes.put_u128(*producer);
-            encode_varint(entries.len() as u64, &mut bytes);
-            for Entry {
-                number,
-                span,
-                appended,
-            } in entries
-            {
-                for field in [*number, *span, appended.offset, appended.time_ms] {
-                    encode_varint(field, &mut bytes);
-                }
-            }
-        }
-        bytes
-    }
-
-    /// The inverse of [`ProducerTable::encode`].
-    pub fn decode(mut bytes: &[u8]) -> io::Result<ProducerTable> {
-        let bytes = &mut bytes;
-        if bytes.try_get_u8()? != VERSION {
-            return Err(io::Error::other(
-                "the table of producers is of a later version",
-            ));
-        }
-        let mut table = ProducerTable {
-            has_state: bytes.try_get_u8()? != 0,
-            time_ms: decode_varint(bytes)?,
-            end: decode_varint(bytes)?,
-            missing: decode_varint(bytes)?,
-            ..ProducerTable::default()
-        };
-        for _ in 0..decode_varint(bytes)? {
-            table
-                .forgotten
-                .push(bytes.try_get_u128()?..=bytes.try_get_u128()?);
-        }
-        while !bytes.is_empty() {
-            let producer = bytes.try_get_u128()?;
-            for _ in 0..decode_varint(bytes)? {
-                table
-                    .producers
-                    .entry(producer)
-                    .or_default()
-                    .push_back(Entry {
-                        number: decode_varint(bytes)?,
-                        span: decode_varint(bytes)?,
-                        appended: Appended {
-                            offset: decode_varint(bytes)?,
-                            time_ms: decode_varint(bytes)?,
-                        },
-                    });
-            }
-        }
-        table.reindex();
-        Ok(table)
     }
 }
 

@@ -13,6 +13,9 @@ use crate::Error;
 pub(crate) const OVERLOADED: &str = "the broker is overloaded, or a replica is not storing records";
 /// The text by which [`Error::is_below_min_isr`] recognizes its cause.
 pub(crate) const BELOW_MIN_ISR: &str = "too few in-sync replicas";
+/// The start of the texts of [`Error::Invalid`] that a later version of the builder's program may not return.
+pub(crate) const NO_MACHINE: &str = "the broker's options have no state machine for this group";
+pub(crate) const NO_ANSWER: &str = "the state machine has no answer to this question";
 const BROKER_STOPPED: &str = "the broker has stopped";
 
 /// Why a request was not applied now, although it may succeed later.
@@ -65,6 +68,8 @@ pub(crate) enum Unavailable {
     MachineBehind,
     #[error("the state machine has not caught up")]
     QueryTimedOut,
+    #[error("the state machine has started over, or its broker no longer serves the shard")]
+    WaitInterrupted,
     #[error("the read has panicked, or the broker has stopped")]
     ReadAborted,
     #[error("the disk has not returned these records")]
@@ -222,6 +227,10 @@ pub(crate) enum MachineFault {
          leader and recover the shard again, or else remove that broker"
     )]
     EmptyLog { node: u32 },
+    #[error(
+        "the shard's commands need version {needed} of the program, and this broker has version {own}: upgrade it"
+    )]
+    Outdated { needed: u32, own: u32 },
 }
 
 /// Why the log cannot make records durable. The fault applies to all replicas with unsynced changes.

@@ -47,8 +47,11 @@ pub enum Error {
     /// A later epoch of the [Kafka producer](crate::Sequence::kafka) has written to the shard.
     #[error("not applied: the producer has a later epoch")]
     StaleEpoch,
-    /// The request needs a later version of the library on the broker with this id.
-    #[error("not applied: broker {0} has an older version of the library, and must be upgraded")]
+    /// The request needs a later version of the library, or of [your program](crate::Options::version), on the broker
+    /// with this id.
+    #[error(
+        "not applied: broker {0} has an older version of the library or the program, and must be upgraded"
+    )]
     Outdated(u32),
 }
 

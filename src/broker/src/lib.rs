@@ -94,18 +94,26 @@ pub use broker_contract::retention::Limit as RetentionLimit;
 pub use broker_log::{
     APPEND_BYTES_MAX, Appended, BATCHES_IN_FLIGHT_MAX, CompactionMarks, Directory, Extent, FileLog,
     Log, NewBatch, ProducerTable, ReadJob, Record, Retention, Sequence, SplitManifest, StoredBatch,
-    SyncJob, WriteOnce, conformance,
+    SyncJob, WriteOnce,
 };
 pub use bytes::Bytes;
 pub use compaction::{Compactor, RecordKey};
 pub use error::Error;
 pub use placement_client as client;
-pub use placement_client::cluster::ShardId;
+pub use placement_client::cluster::{IsrMember, ShardId};
 pub use producer::{Delivery, Producer, Written};
 pub use runtime::{Anywhere, Appender, Broker, Exit, Options, Running};
-pub use state_machine::{Snapshot, StateMachine};
+pub use state_machine::{Snapshot, StateMachine, Wake};
 
 pub use crate::core::Batch;
+
+/// Tests for your implementations of [`Log`] and [`StateMachine`].
+pub mod conformance {
+    #[doc(inline)]
+    pub use broker_log::conformance::check;
+
+    pub use crate::state_machine::conformance::check_machine;
+}
 
 /// Compiles the examples of the guide.
 #[cfg(doctest)]

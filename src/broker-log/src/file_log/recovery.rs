@@ -179,6 +179,13 @@ impl Recovery {
                 "{path}: some shards are compacted, so version 0.7.0 cannot open the log"
             );
         }
+        let mut tables = self.shards.values().flat_map(|shard| &shard.producers);
+        if tables.any(|table| table.program_version() > 0) {
+            return log::info!(
+                target: LOG_TARGET,
+                "{path}: some commands need a version of the program, so version 0.7.0 cannot open the log"
+            );
+        }
         if self.manifest.writes_once {
             log::info!(target: LOG_TARGET, "{path}: large batches are written once");
         } else if self.has_written_once && self.manifest.base.is_none() {

@@ -71,6 +71,11 @@ pub(crate) enum Warning {
     /// No replica can read some records of the shard.
     LostRecords(Corruption),
     ExcludedFollower(LacksBatches),
+    /// A follower's release of the library does not know the versions of the builder's program.
+    OutdatedFollower {
+        follower: u32,
+        needed: u32,
+    },
     SnapshotOverdue,
     MachineBehind,
     Compaction {
@@ -145,6 +150,9 @@ impl Warning {
             Warning::ExcludedFollower(cause) => {
                 format!("a follower gets no records, because {}", cause.finding())
             }
+            Warning::OutdatedFollower { follower, needed } => format!(
+                "a follower gets no records, because broker {follower} lacks version {needed} of the program"
+            ),
             Warning::SnapshotOverdue => {
                 "a log grows, because its state machine finishes no snapshot".to_owned()
             }
@@ -174,6 +182,7 @@ impl Warning {
                 "restore that file from a copy that is no shorter, or let them expire"
             }
             Warning::ExcludedFollower(_) => LacksBatches::REMEDY,
+            Warning::OutdatedFollower { .. } => "upgrade that broker",
             Warning::SnapshotOverdue => "check its `snapshot`, and that all replicas keep batches",
             Warning::MachineBehind => "if that lasts, slow the clients or speed up `apply`",
         }

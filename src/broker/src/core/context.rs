@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use broker_contract::labels::SERVES_WITHOUT_CENTER;
+use broker_contract::labels::{PROGRAM_VERSION, SERVES_WITHOUT_CENTER};
 use placement_client::cluster::{IsrMember, Node, NodeState};
 
 use super::event::Event;
@@ -31,6 +31,8 @@ pub(crate) struct Context {
     /// The stored logs of all replicas.
     pub(crate) storage: Box<dyn Log>,
     pub(crate) compactor: Option<Arc<dyn Compactor>>,
+    /// The [version](crate::Options::version) of the builder's program.
+    pub(crate) version: u32,
     /// The shards whose floor the storage has listed at the start, or has been given since.
     pub(crate) floored: BTreeSet<Key>,
     /// The driver's monotonic time.
@@ -100,12 +102,19 @@ pub(crate) struct Peer {
     pub(crate) is_removed: bool,
     /// The broker may go on leading without a lease, so its followers tell it when they leave.
     pub(crate) serves_without_center: bool,
+    /// The version of the builder's program with which the broker has last registered.
+    pub(crate) version: u32,
 }
 
 /// Whether a broker has announced that it serves without the center.
 pub(crate) fn serves_without_center(node: &Node) -> bool {
     let labels = node.labels.as_ref();
     labels.is_some_and(|labels| labels.others.contains_key(SERVES_WITHOUT_CENTER))
+}
+
+fn declared_version(node: &Node) -> Option<u32> {
+    let label = node.labels.as_ref()?.others.get(PROGRAM_VERSION)?;
+    label.parse().ok()
 }
 
 impl Peer {
@@ -121,6 +130,7 @@ impl Peer {
             is_stopping: node.stopping,
             is_removed: node.state() == NodeState::Removed,
             serves_without_center: serves_without_center(node),
+            version: declared_version(node).unwrap_or(0),
         }
     }
 }
@@ -131,6 +141,7 @@ impl Context {
             me,
             storage,
             compactor: None,
+            version: 0,
             floored: BTreeSet::new(),
             now_ms: 0,
             lag_ms,

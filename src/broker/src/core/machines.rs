@@ -12,6 +12,29 @@ use crate::state_machine::{Cursor, NewChunk, Phase};
 use crate::{Error, ShardId};
 
 impl Core {
+    /// Like [`Options::version`](crate::Options::version).
+    pub(crate) fn set_version(&mut self, version: u32) {
+        self.context.version = version;
+    }
+
+    /// The highest version of the builder's program that a command of the shard may need.
+    pub(crate) fn common_version(
+        &mut self,
+        id: ShardId,
+        authority: Authority,
+    ) -> Result<u32, Error> {
+        Ok(serving(&mut self.replicas, &mut self.context, id, authority)?.common_version())
+    }
+
+    /// The time that a command would get at the Unix time `time_ms`; `None` unless this broker serves the shard, so
+    /// that questions can wait here.
+    pub(crate) fn log_time_ms(&mut self, id: ShardId, time_ms: u64) -> Option<u64> {
+        let authority = self.authority();
+        let mut leading = serving(&mut self.replicas, &mut self.context, id, authority).ok()?;
+        let is_confirmable = authority.is_leased() || leading.check_confirmable().is_ok();
+        is_confirmable.then(|| leading.log_time_ms(time_ms))
+    }
+
     /// Returns whether a replica needs a new applier, which then calls [`Core::feed`] until that ends it.
     pub(crate) fn attach_machine(&mut self, id: ShardId) -> bool {
         let replica = self.replicas.get_mut(&key(id));

@@ -9,13 +9,15 @@ use crate::{CompactionMarks, Error, Record, ShardId};
 
 /// The version of this protocol. Release 0.5.0 has level 0. From level 1 on, a follower stays with its leader during a
 /// handover.
-pub(super) const LEVEL: u32 = ROUNDS_LEVEL;
+pub(super) const LEVEL: u32 = VERSIONS_LEVEL;
 /// From this level on, a leader commits no held chunk of a snapshot alone, and removes those at the end of its log.
 pub(super) const HELD_CHUNKS_LEVEL: u32 = 2;
 /// From this level on, a follower confirms its leader's rounds.
 pub(super) const ROUNDS_LEVEL: u32 = 3;
 /// From this level on, a follower stores its leader's floor.
 pub(super) const FLOOR_LEVEL: u32 = 3;
+/// From this level on, a broker knows the commands that need a version of the builder's program.
+pub(super) const VERSIONS_LEVEL: u32 = 4;
 /// A message is full at this size, so that a copy delays the records behind it only briefly.
 pub(super) const MESSAGE_BYTES: u64 = 512 << 10;
 /// The part of a message that patches may take.

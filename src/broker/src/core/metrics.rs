@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Core;
 use super::node::totals::Totals;
+use super::shard::machine::Machines;
 
 /// The lag of one follower, over all shards that this broker leads.
 #[derive(Clone, Copy, Default)]
@@ -44,6 +45,7 @@ pub(crate) struct Snapshot {
     pub(crate) false_silences: u64,
     /// `None` without a compactor.
     pub(crate) compaction: Option<Backlog>,
+    pub(crate) machines: Machines,
 }
 
 impl Core {
@@ -77,6 +79,7 @@ impl Core {
                     u64::from(compaction.failure.is_some() || compaction.obstacle.is_some());
                 backlog.longest_ms = backlog.longest_ms.max(replica.compaction_wait_ms(context));
             }
+            replica.count_machine(&mut snapshot.machines, context);
             let Some(leader) = replica.leader() else {
                 continue;
             };

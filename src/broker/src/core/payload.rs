@@ -61,7 +61,7 @@ impl AppenderSlot {
     }
 
     /// Drops the slot of a committed batch without counting it as failed.
-    pub(super) fn succeed(mut self) {
+    pub(crate) fn succeed(mut self) {
         self.index = u64::MAX;
     }
 }

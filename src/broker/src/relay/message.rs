@@ -3,10 +3,11 @@
 use bytes::Bytes;
 
 use crate::batch::{Content, Header, Numbering, appended_at, sequence_of};
+use crate::cause::{NO_ANSWER, NO_MACHINE};
 use crate::core::Entry;
 use crate::{Batch, Error, NewBatch, Record, Sequence, ShardId};
 
-/// What a [`Request`] asks for. Each but the last is the call of [`Broker`](crate::Broker) with that name.
+/// What a [`Request`] asks for. Most are the call of [`Anywhere`](crate::Anywhere) with that name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub(crate) enum Operation {
     Committed = 0,
@@ -21,6 +22,12 @@ pub(crate) enum Operation {
     Ask = 6,
     /// The builder's own request, which is for no shard.
     Call = 7,
+    /// A write of a command that needs a version of the builder's program. Version 0.7.0 must refuse it as outdated.
+    WriteVersioned = 8,
+    /// The version is returned as the offset.
+    CommonVersion = 9,
+    /// A wait with the question in `payload`.
+    WaitUntil = 10,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -80,6 +87,9 @@ pub(crate) struct Response {
     records: Vec<Entry>,
     #[prost(bool, tag = "7")]
     is_last: bool,
+    /// With a failure, the version of the responding broker's program.
+    #[prost(uint32, tag = "8")]
+    pub(crate) version: u32,
 }
 
 /// An [`Error`] on the wire. One of a later version has its message as its text.
@@ -112,6 +122,13 @@ enum FailureKind {
     Outdated = 11,
 }
 
+impl Operation {
+    /// Whether the request waits on the leader without a limit.
+    pub(crate) fn is_long_poll(self) -> bool {
+        matches!(self, Operation::WaitFor | Operation::WaitUntil)
+    }
+}
+
 impl Request {
     pub(crate) fn new(operation: Operation, shard: ShardId, offset: u64) -> Request {
         Request {
@@ -130,9 +147,13 @@ impl Request {
     /// The request that appends a batch.
     pub(crate) fn write(shard: ShardId, batch: NewBatch) -> Request {
         let sequence = batch.header.sequence;
+        let operation = match batch.header.version {
+            0 => Operation::Write,
+            _ => Operation::WriteVersioned,
+        };
         let unplaced = appended_at(0, 0);
         let encoded = batch.into_record(0, 0, unplaced).value;
-        let mut request = Request::new(Operation::Write, shard, 0).with_payload(encoded);
+        let mut request = Request::new(operation, shard, 0).with_payload(encoded);
         request.set_sequence(sequence);
         request
     }
@@ -225,6 +246,23 @@ impl Response {
             failure: Some(failure),
             ..Response::default()
         }
+    }
+
+    /// Like [`Response::into_result`], for the response of broker `node` to one whose program has `own_version`. An
+    /// older program may merely lack the state machine, or not know the question yet.
+    pub(crate) fn into_result_from(self, node: u32, own_version: u32) -> Result<Response, Error> {
+        let is_older = self.version < own_version;
+        self.into_result().map_err(|error| match error {
+            Error::Invalid(text)
+                if is_older
+                    && [NO_MACHINE, NO_ANSWER]
+                        .iter()
+                        .any(|start| text.starts_with(start)) =>
+            {
+                Error::Outdated(node)
+            }
+            error => error,
+        })
     }
 
     /// The inverse of [`Response::of_error`].

@@ -24,6 +24,9 @@ pub(crate) struct Chunk {
     pub(super) is_last: bool,
     #[prost(bytes = "bytes", tag = "4")]
     pub(super) bytes: Bytes,
+    /// The shard's version at `end`.
+    #[prost(uint32, tag = "5")]
+    pub(super) version: u32,
 }
 
 /// A chunk that a leader has yet to append.
@@ -50,13 +53,14 @@ pub(crate) struct Chunks {
 }
 
 impl Chunks {
-    pub(super) fn new(end: u64, pieces: Snapshot, unheld_bytes: u64) -> Chunks {
+    pub(super) fn new(end: u64, version: u32, pieces: Snapshot, unheld_bytes: u64) -> Chunks {
         Chunks {
             pieces,
             unheld_bytes,
             unsent: BytesMut::new(),
             previous: Chunk {
                 end,
+                version,
                 ..Chunk::default()
             },
         }

@@ -5,8 +5,10 @@
 //! snapshot covers. A log that does not begin at 0 is read twice: for its first snapshot, and for the later commands.
 
 mod chunks;
+pub(crate) mod conformance;
 mod results;
 mod schedule;
+mod waits;
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -16,12 +18,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::batch::Content;
+use crate::cause::MachineFault;
 use crate::core::mutant;
 use crate::{Record, StoredBatch};
 pub(crate) use chunks::{Assembly, Chunks, NewChunk, Part};
 use results::Results;
 use schedule::Schedule;
 pub(crate) use schedule::{Due, exceeds};
+pub(crate) use waits::Times;
+use waits::Waits;
+pub use waits::Wake;
 
 /// A snapshot of a state machine, as pieces of any size. The pieces are taken on another thread while commands are
 /// applied.
@@ -40,7 +46,7 @@ pub trait StateMachine: Any + Send {
     /// also takes views to measure the state, and may drop an iterator before its end.
     fn snapshot(&self) -> Snapshot;
 
-    /// Restores one piece of a snapshot. A new state machine gets all pieces in order before any other call. The
+    /// Restores one piece of a snapshot. A new state machine gets all pieces in order before any command. The
     /// snapshot may come from another version of your program.
     fn restore(&mut self, piece: Bytes) -> io::Result<()>;
 
@@ -49,6 +55,34 @@ pub trait StateMachine: Any + Send {
     fn ask(&self, _question: Bytes) -> Option<Bytes> {
         None
     }
+
+    /// Decides on the leader whether the callers of [`Anywhere::wait_until`](crate::Anywhere::wait_until) with this
+    /// question go on. `now_ms` is the log's clock: the time that a command would get now. `None` refuses the question.
+    fn wake(&self, _question: &[u8], _now_ms: u64) -> Option<Wake> {
+        None
+    }
+
+    /// Takes the questions for which [`StateMachine::wake`] may decide otherwise since the last call. It is called on
+    /// every replica after some commands. List a question once for each caller that [`Wake::One`] should wake.
+    ///
+    /// With `None`, every command counts for every question. That suffices while a shard has few distinct questions.
+    fn changed_questions(&mut self) -> Option<Vec<Bytes>> {
+        None
+    }
+
+    /// The [version](crate::Options::version) of your program that has introduced a command. The command is refused
+    /// until all replicas of its shard have that version. Return 0 for a malformed command.
+    fn version_of(_command: &[u8]) -> u32
+    where
+        Self: Sized,
+    {
+        0
+    }
+
+    /// Says that the shard's version has risen: the next command, or the snapshot that is restored next, needs
+    /// `version`. A shard begins at 0. Older brokers may be replicas until this call, so behave as they do, and write
+    /// snapshots that they can restore.
+    fn set_version(&mut self, _version: u32) {}
 }
 
 pub(crate) type Factory = Arc<dyn Fn() -> Box<dyn StateMachine> + Send + Sync>;
@@ -58,6 +92,14 @@ pub(crate) type Factory = Arc<dyn Fn() -> Box<dyn StateMachine> + Send + Sync>;
 pub(crate) struct Binding {
     pub(crate) matches: Arc<dyn Fn(&str) -> bool + Send + Sync>,
     pub(crate) factory: Factory,
+    pub(crate) version_of: fn(&[u8]) -> u32,
+}
+
+impl Binding {
+    /// The binding that counts for a group.
+    pub(crate) fn find<'a>(bindings: &'a [Binding], group: &str) -> Option<&'a Binding> {
+        bindings.iter().find(|binding| (binding.matches)(group))
+    }
 }
 
 /// The position of an [`Applier`] in its log.
@@ -95,7 +137,7 @@ impl Cursor {
 /// A request whose callback runs once the records below `end` are applied.
 pub(crate) struct Waiter {
     pub(crate) end: u64,
-    pub(crate) answer: Box<dyn FnOnce(&Applier) + Send>,
+    pub(crate) answer: Box<dyn FnOnce(&mut Applier) + Send>,
 }
 
 /// Runs the builder's state machine of one replica. It does no I/O.
@@ -108,10 +150,17 @@ pub(crate) struct Applier {
     pub(crate) results: Results,
     assembly: Assembly,
     pub(crate) schedule: Schedule,
+    /// The version of the builder's program.
+    own_version: u32,
+    /// The highest version that the applied commands have needed.
+    version: u32,
+    pub(crate) waits: Waits,
+    /// The commands that were applied since the runtime last took this count.
+    pub(crate) applied: u64,
 }
 
 impl Applier {
-    pub(crate) fn new(factory: Factory) -> Applier {
+    pub(crate) fn new(factory: Factory, own_version: u32) -> Applier {
         Applier {
             machine: factory(),
             factory,
@@ -120,12 +169,31 @@ impl Applier {
             results: Results::default(),
             assembly: Assembly::default(),
             schedule: Schedule::default(),
+            own_version,
+            version: 0,
+            waits: Waits::default(),
+            applied: 0,
         }
     }
 
     fn clear(&mut self) {
         self.machine = (self.factory)();
         self.results = Results::default();
+        self.version = 0;
+        self.waits = Waits::default();
+    }
+
+    /// Raises the state machine's version for a command or a snapshot, unless the program is too old for that.
+    fn rise(&mut self, needed: u32) -> io::Result<()> {
+        let own = self.own_version;
+        if needed > own && !mutant!(AppliesNewerCommands) {
+            return Err(io::Error::other(MachineFault::Outdated { needed, own }));
+        }
+        if needed > self.version {
+            self.version = needed;
+            self.machine.set_version(needed);
+        }
+        Ok(())
     }
 
     /// Applies or restores `records`, which begin at the cursor. Stops early when a snapshot has been restored, because
@@ -142,16 +210,14 @@ impl Applier {
             };
         }
         self.notify_waiters();
-        let phase = self.cursor.phase;
+        let (phase, applied) = (self.cursor.phase, self.applied);
         for record in records {
-            let offset = self.cursor.next;
+            let (offset, header) = (self.cursor.next, record.header().unwrap_or_default());
             self.cursor.next += record.span();
-            if record
-                .header()
-                .is_some_and(|header| header.content == Content::Snapshot)
-            {
+            if header.content == Content::Snapshot {
                 self.take_chunk(&record)?;
             } else if phase == Phase::Applying {
+                self.rise(header.version)?;
                 self.apply(offset, record);
             }
             self.notify_waiters();
@@ -159,7 +225,16 @@ impl Applier {
                 break;
             }
         }
+        if self.applied > applied {
+            let changed = self.machine.changed_questions();
+            self.waits.record_changes(changed, self.applied - applied);
+        }
         Ok(())
+    }
+
+    /// Asks the state machine the waiting questions that are due, and wakes their callers.
+    pub(crate) fn wake_callers(&mut self, now: Times) {
+        self.waits.run(&*self.machine, now);
     }
 
     fn notify_waiters(&mut self) {
@@ -178,6 +253,7 @@ impl Applier {
         let sequence = record.header().and_then(|header| header.sequence);
         for (offset, command) in (first..).zip(StoredBatch::of(first, record).records()) {
             let result = self.machine.apply(offset, command);
+            self.applied += 1;
             self.results
                 .insert(offset, sequence.map(|sequence| sequence.producer), result);
         }
@@ -199,6 +275,9 @@ impl Applier {
         if is_restoring {
             if chunk.position == 0 {
                 self.clear();
+                if !mutant!(RestoresWithoutVersion) {
+                    self.rise(chunk.version)?;
+                }
             }
             self.assembly.unparsed.extend_from_slice(&chunk.bytes);
             while let Some((index, piece)) = self.assembly.next_piece() {
@@ -225,6 +304,7 @@ impl Applier {
     pub(crate) fn snapshot(&self) -> Chunks {
         Chunks::new(
             self.cursor.next,
+            self.version,
             self.pieces(),
             self.schedule.unheld_bytes(),
         )

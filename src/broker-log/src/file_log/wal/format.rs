@@ -42,6 +42,8 @@ const POINTER: u8 = 8;
 /// The kinds of change of a compacted shard. Version 0.7.0 rejects a log with either.
 const MARKS: u8 = 9;
 const REPLACE: u8 = 10;
+/// The kind of change that appends a command which needs a version. Version 0.7.0 rejects a log with this kind.
+const APPEND_VERSIONED: u8 = 11;
 /// The size of a change's kind, shard and number.
 const CHANGE_BYTES: usize = size_of::<u8>() + 2 * size_of::<u32>() + size_of::<u64>();
 /// The size of an append's time and length.
@@ -129,6 +131,9 @@ impl Change {
             Change::Pointer(_) => (POINTER, body.len() as u64),
             Change::Marks(_) => (MARKS, body.len() as u64),
             Change::Replace(_) => (REPLACE, body.len() as u64),
+            Change::Append(record) if record.header().is_some_and(|header| header.version > 0) => {
+                (APPEND_VERSIONED, record.epoch)
+            }
             Change::Append(record) if record.is_batch => (APPEND_BATCH, record.epoch),
             Change::Append(record) => (APPEND, record.epoch),
             Change::Truncate(end) => (TRUNCATE, *end),
@@ -212,11 +217,11 @@ pub(super) fn decode(mut bytes: Bytes) -> Option<Content> {
         let number = bytes.try_get_u64().ok()?;
         let mut body = || (number <= bytes.len() as u64).then(|| bytes.split_to(number as usize));
         let change = match kind {
-            APPEND | APPEND_BATCH => {
+            APPEND | APPEND_BATCH | APPEND_VERSIONED => {
                 let time_ms = bytes.try_get_u64().ok()?;
                 let length = bytes.try_get_u32().ok()? as usize;
                 let value = (length <= bytes.len()).then(|| bytes.split_to(length))?;
-                Change::Append(Record::new(number, time_ms, value).batch(kind == APPEND_BATCH))
+                Change::Append(Record::new(number, time_ms, value).batch(kind != APPEND))
             }
             PRODUCERS => Change::Producers(ProducerTable::decode(&body()?).ok()?.into()),
             POINTER => Change::Pointer(Message::decode(body()?).ok()?),

@@ -205,6 +205,7 @@ impl Leading<'_> {
             return Err(Unavailable::EarlierBatchFailed.error());
         }
         if header.content == Content::Command {
+            self.check_version(header.version)?;
             self.check_machine()?;
         }
         let Some(sequence) = header.sequence else {
@@ -265,7 +266,12 @@ impl Leading<'_> {
     pub(super) fn write(&mut self, append: Append) -> Result<(), Error> {
         let epoch = self.assignment.shard.leader_epoch;
         let offset = self.log.end();
-        let stamp = self.stamp(&append);
+        let (stamp, mut last) = self.stamp(append.time_ms);
+        match append.payload {
+            Payload::Values(_) => last.plain_ms = stamp.retention_ms,
+            Payload::Batch(..) => last.batch_ms = stamp.batch_ms,
+        }
+        self.leader.last_times = Some(last);
         let (records, receipt) = match append.payload {
             Payload::Values(values) => {
                 let record = |value| Record::new(epoch, stamp.retention_ms, value);
@@ -294,27 +300,27 @@ impl Leading<'_> {
         Ok(())
     }
 
-    /// The times for an append: those of the [clocks](crate::core::node::clocks), but none below the shard's last.
-    fn stamp(&mut self, append: &Append) -> Stamp {
-        let mut last = match self.leader.last_times {
+    /// The log's clock: the time that a command would get if it came at the Unix time `time_ms`.
+    pub(crate) fn log_time_ms(&mut self, time_ms: u64) -> u64 {
+        let (stamp, _) = self.stamp(time_ms);
+        stamp.batch_ms
+    }
+
+    /// The times for an append: those of the [clocks](crate::core::node::clocks), but none below the shard's last,
+    /// which are returned too.
+    fn stamp(&mut self, time_ms: u64) -> (Stamp, LastTimes) {
+        let last = match self.leader.last_times {
             Some(last) => last,
             None => self.stored_times(),
         };
         let context = &self.context;
         let last_ms = last.batch_ms.max(last.plain_ms);
-        let mut stamp = context
-            .clocks
-            .stamp(append.time_ms, last_ms, &context.contacts);
+        let mut stamp = context.clocks.stamp(time_ms, last_ms, &context.contacts);
         if !mutant!(LetsTimesDecrease) {
             stamp.batch_ms = last.raise(stamp.batch_ms);
             stamp.retention_ms = last.raise(stamp.retention_ms);
         }
-        match append.payload {
-            Payload::Values(_) => last.plain_ms = stamp.retention_ms,
-            Payload::Batch(..) => last.batch_ms = stamp.batch_ms,
-        }
-        self.leader.last_times = Some(last);
-        stamp
+        (stamp, last)
     }
 
     /// The last times in the log, which an earlier leader may have given.

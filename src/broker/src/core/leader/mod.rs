@@ -8,6 +8,7 @@
 //! | `positions` | whether a follower's log matches, and how far |
 //! | `commit` | the commit offset |
 //! | `snapshots` | the chunks of a state machine's snapshot |
+//! | `versions` | which version of the builder's program the shard's commands may need |
 //! | `deletions` | a builder's deletion of the first records |
 //! | `compaction` | how far the replicas clean their logs, and when tombstones go |
 //! | `rounds` | commits and answers that a lease does not cover |
@@ -29,6 +30,7 @@ mod replicate;
 mod rounds;
 mod seal;
 mod snapshots;
+mod versions;
 
 use self::append::LastTimes;
 pub(crate) use self::deletions::Deletion;
@@ -50,7 +52,7 @@ use super::shard::log::ReplicaLog;
 use super::shard::machine::MachineSlot;
 use super::shard::pending::PendingAppends;
 use crate::Error;
-use crate::cause::Unavailable;
+use crate::cause::{NO_MACHINE, Unavailable};
 
 /// The state of a replica that leads. It begins anew with each leader epoch.
 #[derive(Default)]
@@ -224,10 +226,11 @@ impl Leading<'_> {
                 "an elastic group cannot have a state machine".to_owned(),
             ));
         }
+        if let Some(fault) = self.log.version_fault(self.context) {
+            return Err(Unavailable::MachineFailing(fault).error());
+        }
         if !self.machine.is_attached() {
-            return Err(Error::Invalid(
-                "the broker's options have no state machine for this group".to_owned(),
-            ));
+            return Err(Error::Invalid(NO_MACHINE.to_owned()));
         }
         let readiness = self.machine.check_ready(self.log.bounds());
         readiness.map_err(Unavailable::error)

@@ -227,6 +227,7 @@ impl Leading<'_> {
             self.assignment.is_learner(progress.node())
                 && self.is_near(progress, CAUGHT_UP_MS)
                 && progress.may_join(self.context)
+                && self.has_version(progress.node())
                 && !self.context.copy_rate.is_paused()
         })?;
         Some(Subject::CaughtUp(learner.member))

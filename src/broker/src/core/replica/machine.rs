@@ -7,7 +7,7 @@ use crate::core::context::Context;
 use crate::core::event::Event;
 use crate::core::mutation::mutant;
 use crate::core::node::reads::{Fetched, Read, Reader};
-use crate::core::shard::machine::IsrStatus;
+use crate::core::shard::machine::{IsrStatus, Machines};
 use crate::state_machine::Cursor;
 
 /// An applier gets about this many bytes of records at a time.
@@ -21,7 +21,7 @@ pub(crate) enum Feed {
     Fetch(Read),
     /// Apply these records. There are none if the applier has all that are committed.
     Records(Vec<Record>),
-    /// Call again after a pause, because the next records cannot be read.
+    /// Call again after a pause, because the next records cannot be read, or may be too new for this program.
     Unreadable,
 }
 
@@ -38,6 +38,26 @@ impl Replica {
 
     pub(crate) fn has_machine(&self) -> bool {
         self.machine.is_attached()
+    }
+
+    /// Adds the replica's state machine, if it has one, to the metrics.
+    pub(crate) fn count_machine(&self, machines: &mut Machines, context: &Context) {
+        let (machine, log) = (&self.machine, self.log.bounds());
+        let failure = match self.leader() {
+            Some(_) => machine.failure_as_leader(log),
+            None => machine.failure(),
+        };
+        machines.backlog += machine.backlog(log);
+        if failure
+            .or_else(|| self.log.version_fault(context))
+            .is_some()
+        {
+            machines.failing += 1;
+        } else if machine.is_rebuilding(log) {
+            machines.rebuilding += 1;
+        } else if machine.is_attached() {
+            machines.running += 1;
+        }
     }
 
     /// Compares the state machine with the records that have arrived outside the ISR, before the replica joins it. An
@@ -81,6 +101,9 @@ impl Replica {
         let Some(machine) = self.machine.get_mut() else {
             return Feed::End;
         };
+        if self.log.version_fault(context).is_some() {
+            return Feed::Unreadable;
+        }
         let epoch = self.assignment.shard.leader_epoch;
         let continues = machine.resume(cursor, self.log.start());
         let fetched = fetched.filter(|fetched| continues && fetched.fits(cursor.next, epoch));

@@ -69,6 +69,9 @@ impl Replica {
         {
             return Some(Fault::Corrupt(cause.clone()));
         }
+        if let Some(cause) = self.log.version_fault(context) {
+            return Some(Fault::Machine(cause));
+        }
         let Some(leader) = self.leader() else {
             return self.machine.failure().map(Fault::Machine);
         };
@@ -103,6 +106,13 @@ impl Replica {
         self.leader()
             .and_then(|leader| leader.excluded_follower(&self.assignment, &self.log, context))
             .map(Warning::ExcludedFollower)
+            .or_else(|| {
+                let leader = self.leader()?;
+                let follower =
+                    leader.follower_without_versions(&self.assignment, &self.log, context)?;
+                let needed = self.log.version(context);
+                Some(Warning::OutdatedFollower { follower, needed })
+            })
             .or_else(|| self.machine.warning(self.log.bounds()))
     }
 

@@ -21,6 +21,16 @@ const CAUGHT_UP_MS: u64 = 1_000;
 #[derive(Default)]
 pub(crate) struct MachineSlot(Option<Box<Machine>>);
 
+/// The state machines of all replicas, for the metrics.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Machines {
+    pub(crate) running: u64,
+    pub(crate) rebuilding: u64,
+    pub(crate) failing: u64,
+    /// The committed records that have yet to be applied.
+    pub(crate) backlog: u64,
+}
+
 /// The progress of an attached applier.
 #[derive(Default)]
 pub(crate) struct Machine {
@@ -182,9 +192,17 @@ impl MachineSlot {
         self.failure().or(incomplete)
     }
 
+    /// How many committed records the machine has yet to apply.
+    pub(crate) fn backlog(&self, log: Bounds) -> u64 {
+        let applied = self
+            .0
+            .as_ref()
+            .map(|machine| machine.applied.max(log.start));
+        applied.map_or(0, |applied| log.committed.saturating_sub(applied))
+    }
+
     fn is_behind(&self, log: Bounds) -> bool {
-        let machine = self.0.as_ref();
-        machine.is_some_and(|machine| log.committed > machine.applied.max(log.start) + BACKLOG_MAX)
+        self.backlog(log) > BACKLOG_MAX
     }
 
     pub(crate) fn warning(&self, log: Bounds) -> Option<Warning> {

@@ -114,6 +114,9 @@ impl World {
             _ if self.compactions.is_active && self.random.one_in(5) => {
                 self.disturb_compaction(node, may_destroy)
             }
+            _ if self.versions.outcome.is_some() && self.random.one_in(4) => {
+                self.disturb_versions(node)
+            }
             20..=25
                 if self.compactions.is_active
                     && self.random.one_in(3)
@@ -332,6 +335,7 @@ impl World {
         self.cuts.clear();
         self.upgrade_old_log();
         self.recover_compaction();
+        self.recover_versions();
         for machine in self.machines.values_mut() {
             machine.resumes_ms = 0;
             machine.sync_ms = 0;
@@ -361,6 +365,7 @@ impl World {
                 })?;
                 self.await_producers()?;
                 check(self)?;
+                self.await_shards("take the newest commands", World::has_risen)?;
                 self.await_shards("apply", World::has_applied)?;
                 self.load = 0;
                 self.allow_copies();

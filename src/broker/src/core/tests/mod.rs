@@ -27,6 +27,7 @@ mod snapshots;
 mod stale_logs;
 mod states;
 mod surplus;
+mod versions;
 mod world;
 
 use std::cell::Cell;
@@ -114,6 +115,11 @@ pub(crate) enum Mutation {
     SendsWholeGaps,
     MergesEpochs,
     IgnoresBasis,
+    AppliesNewerCommands,
+    RisesWithLeaderAlone,
+    RestoresWithoutVersion,
+    SendsVersionsToAnyRelease,
+    PromotesOutdatedLearner,
 }
 
 thread_local! {
@@ -155,6 +161,8 @@ enum Group {
     Silences,
     /// A compacted group, in a run of another kind.
     Compaction,
+    /// A group with state machines, whose brokers are upgraded and rolled back.
+    Versions,
 }
 
 /// Simulates one seed, and returns the hash of the run, or the violation.
@@ -179,6 +187,7 @@ fn play_in(mut world: World, seed: u64, group: Group) -> Result<u64, String> {
         Group::Sites => world.play_sites(),
         Group::Silences => world.play_silences(),
         Group::Compaction => world.play_compaction(seed),
+        Group::Versions => world.play_versions(),
         _ => world.play(),
     };
     played.map_err(|violation| {
@@ -224,7 +233,7 @@ fn check_seeds(default_count: u64, group: Group) {
 fn one_seed_of_each_kind_passes() {
     use Group::*;
     for group in [
-        Fixed, Elastic, States, Outages, Crashes, Relays, Sites, Silences, Compaction,
+        Fixed, Elastic, States, Outages, Crashes, Relays, Sites, Silences, Compaction, Versions,
     ] {
         assert_eq!(play(0, group).err(), None);
     }
@@ -343,6 +352,17 @@ fn compacted_logs_keep_their_state_in_thousands_of_seeds() {
 }
 
 #[test]
+fn versions_never_answer_differently_in_a_sample_of_seeds() {
+    check_seeds(50, Group::Versions);
+}
+
+#[test]
+#[ignore = "takes minutes: make test-long"]
+fn versions_never_answer_differently_in_thousands_of_seeds() {
+    check_seeds(5_000, Group::Versions);
+}
+
+#[test]
 fn every_mutant_of_the_center_is_found() {
     use placement_model::Mutation::*;
     // A search begins at the seed that is known to find its mutant, and goes on if that one no longer does.
@@ -403,6 +423,11 @@ fn group_for(mutant: Mutation) -> Group {
         | ForgetsCleanedProducers
         | SendsGapsToAnyLog
         | MergesEpochs => Group::Compaction,
+        AppliesNewerCommands
+        | RisesWithLeaderAlone
+        | RestoresWithoutVersion
+        | SendsVersionsToAnyRelease
+        | PromotesOutdatedLearner => Group::Versions,
         _ => Group::Fixed,
     }
 }
@@ -496,6 +521,11 @@ fn every_mutant_is_found() {
         ForgetsCleanedProducers,
         SendsGapsToAnyLog,
         MergesEpochs,
+        AppliesNewerCommands,
+        RisesWithLeaderAlone,
+        RestoresWithoutVersion,
+        SendsVersionsToAnyRelease,
+        PromotesOutdatedLearner,
     ] {
         if std::env::var("SIM_MUTANTS").is_ok_and(|names| !names.contains(&format!("{mutant:?}"))) {
             continue;

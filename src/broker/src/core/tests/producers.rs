@@ -58,6 +58,8 @@ pub(super) enum Origin {
         serial: u64,
     },
     Snapshot,
+    /// A command that needs this version of the program.
+    Versioned(u32),
 }
 
 /// The batches that one broker has accepted and not completed yet, and its appenders.
@@ -395,6 +397,13 @@ impl World {
             (Origin::Appender { id, serial }, Err(error)) if error.may_retry() => {
                 refused.entry(id).or_insert(serial);
                 self.history.refuse(request.shard, &request.values)?;
+            }
+            (Origin::Versioned(version), Ok(_)) => {
+                let used = self.versions.used.entry(request.shard).or_default();
+                *used = version.max(*used);
+            }
+            (Origin::Versioned(_), Err(Error::Outdated(_))) => {
+                self.history.refuse(request.shard, &request.values)?
             }
             _ => {}
         }

@@ -14,6 +14,7 @@ use super::Checked;
 use super::center::{GROUP, shard_id};
 use super::elastic::Place;
 use super::producers::{Origin, Request};
+use super::versions::version_of;
 use super::world::{Process, SHARDS, World};
 use crate::core::{ChunkOutcome, Feed, Fetched};
 use crate::state_machine::{Applier, Chunks, Due, Phase, Waiter, exceeds};
@@ -52,12 +53,19 @@ struct Chain {
     hash: u32,
     /// The bytes by which the state is larger than its hash.
     padding: usize,
+    /// The version of the program, and that of the shard.
+    own_version: u32,
+    version: u32,
     truth: Arc<Mutex<Truth>>,
 }
 
 impl StateMachine for Chain {
     fn apply(&mut self, offset: u64, record: Record) -> Bytes {
-        self.hash = crc32c::crc32c_append(self.hash ^ record.time_ms as u32, &record.value);
+        // Old code takes a newer command for malformed, and each version changes what all commands do.
+        if version_of(&record.value) <= self.own_version {
+            let seed = self.hash ^ record.time_ms as u32 ^ self.version;
+            self.hash = crc32c::crc32c_append(seed, &record.value);
+        }
         if let Some(command) = record.value.strip_prefix(RESIZE.as_bytes()) {
             self.padding = String::from_utf8_lossy(command)
                 .split(' ')
@@ -71,10 +79,10 @@ impl StateMachine for Chain {
         self.hash.to_be_bytes().to_vec().into()
     }
 
-    /// Takes a snapshot, which each broker encodes differently.
+    /// Takes a snapshot, which each broker and each version of the shard encodes differently.
     fn snapshot(&self) -> Snapshot {
         Box::new(
-            [self.node, self.hash ^ self.node]
+            [self.node, self.hash ^ self.node ^ self.version]
                 .into_iter()
                 .map(|part| part.to_be_bytes().repeat(60).into())
                 .chain([vec![0; 1 + self.padding].into()]),
@@ -84,9 +92,13 @@ impl StateMachine for Chain {
     fn restore(&mut self, mut piece: Bytes) -> io::Result<()> {
         match piece.len() {
             HASH_PIECE_BYTES => self.hash ^= piece.try_get_u32()?,
-            length => self.padding = length - 1,
+            length => (self.padding, self.hash) = (length - 1, self.hash ^ self.version),
         }
         Ok(())
+    }
+
+    fn set_version(&mut self, version: u32) {
+        self.version = version.min(self.own_version);
     }
 }
 
@@ -112,15 +124,19 @@ impl World {
             };
             if process.core.attach_machine(id) {
                 let (node, truth) = (process.member.node, Arc::clone(&self.states.truth));
-                let applier = Applier::new(Arc::new(move || {
+                let own_version = process.core.context.version;
+                let new = move || -> Box<dyn StateMachine> {
                     Box::new(Chain {
                         node,
                         shard: number,
                         hash: 0,
                         padding: 0,
+                        own_version,
+                        version: 0,
                         truth: Arc::clone(&truth),
                     })
-                }));
+                };
+                let applier = Applier::new(Arc::new(new), own_version);
                 process.appliers.insert(
                     number,
                     Running {
@@ -230,7 +246,7 @@ impl World {
             return;
         };
         let (place, truth) = ((request.shard, offset), Arc::clone(&self.states.truth));
-        let answer = Box::new(move |applier: &Applier| {
+        let answer = Box::new(move |applier: &mut Applier| {
             if let Some(mut result) = applier.results.get(offset) {
                 truth.lock().compare(place, result.get_u32());
             }

@@ -123,6 +123,7 @@ pub(super) struct World {
     pub(super) relays: super::relays::Relays,
     pub(super) compactions: super::compaction::Compactions,
     pub(super) signals: Signals,
+    pub(super) versions: super::versions::Versions,
     pub(super) silences: super::silences::Silences,
     pub(super) sites: super::sites::Sites,
     /// Reports whose caller has given up, each with the time at which it reaches the center.
@@ -161,6 +162,7 @@ impl World {
             compactions: Default::default(),
             signals: Signals::Drawn(Random::scrambled(!seed)),
             silences: Default::default(),
+            versions: Default::default(),
             sites: Default::default(),
             late_reports: Vec::new(),
             serial: 0,
@@ -269,6 +271,7 @@ impl World {
             }
             self.step_producers()?;
             self.step_crashes();
+            self.step_versions();
             self.check_electable()?;
             self.check_last_copies()?;
             self.check_compacted_states()?;
@@ -293,8 +296,10 @@ impl World {
         if self.outages.is_active && !self.reaches_center(node) {
             return None;
         }
+        let release = self.startable_release(node)?;
         self.announce_restart(node);
-        let (is_intact, labels) = (!self.machines[&node].is_wiped, self.outages.labels());
+        let (is_intact, mut labels) = (!self.machines[&node].is_wiped, self.outages.labels());
+        labels.others.extend(release.label());
         let Some(member) = self.center.register(node, is_intact, labels) else {
             self.note_refused_registration(node);
             return None;
@@ -304,6 +309,8 @@ impl World {
         // A basic log stands for a builder's own driver too.
         let has_runtime = !disk.0.lock().is_basic;
         let mut core = Core::new(member, Box::new(disk), LAG_MS);
+        core.set_version(release.version());
+        self.versions.register(member, release);
         if has_runtime && !mutant!(ReadsInline) {
             core.read_in_background();
         }
@@ -368,6 +375,7 @@ impl World {
         self.serve_clients(process)?;
         self.serve_batches(process)?;
         self.step_relays(process)?;
+        self.serve_versions(process)?;
         process.core.context.lag_ms = self.pressure.lag_ms.unwrap_or(LAG_MS);
         self.press(process)?;
         process.core.tick(now - process.started_ms);
@@ -436,7 +444,7 @@ impl World {
         for event in process.core.take_events() {
             self.digest.add(now, node, &event);
             match event {
-                Event::Report(report) => self.send_report(process, report),
+                Event::Report(report) => self.send_report(process, report)?,
                 Event::Confirmed(ticket, result) => self.release_answer(process, ticket, result)?,
                 Event::BatchAppended(ticket, appended) => {
                     self.end_batch(process, ticket, Ok(appended))?
@@ -510,7 +518,8 @@ impl World {
         }
     }
 
-    fn send(&mut self, from: IsrMember, link: Link, message: Message, delay_ms: u64) {
+    fn send(&mut self, from: IsrMember, link: Link, mut message: Message, delay_ms: u64) {
+        self.versions.disguise(from, &mut message);
         self.transmit(from.node, link, delay_ms, || {
             Input::Message(from, message.clone())
         });
@@ -540,7 +549,8 @@ impl World {
         }
     }
 
-    fn send_report(&mut self, process: &mut Process, report: Report) {
+    fn send_report(&mut self, process: &mut Process, report: Report) -> Checked {
+        self.check_learner(process.member.node, &report)?;
         let is_cut = !self.reaches_center(process.member.node);
         let (wait_ms, verdict) = if is_cut || self.random.chance(3 * self.noise) {
             let due_ms = self.now() + self.random.exponential(3_000);
@@ -556,6 +566,7 @@ impl World {
         process
             .inbox
             .insert(self.arrival(wait_ms), Input::Verdict(report, verdict));
+        Ok(())
     }
 
     fn talk_to_center(&mut self, process: &mut Process) {

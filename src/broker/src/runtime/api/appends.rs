@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::Broker;
 use crate::cause::{Unavailable, Unknown};
-use crate::core::{AppenderSlot, Payload};
+use crate::core::Payload;
 use crate::runtime::driver::state::{OnCommit, Reply, State};
 use crate::{APPEND_BYTES_MAX, Appended, Error, NewBatch, ShardId};
 
@@ -61,7 +61,11 @@ impl Broker {
             result,
         } = submitted;
         let result = async { result?.await.map_err(|_| Unknown::BrokerStopped.error())? }.await;
-        self.0.meters.lock().note_append(&result, began.elapsed());
+        self.0
+            .meters
+            .lock()
+            .appends
+            .note(&result, Some(began.elapsed()));
         if result.as_ref().is_err_and(Error::is_overloaded) {
             self.pause(REJECTION_TIME.saturating_sub(began.elapsed()))
                 .await;
@@ -108,45 +112,5 @@ impl Broker {
     pub async fn append_batch(&self, shard: ShardId, batch: NewBatch) -> Result<Appended, Error> {
         let submitted = self.submit(shard, Payload::Batch(batch.into(), None), None);
         self.outcome(submitted).await
-    }
-
-    /// An appender for a client that sends further batches before it has the response to the first.
-    ///
-    /// Creating an appender checks nothing. Its batches have no order with those of other appenders or calls.
-    pub fn appender(&self, shard: ShardId) -> Appender {
-        Appender {
-            broker: self.clone(),
-            shard,
-            slot: AppenderSlot::first(),
-        }
-    }
-}
-
-/// Appends batches to one shard in order, with many in flight. A batch is committed only if all earlier ones are.
-pub struct Appender {
-    broker: Broker,
-    shard: ShardId,
-    slot: AppenderSlot,
-}
-
-impl Appender {
-    /// Queues a batch behind the earlier ones, and returns the future of its result. Dropping that future abandons only
-    /// the reply, while cancelling this call fails the batch.
-    ///
-    /// The result has the errors of [`Broker::append_batch`]. Once a batch [has failed](Appender::has_failed), the
-    /// later ones are refused too.
-    pub async fn append(
-        &mut self,
-        batch: NewBatch,
-    ) -> impl Future<Output = Result<Appended, Error>> + Send + use<> {
-        let payload = Payload::Batch(batch.into(), Some(self.slot.take()));
-        let submitted = self.broker.submit(self.shard, payload, None);
-        let broker = self.broker.clone();
-        async move { broker.outcome(submitted).await }
-    }
-
-    /// Whether a batch has failed, after which all new ones are refused. Take a new appender once the client knows.
-    pub fn has_failed(&self) -> bool {
-        self.slot.follows_failure()
     }
 }

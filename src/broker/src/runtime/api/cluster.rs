@@ -9,7 +9,7 @@ use crate::Error;
 use crate::cause::Unavailable;
 
 /// How long a view may take to show what the center has.
-const VIEW_TIME: Duration = Duration::from_secs(5);
+pub(super) const VIEW_TIME: Duration = Duration::from_secs(5);
 /// How long a new group waits for its name to be stored.
 const NAME_TIME: Duration = Duration::from_secs(1);
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
@@ -124,7 +124,7 @@ impl Broker {
     }
 
     /// Waits until the driver has applied the layout that the view has now, and returns its revision.
-    async fn await_driver(&self) -> Result<u64, Error> {
+    pub(super) async fn await_driver(&self) -> Result<u64, Error> {
         let revision = self.0.view.layout().revision;
         while self.0.control.request(|state| state.revision).await? < revision {
             self.pause(RETRY_BACKOFF).await;

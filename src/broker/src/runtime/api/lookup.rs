@@ -120,6 +120,31 @@ impl Broker {
         lost.unwrap_or_else(|| self.missing(what))
     }
 
+    /// Like [`Broker::missing_shard`], if the `layout` lacks the shard's whole group.
+    pub(super) fn missing_group(&self, shard: ShardId, layout: &Layout) -> Error {
+        self.missing_shard(shard, layout, format!("group with the id {}", shard.group))
+    }
+
+    /// Waits until this broker's view has a group, such as one of [`Options::group`](crate::Options::group). That takes
+    /// as long as there are too few brokers for the group, so use a timeout if you cannot wait. Cancel-safe.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] when this broker is [stopping](Broker::stopping).
+    pub async fn wait_for_group(&self, name: &str) -> Result<(), Error> {
+        let mut view = self.view();
+        let found = async {
+            view.wait_for(|layout| layout.group(name).is_some())
+                .await
+                .map(drop)
+        };
+        tokio::select! {
+            biased;
+            found = found => found.map_err(Error::of_center)?,
+            () = self.stopping() => return Err(Unavailable::BrokerStopped.error()),
+        }
+        self.await_driver().await.map(drop)
+    }
+
     fn find(&self, name: &str, choose: impl FnOnce(&Layout) -> u32) -> Result<ShardId, Error> {
         self.0.lost_groups.check(name, &self.0.view)?;
         let layout = self.0.view.layout();

@@ -8,7 +8,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::Broker;
+use super::cluster::VIEW_TIME;
 use crate::Error;
+use crate::cause::Unavailable;
 use crate::core::Lease;
 
 /// How often the lease is checked, besides at its end and with each layout.
@@ -22,6 +24,18 @@ const HINT_TIME: Duration = Duration::from_millis(100);
 
 pub(super) fn is_live(node: &Node) -> bool {
     matches!(node.state(), NodeState::Serving | NodeState::Draining)
+}
+
+/// Whether a run of a broker is alive, if the layout is recent enough to say. An epoch is the revision of its
+/// registration.
+fn liveness(layout: &Layout, member: IsrMember) -> Option<bool> {
+    match layout.nodes.get(&member.node) {
+        _ if layout.revision < member.epoch => None,
+        Some(node) if node.epoch == member.epoch => {
+            (node.state() != NodeState::Registered).then(|| is_live(node))
+        }
+        _ => Some(false),
+    }
 }
 
 fn live_members(layout: &Layout) -> Vec<IsrMember> {
@@ -147,8 +161,32 @@ impl Broker {
     }
 
     /// The brokers that the center counts as alive, by id. A broker that has restarted has a new epoch.
+    ///
+    /// The list can lack a broker that has just started. Use [`Broker::is_live`] before you take one for dead.
     pub fn live_brokers(&self) -> Vec<IsrMember> {
         live_members(&self.0.view.layout())
+    }
+
+    /// Whether the center counts a [run of a broker](Broker::member) as alive. Unlike [`Broker::live_brokers`], this
+    /// never takes a new run for a dead one: the call first waits until the view has reached the run's registration,
+    /// and the center has let it serve or has given up on it. Cancel-safe.
+    ///
+    /// `true` can be out of date by as much as the view. After `false`, a run that was only cut off can come back.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] if that is still unknown after five seconds.
+    pub async fn is_live(&self, member: IsrMember) -> Result<bool, Error> {
+        let mut view = self.view();
+        let judging = async {
+            let known = view
+                .wait_for(|layout| liveness(layout, member).is_some())
+                .await;
+            liveness(&*known.ok()?, member)
+        };
+        let verdict = self.0.requests.within(VIEW_TIME, judging).await;
+        verdict
+            .flatten()
+            .ok_or_else(|| Unavailable::LayoutTimedOut.error())
     }
 
     /// The [live brokers](Broker::live_brokers) whose process seems to have ended: each has closed its stream to this

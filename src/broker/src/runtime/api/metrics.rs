@@ -7,7 +7,7 @@ use network::prometheus::{Kind, Page};
 use super::Broker;
 use crate::core::Lease;
 use crate::core::Snapshot;
-use crate::runtime::driver::meters::{Histogram, OUTCOMES};
+use crate::runtime::driver::meters::{Histogram, Meters, OUTCOMES};
 
 /// A driver that does not respond within this time is blocked in its log.
 const SNAPSHOT_TIME: Duration = Duration::from_secs(1);
@@ -86,6 +86,16 @@ fn write_core(page: &mut Page, core: &Snapshot) {
     let help = "1 if a follower is much slower than the other replicas.";
     family(page, ["follower_slow", "follower"], help, slow);
 
+    let machines = core.machines;
+    let states = [
+        ("running", machines.running),
+        ("rebuilding", machines.rebuilding),
+        ("failing", machines.failing),
+    ];
+    family(page, ["machines", "state"], "State machines here.", states);
+    let help = "Committed records that the state machines have yet to apply.";
+    page.gauge(&prefixed("machine_backlog_records"), help, machines.backlog);
+
     if let Some(backlog) = core.compaction {
         let help = "Passes of compaction that have ended.";
         page.counter(
@@ -121,6 +131,65 @@ fn write_core(page: &mut Page, core: &Snapshot) {
         let help = "Silences of other brokers that were only pauses.";
         page.counter(&prefixed("false_silences_total"), help, core.false_silences);
     }
+}
+
+/// Writes the metrics of the state machines, the requests to other brokers, and the leaders' tasks.
+fn write_builders_work(page: &mut Page, meters: &Meters) {
+    for (name, call, meter) in [
+        ("anywhere_request", "anywhere", &meters.relays),
+        ("call", "call", &meters.calls),
+    ] {
+        let (total, seconds) = (format!("{name}s_total"), format!("{name}_seconds"));
+        let outcomes = OUTCOMES.into_iter().zip(meter.outcomes);
+        family(
+            page,
+            [&total, "outcome"],
+            &format!("Requests of `{call}`."),
+            outcomes,
+        );
+        let help = format!("Successful requests of `{call}`, except long polls.");
+        histogram(page, &seconds, &help, &meter.times);
+    }
+    for (name, help, count) in [
+        (
+            "anywhere_retries_total",
+            "Attempts of `anywhere` that were repeated.",
+            meters.relay_retries,
+        ),
+        (
+            "machine_commands_total",
+            "Commands applied.",
+            meters.applied_commands,
+        ),
+        (
+            "machine_failures_total",
+            "Calls of state machines that have failed or were stuck.",
+            meters.machine_failures,
+        ),
+        (
+            "machine_snapshots_total",
+            "Snapshots written.",
+            meters.written_snapshots,
+        ),
+        (
+            "leader_task_failures_total",
+            "Failures of the leaders' tasks.",
+            meters.leader_task_failures,
+        ),
+    ] {
+        page.counter(&prefixed(name), help, count);
+    }
+    let help = "Time that the state machines have spent on commands, restores and questions.";
+    let seconds = meters.machine_time.as_secs_f64();
+    page.counter(&prefixed("machine_busy_seconds_total"), help, seconds);
+    let help = "Callers of `wait_until` that wait on this leader.";
+    page.gauge(
+        &prefixed("machine_waiting_callers"),
+        help,
+        meters.waiting_callers,
+    );
+    let help = "Leaders' tasks that run.";
+    page.gauge(&prefixed("leader_tasks"), help, meters.leader_tasks);
 }
 
 impl Broker {
@@ -170,13 +239,13 @@ impl Broker {
         family(page, ["queued_calls", "call"], "Calls that wait.", calls);
 
         let meters = handle.meters.lock().clone();
-        let outcomes = OUTCOMES.into_iter().zip(meters.outcomes);
+        let outcomes = OUTCOMES.into_iter().zip(meters.appends.outcomes);
         family(page, ["appends_total", "outcome"], "Appends.", outcomes);
         histogram(
             page,
             "append_seconds",
             "Acknowledged appends.",
-            &meters.appends,
+            &meters.appends.times,
         );
         histogram(page, "sync_seconds", "Syncs of the log.", &meters.syncs);
         let help = "Connections closed for lack of file descriptors.";
@@ -185,6 +254,9 @@ impl Broker {
             help,
             meters.refused_connections,
         );
+        let help = "The version that the builder has declared for the program.";
+        page.gauge(&prefixed("program_version"), help, handle.program.version);
+        write_builders_work(page, &meters);
         std::mem::take(page).finish()
     }
 }

@@ -1,5 +1,6 @@
 //! The calls of [`Broker`]. They run on the builder's tasks, and reach the core through the driver's queues.
 
+mod appender;
 mod appends;
 mod cluster;
 pub(super) mod connections;
@@ -8,7 +9,7 @@ mod forwarding;
 mod lookup;
 pub(super) mod membership;
 mod metrics;
-mod proposals;
+pub(super) mod proposals;
 mod reads;
 pub(super) mod relay;
 pub(super) mod requests;
@@ -26,7 +27,7 @@ use placement_client::cluster::{ClusterName, ClusterView, IsrMember, LeaderTable
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::Instant;
 
-pub use appends::Appender;
+pub use appender::Appender;
 pub use relay::Anywhere;
 
 use crate::runtime::driver::calls::Calls;
@@ -63,6 +64,7 @@ pub(super) struct Handle {
     pub(super) lease_signals: membership::LeaseSignals<watch::Receiver<()>>,
     pub(super) first_offsets: Arc<RwLock<HashMap<ShardId, u64>>>,
     pub(super) relay: relay::Relay,
+    pub(super) program: proposals::Program,
     pub(super) center: Client,
     pub(super) cluster: ClusterName,
     pub(super) lost_groups: Arc<LostGroups>,

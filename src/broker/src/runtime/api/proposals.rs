@@ -8,13 +8,20 @@ use tokio::sync::oneshot;
 
 use super::Broker;
 use crate::batch::Content;
-use crate::cause::{Unavailable, Unknown};
+use crate::cause::{NO_ANSWER, NO_MACHINE, Unavailable, Unknown};
 use crate::core::Payload;
 use crate::pool::Offloaded;
 use crate::runtime::driver::machines::STUCK_TIME;
+use crate::runtime::driver::meters::Gauge;
 use crate::runtime::driver::state::State;
-use crate::state_machine::Applier;
+use crate::state_machine::{Applier, Binding};
 use crate::{Appended, Error, NewBatch, Sequence, ShardId, StateMachine};
+
+/// What the builder's options say of the program.
+pub(crate) struct Program {
+    pub(crate) version: u32,
+    pub(crate) machines: Vec<Binding>,
+}
 
 impl Broker {
     /// Appends a command for the shard's [`StateMachine`], and returns what `apply` has returned. With a `sequence`, a
@@ -25,6 +32,7 @@ impl Broker {
     /// Besides the errors of a batch: [`Error::Invalid`] if the group has no state machine, and [`Error::Unavailable`]
     /// while the state machine is failing or far behind. [`Error::OutcomeUnknown`] if the command is committed but has
     /// no result after ten seconds, and [`Error::Forgotten`] if the result of a repeat is no longer kept.
+    /// [`Error::Outdated`] if a replica lacks the [version](StateMachine::version_of) that the command needs.
     pub async fn propose(
         &self,
         shard: ShardId,
@@ -32,11 +40,53 @@ impl Broker {
         sequence: Option<Sequence>,
     ) -> Result<Bytes, Error> {
         let batch = NewBatch::of(Content::Command, command.as_ref()).sequence(sequence);
+        let batch = self.with_version(shard, batch)?;
         match self.propose_batch(shard, batch).await? {
             Some(result) => Ok(result),
             None if sequence.is_some() => Err(Error::Forgotten),
             None => Err(Unknown::NoResult.error()),
         }
+    }
+
+    /// Marks a command with the version that it needs.
+    pub(super) fn with_version(
+        &self,
+        shard: ShardId,
+        command: NewBatch,
+    ) -> Result<NewBatch, Error> {
+        let Program { version, machines } = &self.0.program;
+        let Some(group) = self.group_name(shard) else {
+            return match version {
+                0 => Ok(command),
+                _ => Err(self.missing_group(shard, &self.0.view.layout())),
+            };
+        };
+        let binding = Binding::find(machines, &group);
+        let needed = binding.map_or(0, |binding| (binding.version_of)(command.single_value()));
+        if needed > *version {
+            return Err(Error::Invalid(format!(
+                "the command needs version {needed}, and `Options::version` of broker {} is {version}",
+                self.0.member.node
+            )));
+        }
+        Ok(command.needing(needed))
+    }
+
+    pub(crate) fn group_name(&self, shard: ShardId) -> Option<String> {
+        let layout = self.0.view.layout();
+        Some(layout.groups.get(&shard.group)?.name.clone())
+    }
+
+    /// Adds the broker and the group to the error that a state machine is missing.
+    fn name_missing_machine(&self, shard: ShardId, error: Error) -> Error {
+        if !matches!(&error, Error::Invalid(text) if text == NO_MACHINE) {
+            return error;
+        }
+        let (node, group) = (self.0.member.node, self.group_name(shard));
+        Error::Invalid(format!(
+            "{NO_MACHINE}: on broker {node}, no call of `Options::state_machine` matches {:?}",
+            group.unwrap_or_default()
+        ))
     }
 
     /// Appends a command, and returns its result; `None` if it is committed, but the result is no longer kept.
@@ -52,7 +102,8 @@ impl Broker {
             });
         });
         let submitted = self.submit(shard, Payload::Batch(batch.into(), None), Some(on_commit));
-        self.outcome(submitted).await?;
+        let committed = self.outcome(submitted).await;
+        committed.map_err(|error| self.name_missing_machine(shard, error))?;
         match self.0.requests.within(STUCK_TIME, result).await {
             Some(Ok(result)) => Ok(result),
             _ => Err(Unknown::NoResult.error()),
@@ -86,12 +137,38 @@ impl Broker {
         shard: ShardId,
         read: impl FnOnce(&dyn StateMachine) -> T + Send + 'static,
     ) -> Result<T, Error> {
+        self.query_applier(shard, |applier| read(&*applier.machine))
+            .await
+    }
+
+    /// Lets a question wait on a shard that this broker leads, until the state machine answers it.
+    pub(super) async fn wait_on_machine(
+        &self,
+        shard: ShardId,
+        question: Bytes,
+    ) -> Result<Bytes, Error> {
+        let (caller, answer) = oneshot::channel();
+        self.query_applier(shard, move |applier| applier.waits.add(&question, caller))
+            .await?;
+        let _waiting = Gauge::raise(&self.0.meters, |meters| &mut meters.waiting_callers);
+        let answer = answer
+            .await
+            .map_err(|_| Unavailable::WaitInterrupted.error())?;
+        answer.ok_or_else(|| Error::Invalid(NO_ANSWER.to_owned()))
+    }
+
+    /// Runs `read` once the shard's applier has every command that was acknowledged before the call.
+    async fn query_applier<T: Send + 'static>(
+        &self,
+        shard: ShardId,
+        read: impl FnOnce(&mut Applier) -> T + Send + 'static,
+    ) -> Result<T, Error> {
         let (reply, result) = oneshot::channel();
         let read = Offloaded::new(read, &self.0.requests.runtime, None);
-        let callback = move |applier: &Applier| {
+        let callback = move |applier: &mut Applier| {
             let read = read.into_inner();
             if !reply.is_closed() {
-                let _ = reply.send(catch_unwind(AssertUnwindSafe(|| read(&*applier.machine))));
+                let _ = reply.send(catch_unwind(AssertUnwindSafe(|| read(applier))));
             }
         };
         let queued = self.0.requests.reads.request(move |state| {
@@ -103,6 +180,7 @@ impl Broker {
             barrier
         });
         let confirmed = queued.await?.confirmed().await;
+        let confirmed = confirmed.map_err(|error| self.name_missing_machine(shard, error));
         self.with_leader(shard, confirmed).await?;
         match self.0.requests.within(STUCK_TIME, result).await {
             Some(Ok(Ok(value))) => Ok(value),

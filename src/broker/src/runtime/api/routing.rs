@@ -69,8 +69,7 @@ impl Broker {
                 return Location::Unlisted;
             }
             let Some(group) = own.groups.get(&shard.group) else {
-                let what = format!("group with the id {}", shard.group);
-                return Location::Missing(self.missing_shard(shard, &own, what));
+                return Location::Missing(self.missing_group(shard, &own));
             };
             (group.name.clone(), own.revision)
         };

@@ -17,7 +17,7 @@ use crate::backoff::Backoff;
 use crate::cause::MachineFault;
 use crate::core::{Chance, ChunkOutcome, Feed, Fetched};
 use crate::pool::{self, Offloaded};
-use crate::state_machine::{Applier, Binding, Chunks, Cursor, Due, Factory, Phase, exceeds};
+use crate::state_machine::{Applier, Binding, Chunks, Cursor, Due, Factory, Phase, Times, exceeds};
 use crate::{Record, ShardId, clock};
 
 /// The most state machines that run at a time, not counting those whose call blocks.
@@ -78,7 +78,7 @@ impl Tasks {
         self.by_shard.retain(|_, task| !task.is_finished());
         self.group_threads
             .retain(|_, threads| Arc::strong_count(threads) > 1);
-        let bound = |name| self.bindings.iter().find(|binding| (binding.matches)(name));
+        let bound = |name| Binding::find(&self.bindings, name);
         let by_group: HashMap<_, _> = layout
             .groups
             .iter()
@@ -127,6 +127,20 @@ impl State {
         }
         feed
     }
+
+    /// The log's clock, if the applier has callers that wait for an answer, or may get some. Where none can wait,
+    /// because this broker does not serve the shard, they are sent away.
+    fn read_log_clock(&mut self, shard: ShardId, applier: &mut Applier) -> Option<u64> {
+        if applier.waits.is_empty() && applier.waiters.is_empty() {
+            return None;
+        }
+        self.check_lease();
+        let log_ms = self.core.log_time_ms(shard, clock::unix_ms());
+        if log_ms.is_none() {
+            applier.waits.interrupt();
+        }
+        log_ms
+    }
 }
 
 impl Task {
@@ -142,6 +156,7 @@ impl Task {
     }
 
     fn fail(&self, cause: MachineFault) {
+        self.driver.meters.lock().machine_failures += 1;
         self.driver
             .with(|state| state.core.fail_machine(self.shard, cause));
     }
@@ -192,18 +207,19 @@ impl Task {
     /// Feeds the log to a new state machine, and writes its snapshots from the time `snapshots_from` on. Returns `Ok`
     /// when the replica has left this broker.
     async fn serve(&self, factory: Factory, snapshots_from: Instant) -> io::Result<()> {
-        let (shard, offload) = (self.shard, self.offloader());
+        let (shard, offload, version) = (self.shard, self.offloader(), self.driver.version);
         let mut applier = self
-            .blocking(|| offload(Box::new(Applier::new(factory))))
+            .blocking(move || offload(Box::new(Applier::new(factory, version))))
             .await?;
         // Has at most one task, which writes a snapshot or measures the state.
         let mut writer = JoinSet::new();
         let mut has_shrunk = false;
         let mut fetched = None;
         loop {
-            let (feed, is_corrupt, mut advanced) = self.driver.with(|state| {
+            let (feed, log_ms, is_corrupt, mut advanced) = self.driver.with(|state| {
                 (
                     state.feed(shard, &mut applier, fetched.take()),
+                    state.read_log_clock(shard, &mut applier),
                     state.core.is_corrupt(shard),
                     state.readers.entry(shard).or_default().subscribe(),
                 )
@@ -215,6 +231,7 @@ impl Task {
             let records = match feed {
                 Feed::End => return Ok(()),
                 Feed::Unreadable => {
+                    applier.waits.interrupt();
                     sleep(RETRY_BACKOFF).await;
                     continue;
                 }
@@ -225,9 +242,15 @@ impl Task {
                 Feed::Records(records) => records,
             };
             let is_at_end = records.is_empty() && applier.cursor.phase != Phase::New;
-            if !is_at_end || !applier.waiters.is_empty() {
-                applier = self.blocking(|| run_time_slice(applier, records)).await??;
+            let steady_ms = self.now_ms();
+            let now = log_ms.map(|log_ms| Times { log_ms, steady_ms });
+            if !is_at_end
+                || !applier.waiters.is_empty()
+                || wait_pause(&applier, now) == Some(Duration::ZERO)
+            {
+                applier = self.run_time_slice(applier, records, now).await?;
             }
+            let pause = wait_pause(&applier, now);
             if let Some(ended) = writer.try_join_next() {
                 has_shrunk |= self.end_writer(ended??, &mut applier);
             }
@@ -249,10 +272,37 @@ impl Task {
                 tokio::select! {
                     _ = advanced.changed() => {}
                     () = sleep(RETRY_BACKOFF), if due == Due::Later => {}
+                    () = sleep(pause.unwrap_or_default()), if pause.is_some() => {}
                     Some(ended) = writer.join_next() => has_shrunk |= self.end_writer(ended??, &mut applier),
                 }
             }
         }
+    }
+
+    /// Passes `records` to the applier for one time slice, and then wakes the callers that have an answer at the time
+    /// `now`. The core feeds the remaining records again.
+    async fn run_time_slice(
+        &self,
+        mut applier: Held,
+        records: Vec<Record>,
+        now: Option<Times>,
+    ) -> io::Result<Held> {
+        let meters = Arc::clone(&self.driver.meters);
+        let work = move || {
+            let (began, mut first_taken) = (Instant::now(), None);
+            let records = records.into_iter();
+            applier.take(records.take_while(|_| {
+                first_taken.get_or_insert_with(Instant::now).elapsed() < TIME_SLICE
+            }))?;
+            if let Some(now) = now {
+                applier.wake_callers(now);
+            }
+            let mut meters = meters.lock();
+            meters.applied_commands += std::mem::take(&mut applier.applied);
+            meters.machine_time += began.elapsed();
+            Ok(applier)
+        };
+        self.blocking(work).await?
     }
 
     /// What the replica should do about its next snapshot now, if its applier's schedule says `scheduled`.
@@ -312,7 +362,7 @@ impl Task {
     /// Takes the result of a task from [`Task::start_writer`], and returns whether the state was found to have shrunk.
     fn end_writer(&self, done: Done, applier: &mut Applier) -> bool {
         match done {
-            Done::Written => {}
+            Done::Written => self.driver.meters.lock().written_snapshots += 1,
             Done::Abandoned => applier.schedule.forget_measure(),
             Done::Measured { took, .. } => applier
                 .schedule
@@ -363,13 +413,12 @@ enum Done {
     Measured { has_shrunk: bool, took: Duration },
 }
 
-/// Passes `records` to the applier for one time slice. The core feeds the remaining records again.
-fn run_time_slice(mut applier: Held, records: Vec<Record>) -> io::Result<Held> {
-    let mut began = None;
-    applier.take(
-        records
-            .into_iter()
-            .take_while(|_| began.get_or_insert_with(Instant::now).elapsed() < TIME_SLICE),
-    )?;
-    Ok(applier)
+/// The time until the applier's waiting questions need attention, if they will without a command.
+fn wait_pause(applier: &Applier, now: Option<Times>) -> Option<Duration> {
+    let pause_ms = match now {
+        Some(now) => applier.waits.pause_ms(now),
+        // These callers were added after this broker had stopped serving the shard.
+        None => (!applier.waits.is_empty()).then_some(0),
+    };
+    pause_ms.map(Duration::from_millis)
 }

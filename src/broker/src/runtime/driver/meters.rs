@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use network::prometheus::Observed;
+use parking_lot::Mutex;
 
 use crate::Error;
 
@@ -20,11 +21,50 @@ pub(crate) const OUTCOMES: [&str; 5] = [
 /// The metrics that the runtime measures itself, outside the core.
 #[derive(Clone, Default)]
 pub(crate) struct Meters {
-    /// The number of appends with each of the [`OUTCOMES`].
-    pub(crate) outcomes: [u64; OUTCOMES.len()],
-    pub(crate) appends: Histogram,
+    pub(crate) appends: RequestMeter,
+    /// The calls of [`Anywhere`](crate::Anywhere).
+    pub(crate) relays: RequestMeter,
+    pub(crate) relay_retries: u64,
+    /// The calls of [`Broker::call`](crate::Broker::call).
+    pub(crate) calls: RequestMeter,
     pub(crate) syncs: Histogram,
     pub(crate) refused_connections: u64,
+    pub(crate) applied_commands: u64,
+    /// The time that the state machines have spent on commands, restores and questions.
+    pub(crate) machine_time: Duration,
+    pub(crate) machine_failures: u64,
+    pub(crate) written_snapshots: u64,
+    pub(crate) waiting_callers: u64,
+    pub(crate) leader_tasks: u64,
+    pub(crate) leader_task_failures: u64,
+}
+
+/// The requests of one kind that have ended.
+#[derive(Clone, Default)]
+pub(crate) struct RequestMeter {
+    /// The number of requests with each of the [`OUTCOMES`].
+    pub(crate) outcomes: [u64; OUTCOMES.len()],
+    /// The times of those that have succeeded.
+    pub(crate) times: Histogram,
+}
+
+/// Adds one to a field of the [`Meters`] until it is dropped.
+pub(crate) struct Gauge<'a> {
+    meters: &'a Mutex<Meters>,
+    field: fn(&mut Meters) -> &mut u64,
+}
+
+impl Gauge<'_> {
+    pub(crate) fn raise(meters: &Mutex<Meters>, field: fn(&mut Meters) -> &mut u64) -> Gauge<'_> {
+        *field(&mut meters.lock()) += 1;
+        Gauge { meters, field }
+    }
+}
+
+impl Drop for Gauge<'_> {
+    fn drop(&mut self) {
+        *(self.field)(&mut self.meters.lock()) -= 1;
+    }
 }
 
 #[derive(Clone, Default)]
@@ -53,12 +93,12 @@ impl Histogram {
     }
 }
 
-impl Meters {
-    pub(crate) fn note_append<T>(&mut self, result: &Result<T, Error>, time: Duration) {
+impl RequestMeter {
+    pub(crate) fn note<T>(&mut self, result: &Result<T, Error>, time: Option<Duration>) {
         let [acknowledged, overloaded, not_leader, refused, unknown] = &mut self.outcomes;
         *match result {
             Ok(_) => {
-                self.appends.observe(time);
+                time.into_iter().for_each(|time| self.times.observe(time));
                 acknowledged
             }
             Err(Error::NotLeader(_) | Error::Sealed) => not_leader,

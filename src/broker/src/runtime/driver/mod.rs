@@ -54,6 +54,8 @@ pub(crate) struct Driver {
     pub(crate) view: ClusterView,
     calls: Calls,
     machines: Vec<Binding>,
+    /// The version of the builder's program.
+    version: u32,
     /// The caller's runtime, which has the connections to the center.
     pub(crate) outside: tokio::runtime::Handle,
     report_permits: Arc<Semaphore>,
@@ -83,6 +85,7 @@ pub(crate) struct DriverOptions {
     /// For how long the broker serves without the center, if at all.
     pub(crate) outage_limit: Option<Duration>,
     pub(crate) machines: Vec<Binding>,
+    pub(crate) version: u32,
 }
 
 /// The log line for the beginning or the end of a silence.
@@ -120,6 +123,7 @@ impl Driver {
             disk_reads: Arc::default(),
             lost_groups: Arc::new(LostGroups::new(options.machines.clone())),
             machines: options.machines,
+            version: options.version,
             has_new_groups: Arc::default(),
             unfinished,
             session,

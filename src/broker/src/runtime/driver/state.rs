@@ -157,7 +157,7 @@ impl State {
         &mut self,
         shard: ShardId,
         end: u64,
-        callback: impl FnOnce(&Applier) + Send + 'static,
+        callback: impl FnOnce(&mut Applier) + Send + 'static,
     ) {
         self.waiters.entry(shard).or_default().push(Waiter {
             end,

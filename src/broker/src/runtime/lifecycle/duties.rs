@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::backoff::Backoff;
 use crate::runtime::api::Broker;
+use crate::runtime::driver::meters::Gauge;
 use crate::runtime::log_target;
 use crate::{Error, ShardId};
 
@@ -112,7 +113,10 @@ async fn lead(broker: Broker, shard: ShardId, start: Start) {
         }
         let began = Instant::now();
         let running = AssertUnwindSafe(async { start(broker.clone(), shard).await });
-        let cause = match running.catch_unwind().await {
+        let gauge = Gauge::raise(&broker.0.meters, |meters| &mut meters.leader_tasks);
+        let ended = running.catch_unwind().await;
+        drop(gauge);
+        let cause = match ended {
             Ok(Ok(())) => return,
             Ok(Err(cause)) => cause,
             Err(_) => "it has panicked".to_owned(),
@@ -122,13 +126,8 @@ async fn lead(broker: Broker, shard: ShardId, start: Start) {
         }
         // A task that has failed because its leadership has ended is dropped in this time, without a warning.
         sleep(restart_backoff.next_delay()).await;
-        let layout = broker.0.view.layout();
-        let name = layout
-            .groups
-            .get(&shard.group)
-            .map(|group| group.name.clone());
-        drop(layout);
-        let (name, number) = (name.unwrap_or_default(), shard.number);
+        broker.0.meters.lock().leader_task_failures += 1;
+        let (name, number) = (broker.group_name(shard).unwrap_or_default(), shard.number);
         log::warn!(
             target: log_target::DUTIES,
             "the leader's task for {name}/{number} has failed, and starts again: {cause}"

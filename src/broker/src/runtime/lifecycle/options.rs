@@ -47,6 +47,7 @@ pub struct Options {
     pub(super) shutdown_timeout: Duration,
     pub(super) capacity: Resources,
     pub(super) machines: Vec<Binding>,
+    pub(super) version: u32,
     pub(super) compactor: Option<Arc<dyn Compactor>>,
     pub(super) groups: Vec<NewGroup>,
     pub(super) leader_tasks: Vec<LeaderTask>,
@@ -74,6 +75,7 @@ impl Options {
             shutdown_timeout: SHUTDOWN_TIMEOUT,
             capacity: Resources::default(),
             machines: Vec::new(),
+            version: 0,
             compactor: None,
             groups: Vec::new(),
             leader_tasks: Vec::new(),
@@ -207,7 +209,20 @@ impl Options {
         self.machines.push(Binding {
             matches: Arc::new(matches),
             factory: Arc::new(move || Box::new(new())),
+            version_of: M::version_of,
         });
+        self
+    }
+
+    /// Declares the version of your program, which is 0 by default. Raise it with each release that adds a command, a
+    /// question or a state machine, and name it in [`StateMachine::version_of`]. The broker registers it as its label
+    /// `program-version`.
+    ///
+    /// A shard takes a command of a new version once all its replicas have that version. Until then you can roll back.
+    /// Afterwards, a replica with an older version applies nothing and is failing, and release 0.7.0 of the library
+    /// refuses the broker's directory.
+    pub fn version(mut self, version: u32) -> Options {
+        self.version = version;
         self
     }
 
@@ -223,6 +238,7 @@ impl Options {
 
     /// Creates an internal group as soon as there are enough brokers, and again if it is deleted. The log says why
     /// that waits, and until then [`Broker::shard`] returns [`Error::NotFound`]. An existing group is not changed.
+    /// [`Broker::wait_for_group`] waits for it.
     pub fn group(mut self, group: NewGroup) -> Options {
         self.groups.push(group);
         self

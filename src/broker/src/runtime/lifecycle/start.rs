@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_contract::labels::{REPLICATION_LISTENER, SERVES_WITHOUT_CENTER};
+use broker_contract::labels::{PROGRAM_VERSION, REPLICATION_LISTENER, SERVES_WITHOUT_CENTER};
 use placement_client::Client;
 use placement_client::broker::{Broker as Session, FleetCommand};
 use tokio::net::{TcpListener, TcpSocket, lookup_host};
@@ -20,6 +20,7 @@ use crate::core::Core;
 use crate::core::UnknownProducers;
 use crate::pool::blocking;
 use crate::runtime::api::connections::{PEEKS_MAX, accept_peers, raise_descriptor_limit};
+use crate::runtime::api::proposals::Program;
 use crate::runtime::api::relay::{self, Relay};
 use crate::runtime::api::requests::Requests;
 use crate::runtime::api::{Broker, Handle, membership};
@@ -103,6 +104,7 @@ impl Broker {
             core.settings = settings::read(opened.path()).unwrap_or_default();
             core.has_new_groups = true;
             core.read_in_background();
+            core.set_version(options.version);
             if let Some(compactor) = compactor {
                 core.set_compactor(compactor);
             }
@@ -152,6 +154,7 @@ impl Broker {
         let driver_options = DriverOptions {
             outage_limit: options.outage_limit,
             machines: options.machines.clone(),
+            version: options.version,
         };
         let driver = Driver::new(
             core,
@@ -191,6 +194,10 @@ impl Broker {
             lease_signals: lease_signals.subscribe(),
             first_offsets: driver.with(|state| Arc::clone(&state.first_offsets)),
             relay: Relay::new(identity.clone(), options.on_call.clone()),
+            program: Program {
+                version: options.version,
+                machines: options.machines.clone(),
+            },
             center,
             cluster: session.cluster(),
             lost_groups,
@@ -362,6 +369,9 @@ async fn register(
     }
     if options.outage_limit.is_some() {
         registration = registration.label(SERVES_WITHOUT_CENTER, true.to_string());
+    }
+    if options.version > 0 {
+        registration = registration.label(PROGRAM_VERSION, options.version.to_string());
     }
     if let Some(address) = &options.replication {
         registration = registration.listener(REPLICATION_LISTENER, address);

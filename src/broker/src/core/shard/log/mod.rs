@@ -26,7 +26,7 @@ use self::staging::Staged;
 use super::Bounds;
 use super::machine::MachineSlot;
 use super::pending::PendingAppends;
-use crate::cause::{Corruption, LogFault, Unavailable, Unknown};
+use crate::cause::{Corruption, LogFault, MachineFault, Unavailable, Unknown};
 use crate::core::assertions::CHECKS_OFFSETS;
 use crate::core::context::Context;
 use crate::core::event::Event;
@@ -187,6 +187,19 @@ impl ReplicaLog {
     /// Whether the shard has ever had a batch, and so has a table of producers.
     pub(crate) fn has_had_batches(&self, context: &Context) -> bool {
         context.storage.producers(self.id).is_some()
+    }
+
+    /// The highest version of the builder's program that a command of the shard has needed.
+    pub(crate) fn version(&self, context: &Context) -> u32 {
+        let table = context.storage.producers(self.id);
+        table.map_or(0, |table| table.program_version())
+    }
+
+    /// The fault of a replica whose program is too old for the commands in its log.
+    pub(crate) fn version_fault(&self, context: &Context) -> Option<MachineFault> {
+        let (needed, own) = (self.version(context), context.version);
+        (needed > own && !mutant!(AppliesNewerCommands))
+            .then_some(MachineFault::Outdated { needed, own })
     }
 
     /// The table of producers for a log that starts over at `offset`.

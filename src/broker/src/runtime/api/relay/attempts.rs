@@ -13,7 +13,7 @@ use super::Anywhere;
 use super::connections::REQUEST_BYTES_MIN;
 use crate::backoff::Backoff;
 use crate::cause::{Unavailable, Unknown};
-use crate::relay::{Effect, Next, Operation, Request, Response, Retries, relay_producer};
+use crate::relay::{Effect, Next, Request, Response, Retries, relay_producer};
 use crate::runtime::api::appends::REJECTION_TIME;
 use crate::runtime::api::membership::is_live;
 use crate::{APPEND_BYTES_MAX, Error, NewBatch, Sequence, ShardId, clock};
@@ -159,9 +159,7 @@ impl Anywhere {
                 },
                 None => Error::NotLeader(None),
             };
-            if delivery.request.operation() == Operation::WaitFor
-                && attempted.elapsed() > SERVED_TIME
-            {
+            if delivery.request.operation().is_long_poll() && attempted.elapsed() > SERVED_TIME {
                 delivery.began = Instant::now();
                 backoff.reset();
             }
@@ -170,6 +168,7 @@ impl Anywhere {
             if next == Next::GiveUp || has_stopped || delivery.began.elapsed() >= self.time {
                 return Err(delivery.retries.give_up(error));
             }
+            broker.0.meters.lock().relay_retries += 1;
             if next == Next::Renumber {
                 delivery.number(new_producer(lead_ms)?);
                 lead_ms = lead_ms.saturating_mul(LEAD_FACTOR).max(1);
@@ -188,8 +187,8 @@ impl Anywhere {
         }
     }
 
-    /// Whether a hint at broker `node` leads to one that is silent or fenced in the layout of the `whole` cluster. A new
-    /// leader gives such a hint until its own view has caught up. Without a lease, the layout may be the stale one.
+    /// Whether a hint at broker `node` leads to one that is silent or fenced in the layout of the `whole` cluster. A
+    /// new leader gives such a hint until its own view has caught up. Without a lease, the layout may be the stale one.
     fn is_futile(&self, whole: &Layout, node: u32) -> bool {
         let is_fenced = whole.nodes.get(&node).is_some_and(|named| !is_live(named));
         (is_fenced || whole.is_silent(node)) && self.broker.has_lease()
@@ -204,9 +203,10 @@ impl Anywhere {
         delivery: &Delivery,
     ) -> Result<Response, Error> {
         let request = &delivery.request;
-        let limit = match request.operation() {
-            Operation::WaitFor => Duration::MAX,
-            _ => ATTEMPT_TIME_MIN.max(self.time.saturating_sub(delivery.began.elapsed())),
+        let limit = if request.operation().is_long_poll() {
+            Duration::MAX
+        } else {
+            ATTEMPT_TIME_MIN.max(self.time.saturating_sub(delivery.began.elapsed()))
         };
         let is_hinted = known.is_none_or(|leader| leader.node != node);
         let futile = async {

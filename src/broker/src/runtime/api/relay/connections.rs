@@ -58,11 +58,13 @@ struct Peer {
 impl Class {
     fn of(operation: Operation) -> Class {
         match operation {
-            Operation::Write | Operation::DeleteBefore => Class::Writes,
-            Operation::Read | Operation::Committed | Operation::OffsetAt | Operation::Ask => {
-                Class::Reads
-            }
-            Operation::WaitFor => Class::Waits,
+            Operation::Write | Operation::WriteVersioned | Operation::DeleteBefore => Class::Writes,
+            Operation::Read
+            | Operation::Committed
+            | Operation::OffsetAt
+            | Operation::Ask
+            | Operation::CommonVersion => Class::Reads,
+            Operation::WaitFor | Operation::WaitUntil => Class::Waits,
             Operation::Call => Class::Calls,
         }
     }
@@ -99,7 +101,7 @@ impl Connections {
                 *connection = (serial + 1, None);
             }
         }
-        sent?.into_result()
+        sent?.into_result_from(node, broker.0.program.version)
     }
 
     fn peer(&self, broker: &Broker, node: u32) -> Result<Arc<Peer>, Error> {

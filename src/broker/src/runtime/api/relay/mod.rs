@@ -5,6 +5,7 @@
 
 mod attempts;
 mod connections;
+pub(super) mod pipeline;
 pub(crate) mod server;
 
 use std::ops::Range;
@@ -14,6 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use self::attempts::Writes;
 use self::connections::Connections;
@@ -60,7 +62,8 @@ impl Relay {
 /// * [`Error::Unavailable`] has the last cause for which the request was not applied. [Overload](Error::is_overloaded)
 ///   is returned without a repeat.
 /// * [`Error::OutcomeUnknown`] says that a write had no response, and that no repeat could find out what became of it.
-/// * [`Error::Outdated`] names a leader of version 0.6.0, which takes no such requests.
+/// * [`Error::Outdated`] names a leader whose library is too old for the request, or a replica whose
+///   [program](crate::Options::version) is.
 #[derive(Clone)]
 pub struct Anywhere {
     broker: Broker,
@@ -105,7 +108,14 @@ impl Broker {
         check_size(&request.payload)?;
         let broker = self.clone();
         let sending = async move { broker.send(node, request).await };
-        Ok(self.run_as_task(sending).await?.payload)
+        let began = Instant::now();
+        let result = self.run_as_task(sending).await;
+        self.0
+            .meters
+            .lock()
+            .calls
+            .note(&result, Some(began.elapsed()));
+        Ok(result?.payload)
     }
 
     /// Runs `work` on the broker's runtime until it ends or the returned future is dropped.
@@ -158,7 +168,22 @@ impl Anywhere {
         sequence: Option<Sequence>,
     ) -> Result<Bytes, Error> {
         let batch = NewBatch::of(Content::Command, command.as_ref()).sequence(sequence);
+        let batch = self.broker.with_version(shard, batch)?;
         Ok(self.write(shard, batch).await?.payload)
+    }
+
+    /// The highest [version](crate::Options::version) that a command for this shard may need: the lowest of its
+    /// replicas and learners, or that of its newest command if that is higher. A broker that is down counts with its
+    /// last version.
+    ///
+    /// The result can fall again until a command has needed it, so [`Anywhere::propose`] checks it once more.
+    pub async fn common_version(&self, shard: ShardId) -> Result<u32, Error> {
+        let request = Request::new(Operation::CommonVersion, shard, 0);
+        match self.request(request, Effect::Nothing).await {
+            // The leader's library has no versions.
+            Err(Error::Outdated(_)) => Ok(0),
+            result => Ok(result?.offset as u32),
+        }
     }
 
     /// Like [`Broker::query`], with a question for [`StateMachine::ask`](crate::StateMachine::ask).
@@ -167,6 +192,27 @@ impl Anywhere {
         let request = Request::new(Operation::Ask, shard, 0).with_payload(question.into());
         check_size(&request.payload)?;
         Ok(self.request(request, Effect::Nothing).await?.payload)
+    }
+
+    /// Waits on the shard's leader until [`StateMachine::wake`](crate::StateMachine::wake) has an answer for this
+    /// caller. The state has every command that was acknowledged before the call. Use a timeout for a long poll.
+    ///
+    /// The answer reserves nothing, so take a message with a command, and wait again if another caller was faster.
+    ///
+    /// # Errors
+    /// Those of [`Anywhere::ask`]. The call goes on waiting through failovers, and returns [`Error::Unavailable`] once
+    /// no leader has served it for the handle's time, or when this broker is [stopping](Broker::stopping).
+    pub async fn wait_until(
+        &self,
+        shard: ShardId,
+        question: impl Into<Bytes>,
+    ) -> Result<Bytes, Error> {
+        let request = Request::new(Operation::WaitUntil, shard, 0).with_payload(question.into());
+        check_size(&request.payload)?;
+        tokio::select! {
+            result = self.request(request, Effect::Nothing) => Ok(result?.payload),
+            () = self.broker.stopping() => Err(stopped()),
+        }
     }
 
     /// Like [`Broker::read`], for up to about 4 MiB.
@@ -224,8 +270,20 @@ impl Anywhere {
     }
 
     async fn request(&self, request: Request, effect: Effect) -> Result<Response, Error> {
-        let delivering = self.clone().deliver(request, effect);
-        self.broker.run_as_task(delivering).await
+        let began = (!request.operation().is_long_poll()).then(Instant::now);
+        self.run(began, self.clone().deliver(request, effect)).await
+    }
+
+    /// Runs a request, and records it in the metrics. A long poll has no time at which it `began`.
+    async fn run(
+        &self,
+        began: Option<Instant>,
+        delivering: impl Future<Output = Result<Response, Error>> + Send + 'static,
+    ) -> Result<Response, Error> {
+        let result = self.broker.run_as_task(delivering).await;
+        let time = began.map(|began| began.elapsed());
+        self.broker.0.meters.lock().relays.note(&result, time);
+        result
     }
 
     async fn write(&self, shard: ShardId, batch: NewBatch) -> Result<Response, Error> {
@@ -234,6 +292,6 @@ impl Anywhere {
             return Err(Error::Invalid("an append needs a record".to_owned()));
         }
         let delivering = self.clone().deliver_batch(shard, batch);
-        self.broker.run_as_task(delivering).await
+        self.run(Some(Instant::now()), delivering).await
     }
 }

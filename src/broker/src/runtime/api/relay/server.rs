@@ -14,7 +14,7 @@ use tonic_prost::ProstCodec;
 use super::METHOD;
 use super::connections::STREAMS_MAX;
 use crate::batch::Content;
-use crate::cause::{Unavailable, Unknown};
+use crate::cause::{NO_ANSWER, Unavailable, Unknown};
 use crate::core::Payload;
 use crate::relay::{Operation, Request, Response, is_relay_producer};
 use crate::runtime::api::{Broker, Handle};
@@ -52,7 +52,11 @@ async fn respond(
             let executor = broker.clone();
             let executing = async move { executor.execute(caller, request.into_inner()).await };
             let result = broker.run_as_task(executing).await;
-            let response = result.unwrap_or_else(Response::of_error);
+            let response = result.unwrap_or_else(|error| {
+                let mut failed = Response::of_error(error);
+                failed.version = broker.0.program.version;
+                failed
+            });
             Ok::<_, Status>(tonic::Response::new(response))
         }
     });
@@ -71,7 +75,9 @@ impl Broker {
         }
         let operation = Operation::try_from(request.operation).map_err(|_| Error::Outdated(me))?;
         let fault = |cause: &str| match operation {
-            Operation::Write | Operation::Call => Error::OutcomeUnknown(cause.to_owned()),
+            Operation::Write | Operation::WriteVersioned | Operation::Call => {
+                Error::OutcomeUnknown(cause.to_owned())
+            }
             _ => Error::Invalid(cause.to_owned()),
         };
         let dispatching = AssertUnwindSafe(self.dispatch(caller, operation, request));
@@ -97,7 +103,7 @@ impl Broker {
                 response.end = committed.end;
                 response
             }
-            Operation::Write => {
+            Operation::Write | Operation::WriteVersioned => {
                 let batch = request.batch()?;
                 drop(request);
                 self.write_relayed(shard, batch).await?
@@ -121,11 +127,20 @@ impl Broker {
             Operation::DeleteBefore => Response::at(self.delete_before(shard, offset).await?),
             Operation::Ask => {
                 let answer = self.query_machine(shard, |machine| machine.ask(request.payload));
-                let refusal = "the state machine has no answer to this question";
                 let answer = answer
                     .await?
-                    .ok_or_else(|| Error::Invalid(refusal.to_owned()));
+                    .ok_or_else(|| Error::Invalid(NO_ANSWER.to_owned()));
                 Response::of_payload(answer?)
+            }
+            Operation::WaitUntil => {
+                Response::of_payload(self.wait_on_machine(shard, request.payload).await?)
+            }
+            Operation::CommonVersion => {
+                let asking = self.0.requests.reads.request(move |state| {
+                    let authority = state.check_authority();
+                    state.core.common_version(shard, authority)
+                });
+                Response::at(self.with_leader(shard, asking.await?).await?.into())
             }
             Operation::Call => {
                 let handler = self.0.relay.on_call.as_ref().ok_or_else(|| {
@@ -144,6 +159,8 @@ impl Broker {
             response.time_ms = appended.time_ms;
             return Ok(response);
         }
+        // The sender's program may be too old to know that the command is new.
+        let batch = self.with_version(shard, batch)?;
         let sequence = batch.header.sequence;
         match self.propose_batch(shard, batch).await? {
             Some(result) => Ok(Response::of_payload(result)),
