@@ -15,6 +15,7 @@ pub mod etcdctl;
 pub mod examples;
 pub mod fleet;
 pub mod history;
+pub mod job_queue;
 pub mod launch;
 pub mod load;
 pub mod logs;

@@ -9,10 +9,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use futures::FutureExt;
 use futures::future::{join_all, try_join_all};
+use harness::job_queue::{Changes, JobQueue};
 use harness::{Server, wait};
 use placement_broker::{
-    Broker, Bytes, Error, NewBatch, Options, Record, Running, Sequence, ShardId, Snapshot,
-    StateMachine,
+    Broker, Bytes, Error, IsrMember, NewBatch, Options, Record, Running, Sequence, ShardId,
+    Snapshot, StateMachine,
 };
 use placement_client::Client;
 use placement_client::cluster::{NewGroup, Policy};
@@ -335,5 +336,88 @@ async fn connection_that_panics_ends_alone() -> Result<()> {
     running.until(clients).await?.finish()?;
     assert_eq!(responses, [None, Some(1)]);
     ensure!(TcpStream::connect(address).await.is_err());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn metrics_cover_state_machines_relays_calls_and_tasks() -> Result<()> {
+    let rig = Rig::start(|options| {
+        let failures = Arc::new(AtomicU64::new(0));
+        options
+            .group(NewGroup::new("jobs", 1))
+            .state_machine(
+                |group| group == "jobs",
+                || JobQueue::<0>::new(Changes::Unlisted),
+            )
+            .on_call(async |_, _, request| Ok(request))
+            .while_leading(
+                |group| group == "jobs",
+                move |_, _| {
+                    let is_first = failures.fetch_add(1, Relaxed) == 0;
+                    async move {
+                        ensure!(!is_first);
+                        std::future::pending().await
+                    }
+                },
+            )
+    })
+    .await?;
+    let (leader, other) = (&rig.brokers[&1], &rig.brokers[&2]);
+    other.wait_for_group("jobs").await?;
+    let (shard, anywhere) = (other.shard("jobs", 0)?, other.anywhere(DEADLINE));
+    rig.transfer("jobs", 1).await?;
+    anywhere.propose(shard, "next", None).await?;
+    let refused = anywhere.wait_until(shard, "malformed").await;
+    ensure!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
+    other.call(1, "request").await?;
+
+    let has = async |broker: &Broker, line: &str| {
+        let line = format!("\nplacement_broker_{line}\n");
+        let found = timeout(DEADLINE, async {
+            while !broker.metrics().await.contains(&line) {}
+        });
+        found.await.with_context(|| line.clone())
+    };
+    tokio::select! {
+        result = anywhere.wait_until(shard, "mail 1") => panic!("{result:?}"),
+        found = has(leader, "machine_waiting_callers 1") => found?,
+    }
+    for (broker, line) in [
+        (leader, "machine_waiting_callers 0"),
+        (leader, "leader_task_failures_total 1"),
+        (leader, "leader_tasks 1"),
+        (other, "leader_tasks 0"),
+        (other, "machines{state=\"running\"} 1"),
+        (other, "machine_commands_total 1"),
+        (other, "anywhere_requests_total{outcome=\"acknowledged\"} 1"),
+        (other, "anywhere_requests_total{outcome=\"refused\"} 1"),
+        (other, "anywhere_request_seconds_count 1"),
+        (other, "calls_total{outcome=\"acknowledged\"} 1"),
+    ] {
+        has(broker, line).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_that_the_view_has_yet_to_reach_is_not_taken_for_dead() -> Result<()> {
+    let mut rig = Rig::start(|options| options).await?;
+    let (asking, third) = (rig.brokers[&1].clone(), rig.brokers[&3].member());
+    assert_eq!(asking.is_live(third).await, Ok(true));
+    let earlier = IsrMember {
+        epoch: third.epoch - 1,
+        ..third
+    };
+    assert_eq!(asking.is_live(earlier).await, Ok(false));
+    let later = IsrMember {
+        epoch: u64::MAX,
+        ..third
+    };
+    ensure!(timeout(QUIET_TIME, asking.is_live(later)).await.is_err());
+
+    let missing = asking.wait_for_group("missing");
+    let stopping = rig.running.remove(&1).context("a broker")?.until(async {});
+    let (waited, _) = tokio::join!(missing, stopping);
+    ensure!(matches!(waited, Err(Error::Unavailable(_))), "{waited:?}");
     Ok(())
 }

@@ -16,6 +16,7 @@ mod exactly_once;
 mod faults;
 mod guides;
 mod in_process;
+mod job_fleet;
 mod large_logs;
 mod lost_groups;
 mod orderly;
@@ -39,7 +40,9 @@ mod subscriptions;
 pub(crate) mod tiny;
 mod unpolled;
 mod upgrade;
+mod versions;
 mod visibility;
+mod waits;
 
 use std::time::Duration;
 

@@ -3,6 +3,7 @@
 
 mod sequences;
 mod split_manifest;
+mod versions;
 mod write_once;
 
 use std::path::PathBuf;
