@@ -3,6 +3,7 @@
 mod duties;
 pub(super) mod options;
 mod reports;
+mod safe_stop;
 mod servers;
 mod shutdown;
 mod start;

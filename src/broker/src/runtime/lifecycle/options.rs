@@ -45,6 +45,8 @@ pub struct Options {
     pub(super) silence_limit: Option<Duration>,
     pub(super) unknown_producers: UnknownProducers,
     pub(super) shutdown_timeout: Duration,
+    /// For how long a stop waits while a shard needs the broker, if at all.
+    pub(super) safe_stop_limit: Option<Duration>,
     pub(super) capacity: Resources,
     pub(super) machines: Vec<Binding>,
     pub(super) version: u32,
@@ -73,6 +75,7 @@ impl Options {
             silence_limit: None,
             unknown_producers: UnknownProducers::default(),
             shutdown_timeout: SHUTDOWN_TIMEOUT,
+            safe_stop_limit: None,
             capacity: Resources::default(),
             machines: Vec::new(),
             version: 0,
@@ -168,6 +171,17 @@ impl Options {
     /// How long a shutdown waits for the leaderships to move. 10 seconds by default.
     pub fn shutdown_timeout(mut self, limit: Duration) -> Options {
         self.shutdown_timeout = limit;
+        self
+    }
+
+    /// After a signal, goes on serving for up to `limit` while a shard would fall below its min ISR or lose its last
+    /// leader without this broker. The log names such shards, and a second signal stops the broker at once. Give all
+    /// brokers the option, and let your supervisor wait a minute longer than `limit`. Zero turns the option off.
+    ///
+    /// Brokers that are signalled together stop in turn, unless no other is left. A shard that always needs all its
+    /// replicas is not waited for. `docs/reference/broker-faults.md` has all the rules.
+    pub fn safe_stop(mut self, limit: Duration) -> Options {
+        self.safe_stop_limit = Some(limit).filter(|limit| !limit.is_zero());
         self
     }
 

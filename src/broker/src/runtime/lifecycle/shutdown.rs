@@ -12,6 +12,7 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use super::safe_stop::SafeStop;
 use crate::core::Lease;
 use crate::pool::blocking;
 use crate::runtime::api::Broker;
@@ -66,6 +67,7 @@ pub struct Running {
     pub(super) session: Arc<Session>,
     pub(super) directory: Directory,
     pub(super) shutdown_timeout: Duration,
+    pub(super) safe_stop: Option<SafeStop>,
     pub(super) tasks: JoinSet<Result<Infallible, Error>>,
     pub(super) restart: Arc<Notify>,
     pub(super) stop: oneshot::Sender<Infallible>,
@@ -98,7 +100,8 @@ impl Broker {
 
 impl Running {
     /// Runs until SIGTERM, Ctrl-C or a rolling restart, then moves the leaderships away and closes the log. Go on
-    /// serving your protocol meanwhile. After an error, such as a second signal, the process should exit.
+    /// serving your protocol meanwhile. After an error, such as a second signal, the process should exit. With
+    /// [`Options::safe_stop`](crate::Options::safe_stop), the handover waits while a shard needs this broker.
     ///
     /// After the leaderships have moved, the appends in flight get five seconds, and then your
     /// [servers](Running::with_server) get five. Cancelling the call drops `self`, which stops the broker without a
@@ -140,11 +143,33 @@ impl Running {
     }
 
     async fn run(mut self, mut stops: impl Stream<Item = ()> + Unpin) -> Result<Exit, Error> {
+        let handing_over = async {
+            let (session, broker) = (&self.session, &self.broker);
+            let exit = tokio::select! {
+                _ = stops.next() => Exit::Stop,
+                () = self.restart.notified() => Exit::Restart,
+            };
+            // Before a broker's turn in a rolling restart, the center has made its own check.
+            if let Some(safe_stop) = self.safe_stop.as_ref().filter(|_| exit == Exit::Stop) {
+                tokio::select! {
+                    () = safe_stop.wait(broker, session) => {}
+                    _ = stops.next() => return Err(second_signal()),
+                }
+            }
+            transfer_leadership(
+                session,
+                &broker.0.tenure,
+                exit,
+                &mut stops,
+                self.shutdown_timeout,
+            )
+            .await
+        };
         let exit = tokio::select! {
             reason = self.session.ended() => Err(Error::Fatal(format!("the registration has ended, so start the broker again: {reason}"))),
             ended = self.tasks.join_next() => Err(Error::Fatal(format!("a task of the broker has ended: {ended:?}"))),
             panic = panicked(&mut self.servers) => Err(Error::cannot("serve clients")(panic)),
-            exit = transfer_leadership(&self.session, &self.broker.0.tenure, &self.restart, &mut stops, self.shutdown_timeout) => Ok(exit?),
+            exit = handing_over => Ok(exit?),
         };
         let finishing = async {
             if exit.is_ok() {
@@ -199,18 +224,18 @@ async fn panicked(servers: &mut JoinSet<()>) -> tokio::task::JoinError {
     std::future::pending().await
 }
 
-/// Waits for a signal or a rolling restart, and then has the center move the broker's leaderships within `limit`.
+fn second_signal() -> Error {
+    Error::Fatal("stopped by a second signal".to_owned())
+}
+
+/// Has the center move the broker's leaderships within `limit`. A signal can turn the `exit` into a stop.
 async fn transfer_leadership(
     session: &Session,
     tenure: &Tenure,
-    restart: &Notify,
+    mut exit: Exit,
     mut stops: impl Stream<Item = ()> + Unpin,
     limit: Duration,
 ) -> Result<Exit, Error> {
-    let mut exit = tokio::select! {
-        _ = stops.next() => Exit::Stop,
-        () = restart.notified() => Exit::Restart,
-    };
     log::info!(
         target: log_target::SHUTDOWN,
         "transferring leadership; a second signal stops the broker immediately"
@@ -226,7 +251,7 @@ async fn transfer_leadership(
         });
         let end = tokio::select! {
             end = ending => end.map_err(Error::cannot("shut down"))?,
-            _ = stops.next() => return Err(Error::Fatal("stopped by a second signal".to_owned())),
+            _ = stops.next() => return Err(second_signal()),
         };
         if exit == Exit::Stop
             || !matches!(

@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::options::{LAG, OnBroadcast, Options};
+use super::safe_stop::{self, SafeStop};
 use super::shutdown::Running;
 use super::{duties, reports};
 use crate::core::Core;
@@ -230,6 +231,7 @@ impl Broker {
         tasks.spawn(crashes::report(Arc::clone(&session), calls, has_crash_news));
         tasks.spawn(membership::watch_lease(broker.clone(), lease_signals));
         broker.spawn_upkeep(&mut tasks, &session, &options, &directory);
+        let safe_stop = SafeStop::of(&options);
         if let Some(listener) = listener {
             tasks.spawn(accept_peers(listener, broker.clone()));
         }
@@ -251,6 +253,7 @@ impl Broker {
                 session,
                 directory,
                 shutdown_timeout: options.shutdown_timeout,
+                safe_stop,
                 tasks,
                 restart,
                 stop,
@@ -291,6 +294,12 @@ impl Broker {
             options.capacity,
             path.to_owned(),
         ));
+        if options.safe_stop_limit.is_some() && !options.machines.is_empty() {
+            tasks.spawn(safe_stop::announce_rebuilding(
+                self.clone(),
+                Arc::clone(session),
+            ));
+        }
         for group in &options.groups {
             tasks.spawn(duties::keep_group(self.clone(), group.clone()));
         }
