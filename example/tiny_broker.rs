@@ -6,20 +6,18 @@
 //! ```
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::Context;
 use axum::extract::{Path, Query, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use clap::Parser;
-use placement_broker::client::broker::Registration;
 use placement_broker::client::cluster::cluster;
-use placement_broker::client::{self, Client, Tls};
 use placement_broker::{
-    Broker, Bytes, Error, FileLog, NewBatch, Options, Sequence, SplitManifest, WriteOnce,
+    Broker, Bytes, Error, FileLog, Flags, NewBatch, Sequence, SplitManifest, WriteOnce,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -30,69 +28,46 @@ const RESPONSE_BYTES: usize = 1 << 20;
 
 /// A replicated message broker behind HTTP.
 #[derive(Parser)]
-struct Flags {
-    /// Broker id, from 1; stays with the data directory.
-    #[arg(long)]
-    node: u32,
-    /// Data directory.
-    #[arg(long)]
-    data: PathBuf,
+struct Arguments {
+    #[command(flatten)]
+    flags: Flags,
+    /// Name of the cluster, whose kind is `tiny`.
+    #[arg(long, default_value = "main")]
+    cluster: String,
     /// Write large batches once: never, if-new (in a new directory, or as in its last run) or always.
     #[arg(long, default_value = "if-new")]
     write_once: WriteOnce,
     /// Split the manifest of a log with many segments: never, if-new or always.
     #[arg(long, default_value = "if-new")]
     split_manifest: SplitManifest,
-    /// HOST:PORT for clients.
-    #[arg(long)]
-    listen: String,
-    /// HOST:PORT for the other brokers.
-    #[arg(long)]
-    replication: String,
-    /// Listen for them here instead, behind a NAT.
-    #[arg(long)]
-    bind_replication: Option<String>,
-    /// Rack (failure domain).
-    #[arg(long, default_value = "")]
-    rack: String,
-    /// Name of the cluster, whose kind is `tiny`.
-    #[arg(long, default_value = "main")]
-    cluster: String,
-    /// Members of the placement center.
-    #[arg(long, value_delimiter = ',', default_value = "127.0.0.1:8871")]
-    center: Vec<String>,
-    /// Use TLS to the center and between brokers, and trust this authority.
-    #[arg(long)]
-    cacert: Option<PathBuf>,
-    /// Client certificate for the center.
-    #[arg(long, requires_all = ["cacert", "key"])]
-    cert: Option<PathBuf>,
-    /// Its private key.
-    #[arg(long, requires = "cert")]
-    key: Option<PathBuf>,
+    /// On SIGTERM, go on serving for up to this time, such as 5m, while a shard needs this broker.
+    #[arg(long, value_name = "TIME", default_value = "0s", value_parser = humantime::parse_duration)]
+    safe_stop: Duration,
 }
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     env_logger::init_from_env(env_logger::Env::new().default_filter_or("info"));
-    let flags = Flags::parse();
-    let center = connect(&flags)?;
+    let arguments = Arguments::parse();
+    let flags = &arguments.flags;
+    let center = flags.client()?;
+    let options = flags
+        .options(flags.registration(cluster("tiny", &arguments.cluster))?)
+        .fail_over_fast()
+        .safe_stop(arguments.safe_stop);
     // Only checks the port: until the broker has started, a client is better refused than kept waiting.
-    drop(TcpListener::bind(&flags.listen).await?);
+    drop(
+        TcpListener::bind(flags.listen())
+            .await
+            .context("--listen")?,
+    );
 
-    let registration = Registration::new(cluster("tiny", flags.cluster), flags.node)?
-        .address(&flags.listen)
-        .rack(flags.rack);
-    let options = Options::new(registration, flags.data)
-        .replication(&flags.replication)
-        .bind(flags.bind_replication.unwrap_or(flags.replication))
-        .fail_over_fast();
-    let open = FileLog::opener_with(flags.write_once, flags.split_manifest);
+    let open = FileLog::opener_with(arguments.write_once, arguments.split_manifest);
     let (broker, running) = Broker::start(center, options, open).await?;
-    let listener = TcpListener::bind(&flags.listen).await?;
+    let listener = TcpListener::bind(flags.listen()).await?;
 
     let routes = Router::new()
-        .route("/{topic}", post(produce).get(metrics))
+        .route("/{topic}", post(produce).get(status))
         .route("/{topic}/{shard}", get(consume))
         .with_state(broker.clone());
     let stopping = broker.stopping();
@@ -116,21 +91,14 @@ impl axum::serve::Listener for Clients {
     }
 }
 
-/// Shares its route with the writes, because a topic can be named `metrics` too.
-async fn metrics(State(broker): State<Broker>, uri: Uri) -> Result<String, StatusCode> {
+/// Shares its route with the writes, because a topic can be named `metrics` or `readyz` too.
+async fn status(State(broker): State<Broker>, uri: Uri) -> Result<String, StatusCode> {
     match uri.path() {
         "/metrics" => Ok(broker.metrics().await),
+        "/readyz" if broker.is_serving() => Ok("ready\n".to_owned()),
+        "/readyz" => Err(StatusCode::SERVICE_UNAVAILABLE),
         _ => Err(StatusCode::METHOD_NOT_ALLOWED),
     }
-}
-
-fn connect(flags: &Flags) -> anyhow::Result<Client> {
-    let mut options = client::Options::new(&flags.center);
-    if let Some(authority) = &flags.cacert {
-        let identity = flags.cert.as_deref().zip(flags.key.as_deref());
-        options = options.tls(Tls::from_files(authority, identity)?);
-    }
-    Ok(options.client()?)
 }
 
 #[derive(Deserialize)]

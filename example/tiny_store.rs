@@ -11,6 +11,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::Context;
 use axum::Router;
 use axum::extract::{Path, Query, State};
 use axum::http::{Method, StatusCode, Uri};
@@ -18,9 +19,8 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use clap::Parser;
 use placement_broker::client::cluster::{NewGroup, cluster, key_hash};
-use placement_broker::client::{Client, broker::Registration};
 use placement_broker::{
-    Broker, Bytes, Error, FileLog, Options, Record, Sequence, ShardId, Snapshot, SplitManifest,
+    Broker, Bytes, Error, FileLog, Flags, Record, Sequence, ShardId, Snapshot, SplitManifest,
     StateMachine, WriteOnce,
 };
 use prost::Message;
@@ -103,47 +103,36 @@ impl StateMachine for Store {
 
 /// A replicated key-value store behind HTTP.
 #[derive(Parser)]
-struct Flags {
-    /// Broker id, from 1; stays with the data directory.
-    #[arg(long)]
-    node: u32,
-    /// Data directory.
-    #[arg(long)]
-    data: std::path::PathBuf,
+struct Arguments {
+    #[command(flatten)]
+    flags: Flags,
     /// Write large batches once: never, if-new (in a new directory, or as in its last run) or always.
     #[arg(long, default_value = "if-new")]
     write_once: WriteOnce,
     /// Split the manifest of a log with many segments: never, if-new or always.
     #[arg(long, default_value = "if-new")]
     split_manifest: SplitManifest,
-    /// HOST:PORT for clients.
-    #[arg(long)]
-    listen: String,
-    /// HOST:PORT for the other brokers.
-    #[arg(long)]
-    replication: String,
-    /// Listen for them here instead, behind a NAT.
-    #[arg(long)]
-    bind_replication: Option<String>,
-    /// Members of the placement center.
-    #[arg(long, value_delimiter = ',', default_value = "127.0.0.1:8871")]
-    center: Vec<String>,
+    /// On SIGTERM, go on serving for up to this time, such as 5m, while a shard needs this broker.
+    #[arg(long, value_name = "TIME", default_value = "0s", value_parser = humantime::parse_duration)]
+    safe_stop: Duration,
 }
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     env_logger::init_from_env(env_logger::Env::new().default_filter_or("info"));
-    let flags = Flags::parse();
-    let center = Client::new(flags.center)?;
-    let registration = Registration::new(cluster("store", "main"), flags.node)?;
-    let options = Options::new(registration.address(&flags.listen), flags.data)
-        .replication(&flags.replication)
-        .bind(flags.bind_replication.unwrap_or(flags.replication))
+    let arguments = Arguments::parse();
+    let flags = &arguments.flags;
+    let options = flags
+        .options(flags.registration(cluster("store", "main"))?)
         .fail_over_fast()
+        .safe_stop(arguments.safe_stop)
         .state_machine(|_group| true, Store::default);
-    let open = FileLog::opener_with(flags.write_once, flags.split_manifest);
-    let (broker, running) = Broker::start(center, options, open).await?;
-    let clients = Clients(broker.clone(), TcpListener::bind(&flags.listen).await?);
+    let open = FileLog::opener_with(arguments.write_once, arguments.split_manifest);
+    let (broker, running) = Broker::start(flags.client()?, options, open).await?;
+    let listener = TcpListener::bind(flags.listen())
+        .await
+        .context("--listen")?;
+    let clients = Clients(broker.clone(), listener);
     let routes = Router::new()
         .route("/{table}/{key}", get(read).put(write).post(write))
         .with_state(broker.clone());

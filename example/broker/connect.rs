@@ -9,16 +9,14 @@ use placement_client::{Client, Options, Tls};
 /// Timeout of a call to the center.
 pub const CALL_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 
-/// Addresses, TLS and login.
+/// The members that `placement-ctl local start` starts.
+pub const LOCAL_CENTER: &str = "127.0.0.1:8871,127.0.0.1:8881,127.0.0.1:8891";
+
+/// Addresses, TLS and login. `serve` has the library's flags of the same names, to which clap passes these values on.
 #[derive(Args)]
 pub struct Connect {
     /// Members of the placement center, host:port,host:port,...
-    #[arg(
-        long,
-        global = true,
-        value_delimiter = ',',
-        default_value = "127.0.0.1:8871,127.0.0.1:8881,127.0.0.1:8891"
-    )]
+    #[arg(long, global = true, value_delimiter = ',', default_value = LOCAL_CENTER)]
     center: Vec<String>,
     /// Log in as this user, which needs the role `broker`.
     #[arg(long, global = true, requires = "password_file")]

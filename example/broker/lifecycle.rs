@@ -1,29 +1,32 @@
 //! `broker serve`: its flags, and the start of the library and the listener.
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::net::{AddrParseError, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::Args;
-use placement_broker::{Broker, Directory, FileLog, Options, SplitManifest, WriteOnce};
-use placement_client::Client;
-use placement_client::broker::Registration;
+use placement_broker::{Broker, Directory, FileLog, Flags, Options, SplitManifest, WriteOnce};
 use placement_client::cluster::{ClusterName, Labels, Resources};
 use tokio::net::TcpListener;
 
+use crate::connect::{CALL_TIMEOUT, LOCAL_CENTER};
 use crate::signals::Signals;
 use crate::{journal, serve};
 
+const LISTEN_HELP: &str =
+    "Address to listen on for clients, and without --replication for other brokers";
+
 /// The flags of `serve`.
 #[derive(Args)]
+#[command(
+    mut_arg("center", |flag| flag.default_value(LOCAL_CENTER)),
+    mut_arg("listen", |flag| flag.value_parser(socket_address).help(LISTEN_HELP)),
+    mut_arg("advertise", |flag| flag.value_parser(socket_address)),
+    mut_arg("replication", |flag| flag.required(false))
+)]
 pub struct Serve {
-    /// Broker id; must stay the same for a data directory.
-    #[arg(long)]
-    node: u32,
-    /// Rack (failure domain) of the broker.
-    #[arg(long, default_value = "")]
-    rack: String,
+    #[command(flatten)]
+    flags: Flags,
     /// Zone of the broker.
     #[arg(long, default_value = "")]
     zone: String,
@@ -39,15 +42,6 @@ pub struct Serve {
     /// Produce and consume requests per second.
     #[arg(long, default_value_t = 200_000)]
     requests: u32,
-    /// Address to listen on for clients and other brokers.
-    #[arg(long)]
-    listen: SocketAddr,
-    /// Address to register, if others reach the broker through a proxy or NAT.
-    #[arg(long)]
-    advertise: Option<SocketAddr>,
-    /// Data directory.
-    #[arg(long)]
-    data: PathBuf,
     /// Write large batches once: never, if-new (in a new directory, or as in its last run) or always.
     #[arg(long, default_value = "if-new")]
     write_once: WriteOnce,
@@ -85,6 +79,10 @@ pub struct Serve {
     no_fleet_commands: bool,
 }
 
+fn socket_address(text: &str) -> Result<String, AddrParseError> {
+    text.parse().map(|address: SocketAddr| address.to_string())
+}
+
 fn label(text: &str) -> Result<(String, String), &'static str> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
@@ -92,14 +90,12 @@ fn label(text: &str) -> Result<(String, String), &'static str> {
 
 impl Serve {
     fn options(self, cluster: ClusterName) -> Result<Options> {
-        let mut registration = Registration::new(cluster, self.node)?
-            .address(self.advertise.unwrap_or(self.listen).to_string())
-            .labels(Labels {
-                rack: self.rack,
-                zone: self.zone,
-                others: self.labels.into_iter().collect(),
-                ..Labels::default()
-            });
+        let mut registration = self.flags.registration(cluster)?.labels(Labels {
+            rack: self.flags.rack().to_owned(),
+            zone: self.zone,
+            others: self.labels.into_iter().collect(),
+            ..Labels::default()
+        });
         if self.keep_roles {
             registration = registration.keep_roles();
         }
@@ -107,8 +103,9 @@ impl Serve {
             registration = registration.adopt(uuid);
         }
         let network = u64::from(self.network_kib) << 10;
-        let mut options = Options::new(registration, self.data)
-            .shared_port()
+        let mut options = self
+            .flags
+            .options(registration)
             .shutdown_timeout(Duration::from_millis(self.shutdown_timeout_ms))
             .capacity(Resources {
                 disk_bytes: u64::from(self.disk_mib) << 20,
@@ -143,17 +140,19 @@ impl Serve {
 }
 
 /// Runs a broker until it is stopped or restarted.
-pub async fn run(center: Client, cluster: ClusterName, flags: Serve) -> Result<()> {
+pub async fn run(cluster: ClusterName, arguments: Serve) -> Result<()> {
     env_logger::builder()
         .filter_level(log::LevelFilter::Info)
         .target(env_logger::Target::Stdout)
         .init();
-    let listener = TcpListener::bind(flags.listen).await.context("listen")?;
+    let flags = &arguments.flags;
+    let center = flags.client_with(|options| options.deadline(CALL_TIMEOUT))?;
+    let listener = TcpListener::bind(flags.listen()).await.context("listen")?;
     let mut signals = Signals::listen()?;
-    let open_log = FileLog::opener_with(flags.write_once, flags.split_manifest);
+    let open_log = FileLog::opener_with(arguments.write_once, arguments.split_manifest);
     let open = move |directory: &Directory| journal::open(directory, open_log);
     let (broker, running) = tokio::select! {
-        started = Broker::start(center, flags.options(cluster)?, open) => started?,
+        started = Broker::start(center, arguments.options(cluster)?, open) => started?,
         () = signals.next() => return Ok(()),
     };
     let running = running.with_server(serve::serve(broker, listener));

@@ -44,7 +44,7 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     /// Run a broker until SIGTERM, then transfer its leaderships and exit.
-    Serve(Serve),
+    Serve(Box<Serve>),
     /// Create a group with three replicas per shard.
     Create {
         /// Group name.
@@ -107,16 +107,16 @@ enum Command {
 async fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let cluster = cluster("example", arguments.cluster);
-    let center = arguments.connect.client()?;
+    let connect = || arguments.connect.client();
     match arguments.command {
-        Command::Serve(options) => lifecycle::run(center, cluster, options).await,
+        Command::Serve(options) => lifecycle::run(cluster, *options).await,
         Command::Create {
             group,
             shards,
             brokers,
             prefill_kib,
         } => {
-            let view = create::create(&center, cluster, &group, shards, brokers).await?;
+            let view = create::create(&connect()?, cluster, &group, shards, brokers).await?;
             create::prefill(&view, &group, prefill_kib).await
         }
         Command::Load {
@@ -125,7 +125,7 @@ async fn main() -> Result<()> {
             seconds,
             acknowledged,
         } => {
-            let view = center.follow(cluster);
+            let view = connect()?.follow(cluster);
             let mut signals = Signals::listen()?;
             let end = async {
                 let time = seconds.map_or(Duration::MAX, Duration::from_secs);
@@ -133,15 +133,22 @@ async fn main() -> Result<()> {
             };
             load::run(&view, &group, shape, &acknowledged, end).await
         }
-        Command::Probe { group } => probe::run(&center.follow(cluster), &group).await,
+        Command::Probe { group } => probe::run(&connect()?.follow(cluster), &group).await,
         Command::Consume {
             group,
             name,
             consumed,
-        } => consume::run(&center, cluster, &group, &name, &consumed).await,
+        } => consume::run(&connect()?, cluster, &group, &name, &consumed).await,
         Command::Check {
             acknowledged,
             consumed,
-        } => check::check(&center.follow(cluster), &acknowledged, consumed.as_deref()).await,
+        } => {
+            check::check(
+                &connect()?.follow(cluster),
+                &acknowledged,
+                consumed.as_deref(),
+            )
+            .await
+        }
     }
 }

@@ -17,52 +17,34 @@ mod records;
 mod server;
 mod topics;
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use clap::{Parser, value_parser};
-use placement_broker::client::{Client, broker::Registration, cluster::cluster};
-use placement_broker::{Broker, FileLog, Options, SplitManifest, WriteOnce};
+use anyhow::Context;
+use clap::error::ErrorKind;
+use clap::{CommandFactory, Parser, value_parser};
+use placement_broker::client::cluster::cluster;
+use placement_broker::{Broker, FileLog, SplitManifest, WriteOnce};
 use tokio::net::TcpListener;
 
 use compactor::KafkaCompactor;
 use configs::KNOWS_CLEANUP_POLICY;
 use groups::{Coordinator, STORES_MEMBERS};
-use server::Server;
+use server::{NODES_MAX, Server};
 
 /// A replicated broker that speaks Kafka's protocol.
 #[derive(Parser)]
 struct Flags {
-    /// Broker id; stays with the data directory.
-    #[arg(long, value_parser = value_parser!(u32).range(1..server::NODES_MAX))]
-    node: u32,
-    /// Data directory.
-    #[arg(long)]
-    data: PathBuf,
+    #[command(flatten)]
+    broker: placement_broker::Flags,
     /// Write large batches once: never, if-new (in a new directory, or as in its last run) or always.
     #[arg(long, default_value = "if-new")]
     write_once: WriteOnce,
     /// Split the manifest of a log with many segments: never, if-new or always.
     #[arg(long, default_value = "if-new")]
     split_manifest: SplitManifest,
-    /// HOST:PORT for clients.
-    #[arg(long)]
-    listen: String,
-    /// HOST:PORT at which clients reach this broker, if that is not the one of --listen.
-    #[arg(long, value_parser = host_and_port)]
-    advertise: Option<String>,
-    /// HOST:PORT for the other brokers.
-    #[arg(long)]
-    replication: String,
-    /// Rack (failure domain).
-    #[arg(long, default_value = "")]
-    rack: String,
     /// Name of the cluster, whose kind is `kafka`.
     #[arg(long, default_value = "main")]
     cluster: String,
-    /// Members of the placement center.
-    #[arg(long, value_delimiter = ',', default_value = "127.0.0.1:8871")]
-    center: Vec<String>,
     /// Partitions of a topic whose creator does not choose.
     #[arg(long, default_value_t = 4, value_parser = value_parser!(u32).range(1..))]
     partitions: u32,
@@ -71,33 +53,29 @@ struct Flags {
     replicas: u32,
 }
 
-fn host_and_port(text: &str) -> Result<String, &'static str> {
-    match text.rsplit_once(':') {
-        Some((host, port))
-            if !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok() =>
-        {
-            Ok(text.to_owned())
-        }
-        _ => Err("expected HOST:PORT"),
-    }
-}
-
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     env_logger::init_from_env(env_logger::Env::new().default_filter_or("info"));
     let flags = Flags::parse();
-    // Only checks the port: until the broker has started, a client is better refused than kept waiting.
-    drop(TcpListener::bind(&flags.listen).await?);
-
-    let center = Client::new(&flags.center)?;
+    if !(1..NODES_MAX).contains(&flags.broker.node().into()) {
+        let message = format!("--node must be from 1 to {}", NODES_MAX - 1);
+        Flags::command()
+            .error(ErrorKind::ValueValidation, message)
+            .exit();
+    }
     let cluster = cluster("kafka", &flags.cluster);
-    let registration = Registration::new(cluster.clone(), flags.node)?
-        .address(flags.advertise.as_ref().unwrap_or(&flags.listen))
+    let registration = (flags.broker.registration(cluster.clone())?)
         .label(STORES_MEMBERS, "true")
-        .label(KNOWS_CLEANUP_POLICY, "true")
-        .rack(&flags.rack);
-    let options = Options::new(registration, &flags.data)
-        .replication(&flags.replication)
+        .label(KNOWS_CLEANUP_POLICY, "true");
+    // Only checks the port: until the broker has started, a client is better refused than kept waiting.
+    drop(
+        TcpListener::bind(flags.broker.listen())
+            .await
+            .context("--listen")?,
+    );
+
+    let center = flags.broker.client()?;
+    let options = (flags.broker.options(registration))
         .fail_over_fast()
         .compactor(KafkaCompactor)
         .accept_unknown_producers();
@@ -105,7 +83,7 @@ async fn main() -> anyhow::Result<()> {
     let options = groups::configure(options, flags.replicas, Arc::clone(&coordinator));
     let open = FileLog::opener_with(flags.write_once, flags.split_manifest);
     let (broker, running) = Broker::start(center.clone(), options, open).await?;
-    let listener = TcpListener::bind(&flags.listen).await?;
+    let listener = TcpListener::bind(flags.broker.listen()).await?;
     let server = Arc::new(Server::new(flags, center, cluster, broker, coordinator));
     let running = running.serve(listener, move |_, stream| {
         connection::serve(Arc::clone(&server), stream)

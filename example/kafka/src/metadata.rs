@@ -226,7 +226,7 @@ pub async fn describe(
     let controller = ids.find(|id| !dead.contains(id) && !layout.is_silent(id.0 as u32));
     Ok(MetadataResponse::default()
         .with_cluster_id(Some(server.flags.cluster.clone().into()))
-        .with_controller_id(controller.unwrap_or(BrokerId(server.flags.node as i32)))
+        .with_controller_id(controller.unwrap_or(BrokerId(server.flags.broker.node() as i32)))
         .with_brokers(brokers)
         .with_topics(topics.collect()))
 }

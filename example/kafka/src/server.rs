@@ -67,7 +67,7 @@ impl Server {
     pub fn leads(&self, shard: ShardId) -> bool {
         let view = self.broker.view();
         let leader = view.layout().shards.get(&shard).map(|known| known.leader);
-        leader == Some(self.flags.node) && self.broker.is_serving()
+        leader == Some(self.flags.broker.node()) && self.broker.is_serving()
     }
 
     /// The shard of a partition that clients may change.
@@ -83,7 +83,7 @@ impl Server {
         let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as i64;
         let mut last = self.last_id_micros.lock();
         *last = now.max(*last + 1);
-        *last * NODES_MAX + i64::from(self.flags.node)
+        *last * NODES_MAX + i64::from(self.flags.broker.node())
     }
 }
 

@@ -81,6 +81,8 @@ mod clock;
 mod compaction;
 pub mod core;
 mod error;
+#[cfg(feature = "flags")]
+mod flags;
 mod pool;
 mod producer;
 mod relay;
@@ -99,6 +101,8 @@ pub use broker_log::{
 pub use bytes::Bytes;
 pub use compaction::{Compactor, RecordKey};
 pub use error::Error;
+#[cfg(feature = "flags")]
+pub use flags::Flags;
 pub use placement_client as client;
 pub use placement_client::cluster::{IsrMember, ShardId};
 pub use producer::{Delivery, Producer, Written};

@@ -21,14 +21,18 @@ const SEGMENTS: &str = "2-0-";
 const STAGED_SEGMENTS: &str = "2-2147483648-";
 
 /// Brokers of `tiny_store` on `slow_disk.c`, with the topic `table` of one shard, which broker 1 leads.
-struct Store {
-    fleet: Fleet,
+pub(super) struct Store {
+    pub(super) fleet: Fleet,
     client: Client,
     data: TempDir,
 }
 
 impl Store {
     fn start() -> Result<Store> {
+        Store::start_with_flags(&[])
+    }
+
+    pub(super) fn start_with_flags(flags: &[&str]) -> Result<Store> {
         let data = TempDir::new_in(binary::scratch()?)?;
         let library = data.path().join("slow_disk.so");
         binary::compile_preload("tests/placement/library/slow_disk.c", &library)?;
@@ -40,6 +44,7 @@ impl Store {
                 data.path().join(format!("disk{node}")).display(),
             );
             launch.program = Some(program.clone());
+            launch.flags.extend(flags.iter().map(ToString::to_string));
             (node, launch)
         });
         let (fleet, client) = Fleet::start_with(data.path(), launches.collect())?;
@@ -52,7 +57,7 @@ impl Store {
     }
 
     /// Sets the disk of a broker, in the words of `slow_disk.c`.
-    fn set_disk(&self, node: u64, settings: &str) -> Result<()> {
+    pub(super) fn set_disk(&self, node: u64, settings: &str) -> Result<()> {
         Ok(fs::write(
             self.data.path().join(format!("disk{node}")),
             settings,
@@ -99,13 +104,13 @@ impl Store {
         })
     }
 
-    fn expect(&self, method: &str, path: &str, text: &str) -> Result<()> {
+    pub(super) fn expect(&self, method: &str, path: &str, text: &str) -> Result<()> {
         let response = self.insist(method, path, "")?;
         ensure!(response == (200, text.to_owned()), "{response:?}");
         Ok(())
     }
 
-    fn put(&self, keys: Range<u64>, bytes: usize) -> Result<()> {
+    pub(super) fn put(&self, keys: Range<u64>, bytes: usize) -> Result<()> {
         for key in keys {
             ensure!(
                 self.insist("PUT", &format!("table/{key}"), &"7".repeat(bytes))?
