@@ -90,6 +90,11 @@ class Machine:
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(text)
 
+    def copy(self, source: Path, directory: str) -> None:
+        target = self._root / directory.lstrip("/")
+        target.mkdir(parents=True, exist_ok=True)
+        shutil.copy(source, target)
+
     def add_disk(self, path: str) -> None:
         """Mounts what looks like a new file system, also at every boot."""
         self.run(f"""
@@ -118,7 +123,7 @@ class Machine:
         end = time.monotonic() + seconds
         while (result := self._attempt(script)).returncode:
             if time.monotonic() >= end:
-                journal = self._attempt("journalctl --lines=25 --output=cat --unit='placement-*'").stdout
+                journal = self._attempt("journalctl --lines=25 --output=cat --unit='placement-*' -u 'tiny-*'").stdout
                 raise AssertionError(f"on machine {self.number}: {script}\n{result.stdout}\n{journal}")
             time.sleep(RETRY_SECONDS)
         return result.stdout.strip()

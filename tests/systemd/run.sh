@@ -1,8 +1,9 @@
 #!/bin/bash
 # Runs the tests of the Debian package on machines with a live systemd, in namespaces that end with them.
 # Usage: tests/systemd/run.sh DIRECTORY PROGRAMS RELEASE [UNITTEST ARGUMENT...]
-# DIRECTORY keeps the machines' system between runs, PROGRAMS holds the three binaries, and RELEASE is the commit to
-# upgrade from. OLD_PROGRAMS names that release's binaries (default: PROGRAMS), and PACKAGE another package to test.
+# DIRECTORY keeps the machines' system between runs, PROGRAMS holds the three binaries and examples/tiny_broker, and
+# RELEASE is the commit to upgrade from. OLD_PROGRAMS names that release's binaries (default: PROGRAMS), and PACKAGE
+# another package to test.
 # Without arguments, only checks that this machine can run the tests.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -51,5 +52,6 @@ else
   echo "skipping the upgrade from $3, which needs the git history"
   OLD_PACKAGE=$PACKAGE
 fi
-export SYSTEM PACKAGE OLD_PACKAGE PATH=$PATH:/usr/sbin
+PROGRAMS=$(realpath "$2")
+export SYSTEM PACKAGE OLD_PACKAGE PROGRAMS PYTHONPATH=$PWD/example/deploy PATH=$PATH:/usr/sbin
 "${isolated[@]}" python3 -B -m unittest discover --verbose --start-directory tests/systemd "${@:4}"

@@ -113,7 +113,8 @@ class Pod:
     def _start(self, spec: Json, interface: Interface) -> Container:
         kubelet = self._kubelet
         image = kubelet.other_images.get(spec["image"], kubelet.image)
-        return Container(image, kubelet.network, interface, self._spec.resolve(spec), self._directory / "log")
+        resolved = self._spec.resolve(spec, interface.address)
+        return Container(image, kubelet.network, interface, resolved, self._directory / "log")
 
     def _run_to_completion(self, spec: Json, interface: Interface) -> None:
         container = self._start(spec, interface)

@@ -28,10 +28,10 @@ class PodSpec:
         sources = [volume.get("persistentVolumeClaim") for volume in self._pod["spec"]["volumes"]]
         return all(source["claimName"] in usable for source in sources if source)
 
-    def resolve(self, container: Json) -> Spec:
+    def resolve(self, container: Json, address: str) -> Spec:
         """Reads the objects that the pod refers to, as at each start of a container."""
         volumes = {volume["name"]: self._volume(volume) for volume in self._pod["spec"]["volumes"]}
-        env = {entry["name"]: self._value(entry) for entry in container.get("env", [])}
+        env = {entry["name"]: self._value(entry, address) for entry in container.get("env", [])}
         return Spec(
             hostname=self._pod["metadata"]["name"],
             command=[re.sub(r"\$\((\w+)\)", lambda name: env[name[1]], word) for word in container["command"]],
@@ -45,12 +45,16 @@ class PodSpec:
             ],
         )
 
-    def _value(self, entry: Json) -> str:
+    def _value(self, entry: Json, address: str) -> str:
         match entry:
             case {"value": value}:
                 return str(value)
             case {"valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}:
                 return str(self._pod["metadata"]["name"])
+            case {"valueFrom": {"fieldRef": {"fieldPath": "metadata.namespace"}}}:
+                return str(self._pod["metadata"]["namespace"])
+            case {"valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}:
+                return address
             case {"valueFrom": {"fieldRef": {"fieldPath": path}}} if path.startswith("metadata.labels"):
                 return str(self._pod["metadata"]["labels"][path.split("'")[1]])
             case {"valueFrom": {"configMapKeyRef": {"name": name, "key": key}}}:
