@@ -142,7 +142,8 @@ class Consumers(unittest.TestCase):
         client = center.client(tls=center.tls("root"), user="bob", password="secret")
         [shard] = client.subscribe(["orders"], "billing-eu").poll()
         shard.commit(1)
-        self.assertRaisesRegex(RefusedError, "lacks consume", client.consume, "orders", "audit")
-        self.assertRaisesRegex(RefusedError, "lacks consume", client.subscribe, ["orders"], "audit")
+        refusal = 'lacks consume access to cluster "worker:main", and to its consumer group "audit"'
+        self.assertRaisesRegex(RefusedError, refusal, client.consume, "orders", "audit")
+        self.assertRaisesRegex(RefusedError, refusal, client.subscribe, ["orders"], "audit")
         center.ctl("role revoke-cluster billing worker:main --consumer-group billing-*")
         self.assertRaises(RefusedError, shard.commit, 2)

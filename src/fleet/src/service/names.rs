@@ -126,7 +126,17 @@ impl ConsumerGroupName {
             {
                 self.cluster.resolve(state)
             }
-            cluster => cluster.find(state),
+            // Only consumers give a cluster's full name. A grant on their consumer group would have been enough.
+            cluster @ ClusterName::Full { .. } => {
+                cluster.find(state).map_err(|error| match error {
+                    ServiceError::Denied(reason) => ServiceError::Denied(format!(
+                        "{reason}, and to its consumer group {:?}",
+                        self.name
+                    )),
+                    other => other,
+                })
+            }
+            cluster @ ClusterName::Text(_) => cluster.find(state),
         };
         find_group(state, cluster?.id, &self.group)
     }
