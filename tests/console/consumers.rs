@@ -1,6 +1,9 @@
 //! The pages of consumer groups.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
+use harness::wait;
 use placement_client::cluster::cluster;
 use placement_client::{Client, Subscription};
 use serde_json::{Value, json};
@@ -94,6 +97,94 @@ fn subscription_is_shown_reset_and_evicted_in_all_its_topics() -> Result<()> {
         })?;
     }
     browser.ensure_no_errors(None)
+}
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn only_the_stuck_partition_is_marked_and_comes_first() -> Result<()> {
+    const STUCK: u32 = 27;
+    let fixture = Fixture::start()?;
+    fixture.brokers.create_group("audits", 1)?;
+    fixture.brokers.probe("orders")?;
+    let runtime = tokio::runtime::Runtime::new()?;
+    let subscription =
+        Subscription::new(cluster("example", "test"), ["audits", "orders"], "billing");
+    let mut consumer = runtime.block_on(async {
+        Client::new(fixture.center.urls())?
+            .subscribe(subscription)
+            .await
+    })?;
+    runtime.spawn(async move {
+        while consumer.poll().await.is_ok() {
+            wait::back_off().await;
+        }
+    });
+    let path = format!("{FLEET}/groups/orders/consumers/billing");
+    fixture.until(&path, |shown| shown["lag"] == 30)?;
+    fixture.post(&format!("{path}/reset"), r#"{"to": "latest"}"#)?;
+    let back = json!({ "to": { "offset": 0 }, "shard": STUCK });
+    fixture.post(&format!("{path}/reset"), &back.to_string())?;
+    wait::until("a stuck partition", Duration::from_secs(120), || {
+        (fixture.get(&path).ok()?["warning"] == "stuck").then_some(())
+    })?;
+    // The other partitions now have lag too, but have not waited for a minute.
+    fixture.brokers.probe("orders")?;
+    // The first one has as much, so the order does not follow from the lag.
+    let back = json!({ "to": { "offset": 0 }, "shard": 0 });
+    fixture.post(&format!("{path}/reset"), &back.to_string())?;
+    fixture.until(&path, |shown| shown["lag"] == 32)?;
+
+    let browser = Browser::open(&fixture.url()?)?;
+    browser.go("consumers?consumer=billing")?;
+    let first = browser.text("[aria-label=Offsets] tbody td")?;
+    assert_eq!(first, format!("orders/{STUCK} stuck"));
+    assert_eq!(
+        browser
+            .text("[aria-label=Offsets]")?
+            .matches("stuck")
+            .count(),
+        1
+    );
+    browser.screenshot("consumer-stuck")?;
+    browser.ensure_no_errors(None)
+}
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn consumer_group_is_deleted_once_it_has_no_members() -> Result<()> {
+    let fixture = Fixture::start()?;
+    fixture.brokers.create_group("refunds", 1)?;
+    let runtime = tokio::runtime::Runtime::new()?;
+    let subscription =
+        Subscription::new(cluster("example", "test"), ["orders", "refunds"], "billing");
+    let consumer = runtime.block_on(async {
+        Client::new(fixture.center.urls())?
+            .subscribe(subscription)
+            .await
+    })?;
+    let browser = Browser::open(&fixture.url()?)?;
+    let delete = |topic| {
+        browser.click("Delete")?;
+        browser.fill("topic", topic)?;
+        browser.fill("repeated", "billing")?;
+        browser.click("Delete consumer group")
+    };
+    browser.go("consumers?consumer=billing")?;
+    delete("")?;
+    browser.sees(&["Done in 0 of 2 topics"])?;
+    browser.screenshot("consumer-delete")?;
+    browser.click("Cancel")?;
+
+    runtime.block_on(consumer.leave())?;
+    let list = format!("{FLEET}/consumers");
+    delete("orders")?;
+    browser.closed()?;
+    browser.sees(&["Offsets in refunds"])?;
+    assert_eq!(fixture.get(&list)?["consumers"][0]["group"], "refunds");
+    delete("refunds")?;
+    browser.sees(&["No consumer group reads from this cluster"])?;
+    assert_eq!(fixture.get(&list)?["consumers"], json!([]));
+    Ok(())
 }
 
 fn warned(id: u32, name: &str, topic: &str, warning: &str, lag: Option<u64>) -> Value {

@@ -60,6 +60,93 @@ fn sums_and_offsets_leave_out_a_partition_without_a_leader() -> Result<()> {
 }
 
 #[test]
+fn size_is_listed_by_every_member_and_is_a_lower_bound_without_a_leader() -> Result<()> {
+    let mut fixture = with_records()?;
+    let ctl = fixture.center.ctl(&[1])?;
+    ctl.run("group create empty --shards 1 --replicas 2")?;
+    ctl.run("group create jobs --shards 1 --mode assignment")?;
+    let list = format!("{FLEET}/groups?size=true");
+    let expected =
+        fixture.get(&format!("{FLEET}/groups/single?data=true"))?["data"]["size_bytes"].take();
+    fixture.until(&list, |list| {
+        let [empty, jobs, single] = [0, 1, 2].map(|index| &list["groups"][index]["size_bytes"]);
+        empty["shards"] == 1 && jobs.is_null() && *single == expected
+    })?;
+    let size = format!("{} B", expected["value"]);
+    for member in 1..=3 {
+        let ctl = fixture.center.ctl(&[member])?;
+        let (listed, shown) = (ctl.run("group list")?, ctl.run("group show single")?);
+        ensure!(
+            listed.contains("SIZE OF ONE REPLICA") && listed.trim_end().ends_with(&size),
+            "{listed}"
+        );
+        ensure!(
+            shown.contains(&format!("{size} for one replica of each shard")),
+            "{shown}"
+        );
+    }
+    fixture.brokers.kill(2)?;
+    fixture.until(&list, |list| list["groups"][2]["size_bytes"]["shards"] == 3)?;
+    let shown = ctl.run("group show single")?;
+    ensure!(
+        shown.contains("at least") && shown.contains("known for 3 of 4 shards"),
+        "{shown}"
+    );
+    fixture.brokers.kill(1)?;
+    fixture.until(&list, |list| {
+        list["groups"][2]["size_bytes"] == json!({ "value": null, "shards": 0 })
+    })?;
+    let shown = ctl.run("group show single")?;
+    ensure!(shown.contains("unknown"), "{shown}");
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn topics_are_listed_with_their_sizes_and_warn_of_ignored_settings() -> Result<()> {
+    let mut fixture = with_records()?;
+    fixture.post(
+        &format!("{FLEET}/groups"),
+        r#"{"name":"jobs","shards":2,"mode":"assignment"}"#,
+    )?;
+    let browser = Browser::open(&fixture.url()?)?;
+    browser.click("Topics")?;
+    let size = |topic: &str| {
+        browser.text(&format!(
+            "[data-key='row {topic}'] [data-label='Size of one replica']"
+        ))
+    };
+    let data = &fixture.get(&format!("{FLEET}/groups/single?data=true"))?["data"];
+    assert_eq!(
+        size("single")?,
+        format!("{} B", data["size_bytes"]["value"])
+    );
+    assert_eq!(size("jobs")?, "");
+    browser.click("single")?;
+    for (name, remedy) in [
+        ("retenton", "did you mean retention?"),
+        ("min.insync.replicas", "set the min ISR of the policy"),
+    ] {
+        browser.click("New setting")?;
+        browser.fill("setting", name)?;
+        browser.fill("value", "2")?;
+        browser.click("Save")?;
+        browser.closed()?;
+        browser.sees(&[remedy])?;
+    }
+    browser.screenshot("topic-warnings")?;
+    fixture.brokers.kill(2)?;
+    browser.click("Topics")?;
+    browser.sees(&[
+        "Size of one replica",
+        "at least",
+        "known for 3 of 4 partitions",
+    ])?;
+    browser.screenshot("topics-sizes")?;
+    browser.ensure_no_errors(None)
+}
+
+#[test]
 #[ignore = "needs Chromium: make console-test"]
 fn topic_shows_its_data_and_what_is_unknown() -> Result<()> {
     let mut fixture = with_records()?;
@@ -105,6 +192,11 @@ fn topic_of_10000_partitions_without_reports_is_unknown_and_takes_few_requests()
             &format!("{cluster}/groups"),
             r#"{"name":"wide","shards":10000}"#,
         )?;
+        browser.go("groups?cluster=idle%3Aspare")?;
+        assert_eq!(
+            browser.text("[data-label='Size of one replica']")?,
+            "unknown"
+        );
         browser.go("groups?cluster=idle%3Aspare&group=wide")?;
         browser.sees(&[
             "Size\nunknown",

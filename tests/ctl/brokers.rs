@@ -26,7 +26,8 @@ fn api(request: &str) -> Canned {
     let body = match path.strip_prefix("/v1/clusters").unwrap_or_default() {
         "" => format!(r#"{{"clusters":[{CLUSTER}]}}"#),
         "/log%3Amain/nodes" => format!(r#"{{"nodes":[{NODE}]}}"#),
-        "/log%3Amain/groups" => r#"{"groups":[{"name":"a","shards":2,"policy":{"replicas":3,"min_isr":2,"spread":"rack",
+        "/log%3Amain/groups" | "/log%3Amain/groups?size=true" =>
+            r#"{"groups":[{"name":"a","shards":2,"policy":{"replicas":3,"min_isr":2,"spread":"rack",
             "strictness":"preferred","priority":0,"unclean":"ask"},"id":1,
             "health":{"writable":2,"unavailable":0,"under_min_isr":0,"stalled":0,"under_replicated":0}}]}"#
             .to_owned(),
@@ -113,7 +114,7 @@ fn commands_send_expected_requests_and_print_responses() {
             "broker 3 is under maintenance for 5 minutes\ndone\n"),
         ("node maintenance 3 --end", "DELETE", "/nodes/3/maintenance", "maintenance of broker 3 ended\n"),
         ("node remove 3 --force", "DELETE", "/nodes/3?force", "broker 3 removed\ndone\n"),
-        ("group list", "GET", "/groups", groups),
+        ("group list", "GET", "/groups?size=true", groups),
         ("group create a --shards 2 --spread zone", "POST",
             r#"/groups {"name":"a","policy":{"spread":"zone"},"shards":2}"#, "group a created\n"),
         ("group update a/b --priority 5", "PATCH",
@@ -149,6 +150,20 @@ fn commands_send_expected_requests_and_print_responses() {
         assert_eq!(server.next_request(), format!("{method} {base}{request}"));
         assert_eq!(text(&output.stdout), shown, "{command}");
     }
+}
+
+#[test]
+fn groups_are_listed_without_sizes_by_a_center_that_refuses_the_parameter() {
+    let server = Server::start(|request| {
+        let refusal = r#"{"code":"bad_request","message":"unknown parameter \"size\"","hint":""}"#;
+        if request.contains("size") {
+            (400, "", refusal.to_owned())
+        } else {
+            api(request)
+        }
+    });
+    let output = run(&mut server.ctl().with_args(&["group", "list"]));
+    assert!(text(&output.stdout).contains("WRITABLE\na "), "{output:?}");
 }
 
 #[test]

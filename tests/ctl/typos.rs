@@ -105,3 +105,62 @@ async fn retention_is_explained_and_stored_as_it_was_typed() -> Result<()> {
     );
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_config_of_the_kafka_example_gets_a_warning_as_a_setting() -> Result<()> {
+    let server = Server::center()?;
+    let mut fleet = Fleet::new(vec![server.url()]);
+    fleet.start(1, 1).await?;
+    let create = "group create a --shards 1 --replicas 1 --setting min.insync.replicas=2";
+    check(&server, create, "--min-isr")?;
+    let literals = include_str!("../../example/kafka/src/configs/table.rs")
+        .split('"')
+        .skip(1)
+        .step_by(2);
+    let is_name = |text: &&str| {
+        text.contains('.') && text.chars().all(|letter| matches!(letter, 'a'..='z' | '.'))
+    };
+    let names = Vec::from_iter(literals.filter(is_name));
+    ensure!(names.len() > 20, "{names:?}");
+    for name in names {
+        let remark = format!("ignores Kafka's config {name:?}; ");
+        check(&server, &format!("group settings a {name}=1"), &remark)?;
+    }
+    check(
+        &server,
+        "group settings a log.retention.hours=1",
+        "retention=7d",
+    )?;
+    check(
+        &server,
+        "group settings a retention=1d retenton=7d",
+        "did you mean retention?",
+    )?;
+    check(
+        &server,
+        "group settings a kafka.retention.ms=1 owner=ann",
+        "",
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn more_replicas_warn_of_a_min_isr_that_stays_below_a_majority() -> Result<()> {
+    let server = Server::center()?;
+    let mut fleet = Fleet::new(vec![server.url()]);
+    for broker in 1..=3 {
+        fleet.start(broker, 1).await?;
+    }
+    server.ctl().run("group create a --shards 1 --replicas 1")?;
+    for (flags, remark) in [
+        ("--replicas 2", ""),
+        ("--replicas 3", "the min ISR stays 1"),
+        ("--replicas 3", "group update a --min-isr 2"),
+        ("--replicas 3 --min-isr 1", ""),
+        ("--priority 1", ""),
+        ("--min-isr 2", ""),
+        ("--replicas 3", ""),
+    ] {
+        check(&server, &format!("group update a {flags}"), remark)?;
+    }
+    Ok(())
+}

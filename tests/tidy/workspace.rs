@@ -95,7 +95,10 @@ const DIRECTION: &[(&str, &[&str])] = &[
             "state",
         ],
     ),
-    ("rest", &["placement-model", "planner", "state"]),
+    (
+        "rest",
+        &["broker-contract", "placement-model", "planner", "state"],
+    ),
     (
         "agent",
         &[

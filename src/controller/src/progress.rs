@@ -68,8 +68,9 @@ struct GroupProgress {
     lost_at: Option<Millis>,
     /// The lag since the consumer group has fallen behind; `None` while it is not behind.
     long_trend: Option<LagTrend>,
-    /// The results of the last sample.
-    is_stuck: bool,
+    /// The numbers of the shards that were stuck in the last sample.
+    stuck_shards: Vec<u32>,
+    /// Whether the lag was growing in the last sample.
     is_growing: bool,
 }
 
@@ -271,13 +272,14 @@ impl GroupProgress {
         let reported = samples.iter().filter(|sample| sample.extent.is_some());
         let mut backlogs =
             reported.filter_map(|sample| Some((sample, self.backlogs.get(&sample.number)?)));
-        let is_stuck = |(sample, backlog): (&ShardSample, &Backlog)| {
+        let is_stuck = |(sample, backlog): &(&ShardSample, &Backlog)| {
             let waited = backlog.without_commit;
             // A member that has not polled is at work on a record, for which it has the poll limit.
             let is_at_work = sample.poll_age.is_some_and(|age| age > waited / 2);
             waited >= STUCK_MS.max(if is_at_work { poll_limit } else { usual })
         };
-        self.is_stuck = backlogs.clone().any(is_stuck);
+        let stuck = backlogs.clone().filter(is_stuck);
+        self.stuck_shards = stuck.map(|(sample, _)| sample.number).collect();
         let is_behind =
             backlogs.any(|(_, backlog)| backlog.is_behind(usual) || mutant!(GrowthByTrendAlone));
         // One third that is out of line does not end the warning.
@@ -291,7 +293,7 @@ impl GroupProgress {
     fn setbacks(&self, now: Millis) -> impl Iterator<Item = Setback> {
         let has_lost = self.lost_at.is_some_and(|time| now < time + LOSS_MEMORY_MS);
         let all = [
-            (Setback::Stuck, self.is_stuck),
+            (Setback::Stuck, !self.stuck_shards.is_empty()),
             (Setback::Skipped, has_lost),
             (Setback::Growing, self.is_growing),
         ];
@@ -326,6 +328,16 @@ impl<H: Host> Core<H> {
         let tracker = &memory.extents.lock().progress;
         let setbacks = |group: &GroupId| Some((*group, tracker.setbacks(*group, now)?));
         Ok(groups.iter().filter_map(setbacks).collect())
+    }
+
+    /// The numbers of the shards for which a consumer group has [`Setback::Stuck`].
+    pub fn stuck_shards(&self, group: GroupId) -> Result<Vec<u32>, NotLeader> {
+        self.term().ok_or(NotLeader)?;
+        let memory = self.memory();
+        let ProgressTracker(known) = &memory.extents.lock().progress;
+        Ok(known
+            .get(&group)
+            .map_or(Vec::new(), |own| own.stuck_shards.clone()))
     }
 }
 

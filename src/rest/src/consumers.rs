@@ -126,6 +126,9 @@ pub struct ConsumedShardView {
     pub end: Option<u64>,
     /// Null without `end`, or if `offset` stays beyond it.
     pub lag: Option<u64>,
+    /// The shard causes the warning `stuck`. Absent otherwise, and before version 0.8.0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stuck: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize, ToSchema)]

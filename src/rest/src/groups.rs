@@ -45,6 +45,14 @@ pub struct GroupView {
     /// Only with the parameter `data`, and not for an assignment group. The ETag does not cover it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data: Option<GroupData>,
+    /// The size of one replica of each shard. Only with the parameter `size`, and not for an assignment group. The ETag
+    /// does not cover it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub size_bytes: Option<ShardSum>,
+    /// A sentence for each setting that is probably a mistake. Only with the parameter `warnings`, and absent if there
+    /// is none. The ETag does not cover it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub setting_warnings: Vec<String>,
 }
 
 impl GroupView {

@@ -34,6 +34,7 @@ pub mod moves;
 pub mod planning;
 pub mod recovery;
 pub mod services;
+pub mod setting_warnings;
 pub mod shards;
 pub mod status;
 

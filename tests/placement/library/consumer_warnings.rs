@@ -96,6 +96,10 @@ fn rising_lag_is_no_warning_but_a_missing_commit_is() -> Result<()> {
             rig.show_consumers("poisoned")?["warnings"],
             json!(["growing", "stuck"])
         );
+        for (name, is_stuck) in [("poisoned", true), ("prompt", false)] {
+            let shown = rig.ctl(&format!("consumer show orders {name}"))?;
+            assert_eq!(shown.contains("STUCK"), is_stuck, "{shown}");
+        }
         ensure!(rig.doctor()?.contains("no commit: poisoned of orders"));
         Ok(())
     })

@@ -12,6 +12,7 @@ use data_path::server::http::condition::{self, IF_TAG, etag};
 use data_path::server::http::decode::{AFTER, LIMIT, Query};
 use data_path::server::http::reference::{Api, Parameter, Values, about};
 use data_path::server::http::shared::Changed;
+use fleet::service::names::ClusterName;
 use http::{StatusCode, Uri};
 use placement_model::entity::{Group, GroupMode, Rules};
 use rest::ErrorBody;
@@ -34,6 +35,16 @@ const DATA: Parameter = Parameter::new(
     Values::Flag,
     "Adds the records, the size and the traffic of its shards.",
 );
+const SIZE: Parameter = Parameter::new(
+    "size",
+    Values::Flag,
+    "Adds the size of one replica of each shard.",
+);
+const WARNINGS: Parameter = Parameter::new(
+    "warnings",
+    Values::Flag,
+    "Adds warnings of settings that are probably mistakes.",
+);
 
 pub(super) fn routes() -> Api<Shared> {
     let (groups, group) = (
@@ -45,7 +56,7 @@ pub(super) fn routes() -> Api<Shared> {
             groups,
             list,
             about("list_groups", "Lists the groups of a cluster by name.")
-                .query(&[LIMIT, AFTER])
+                .query(&[LIMIT, AFTER, SIZE])
                 .returns::<Groups>(200),
         )
         .post(
@@ -79,7 +90,7 @@ pub(super) fn routes() -> Api<Shared> {
             group,
             one,
             about("get_group", "Shows a group.")
-                .query(&[DATA])
+                .query(&[DATA, SIZE, WARNINGS])
                 .returns::<GroupView>(200),
         )
         .patch(
@@ -130,7 +141,26 @@ fn group_view(state: &placement_model::State, group: &Group) -> GroupView {
         settings_version: group.settings.version,
         health: None,
         data: None,
+        size_bytes: None,
+        setting_warnings: Vec::new(),
     }
+}
+
+async fn add_sizes(
+    shared: &Shared,
+    cluster: &ClusterName,
+    groups: &mut [GroupView],
+) -> Result<(), ServiceError> {
+    let with_data = groups
+        .iter_mut()
+        .filter(|group| group.mode != GroupMode::Assignment);
+    let with_data = Vec::from_iter(with_data);
+    let ids = with_data.iter().map(|group| group.id).collect();
+    let sizes = shared.services().group_data().sizes(cluster, ids).await?;
+    for group in with_data {
+        group.size_bytes = Some(sizes.get(&group.id).copied().unwrap_or_default());
+    }
+    Ok(())
 }
 
 async fn list(
@@ -138,14 +168,17 @@ async fn list(
     name: Named<String>,
     uri: Uri,
 ) -> Result<Json<Groups>, ApiError> {
-    let query = Query::parse(&uri, &[LIMIT, AFTER])?;
-    let limit = query.limit()?;
+    let query = Query::parse(&uri, &[LIMIT, AFTER, SIZE])?;
+    let (limit, wants_size) = (query.limit()?, query.flag(SIZE)?);
     let after = query.text(AFTER).unwrap_or_default();
     let (cluster, groups) = (cluster(name)?, shared.services().groups());
     let (mut page, _) = groups.list(&cluster, &after, limit, group_view).await?;
     let count = groups.counter(&cluster).await?;
     for group in &mut page.items {
         group.health = Some(count(group.id));
+    }
+    if wants_size {
+        add_sizes(&shared, &cluster, &mut page.items).await?;
     }
     Ok(Json(Groups {
         next: next_of(&page, &uri, |last| last.name.clone()),
@@ -158,13 +191,21 @@ async fn one(
     name: Named<(String, String)>,
     uri: Uri,
 ) -> Result<impl IntoResponse, ApiError> {
-    let wants_data = Query::parse(&uri, &[DATA])?.flag(DATA)?;
+    let query = Query::parse(&uri, &[DATA, SIZE, WARNINGS])?;
+    let (wants_data, wants_size) = (query.flag(DATA)?, query.flag(SIZE)?);
+    let wants_warnings = query.flag(WARNINGS)?;
     let ((cluster, name), groups) = (in_cluster(name)?, shared.services().groups());
     let (mut group, _) = groups.get(&cluster, &name, group_view).await?;
     let tag = etag(version(&group));
     if wants_data && group.mode != GroupMode::Assignment {
         let reports = shared.services().group_data();
         group.data = Some(reports.get(&cluster, &name).await?);
+    }
+    if wants_size {
+        add_sizes(&shared, &cluster, std::slice::from_mut(&mut group)).await?;
+    }
+    if wants_warnings {
+        group.setting_warnings = rest::setting_warnings::warnings(group.settings.iter());
     }
     Ok((tag, Json(group)))
 }

@@ -1,10 +1,11 @@
 //! `placement-ctl group`
 
+use indicatif::BinaryBytes;
 use placement_model::entity::{GroupId, NodeId, is_default};
 use placement_model::unlogged::intents::IntentKind;
 use placement_model::{SHARDS_MAX, counted};
 use rest::groups::{BATCH_GROUPS_MAX, BATCH_SHARDS_MAX, GroupNames, GroupResults, NewGroups};
-use rest::groups::{Creation, GroupView, Groups, Update};
+use rest::groups::{Creation, GroupView, Groups, ShardSum, Update};
 use serde_json::json;
 
 use super::super::Error;
@@ -33,11 +34,8 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
     let cluster_api = ClusterApi::find(client, output, None)?;
     let path = |name: &str| format!("{}/groups/{}", cluster_api.path, segment(name));
     match command {
-        GroupCommand::List => {
-            let all = cluster_api.pages::<Groups>("/groups", "groups", 0)?;
-            Ok(output.print(&all, |all| groups_table(&all.groups))?)
-        }
-        GroupCommand::Show { name } => Ok(output.print(&client.get(&path(name))?, details)?),
+        GroupCommand::List => list(&cluster_api),
+        GroupCommand::Show { name } => show(&cluster_api, name),
         GroupCommand::Settings(settings) => settings.run(&cluster_api),
         GroupCommand::Leaders(leaders) => leaders.run(&cluster_api),
         GroupCommand::Create {
@@ -102,6 +100,9 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
                 return cluster_api.done(&updated, &accepted);
             }
             let group: Response<GroupView> = client.get(&path(name))?;
+            if policy.min_isr.is_none() {
+                typos::check_min_isr(&group);
+            }
             cluster_api
                 .started(
                     &updated,
@@ -130,6 +131,24 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
             let deleted = client.delete(&path(name))?;
             cluster_api.done(&deleted, &format!("group {name} deleted"))
         }
+    }
+}
+
+fn list(api: &ClusterApi<'_>) -> Result<(), Error> {
+    let all = with_size(|query| api.pages::<Groups>(&format!("/groups{query}"), "groups", 0))?;
+    Ok(api.output.print(&all, |all| groups_table(&all.groups))?)
+}
+
+fn show(api: &ClusterApi<'_>, name: &str) -> Result<(), Error> {
+    let group = with_size(|query| api.get(&format!("/groups/{}{query}", segment(name))))?;
+    Ok(api.output.print(&group, details)?)
+}
+
+/// Calls `read` with the query that asks for sizes, and again without it if the center is older than version 0.8.0.
+fn with_size<T>(read: impl Fn(&str) -> Result<T, Error>) -> Result<T, Error> {
+    match read("?size=true") {
+        Err(Error::Http { code, .. }) if code == "bad_request" => read(""),
+        result => result,
     }
 }
 
@@ -259,12 +278,32 @@ fn groups_table(groups: &[GroupView]) -> String {
                 cell(&group.elastic.as_ref().map(|shards| shards.open.len()))
             }),
             ("RULES", |group| cell(&group.rules)),
+            ("SIZE OF ONE REPLICA", |group| cell(&size(group))),
         ],
     )
 }
 
+/// The size of one replica of each shard, or a lower bound of it. `None` if it is unknown.
+fn size(group: &GroupView) -> Option<String> {
+    let ShardSum { value, shards } = group.size_bytes?;
+    match value? {
+        bytes if shards >= group.all_shards() => Some(BinaryBytes(bytes).to_string()),
+        0 => None,
+        bytes => Some(format!("at least {}", BinaryBytes(bytes))),
+    }
+}
+
 fn details(group: &Response<GroupView>) -> String {
-    let mut shown = json!(group);
+    let mut shown = group.with("size_bytes", None);
+    if let Some(ShardSum { shards: known, .. }) = group.size_bytes {
+        let all = group.all_shards();
+        shown["size"] = json!(match size(group) {
+            None => "unknown".to_owned(),
+            Some(size) if known < all =>
+                format!("{size} for one replica, known for {known} of {all} shards"),
+            Some(size) => format!("{size} for one replica of each shard"),
+        });
+    }
     if let Some(shards) = &group.elastic {
         shown["shards"] = json!(format!(
             "{} open, {} sealed",

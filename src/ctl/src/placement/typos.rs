@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use broker_contract::compaction::{self, COMPACTION};
 use broker_contract::retention::{self, Limit, RETENTION};
+use placement_model::counted;
 use placement_model::entity::{GroupMode, NodeState, Rules};
 use rest::brokers::Brokers;
-use rest::groups::GroupView;
+use rest::groups::{GroupView, PolicyView};
+use rest::setting_warnings;
 
 use super::settings::by_name;
 use super::{ClusterApi, cluster_names};
@@ -78,67 +80,61 @@ pub(super) fn check_growth(group: &GroupView, shards: u32) {
     }
 }
 
-/// Whether the settings have a retention of zero, which elsewhere often means no limit.
-pub(super) fn keeps_nothing(settings: &[(String, String)]) -> bool {
-    settings.iter().any(|(name, text)| {
-        name == RETENTION
-            && Limit::parse(text)
-                .is_some_and(|limit| [limit.age_ms, limit.bytes].contains(&Some(0)))
-    })
-}
-
-/// Says how the broker library reads those of a group's `settings` that it knows.
-pub(super) fn explain_settings(settings: &[(String, String)]) {
-    explain_retention(settings);
-    for (name, text) in settings {
-        match compaction::lifetime_ms(text).map(Duration::from_millis) {
-            Some(Duration::ZERO) if name == COMPACTION => {
-                warn(
-                    &format!("with compaction={text}, a reader can miss any tombstone"),
-                    None,
-                );
-            }
-            Some(lifetime) if name == COMPACTION => notify(&format!(
-                "unless the group is elastic or has a state machine, brokers with a compactor keep the last record \
-                 of each key, and tombstones for at least {}",
-                humantime::format_duration(lifetime)
-            )),
-            None if name == COMPACTION => {
-                let remedy = compaction::SUGGESTION;
-                warn(
-                    &format!("the broker library ignores compaction={text}; {remedy}"),
-                    None,
-                );
-            }
-            _ if nearest(&name.to_lowercase(), [COMPACTION].into_iter()).is_some() => {
-                warn(
-                    &format!("the broker library ignores the setting {name:?}"),
-                    Some(COMPACTION),
-                );
-            }
-            _ => {}
-        }
+/// Warns that a `group` which has been given three or more replicas still commits with fewer than a majority.
+pub(super) fn check_min_isr(group: &GroupView) {
+    let PolicyView {
+        replicas, min_isr, ..
+    } = group.policy;
+    let majority = replicas / 2 + 1;
+    // The majority of two replicas is both, with which the restart of any broker would stop writes.
+    if min_isr < majority && majority < replicas {
+        let (name, copies) = (&group.name, counted(min_isr, "replica"));
+        let problem = format!(
+            "the min ISR stays {min_isr}, so a write can be acknowledged with only {copies}; once the new replicas \
+             are in sync, run `placement-ctl group update {name} --min-isr {majority}`"
+        );
+        warn(&problem, None);
     }
 }
 
-fn explain_retention(settings: &[(String, String)]) {
-    let Some((_, text)) = settings.iter().find(|(name, _)| name == RETENTION) else {
-        for (name, _) in settings {
-            let lowered = name.to_lowercase();
-            if lowered.starts_with(RETENTION)
-                || nearest(&lowered, [RETENTION].into_iter()).is_some()
-            {
-                warn(
-                    &format!("the broker library ignores the setting {name:?}"),
-                    Some(RETENTION),
-                );
-            }
+/// Whether the settings have a retention of zero.
+pub(super) fn keeps_nothing(settings: &[(String, String)]) -> bool {
+    settings
+        .iter()
+        .any(|(name, text)| name == RETENTION && setting_warnings::keeps_nothing(text))
+}
+
+/// Says how the broker library reads a group's `settings`, and warns of probable mistakes.
+pub(super) fn explain_settings(settings: &[(String, String)]) {
+    for (name, text) in settings {
+        let meaning = match name.as_str() {
+            RETENTION => explain_retention(text),
+            COMPACTION => explain_compaction(text),
+            _ => None,
+        };
+        if let Some(meaning) = meaning {
+            notify(&printable(&meaning));
         }
-        return;
-    };
-    if keeps_nothing(settings) {
-        let problem = format!("retention={text} deletes every record; remove it to keep them all");
-        return warn(&problem, None);
+    }
+    for problem in setting_warnings::warnings(settings.iter().map(|(name, text)| (name, text))) {
+        warn(&problem, None);
+    }
+}
+
+/// `None` for a value that gets a warning instead.
+fn explain_compaction(text: &str) -> Option<String> {
+    let lifetime_ms = compaction::lifetime_ms(text).filter(|lifetime_ms| *lifetime_ms > 0)?;
+    Some(format!(
+        "unless the group is elastic or has a state machine, brokers with a compactor keep the last record of each \
+         key, and tombstones for at least {}",
+        humantime::format_duration(Duration::from_millis(lifetime_ms))
+    ))
+}
+
+/// `None` for a value that gets a warning instead.
+fn explain_retention(text: &str) -> Option<String> {
+    if setting_warnings::keeps_nothing(text) {
+        return None;
     }
     let limit = Limit::parse(text).unwrap_or_default();
     let age = limit
@@ -154,15 +150,9 @@ fn explain_retention(settings: &[(String, String)]) {
         (None, None) if retention::is_unlimited(text) => {
             "no limit: all records are kept".to_owned()
         }
-        (None, None) => {
-            let problem = format!(
-                "the broker library ignores retention={text}, and keeps all records; write {}",
-                retention::suggestion(text)
-            );
-            return warn(&problem, None);
-        }
+        (None, None) => return None,
     };
-    notify(&printable(&format!(
+    Some(format!(
         "the broker library reads retention={text} as {meaning}"
-    )));
+    ))
 }

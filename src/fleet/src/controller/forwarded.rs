@@ -1,5 +1,6 @@
 //! Handles the requests that only the Raft leader can handle, and that a follower forwards to it.
 
+use super::sizes::group_sizes;
 use super::{Controller, Member};
 use bytes::Bytes;
 use controller::{Core, NotLeader};
@@ -82,6 +83,12 @@ impl Controller {
                     Response::ConsumerActivity(core.consumer_activity(groups)?)
                 }
                 Request::Setbacks(groups) => Response::Setbacks(core.setbacks(groups)?),
+                Request::StuckShards(group) => Response::StuckShards(core.stuck_shards(*group)?),
+                Request::GroupSizes(cluster, groups) => {
+                    let (cluster, groups) = (*cluster, groups.clone());
+                    let sum = self.blocking(move |core| group_sizes(core, cluster, &groups));
+                    Response::GroupSizes(sum.await.ok_or(NotLeader)??)
+                }
                 Request::LagStatuses(groups) => Response::LagStatuses(core.lag_statuses(groups)?),
                 Request::CopyLimiters => Response::CopyLimiters(self.known_copy_limiters()),
                 Request::LeaderLoads(cluster, shards) => {

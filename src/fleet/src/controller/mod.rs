@@ -23,6 +23,7 @@ mod freshness;
 mod probe;
 mod proof;
 mod reconcile;
+mod sizes;
 mod suspicions;
 mod throttle;
 mod updates;

@@ -121,13 +121,26 @@ impl ConsumerGroups<'_> {
             .local()
             .read(|state| name.find(state).map(|group| group.id))?;
         let mut observed = self.observed(vec![id]).await?;
+        let stuck = match self
+            .leader
+            .ask_once(&BrokerRequest::StuckShards(id))
+            .await?
+        {
+            Some(BrokerResponse::StuckShards(numbers)) => BTreeSet::from_iter(numbers),
+            _ => BTreeSet::new(),
+        };
         self.store.local().read(|state| {
             let group = name.find(state)?;
             let view = views(state, [group], &extents, &observed)
                 .pop()
                 .ok_or_else(|| missing(name))?;
+            let mut shards = Vec::from_iter(shards(state, group, &extents));
+            for shard in &mut shards {
+                // A shard may have been read to its end since the last sample.
+                shard.stuck = shard.lag > Some(0) && stuck.contains(&shard.number);
+            }
             Ok(ConsumerGroupView {
-                shards: shards(state, group, &extents).collect(),
+                shards,
                 lag_history: observed.activity.lags.remove(&id).unwrap_or_default(),
                 ..view
             })

@@ -8,10 +8,10 @@ use super::names::{ClusterName, find_group};
 use super::store::Store;
 use crate::controller::{BrokerRequest, BrokerResponse};
 use placement_model::State;
-use placement_model::entity::{ClusterId, NodeId, Resource, Resources, ShardId};
+use placement_model::entity::{ClusterId, GroupId, NodeId, Resource, Resources, ShardId};
 use placement_model::unlogged::load::{Freshness, NodeUsage};
 use placement_model::unlogged::offsets::{Extent, Extents};
-use rest::groups::{GroupData, ShardData};
+use rest::groups::{GroupData, ShardData, ShardSum};
 use scheduler::load::HOTTEST_MAX;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -55,6 +55,26 @@ impl GroupReports<'_> {
         extents.retain(|id, _| led.contains_key(id));
         let loads = self.loads(cluster, &led).await;
         Ok(sum_up(shards.len(), &extents, &loads))
+    }
+
+    /// The size of one replica of each shard, for some groups of a cluster. A group of unknown size may be missing.
+    pub async fn sizes(
+        mut self,
+        cluster: &ClusterName,
+        groups: Vec<GroupId>,
+    ) -> Result<BTreeMap<GroupId, ShardSum>> {
+        let request = BrokerRequest::GroupSizes(self.store.cluster(cluster).await?, groups);
+        self.leader.deadline = self.leader.deadline.no_later_than(LEADER_TIMEOUT);
+        let Ok(Some(BrokerResponse::GroupSizes(sizes))) = self.leader.ask_once(&request).await
+        else {
+            return Ok(BTreeMap::new());
+        };
+        let sums = sizes.into_iter().map(|(group, (bytes, shards))| {
+            let value = (shards > 0).then_some(bytes);
+            let shards = shards as usize;
+            (group, ShardSum { value, shards })
+        });
+        Ok(sums.collect())
     }
 
     /// The offsets of shards that the caller may read.
@@ -126,8 +146,7 @@ fn sum_up(shards: usize, extents: &Extents, loads: &Loads) -> GroupData {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use placement_model::entity::{GroupId, Watermark};
-    use rest::groups::ShardSum;
+    use placement_model::entity::Watermark;
 
     fn id(number: u32) -> ShardId {
         let group = GroupId(1);

@@ -202,7 +202,8 @@ impl Leader<'_> {
                 BrokerRequest::Offsets(_) => BrokerResponse::Offsets(Offsets::default()),
                 BrokerRequest::ConsumerActivity(_)
                 | BrokerRequest::LagStatuses(_)
-                | BrokerRequest::Setbacks(_) => return Ok(None),
+                | BrokerRequest::Setbacks(_)
+                | BrokerRequest::StuckShards(_) => return Ok(None),
                 BrokerRequest::Contacts(_) => BrokerResponse::Contacts(Vec::new()),
                 BrokerRequest::ExpiredLeases(_) => BrokerResponse::ExpiredLeases(Vec::new()),
                 BrokerRequest::ReadinessWithRuns { .. } => {

@@ -14,7 +14,8 @@ import { count, span } from '../words.js';
  * @typedef {import('../visit.js').Visit} Visit
  * @typedef {{ lag: number | null }} Lag
  * @typedef {Lag & { id: number, alias: string, shards: number, last_poll_ms: number | null, evicted: boolean }} Member
- * @typedef {Lag & { number: number, start?: number } & Record<'offset' | 'end' | 'member', number | null>} Shard
+ * @typedef {Record<'offset' | 'end' | 'member', number | null>} Position
+ * @typedef {Lag & Position & { number: number, start?: number, stuck?: boolean }} Shard
  * @typedef {{ warning: string | null, warnings?: string[], expired_records?: number }} Trouble
  * @typedef {Lag & Trouble & { id: number, group: string, name: string, members: Member[] }} Consumer
  * @typedef {{ poll_limit_ms: number, expiry_ms: number | null }} Settings
@@ -22,6 +23,7 @@ import { count, span } from '../words.js';
  */
 
 const UNKNOWN_LAG = 'A leader has not reported where its partition ends, or an offset is beyond that';
+const STUCK = 'It has unread records and a member, but no commit for a minute or more';
 const SAMPLE_MS = 5_000;
 const SHARDS_SHOWN = 20;
 
@@ -84,7 +86,8 @@ export function lagChart(topics, name, visit) {
 export function offsetSection(topic, consumer) {
     const { poll_limit_ms: limit, expiry_ms: expiry, shards = [], error } = consumer;
     if (error) return section(`Offsets in ${topic}`, null, problem(error));
-    const more = `${SHARDS_SHOWN} of ${count(shards.length)} partitions are shown: the expired, then the most lag.`;
+    const order = 'the expired, the stuck, then the most lag';
+    const more = `${SHARDS_SHOWN} of ${count(shards.length)} partitions are shown: ${order}.`;
     return section(
         `Offsets in ${topic}`,
         null,
@@ -111,17 +114,22 @@ function isExpired({ offset, start }) {
  */
 function shardTable({ group, members, shards = [] }) {
     const rank = (/** @type {Shard} */ { lag }) => lag ?? Number.MAX_VALUE;
+    const trouble = (/** @type {Shard} */ shard) => (isExpired(shard) ? 2 : Number(shard.stuck ?? false));
     const rows = shards
-        .toSorted((one, other) => Number(isExpired(other)) - Number(isExpired(one)) || rank(other) - rank(one))
+        .toSorted((one, other) => trouble(other) - trouble(one) || rank(other) - rank(one))
         .slice(0, SHARDS_SHOWN);
     const aliases = new Map(members.map(({ id, alias }) => [id, alias]));
+    const named = (/** @type {Shard} */ { number, stuck }) => [
+        shardLink(`${group}/${number}`),
+        stuck && [' ', mark('stuck', 'warn', STUCK)],
+    ];
     const committed = (/** @type {Shard} */ shard) => [
         isExpired(shard) && [mark('expired', 'bad', 'Retention has deleted the record at this offset'), ' '],
         shard.offset === null ? h('span', { class: 'dim' }, 'none') : count(shard.offset),
     ];
     /** @type {{ name: string, align?: string, cell: (shard: Shard) => unknown }[]} */
     const columns = [
-        { name: 'Partition', cell: ({ number }) => shardLink(`${group}/${number}`) },
+        { name: 'Partition', cell: named },
         { name: 'Member', cell: ({ member }) => (member === null ? 'none' : aliases.get(member) || member) },
         { name: 'First offset', align: 'number', cell: ({ start }) => count(start) },
         { name: 'Committed', align: 'number', cell: committed },

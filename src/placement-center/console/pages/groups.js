@@ -17,7 +17,7 @@ import { loadRanges, rangeSection } from './ranges.js';
 import { describedRules, editingRules } from './rules.js';
 import { groupSettings } from './settings.js';
 import { shardCount } from './shards.js';
-import { dataFigures, loadData, partitionSection } from './topic.js';
+import { dataFigures, loadData, partitionSection, sizeColumn } from './topic.js';
 
 /** Shards of an assignment group whose owners its panel names. */
 const OWNERS_LISTED = 12;
@@ -30,8 +30,8 @@ export default {
     async load(visit) {
         const { group } = visit.values;
         const [groups, chosen, { intents = [] }] = await Promise.all([
-            visit.all(`${visit.cluster}/groups`, 'groups'),
-            group && visit.look(`${visit.cluster}${path`/groups/${group}`}?data=true`),
+            visit.all(`${visit.cluster}/groups${group ? '' : '?size=true'}`, 'groups'),
+            group && visit.look(`${visit.cluster}${path`/groups/${group}`}?data=true&warnings=true`),
             visit.look(`${visit.cluster}/intents`),
         ]);
         if (chosen?.mode === 'assignment') {
@@ -80,6 +80,7 @@ function list(groups, visit) {
         columns: [
             { name: 'Topic', sort: 'name', value: (it) => it.name, cell: ({ name }) => groupLink(name) },
             { name: 'Partitions', align: 'number', sort: 'shards', value: shardCount, cell: shards },
+            ...(groups.some(({ size_bytes: size }) => size) ? [sizeColumn()] : []),
             { name: 'Health', sort: 'problem', value: rank, cell: health },
             ofReplicas('Replicas', 'replicas', 'number', 'one owner'),
             ...(groups.some(({ mode }) => mode !== 'assignment') ? replicated : []),

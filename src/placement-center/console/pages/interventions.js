@@ -1,8 +1,9 @@
 // @ts-check
-// Resets a consumer group and evicts its members, in one topic or in all.
+// Resets or deletes a consumer group and evicts its members, in one topic or in all.
 
-import { post } from '../api.js';
+import { change, post } from '../api.js';
 import { acting } from '../dialog.js';
+import { repeat } from '../form.js';
 import { TIME_HINT, readTime } from '../times.js';
 import { count, listed, plural } from '../words.js';
 import { consumerUrl } from './consumer.js';
@@ -94,6 +95,29 @@ export function evictButton({ name, memberships }, visit) {
         run: (/** @type {{ topic: string }} */ { topic }) => inTopics([...active.keys()], topic, evict),
     };
     return acting(visit)('Evict', question, 'Its partitions move when its lease has expired.', {});
+}
+
+/**
+ * @param {Consumer[]} topics
+ * @param {Visit} visit
+ * @returns {HTMLElement}
+ */
+export function deleteButton(topics, visit) {
+    const [{ name }] = topics;
+    const remove = (/** @type {Consumer} */ consumer) =>
+        change('DELETE', consumerUrl(consumer, visit), undefined).catch(unlessGone);
+    const question = {
+        title: `Delete ${name}?`,
+        text: 'Its committed offsets are lost, and the records stay. Stop its members first.',
+        fields: [topicChoice(topics, visit.values.topic), repeat(name)],
+        confirm: 'Delete consumer group',
+        danger: true,
+        run: (/** @type {{ topic: string }} */ { topic }) => inTopics(topics, topic, remove),
+        goOn: (/** @type {number} */ deleted) =>
+            visit.filter({ topic: undefined, consumer: deleted < topics.length ? name : undefined }),
+    };
+    const done = (/** @type {number} */ number) => `${name} was deleted in ${plural(number, 'topic')}.`;
+    return acting(visit)('Delete', question, done, { kind: 'danger' });
 }
 
 /** @param {Error & { status?: number }} error */

@@ -5,8 +5,9 @@ import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import { choice, editing, filter, number } from '../form.js';
 import { broker } from '../links.js';
-import { facts, mark, section } from '../parts.js';
+import { facts, mark, notice, prose, section } from '../parts.js';
 import { table } from '../table.js';
+import { withTerms } from '../terms.js';
 import { count, plural, span } from '../words.js';
 
 const MINUTE_MS = 60_000;
@@ -46,9 +47,15 @@ export default {
 };
 
 /** The settings of the group at the URL `path`. */
-export function groupSettings({ settings: values = {}, settings_version: version = 0 }, path, visit) {
+export function groupSettings(group, path, visit) {
+    const { settings: values = {}, settings_version: version = 0, setting_warnings: warnings = [] } = group;
     const config = { values, version, path, isGroup: true };
-    return section('Settings', acting(visit)('New setting', setting(config), told), settingTable(config, visit));
+    return section(
+        'Settings',
+        acting(visit)('New setting', setting(config), told),
+        warnings.map((text) => notice('warn', h('p', null, prose(`Warning: ${withTerms(text)}`)))),
+        settingTable(config, visit),
+    );
 }
 
 function told({ version, skipped }) {

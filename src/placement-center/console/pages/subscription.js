@@ -10,7 +10,7 @@ import { sumOf } from '../sums.js';
 import { table } from '../table.js';
 import { count, listed, plural, span } from '../words.js';
 import { consumerUrl, lagChart, lagOf, offsetSection } from './consumer.js';
-import { evictButton, resetButton } from './interventions.js';
+import { deleteButton, evictButton, resetButton } from './interventions.js';
 import { warningMarks, warningsOf } from './warnings.js';
 
 /**
@@ -37,7 +37,8 @@ export async function loadSubscription(visit) {
     /** @type {Consumer[]} */
     const topics = await visit.all(`${visit.cluster}/consumers${query({ name, limit: 1_000 })}`, 'consumers');
     topics.sort((one, other) => one.group.localeCompare(other.group, 'en', { numeric: true }));
-    const chosen = topic ?? (topics.length === 1 ? topics[0].group : undefined);
+    const stuck = warningsOf(topics).find(({ code }) => code === 'stuck')?.affected[0];
+    const chosen = topic ?? (topics.length === 1 ? topics[0] : stuck)?.group;
     const held = sumOf(topics.flatMap(({ members }) => members.map(({ shards }) => shards))).value ?? 0;
     const isSmall = topics.length <= CHARTED_MAX && held <= CHARTED_PARTITIONS_MAX;
     const wanted = topics.filter(({ group }) => isSmall || group === chosen);
@@ -76,7 +77,7 @@ export function subscriptionPage({ name, topics, chosen, details }, visit) {
     return [
         panel(
             name,
-            [resetButton(topics, visit), close],
+            [resetButton(topics, visit), deleteButton(topics, visit), close],
             warningsOf(topics).map(({ kind, words, remedy, affected }) => {
                 const where = `${name} has ${words} in ${listed(affected.map(({ group }) => group))}.`;
                 return notice(kind, h('div', null, h('p', null, h('b', null, where)), h('p', null, prose(remedy))));

@@ -11,7 +11,7 @@ import { to } from '../visit.js';
 import { bytes, count, span } from '../words.js';
 import { offsetColumns } from './offsets.js';
 import { state } from './shard.js';
-import { copies, leader, legend } from './shards.js';
+import { copies, leader, legend, shardCount } from './shards.js';
 
 /**
  * @typedef {import('../visit.js').Visit} Visit
@@ -23,6 +23,7 @@ import { copies, leader, legend } from './shards.js';
  * @typedef {Record<'leader' | 'preferred' | 'recovering' | 'replicas' | 'learners' | 'isr' | 'elr', unknown>} Placement
  * @typedef {import('./offsets.js').Offsets & Condition & Placement} Partition
  * @typedef {{ shards: Partition[], total: number, error?: Error }} Partitions
+ * @typedef {{ shards: number, elastic: object | undefined, size_bytes?: ShardSum }} Listed
  * @typedef {{ id: number, shards: number, time: number, end: number }} Sample
  * @typedef {{ totals: Totals, partitions: Partitions, samples: Sample[], skipped: number }} Data
  */
@@ -35,6 +36,7 @@ const WINDOW_MIN_MS = 4_000;
 const RATE = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 });
 const NO_OFFSETS = 'A partition has no leader, or its leader does not report its offsets';
 const NO_LOAD = 'A partition has no leader or no load report, or is not among the hottest of a large cluster';
+const NO_SIZE = 'A partition has no leader, or its leader does not report its size';
 
 /**
  * Takes one request, however many partitions there are.
@@ -87,6 +89,20 @@ export function dataFigures({ totals, samples }) {
         { class: 'figures' },
         figures.map(([name, title, value]) => h('div', null, h('dt', { title }, name), h('dd', null, value))),
     );
+}
+
+/**
+ * The column for the list of topics. An assignment group has no size, and sorts with the unknown ones, below 0.
+ * @returns {{ name: string, align: string, sort: string } & Record<'value' | 'cell', (topic: Listed) => unknown>}
+ */
+export function sizeColumn() {
+    const cell = (/** @type {Listed} */ topic) => {
+        if (!topic.size_bytes) return '';
+        const { value, shards: known } = topic.size_bytes;
+        return shownSum({ value, known, all: shardCount(topic) }, 'partition', NO_SIZE, bytes);
+    };
+    const value = (/** @type {Listed} */ { size_bytes: size }) => Number(size?.value ?? -1);
+    return { name: 'Size of one replica', align: 'number', sort: 'size', value, cell };
 }
 
 /**

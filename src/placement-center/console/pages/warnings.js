@@ -45,7 +45,7 @@ const WARNINGS = [
         code: 'abandoned',
         kind: 'warn',
         words: 'lag and no member',
-        remedy: 'Start a consumer, or run `placement-ctl consumer delete`.',
+        remedy: 'Start a consumer, or delete the consumer group.',
     },
     {
         code: 'stalled',

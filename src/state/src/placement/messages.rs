@@ -72,6 +72,10 @@ pub enum BrokerRequest {
     LeaderLoads(ClusterId, Vec<ShardId>),
     /// See `Core::setbacks`. Version 0.7.0 sends an empty response.
     Setbacks(Vec<GroupId>),
+    /// See `Core::stuck_shards`. Version 0.7.0 sends an empty response.
+    StuckShards(GroupId),
+    /// Asks for the sizes of some groups of a cluster. Version 0.7.0 sends an empty response.
+    GroupSizes(ClusterId, Vec<GroupId>),
     /// Asks whether the leader takes the next request. Version 0.3.0 sends an empty response.
     TakesUpdates,
     /// Proposes a partial update, with the bytes that sign its command.
@@ -99,6 +103,9 @@ pub enum BrokerResponse {
     Awaited(String),
     LagStatuses(LagStatuses),
     Setbacks(Setbacks),
+    StuckShards(Vec<u32>),
+    /// For each group, the bytes of the shards whose size is known, and the number of those shards.
+    GroupSizes(BTreeMap<GroupId, (u64, u32)>),
     CopyLimiters(Vec<Session>),
     LeaderLoads(BTreeMap<ShardId, Resources>),
     TakesUpdates,

@@ -47,6 +47,7 @@ pub(super) fn details(view: &ConsumerGroupView) -> String {
                 cell(&shard.start.filter(has_expired))
             }),
             ("MOVING TO", |shard| cell(&shard.next_member)),
+            ("STUCK", |shard| cell(&shard.stuck)),
         ],
     );
     let mut settings = seconds(view.poll_limit_ms).map_or(String::new(), |limit| {

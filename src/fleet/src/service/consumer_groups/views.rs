@@ -138,6 +138,7 @@ pub(super) fn shards(
             start: extent.map(|extent| extent.start),
             end,
             lag,
+            stuck: false,
         }
     })
 }

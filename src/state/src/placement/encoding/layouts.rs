@@ -287,6 +287,7 @@ enums! {
         18 @ 5 ExtentsOf(shards), 19 @ 5 OffsetsAt(query, waited), 20 @ 5 ConsumerActivity(groups),
         21 @ 5 Awaited(session), 22 @ 5 LostShards(cluster), 23 @ 5 Crash(sign),
         24 @ 5 LagStatuses(groups), 25 @ 5 CopyLimiters, 26 @ 5 LeaderLoads(cluster, shards), 27 @ 5 Setbacks(groups),
+        28 @ 5 StuckShards(group), 29 @ 5 GroupSizes(cluster, groups),
     }
     BrokerResponse {
         0 Heartbeats(acks), 1 Contacts(heartbeats), 2 Reported, 3 LogEnds(reports), 4 ExpiredLeases(leases),
@@ -295,6 +296,7 @@ enums! {
         11 @ 4 ScalingStatus(text), 12 @ 4 NewerBytes(bytes), 13 @ 5 Offsets(offsets), 14 @ 5 Lookups(lookups),
         15 @ 5 OffsetsAt(offsets), 16 @ 5 ConsumerActivity(activity), 17 @ 5 Awaited(text),
         18 @ 5 LagStatuses(statuses), 19 @ 5 CopyLimiters(sessions), 20 @ 5 LeaderLoads(loads), 21 @ 5 Setbacks(setbacks),
+        22 @ 5 StuckShards(numbers), 23 @ 5 GroupSizes(sizes),
     }
     LoadRequest {
         0 Report(session, report), 1 Summary(cluster, limit), 2 Explain(cluster, id), 3 Plan(cluster),

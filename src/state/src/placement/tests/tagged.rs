@@ -141,12 +141,14 @@ fn format_2_gets_no_further_variants() {
 fn formats_3_to_5_get_no_further_variants_or_fields() {
     /// Requests to the leader that are never stored, and their responses. Their senders do without a response from
     /// an older version.
-    const OPTIONAL: [&str; 5] = [
+    const OPTIONAL: [&str; 7] = [
         "22 @ 5 LostShards(cluster), 23 @ 5 Crash(sign)",
         "24 @ 5 LagStatuses(groups), 25 @ 5 CopyLimiters, 26 @ 5 LeaderLoads(cluster, shards)",
         "18 @ 5 LagStatuses(statuses), 19 @ 5 CopyLimiters(sessions), 20 @ 5 LeaderLoads(loads)",
         "27 @ 5 Setbacks(groups)",
         "21 @ 5 Setbacks(setbacks)",
+        "28 @ 5 StuckShards(group), 29 @ 5 GroupSizes(cluster, groups)",
+        "22 @ 5 StuckShards(numbers), 23 @ 5 GroupSizes(sizes)",
     ];
     let mut layouts = include_str!("../encoding/layouts.rs").to_owned();
     for optional in OPTIONAL {

@@ -1,0 +1,163 @@
+//! Finds the settings of a group that are probably mistakes. The center stores them all the same, because other brokers
+//! than those of the library may read them. `placement-ctl` prints these sentences, and the console gets them from the
+//! server.
+
+use broker_contract::compaction::{self, COMPACTION};
+use broker_contract::retention::{self, Limit, RETENTION};
+
+/// A name counts as misspelled if at most one in this many characters differs.
+const EDITS_SHARE: usize = 3;
+
+/// The names of Kafka's configs, and what has their effect here. The Kafka example does not read these names either: it
+/// translates what its clients send, and stores the rest behind the prefix `kafka.`.
+const KAFKA_CONFIGS: [(&[&str], &str); 13] = [
+    (
+        &["min.insync.replicas"],
+        "set the min ISR of the policy, as with `group update --min-isr 2`",
+    ),
+    (
+        &["replication.factor", "default.replication.factor"],
+        "set the replicas of the policy, as with `group update --replicas 3`",
+    ),
+    (
+        &["unclean.leader.election.enable"],
+        "set the unclean elections of the policy, as with `group update --unclean allow`",
+    ),
+    (
+        &["num.partitions"],
+        "set the number of shards, as with `group update --shards 12`",
+    ),
+    (
+        &["retention.ms", "retention.minutes", "retention.hours"],
+        "set retention to a time, such as retention=7d",
+    ),
+    (
+        &["retention.bytes"],
+        "set retention to a size, such as retention=10GiB",
+    ),
+    (
+        &["cleanup.policy"],
+        "set compaction=1d to compact records, or retention=7d to delete them",
+    ),
+    (
+        &["delete.retention.ms"],
+        "set compaction to the tombstones' lifetime, such as compaction=1d",
+    ),
+    (
+        &[
+            "min.compaction.lag.ms",
+            "max.compaction.lag.ms",
+            "min.cleanable.dirty.ratio",
+        ],
+        "the setting compaction turns the cleaner on, which chooses its own times",
+    ),
+    (
+        &["flush.messages", "flush.ms"],
+        "the broker's program decides when writes are synced",
+    ),
+    (
+        &[
+            "segment.bytes",
+            "segment.ms",
+            "segment.jitter.ms",
+            "segment.index.bytes",
+            "index.interval.bytes",
+            "file.delete.delay.ms",
+            "preallocate",
+        ],
+        "the broker's program configures the files of all its logs",
+    ),
+    (
+        &[
+            "compression.type",
+            "max.message.bytes",
+            "message.timestamp.type",
+            "message.timestamp.before.max.ms",
+            "message.timestamp.after.max.ms",
+        ],
+        "the broker's program decides which records it accepts",
+    ),
+    (
+        &[
+            "remote.storage.enable",
+            "local.retention.ms",
+            "local.retention.bytes",
+        ],
+        "there is no remote storage, and the setting retention limits the local records",
+    ),
+];
+
+/// A sentence for each of these names and values that the broker library ignores, or that loses data.
+pub fn warnings<'a>(
+    settings: impl Iterator<Item = (&'a String, &'a String)> + Clone,
+) -> Vec<String> {
+    let has_retention = settings.clone().any(|(name, _)| name == RETENTION);
+    let check = |(name, text): (&String, &String)| match name.as_str() {
+        RETENTION => check_retention(text),
+        COMPACTION => check_compaction(text),
+        _ => check_kafka_name(name).or_else(|| {
+            let lowered = name.to_lowercase();
+            // Beside `retention`, a longer name such as `retention_note` is the broker's own.
+            let extended = (!has_retention && lowered.starts_with(RETENTION)).then_some(RETENTION);
+            let meant = extended.or_else(|| misspelled(&lowered))?;
+            Some(format!(
+                "the broker library ignores the setting {name:?}; did you mean {meant}?"
+            ))
+        }),
+    };
+    settings.filter_map(check).collect()
+}
+
+/// Whether a value of `retention` is zero, which elsewhere often means no limit.
+pub fn keeps_nothing(text: &str) -> bool {
+    Limit::parse(text).is_some_and(|limit| [limit.age_ms, limit.bytes].contains(&Some(0)))
+}
+
+fn misspelled(name: &str) -> Option<&'static str> {
+    let edits_max = name.chars().count().div_ceil(EDITS_SHARE);
+    let edits =
+        [RETENTION, COMPACTION].map(|known| (strsim::damerau_levenshtein(name, known), known));
+    let (edits, known) = edits.into_iter().min()?;
+    (edits <= edits_max).then_some(known)
+}
+
+fn check_kafka_name(name: &str) -> Option<String> {
+    let lowered = name.to_lowercase();
+    // Kafka's brokers have the defaults of many configs behind this prefix.
+    let config = lowered.strip_prefix("log.").unwrap_or(&lowered);
+    let (_, remedy) = KAFKA_CONFIGS
+        .iter()
+        .find(|(names, _)| names.contains(&config))?;
+    Some(format!(
+        "the broker library ignores Kafka's config {name:?}; {remedy}"
+    ))
+}
+
+fn check_retention(text: &str) -> Option<String> {
+    if keeps_nothing(text) {
+        return Some(format!(
+            "retention={text} deletes every record; remove it to keep them all"
+        ));
+    }
+    (Limit::parse(text).is_none() && !retention::is_unlimited(text)).then(|| {
+        let remedy = retention::suggestion(text);
+        format!(
+            "the broker library ignores retention={text}, and keeps all records; write {remedy}"
+        )
+    })
+}
+
+fn check_compaction(text: &str) -> Option<String> {
+    match compaction::lifetime_ms(text) {
+        Some(0) => Some(format!(
+            "with compaction={text}, a reader can miss any tombstone"
+        )),
+        Some(_) => None,
+        None => {
+            let remedy = compaction::SUGGESTION;
+            Some(format!(
+                "the broker library ignores compaction={text}; {remedy}"
+            ))
+        }
+    }
+}
