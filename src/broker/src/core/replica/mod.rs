@@ -126,7 +126,16 @@ impl Replica {
         policy: Policy,
         context: &mut Context,
     ) {
-        self.assignment.min_isr = policy.min_isr as usize;
+        // The center keeps the eligible replicas of a shard without a leader when the min ISR is lowered, so a deposed
+        // leader must not commit with fewer replicas in its handover.
+        let is_deposed =
+            shard.leader == 0 && self.leader().is_some() && !mutant!(LowersMinIsrInHandover);
+        let least = if is_deposed {
+            self.assignment.min_isr
+        } else {
+            0
+        };
+        self.assignment.min_isr = least.max(policy.min_isr as usize);
         self.assignment.replicas_wanted = policy.replicas as usize;
         // The response to a proposal may arrive before the watch delivers the same change.
         let known_epoch = self.assignment.shard.shard_epoch;

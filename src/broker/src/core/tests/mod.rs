@@ -115,6 +115,7 @@ pub(crate) enum Mutation {
     SendsWholeGaps,
     MergesEpochs,
     IgnoresBasis,
+    LowersMinIsrInHandover,
     AppliesNewerCommands,
     RisesWithLeaderAlone,
     RestoresWithoutVersion,
@@ -360,6 +361,19 @@ fn versions_never_answer_differently_in_a_sample_of_seeds() {
 #[ignore = "takes minutes: make test-long"]
 fn versions_never_answer_differently_in_thousands_of_seeds() {
     check_seeds(5_000, Group::Versions);
+}
+
+#[test]
+fn deposed_leader_commits_nothing_alone_when_the_min_isr_is_lowered() {
+    const SEED: u64 = 1_160;
+    plant(Some(Mutation::LowersMinIsrInHandover));
+    let violation = play(SEED, Group::Versions).err().unwrap_or_default();
+    plant(None);
+    assert!(
+        violation.contains("could be elected, and lacks"),
+        "{violation}"
+    );
+    assert_eq!(play(SEED, Group::Versions).err(), None);
 }
 
 #[test]
