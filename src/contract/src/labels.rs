@@ -3,7 +3,7 @@
 /// The broker goes on leading without a lease, as long as the replicas of its shards confirm its leadership.
 pub const SERVES_WITHOUT_CENTER: &str = "serves-without-center";
 /// The version that a builder has declared for a broker's program.
-pub const PROGRAM_VERSION: &str = "program-version";
+pub const PROGRAM_VERSION: &str = "declared-version";
 /// The name of the listener at which the brokers of the library replicate. Without it, they use the default address.
 pub const REPLICATION_LISTENER: &str = "replication";
 /// What the center publishes in place of the peer key of a broker that has lost its access. No certificate has this

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use futures::FutureExt;
 use futures::future::{join_all, try_join_all};
+use futures::{FutureExt, TryFutureExt};
 use harness::job_queue::{Changes, JobQueue};
 use harness::{Server, wait};
 use placement_broker::{
@@ -419,5 +419,51 @@ async fn run_that_the_view_has_yet_to_reach_is_not_taken_for_dead() -> Result<()
     let stopping = rig.running.remove(&1).context("a broker")?.until(async {});
     let (waited, _) = tokio::join!(missing, stopping);
     ensure!(matches!(waited, Err(Error::Unavailable(_))), "{waited:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn question_with_a_short_time_waits_through_a_transfer() -> Result<()> {
+    const TIME: Duration = Duration::from_millis(1_500);
+    let rig = Rig::start(|options| {
+        let options = options.group(NewGroup::new("jobs", 1));
+        options.state_machine(
+            |group| group == "jobs",
+            || JobQueue::<0>::new(Changes::Unlisted),
+        )
+    })
+    .await?;
+    let shard = rig.shard("jobs").await?;
+    rig.transfer("jobs", 1).await?;
+    rig.brokers[&3].anywhere(DEADLINE).committed(shard).await?;
+    let anywhere = rig.brokers[&3].anywhere(TIME);
+    let disturbing = async {
+        wait::rest(TIME).await;
+        rig.transfer("jobs", 2).await?;
+        Ok(rig.brokers[&2]
+            .anywhere(DEADLINE)
+            .propose(shard, "next", None)
+            .await?)
+    };
+    let waiting = anywhere
+        .wait_until(shard, "mail 0")
+        .map_err(anyhow::Error::from);
+    assert_eq!(tokio::try_join!(waiting, disturbing)?.0, "next");
+    Ok(())
+}
+
+#[test]
+fn appender_fails_once_the_runtime_of_its_broker_has_stopped() -> Result<()> {
+    let runtime = tokio::runtime::Runtime::new()?;
+    let rig = runtime.block_on(Rig::start(|options| options))?;
+    let mut appender = rig.brokers[&1].anywhere(DEADLINE).appender(rig.orders);
+    runtime.shutdown_timeout(DEADLINE);
+    let result = appender.append(NewBatch::new(&["late"])).now_or_never();
+    let result = result.and_then(FutureExt::now_or_never);
+    ensure!(
+        matches!(result, Some(Err(Error::Unavailable(_)))),
+        "{result:?}"
+    );
+    ensure!(appender.has_failed());
     Ok(())
 }

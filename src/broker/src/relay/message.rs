@@ -49,9 +49,10 @@ pub(crate) struct Request {
     /// The sequence of a write, which replaces the one in its batch.
     #[prost(message, optional, tag = "7")]
     sequence: Option<EncodedSequence>,
-    /// Whether the sender decodes batches that compaction has thinned. Version 0.7.0 would miss some of their values.
+    /// Whether the sender decodes batches that compaction has thinned, and commands that need a version. Version 0.7.0
+    /// would miss some of their values.
     #[prost(bool, tag = "8")]
-    pub(crate) reads_thinned: bool,
+    pub(crate) reads_new_batches: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -135,7 +136,7 @@ impl Request {
             operation: operation.into(),
             shard,
             offset,
-            reads_thinned: operation == Operation::Read,
+            reads_new_batches: operation == Operation::Read,
             ..Request::default()
         }
     }

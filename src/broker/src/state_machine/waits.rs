@@ -173,6 +173,16 @@ impl Waits {
         let Some(mut question) = self.remove(&text) else {
             return;
         };
+        while question
+            .callers
+            .pop_front_if(|caller| caller.is_closed())
+            .is_some()
+        {
+            self.callers -= 1;
+        }
+        if question.callers.is_empty() {
+            return;
+        }
         let turns = std::mem::take(&mut question.turns);
         let decision = catch_unwind(AssertUnwindSafe(|| machine.wake(&text, now.log_ms)));
         let (answered, timer) = match decision.ok().flatten() {
@@ -341,10 +351,15 @@ mod tests {
     fn callers_that_give_up_leave_nothing_behind() {
         let mut rig = Rig::default();
         for index in 0..10_000 {
-            rig.waits
-                .add(index.to_string().as_bytes(), oneshot::channel().0);
+            let (sender, receiver) = oneshot::channel();
+            rig.waits.add(index.to_string().as_bytes(), sender);
             rig.run(Wake::At(u64::MAX), 0, 0);
+            drop(receiver);
         }
-        assert!(rig.waits.questions.len().max(rig.waits.log_timers.len()) <= PURGE_CALLERS_MIN);
+        let left = rig.waits.questions.len().max(rig.waits.log_timers.len());
+        assert!((1..=PURGE_CALLERS_MIN).contains(&left), "{left}");
+        rig.waits.record_changes(None, 1);
+        assert_eq!(rig.run(Wake::NotYet, 0, 0), (0, 0));
+        assert!(rig.waits.is_empty());
     }
 }

@@ -302,7 +302,8 @@ impl Leading<'_> {
 
     /// The log's clock: the time that a command would get if it came at the Unix time `time_ms`.
     pub(crate) fn log_time_ms(&mut self, time_ms: u64) -> u64 {
-        let (stamp, _) = self.stamp(time_ms);
+        let (stamp, last) = self.stamp(time_ms);
+        self.leader.last_times = Some(last);
         stamp.batch_ms
     }
 

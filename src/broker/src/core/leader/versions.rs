@@ -34,6 +34,14 @@ impl Leader {
 }
 
 impl Leading<'_> {
+    /// The version of another broker's program. A label says nothing if that broker's library has no versions.
+    fn version_of(&self, node: u32) -> u32 {
+        match self.leader.follower(node) {
+            Some(progress) if progress.lacks_versions && progress.is_registered(self.context) => 0,
+            _ => self.context.peer(node).version,
+        }
+    }
+
     /// The lowest version among the shard's replicas and learners, with a broker that has it. A broker that is down
     /// counts with its last version.
     fn oldest_replica(&self) -> (u32, u32) {
@@ -42,7 +50,7 @@ impl Leading<'_> {
         let others =
             nodes.filter(|node| *node != context.me.node && !context.peer(*node).is_removed);
         others
-            .map(|node| (context.peer(node).version, node))
+            .map(|node| (self.version_of(node), node))
             .filter(|_| !mutant!(RisesWithLeaderAlone))
             .fold((context.version, context.me.node), Ord::min)
     }
@@ -64,7 +72,7 @@ impl Leading<'_> {
 
     /// Whether a learner could apply the shard's commands. One that cannot must not take the place of a replica.
     pub(super) fn has_version(&self, learner: u32) -> bool {
-        self.context.peer(learner).version >= self.log.version(self.context)
+        self.version_of(learner) >= self.log.version(self.context)
             || mutant!(PromotesOutdatedLearner)
     }
 }

@@ -55,11 +55,13 @@ impl Broker {
         command: NewBatch,
     ) -> Result<NewBatch, Error> {
         let Program { version, machines } = &self.0.program;
+        let needs_none = |binding: &Binding| (binding.version_of)(command.single_value()) == 0;
+        // The group is not looked up for a program without versions, and the leader refuses what is too new for it.
+        if *version == 0 && machines.iter().all(needs_none) || command.header.version > *version {
+            return Ok(command);
+        }
         let Some(group) = self.group_name(shard) else {
-            return match version {
-                0 => Ok(command),
-                _ => Err(self.missing_group(shard, &self.0.view.layout())),
-            };
+            return Err(self.missing_group(shard, &self.0.view.layout()));
         };
         let binding = Binding::find(machines, &group);
         let needed = binding.map_or(0, |binding| (binding.version_of)(command.single_value()));

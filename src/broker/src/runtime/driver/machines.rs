@@ -128,10 +128,10 @@ impl State {
         feed
     }
 
-    /// The log's clock, if the applier has callers that wait for an answer, or may get some. Where none can wait,
+    /// The log's clock, if the applier has callers that wait for an answer. Where none can wait,
     /// because this broker does not serve the shard, they are sent away.
     fn read_log_clock(&mut self, shard: ShardId, applier: &mut Applier) -> Option<u64> {
-        if applier.waits.is_empty() && applier.waiters.is_empty() {
+        if applier.waits.is_empty() {
             return None;
         }
         self.check_lease();
@@ -417,7 +417,7 @@ enum Done {
 fn wait_pause(applier: &Applier, now: Option<Times>) -> Option<Duration> {
     let pause_ms = match now {
         Some(now) => applier.waits.pause_ms(now),
-        // These callers were added after this broker had stopped serving the shard.
+        // These callers have come since the log's clock would have been read.
         None => (!applier.waits.is_empty()).then_some(0),
     };
     pause_ms.map(Duration::from_millis)

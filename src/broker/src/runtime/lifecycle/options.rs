@@ -230,7 +230,7 @@ impl Options {
 
     /// Declares the version of your program, which is 0 by default. Raise it with each release that adds a command, a
     /// question or a state machine, and name it in [`StateMachine::version_of`]. The broker registers it as its label
-    /// `program-version`.
+    /// `declared-version`.
     ///
     /// A shard takes a command of a new version once all its replicas have that version. Until then you can roll back.
     /// Afterwards, a replica with an older version applies nothing and is failing, and release 0.7.0 of the library

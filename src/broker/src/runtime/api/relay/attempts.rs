@@ -13,7 +13,7 @@ use super::Anywhere;
 use super::connections::REQUEST_BYTES_MIN;
 use crate::backoff::Backoff;
 use crate::cause::{Unavailable, Unknown};
-use crate::relay::{Effect, Next, Request, Response, Retries, relay_producer};
+use crate::relay::{Effect, Next, Operation, Request, Response, Retries, relay_producer};
 use crate::runtime::api::appends::REJECTION_TIME;
 use crate::runtime::api::membership::is_live;
 use crate::{APPEND_BYTES_MAX, Error, NewBatch, Sequence, ShardId, clock};
@@ -104,6 +104,18 @@ fn new_producer(lead_ms: u64) -> Result<Sequence, Error> {
     Ok(Sequence::new(relay_producer(time_ms, random), 0))
 }
 
+/// Whether an attempt that has ended with `error` after some `time` counts as a long poll that a leader has served.
+/// `failures` is the number of earlier attempts.
+fn was_served(operation: Operation, time: Duration, failures: usize, error: &Error) -> bool {
+    match operation {
+        Operation::WaitFor => time > SERVED_TIME,
+        Operation::WaitUntil => {
+            (failures == 0 || time > SERVED_TIME) && *error != Unavailable::QueryTimedOut.error()
+        }
+        _ => false,
+    }
+}
+
 impl Anywhere {
     pub(super) async fn deliver(self, request: Request, effect: Effect) -> Result<Response, Error> {
         self.repeat(&mut Delivery::new(request, effect)).await
@@ -159,7 +171,12 @@ impl Anywhere {
                 },
                 None => Error::NotLeader(None),
             };
-            if delivery.request.operation().is_long_poll() && attempted.elapsed() > SERVED_TIME {
+            if was_served(
+                delivery.request.operation(),
+                attempted.elapsed(),
+                failures,
+                &error,
+            ) {
                 delivery.began = Instant::now();
                 backoff.reset();
             }

@@ -30,6 +30,8 @@ use crate::{APPEND_BYTES_MAX, Appended, Batch, Error, NewBatch, Sequence, ShardI
 const METHOD: &str = "/placement.broker.v1.Relay/Call";
 /// A relayed read returns about this many bytes at most.
 const READ_BYTES_MAX: usize = 4 << 20;
+/// The leader keeps each waiting question in memory, and for some time after its callers have gone.
+const WAITING_QUESTION_BYTES_MAX: usize = 64 << 10;
 
 pub(crate) type OnCall =
     Arc<dyn Fn(Broker, u32, Bytes) -> BoxFuture<'static, Result<Bytes, Error>> + Send + Sync>;
@@ -208,7 +210,11 @@ impl Anywhere {
         question: impl Into<Bytes>,
     ) -> Result<Bytes, Error> {
         let request = Request::new(Operation::WaitUntil, shard, 0).with_payload(question.into());
-        check_size(&request.payload)?;
+        if request.payload.len() > WAITING_QUESTION_BYTES_MAX {
+            return Err(Error::Invalid(format!(
+                "a waiting question has at most {WAITING_QUESTION_BYTES_MAX} bytes"
+            )));
+        }
         tokio::select! {
             result = self.request(request, Effect::Nothing) => Ok(result?.payload),
             () = self.broker.stopping() => Err(stopped()),

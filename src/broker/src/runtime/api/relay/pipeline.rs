@@ -36,6 +36,32 @@ struct Receipt {
     _room: OwnedSemaphorePermit,
 }
 
+/// The task that writes a pipeline's batches. If it is dropped before its end, as when the broker's runtime has
+/// stopped, the waiting batches fail.
+struct Writer(Option<Arc<Pipeline>>);
+
+impl Writer {
+    async fn run(mut self) {
+        if let Some(pipeline) = &self.0 {
+            pipeline.drain().await;
+        }
+        self.0 = None;
+    }
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        let abandoned = self
+            .0
+            .take()
+            .and_then(|pipeline| pipeline.queue.lock().take());
+        for (_, receipt) in abandoned.into_iter().flatten() {
+            drop(receipt.slot);
+            let _ = receipt.reply.send(Err(Unavailable::BrokerStopped.error()));
+        }
+    }
+}
+
 impl Pipeline {
     pub(crate) fn new(anywhere: Anywhere, shard: ShardId) -> Arc<Pipeline> {
         Arc::new(Pipeline {
@@ -77,12 +103,12 @@ impl Pipeline {
         if is_idle {
             // The task has no owner, so that the batches are written although the appender is dropped.
             let runtime = &self.anywhere.broker.0.requests.runtime;
-            runtime.spawn(Arc::clone(self).drain());
+            runtime.spawn(Writer(Some(Arc::clone(self))).run());
         }
     }
 
     /// Writes the batches until none is left.
-    async fn drain(self: Arc<Self>) {
+    async fn drain(&self) {
         while let Some((batch, receipts)) = self.take_next() {
             let mut result = if receipts[0].slot.follows_failure() {
                 Err(Unavailable::EarlierBatchFailed.error())

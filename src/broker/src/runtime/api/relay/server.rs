@@ -113,8 +113,15 @@ impl Broker {
                 let batch = self.with_leader(shard, read.await).await?;
                 let is_thinned =
                     |record: &Record| StoredBatch::of(offset, record.clone()).is_thinned();
-                if !request.reads_thinned && batch.records.iter().any(is_thinned) {
+                if !request.reads_new_batches && batch.records.iter().any(is_thinned) {
                     let cause = "the shard is compacted, so reading it needs version 0.8.0";
+                    return Err(Error::Invalid(cause.to_owned()));
+                }
+                let is_versioned =
+                    |record: &Record| record.header().is_some_and(|header| header.version > 0);
+                if !request.reads_new_batches && batch.records.iter().any(is_versioned) {
+                    let cause =
+                        "the shard's commands have versions, so reading it needs version 0.8.0";
                     return Err(Error::Invalid(cause.to_owned()));
                 }
                 Response::of_read(batch)

@@ -135,7 +135,7 @@ impl SafeStop {
         let groups = layout.groups.values();
         let names = Vec::from_iter(groups.map(|group| (group.id, group.name.clone())));
         drop(layout);
-        let has_machine = |name: &str| self.machines.iter().any(|bound| (bound.matches)(name));
+        let has_machine = |name: &str| Binding::find(&self.machines, name).is_some();
         let matching = names.into_iter().filter(|(_, name)| has_machine(name));
         matching.map(|(id, _)| id).collect()
     }
@@ -254,7 +254,7 @@ pub(super) async fn announce_rebuilding(
     std::future::pending().await
 }
 
-/// Whether each replica of a shard with a leader is in sync, and none is rebuilding its state.
+/// Whether each replica of a shard with a leader is in sync, and none is failing or rebuilding its state.
 async fn has_caught_up(broker: &Broker) -> Result<bool, Error> {
     let me = broker.0.member;
     let is_in_sync = {
@@ -271,5 +271,5 @@ async fn has_caught_up(broker: &Broker) -> Result<bool, Error> {
         .call(|state| (state.revision, state.core.status()))
         .await?;
     let mut states = status.shards.iter().map(|shard| shard.state());
-    Ok(revision >= me.epoch && states.all(|state| state != ShardState::Starting))
+    Ok(revision >= me.epoch && states.all(|state| state == ShardState::Ready))
 }
