@@ -40,44 +40,45 @@ use crate::{Error, Options};
 #[group(skip)]
 pub struct Flags {
     /// Broker id, from 1, or a pod name that ends in it, such as broker-1; stays with the data directory.
-    #[arg(long, value_name = "ID", env = variable("PLACEMENT_NODE"), value_parser = node)]
+    #[arg(long, value_name = "ID", env = variable("PLACEMENT_BROKER_NODE"), value_parser = node)]
     node: u32,
     /// Data directory.
-    #[arg(long, value_name = "DIR", env = variable("PLACEMENT_DATA"))]
+    #[arg(long, value_name = "DIR", env = variable("PLACEMENT_BROKER_DATA"))]
     data: PathBuf,
     /// Address to listen on for clients.
-    #[arg(long, value_name = "HOST:PORT", env = variable("PLACEMENT_LISTEN"))]
+    #[arg(long, value_name = "HOST:PORT", env = variable("PLACEMENT_BROKER_LISTEN"))]
     listen: String,
     /// Address at which clients reach this broker, if that is not the one of --listen.
-    #[arg(long, value_name = "HOST:PORT", env = variable("PLACEMENT_ADVERTISE"), value_parser = host_and_port)]
+    #[arg(long, value_name = "HOST:PORT", env = variable("PLACEMENT_BROKER_ADVERTISE"), value_parser = host_and_port)]
     advertise: Option<String>,
     /// Address at which the other brokers reach this one.
-    #[arg(long, value_name = "HOST:PORT", env = variable("PLACEMENT_REPLICATION"), required = true)]
+    #[arg(long, value_name = "HOST:PORT", env = variable("PLACEMENT_BROKER_REPLICATION"), required = true)]
     replication: Option<String>,
     /// Address to listen on for the other brokers, if that is not the one of --replication.
-    #[arg(long, value_name = "HOST:PORT", env = variable("PLACEMENT_BIND_REPLICATION"), requires = "replication")]
+    #[arg(long, value_name = "HOST:PORT", env = variable("PLACEMENT_BROKER_BIND_REPLICATION"))]
+    #[arg(requires = "replication")]
     bind_replication: Option<String>,
     /// Rack (failure domain).
-    #[arg(long, env = variable("PLACEMENT_RACK"), default_value = "", hide_default_value = true)]
+    #[arg(long, env = variable("PLACEMENT_BROKER_RACK"), default_value = "", hide_default_value = true)]
     rack: String,
     /// Members of the placement center, separated by commas.
-    #[arg(long, value_name = "HOST:PORT", env = variable("PLACEMENT_CTL_ENDPOINT"))]
+    #[arg(long, value_name = "HOST:PORT", env = variable("PLACEMENT_BROKER_CENTER"))]
     #[arg(value_delimiter = ',', default_value = "127.0.0.1:8871")]
     center: Vec<String>,
     /// Use TLS to the center and between brokers, and trust the certificate authorities in this PEM file.
-    #[arg(long, value_name = "FILE", env = variable("PLACEMENT_CTL_CACERT"))]
+    #[arg(long, value_name = "FILE", env = variable("PLACEMENT_BROKER_CACERT"))]
     cacert: Option<PathBuf>,
     /// Client certificate for the center (PEM).
-    #[arg(long, value_name = "FILE", env = variable("PLACEMENT_CTL_CERT"), requires_all = ["cacert", "key"])]
+    #[arg(long, value_name = "FILE", env = variable("PLACEMENT_BROKER_CERT"), requires_all = ["cacert", "key"])]
     cert: Option<PathBuf>,
     /// Private key of --cert (PEM).
-    #[arg(long, value_name = "FILE", env = variable("PLACEMENT_CTL_KEY"), hide_env_values = true, requires = "cert")]
+    #[arg(long, value_name = "FILE", env = variable("PLACEMENT_BROKER_KEY"), hide_env_values = true, requires = "cert")]
     key: Option<PathBuf>,
     /// Log in to the center as this user, which needs `broker` access.
-    #[arg(long, value_name = "NAME", env = variable("PLACEMENT_USER"), requires = "password_file")]
+    #[arg(long, value_name = "NAME", env = variable("PLACEMENT_BROKER_USER"), requires = "password_file")]
     user: Option<String>,
     /// File whose first line is the password of --user.
-    #[arg(long, value_name = "FILE", env = variable("PLACEMENT_PASSWORD_FILE"))]
+    #[arg(long, value_name = "FILE", env = variable("PLACEMENT_BROKER_PASSWORD_FILE"))]
     #[arg(hide_env_values = true, requires = "user")]
     password_file: Option<PathBuf>,
 }

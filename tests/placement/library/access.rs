@@ -37,7 +37,7 @@ struct Rig {
 }
 
 /// A center with TLS, whose users `fleet` and `ann` may run brokers in the closed cluster `log:main`.
-fn start_center(directory: &TempDir) -> Result<(Server, Ctl)> {
+pub(super) fn start_center(directory: &TempDir) -> Result<(Server, Ctl)> {
     let file = |name| directory.path().join(name);
     for line in ["cert init", "cert issue member 1"] {
         Ctl::default().in_directory(directory).run(line)?;

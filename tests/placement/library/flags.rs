@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use harness::process::Process;
 use harness::{Server, binary, ports, wait};
 use serde_json::Value;
@@ -37,14 +37,15 @@ fn broker_starts_from_the_environment_and_a_pod_name() -> Result<()> {
     let [listen, replication] = ports::several()?.map(|port| format!("127.0.0.1:{port}"));
     let data = center.dir().join("broker").display().to_string();
     let environment = [
-        ("PLACEMENT_NODE", "my-broker-12"),
-        ("PLACEMENT_DATA", &data),
-        ("PLACEMENT_LISTEN", &listen),
-        ("PLACEMENT_ADVERTISE", "localhost:9301"),
-        ("PLACEMENT_REPLICATION", &replication),
-        ("PLACEMENT_RACK", "overridden"),
-        ("PLACEMENT_CTL_ENDPOINT", &center.endpoint()),
-        ("PLACEMENT_CTL_CACERT", ""),
+        ("PLACEMENT_BROKER_NODE", "my-broker-12"),
+        ("PLACEMENT_BROKER_DATA", &data),
+        ("PLACEMENT_BROKER_LISTEN", &listen),
+        ("PLACEMENT_BROKER_ADVERTISE", "localhost:9301"),
+        ("PLACEMENT_BROKER_REPLICATION", &replication),
+        ("PLACEMENT_BROKER_RACK", "overridden"),
+        ("PLACEMENT_BROKER_CENTER", &center.endpoint()),
+        ("PLACEMENT_BROKER_CACERT", ""),
+        ("PLACEMENT_CTL_CACERT", "the-administrators.crt"),
     ];
     let command = example("tiny_broker --rack north", &environment)?;
     let process = Process::spawn("broker", command, &center.dir().join("broker.out"))?;
@@ -60,6 +61,29 @@ fn broker_starts_from_the_environment_and_a_pod_name() -> Result<()> {
 }
 
 #[test]
+fn broker_logs_in_with_a_password_over_tls() -> Result<()> {
+    let directory = tempfile::TempDir::new_in(binary::scratch()?)?;
+    let (center, ctl) = super::access::start_center(&directory)?;
+    let [listen, replication] = ports::several()?;
+    let line = format!(
+        "tiny_broker --node 1 --data data --listen 127.0.0.1:{listen} --replication 127.0.0.1:{replication} \
+         --center {} --cacert certs/client-ca.crt --user ann --password-file password",
+        center.endpoint()
+    );
+    ctl.run("role grant-cluster brokers broker tiny:main")?;
+    let mut command = example(&line, &[])?;
+    command.current_dir(&directory);
+    let process = Process::spawn("broker", command, &directory.path().join("broker.out"))?;
+    let is_ready = || {
+        ureq::get(format!("http://127.0.0.1:{listen}/readyz"))
+            .call()
+            .ok()
+    };
+    wait::until("readiness", DEADLINE, is_ready).with_context(|| process.printed())?;
+    Ok(())
+}
+
+#[test]
 fn example_broker_takes_the_center_before_and_after_its_command() -> Result<()> {
     let center = Server::center()?;
     let flag = format!("--center {}", center.endpoint());
@@ -69,7 +93,7 @@ fn example_broker_takes_the_center_before_and_after_its_command() -> Result<()> 
             center.dir().join(format!("broker{node}")),
         );
         let line = format!("broker {start} --node {node} --rack north --listen 127.0.0.1:{port}");
-        let mut command = example(&line, &[("PLACEMENT_CTL_ENDPOINT", "127.0.0.1:0")])?;
+        let mut command = example(&line, &[("PLACEMENT_BROKER_CENTER", "127.0.0.1:0")])?;
         command.arg("--data").arg(&data);
         let _process = Process::spawn("broker", command, &data.with_extension("out"))?;
         let shown = await_broker(&center, "example:demo", node)?.to_string();
@@ -147,7 +171,8 @@ fn bad_input_names_its_flag_and_no_secret() -> Result<()> {
 
 #[test]
 fn help_names_the_variables_and_shows_no_secret() -> Result<()> {
-    let secrets = ["PLACEMENT_CTL_KEY", "PLACEMENT_PASSWORD_FILE"].map(|name| (name, SECRET));
+    let secrets =
+        ["PLACEMENT_BROKER_KEY", "PLACEMENT_BROKER_PASSWORD_FILE"].map(|name| (name, SECRET));
     for (line, start) in [
         ("tiny_broker --help", "A replicated message broker"),
         ("broker serve --help", "Run a broker until SIGTERM"),
