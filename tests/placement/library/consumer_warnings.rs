@@ -100,6 +100,10 @@ fn rising_lag_is_no_warning_but_a_missing_commit_is() -> Result<()> {
             let shown = rig.ctl(&format!("consumer show orders {name}"))?;
             assert_eq!(shown.contains("STUCK"), is_stuck, "{shown}");
         }
+        let listed = rig.ctl("consumer list")?;
+        let row = listed.lines().find(|line| line.contains("poisoned"));
+        let cells = Vec::from_iter(row.unwrap_or_default().split_whitespace());
+        ensure!(cells.ends_with(&["growing", "stuck"]), listed);
         ensure!(rig.doctor()?.contains("no commit: poisoned of orders"));
         Ok(())
     })

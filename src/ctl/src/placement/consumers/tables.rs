@@ -12,6 +12,11 @@ fn seconds(ms: Option<u64>) -> Option<String> {
     Some(humantime::format_duration(Duration::from_secs(ms? / 1_000)).to_string())
 }
 
+/// The warnings after the first. They have a column of their own, because scripts compare the first with one word.
+fn further_warnings(view: &&ConsumerGroupView) -> String {
+    cell(&view.warnings.get(1..))
+}
+
 pub(super) fn overview(all: &ConsumerGroups) -> String {
     let mut sorted = Vec::from_iter(&all.consumers);
     sorted.sort_by_key(|view| (&view.group, &view.name));
@@ -23,7 +28,10 @@ pub(super) fn overview(all: &ConsumerGroups) -> String {
             ("MEMBERS", |view| cell(&view.members.len())),
             ("LAG", |view| cell(&view.lag)),
         ],
-        &[("WARNING", |view| cell(&view.all_warnings()))],
+        &[
+            ("WARNING", |view| cell(&view.warning)),
+            ("ALSO", further_warnings),
+        ],
     )
 }
 
@@ -93,7 +101,8 @@ pub(super) fn across_topics(all: &ConsumerGroups) -> String {
             ("EXPIRED RECORDS", |view| {
                 cell(&view.expired_records.filter(|count| *count > 0))
             }),
-            ("WARNING", |view| cell(&view.all_warnings())),
+            ("WARNING", |view| cell(&view.warning)),
+            ("ALSO", further_warnings),
         ],
     );
     // Members without an alias cannot be matched, so each stands alone.
