@@ -3,6 +3,7 @@
 use crate::availability::{Availability, DownNodes};
 use crate::simulate::remove_lost;
 use placement_model::entity::*;
+use placement_model::unlogged::health::Readiness;
 use placement_model::unlogged::what_if::WhatIf;
 use placement_model::{State, mutant};
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,8 +26,15 @@ pub struct Exposure {
 }
 
 impl Exposure {
-    /// Counts one more shard.
-    pub fn add(&mut self, state: &State, down: &DownNodes, id: ShardId, shard: &Shard) {
+    /// Counts one more shard. A replica that is failing can be in sync, but is no successor.
+    pub fn add(
+        &mut self,
+        state: &State,
+        down: &DownNodes,
+        readiness: &Readiness,
+        id: ShardId,
+        shard: &Shard,
+    ) {
         let Some((group, leader)) = state.group(id.group).zip(shard.leader) else {
             return;
         };
@@ -41,7 +49,7 @@ impl Exposure {
             owners.iter().any(|node| *node != leader.node)
         } else {
             let mut complete = shard.isr().chain(shard.elr()).filter(is_up);
-            complete.any(|node| node != leader.node)
+            complete.any(|node| node != leader.node && !readiness.is_failing(id, node))
         };
         if !has_successor && is_up(&leader.node) {
             self.losses.entry(leader.node).or_default().leaderless += 1;
@@ -59,6 +67,8 @@ impl Exposure {
             for node in shard.isr().filter(is_up) {
                 self.losses.entry(node).or_default().unwritable += 1;
             }
+        } else if takes_writes && !has_successor {
+            self.losses.entry(leader.node).or_default().unwritable += 1;
         }
     }
 

@@ -186,7 +186,7 @@ impl<'a> Health<'a> {
             let mut checker = ProblemChecker::new(state, &down, &readiness);
             scan.step(state, SCAN_BATCH, |id, shard| {
                 forecast.count(state, id, shard);
-                exposure.add(state, &down, id, shard);
+                exposure.add(state, &down, &readiness, id, shard);
                 domains.add(state, &down, id, shard);
                 crowded += u64::from(checker.has(id, shard, ShardProblem::Crowded));
                 if let Some(group) = state.group(id.group) {

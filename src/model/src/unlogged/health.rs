@@ -82,10 +82,20 @@ impl Readiness {
 
     /// The worst report on a shard that is not ready. Among equally bad reports, the leader's wins.
     pub fn worst(&self, id: ShardId) -> Option<&Unready> {
-        let rest = &self.unready[self.unready.partition_point(|report| report.shard < id)..];
-        let own = rest.iter().take_while(|report| report.shard == id);
-        own.filter(|report| report.state != ShardState::Ready)
+        self.reports_on(id)
+            .filter(|report| report.state != ShardState::Ready)
             .max_by_key(|report| (report.state, report.leads))
+    }
+
+    /// Whether a broker has reported its replica of a shard as failing.
+    pub fn is_failing(&self, id: ShardId, node: NodeId) -> bool {
+        self.reports_on(id)
+            .any(|report| report.node == node && report.state == ShardState::Failing)
+    }
+
+    fn reports_on(&self, id: ShardId) -> impl Iterator<Item = &Unready> {
+        let rest = &self.unready[self.unready.partition_point(|report| report.shard < id)..];
+        rest.iter().take_while(move |report| report.shard == id)
     }
 
     /// The [worst](Readiness::worst) report of each shard that is in this state.
