@@ -95,7 +95,7 @@ impl axum::serve::Listener for Clients {
 async fn status(State(broker): State<Broker>, uri: Uri) -> Result<String, StatusCode> {
     match uri.path() {
         "/metrics" => Ok(broker.metrics().await),
-        "/readyz" if broker.is_serving() => Ok("ready\n".to_owned()),
+        "/readyz" if broker.is_ready().await => Ok("ready\n".to_owned()),
         "/readyz" => Err(StatusCode::SERVICE_UNAVAILABLE),
         _ => Err(StatusCode::METHOD_NOT_ALLOWED),
     }

@@ -124,5 +124,6 @@ pub mod conformance {
 #[doc = include_str!("../../../docs/guides/build-a-broker.md")]
 #[doc = include_str!("../../../docs/guides/state-machines.md")]
 #[doc = include_str!("../../../docs/guides/compaction.md")]
+#[doc = include_str!("../../../docs/reference/broker-calls.md")]
 #[doc = include_str!("../../../docs/reference/broker-storage.md")]
 pub struct Guide;

@@ -10,13 +10,14 @@ use anyhow::{Context, Result, ensure};
 use futures::future::{join_all, try_join_all};
 use futures::{FutureExt, TryFutureExt};
 use harness::job_queue::{Changes, JobQueue};
-use harness::{Server, wait};
+use harness::{Server, ports, wait};
 use placement_broker::{
-    Broker, Bytes, Error, IsrMember, NewBatch, Options, Record, Running, Sequence, ShardId,
-    Snapshot, StateMachine,
+    Broker, Bytes, Error, FileLog, IsrMember, NewBatch, Options, Record, Running, Sequence,
+    ShardId, Snapshot, StateMachine,
 };
 use placement_client::Client;
-use placement_client::cluster::{NewGroup, Policy};
+use placement_client::broker::Registration;
+use placement_client::cluster::{NewGroup, Policy, cluster};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
@@ -465,5 +466,46 @@ fn appender_fails_once_the_runtime_of_its_broker_has_stopped() -> Result<()> {
         "{result:?}"
     );
     ensure!(appender.has_failed());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn broker_that_is_too_old_for_a_replica_is_not_ready() -> Result<()> {
+    let mut rig = Rig::start(|options| {
+        let options = options.version(1).group(NewGroup::new("jobs", 1));
+        options.state_machine(
+            |group| group == "jobs",
+            || JobQueue::<1>::new(Changes::Unlisted),
+        )
+    })
+    .await?;
+    let shard = rig.shard("jobs").await?;
+    rig.brokers[&1]
+        .anywhere(DEADLINE)
+        .propose(shard, "clear", None)
+        .await?;
+    ensure!(rig.brokers[&1].is_ready().await);
+
+    let _ = rig
+        .running
+        .remove(&3)
+        .context("a broker")?
+        .until(async {})
+        .await?;
+    rig.brokers.remove(&3);
+    let address = format!("127.0.0.1:{}", ports::several::<1>()?[0]);
+    let registration = Registration::new(cluster("log", "main"), 3)?.address(&address);
+    let options =
+        Options::new(registration, rig.server.dir().join("brokers/3")).replication(address);
+    let (old, _running) =
+        Broker::start(Client::new([rig.server.url()])?, options, FileLog::open).await?;
+    let failing = "placement_broker_local_replicas{state=\"failing\"} 1\n";
+    timeout(DEADLINE, async {
+        while !old.is_serving() || !old.metrics().await.contains(failing) {
+            wait::back_off().await
+        }
+    })
+    .await?;
+    ensure!(!old.is_ready().await);
     Ok(())
 }

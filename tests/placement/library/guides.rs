@@ -29,6 +29,7 @@ async fn send_to_reader(records: Vec<Record>) {
 
 /// Delivers a partition to its only reader, and deletes what that has read.
 async fn deliver(broker: Broker, queue: u32) -> Result<(), Error> {
+    broker.wait_for_group("queues").await?;
     let shard = broker.shard("queues", queue)?;
     let anywhere = broker.anywhere(Duration::from_secs(15));
     anywhere.append(shard, vec![Bytes::from("welcome")]).await?;

@@ -186,7 +186,7 @@ fn last_broker_with_the_state_waits_for_one_that_rebuilds() -> Result<()> {
         store.fleet.has_in_sync("table", 3)?;
     }
     terminate(&store.fleet, 1)?;
-    await_waiting(&store.fleet, 1, "is rebuilding its state)")?;
+    await_waiting(&store.fleet, 1, "is rebuilding or failing)")?;
     let printed = || store.fleet.processes[&1].printed();
     let stops = || printed().contains(STOPPING).then_some(());
     let has_waited = wait::until("a stop", Duration::from_secs(4), stops).is_err();

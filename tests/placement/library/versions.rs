@@ -70,6 +70,11 @@ fn old_code_never_applies_a_newer_command() -> Result<()> {
             rig.propose(JOBS, "put mail 3 0")?;
             assert_eq!(rig.propose(JOBS, "clear")?, "1");
 
+            // Only one broker is left that can lead.
+            rig.install(2, rig.launch(0))?;
+            let forecast = "can stop taking writes; the worst case is broker 1";
+            rig.fleet.shows("cluster health", forecast)?;
+
             rig.install(3, rig.launch(1))?;
             rig.fleet.transfer(JOBS, 3)?;
             assert_eq!(rig.propose(JOBS, "take print")?, "");

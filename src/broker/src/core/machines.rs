@@ -17,6 +17,24 @@ impl Core {
         self.context.version = version;
     }
 
+    /// Whether the program is too old for a shard of which this broker is a replica. A learner does not count, because
+    /// the center may choose an old broker for a move during any upgrade.
+    pub(crate) fn has_outdated_replica(&self) -> bool {
+        let context = &self.context;
+        self.replicas.values().any(|replica| {
+            replica.is_assigned()
+                && !replica.assignment.is_learner(context.me.node)
+                && replica.log.version_fault(context).is_some()
+        })
+    }
+
+    /// The shards whose state machine cannot serve on this broker.
+    pub(crate) fn failing_machines(&self) -> Vec<ShardId> {
+        let replicas = self.replicas.values();
+        let failing = replicas.filter(|replica| replica.has_failing_machine(&self.context));
+        failing.map(|replica| replica.log.id()).collect()
+    }
+
     /// The highest version of the builder's program that a command of the shard may need.
     pub(crate) fn common_version(
         &mut self,

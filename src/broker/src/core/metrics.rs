@@ -66,7 +66,8 @@ impl Core {
             .filter(|replica| replica.is_assigned())
         {
             snapshot.replicas += 1;
-            snapshot.failing += u64::from(replica.log.is_failing());
+            snapshot.failing +=
+                u64::from(replica.log.is_failing() || replica.has_failing_machine(context));
             snapshot.corrupt += u64::from(replica.log.is_corrupt());
             snapshot.log_bytes += replica.log.bytes(context);
             snapshot.uncommitted_bytes += replica.pending.bytes();

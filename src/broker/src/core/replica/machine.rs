@@ -40,18 +40,22 @@ impl Replica {
         self.machine.is_attached()
     }
 
+    /// Whether the replica's state machine cannot serve, or its program is too old for the shard.
+    pub(crate) fn has_failing_machine(&self, context: &Context) -> bool {
+        let failure = match self.leader() {
+            Some(_) => self.machine.failure_as_leader(self.log.bounds()),
+            None => self.machine.failure(),
+        };
+        failure
+            .or_else(|| self.log.version_fault(context))
+            .is_some()
+    }
+
     /// Adds the replica's state machine, if it has one, to the metrics.
     pub(crate) fn count_machine(&self, machines: &mut Machines, context: &Context) {
         let (machine, log) = (&self.machine, self.log.bounds());
-        let failure = match self.leader() {
-            Some(_) => machine.failure_as_leader(log),
-            None => machine.failure(),
-        };
         machines.backlog += machine.backlog(log);
-        if failure
-            .or_else(|| self.log.version_fault(context))
-            .is_some()
-        {
+        if self.has_failing_machine(context) {
             machines.failing += 1;
         } else if machine.is_rebuilding(log) {
             machines.rebuilding += 1;

@@ -9,9 +9,9 @@ use tokio::time::{Instant, timeout};
 
 use super::Broker;
 use super::cluster::VIEW_TIME;
-use crate::Error;
 use crate::cause::Unavailable;
 use crate::core::Lease;
+use crate::{Error, ShardId};
 
 /// How often the lease is checked, besides at its end and with each layout.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -21,6 +21,8 @@ const FENCED_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 /// How long a call waits for the core to give a hint.
 const HINT_TIME: Duration = Duration::from_millis(100);
+/// How long a readiness check waits for the core.
+const READINESS_TIME: Duration = Duration::from_secs(1);
 
 pub(super) fn is_live(node: &Node) -> bool {
     matches!(node.state(), NodeState::Serving | NodeState::Draining)
@@ -147,6 +149,31 @@ impl Broker {
             Lease::Outage => !tenure.outages.lock().is_cut_off,
             lease => lease == Lease::Held,
         }
+    }
+
+    /// The result for a supervisor's readiness check: whether this broker [is serving](Broker::is_serving), and its
+    /// [version](crate::Options::version) is not too old for one of its replicas. A rollback that comes too late thus
+    /// halts at its first broker. The result is false if the log blocks for a second. Cancel-safe.
+    pub async fn is_ready(&self) -> bool {
+        let checking = async {
+            self.await_driver().await?;
+            self.0
+                .control
+                .request(|state| state.core.has_outdated_replica())
+                .await
+        };
+        self.is_serving()
+            && self.0.requests.within(READINESS_TIME, checking).await == Some(Ok(false))
+    }
+
+    /// The shards whose state machine cannot serve on this broker; none while its log blocks.
+    pub(crate) async fn failing_machines(&self) -> Vec<ShardId> {
+        let asking = self
+            .0
+            .control
+            .request(|state| state.core.failing_machines());
+        let failing = self.0.requests.within(HINT_TIME, asking).await;
+        failing.and_then(Result::ok).unwrap_or_default()
     }
 
     fn may_be_fenced(&self) -> bool {

@@ -19,7 +19,7 @@ const NAMED_SHARDS_MAX: usize = 3;
 pub(super) struct Announcements {
     /// The brokers that want to stop, each with the revision at which it has said so.
     pub(super) stopping: BTreeMap<u32, u64>,
-    /// The brokers whose state machines have not caught up since their start.
+    /// The brokers whose state machines have not all caught up since their start, or are failing.
     pub(super) rebuilding: BTreeSet<u32>,
 }
 
@@ -42,6 +42,8 @@ pub(super) struct Facts<'a> {
     pub(super) crashed: &'a [IsrMember],
     /// The ids of the groups that have a state machine.
     pub(super) machine_groups: &'a BTreeSet<u32>,
+    /// The shards whose state machine is failing on this broker, by group and number.
+    pub(super) failing: &'a BTreeSet<(u32, u32)>,
 }
 
 /// The result of one check.
@@ -101,7 +103,7 @@ impl Waiter {
         self.observe(layout);
         let cause = |id: &ShardId, shard: &Shard| {
             let group = layout.groups.get(&id.group)?;
-            let cause = self.cause(group, shard, facts)?;
+            let cause = self.cause(group, id.number, shard, facts)?;
             Some(((group.name.as_str(), id.number), cause))
         };
         let shards = layout.shards.iter();
@@ -122,7 +124,7 @@ impl Waiter {
 
     /// Why `shard` needs this broker. A shard that always needs all its replicas does not count, since no wait would
     /// help it.
-    fn cause(&self, group: &Group, shard: &Shard, facts: Facts<'_>) -> Option<Cause> {
+    fn cause(&self, group: &Group, number: u32, shard: &Shard, facts: Facts<'_>) -> Option<Cause> {
         let min_isr = group.policy.as_ref()?.min_isr as usize;
         let holders = || shard.replicas.iter().chain(&shard.learners).copied();
         if is_assignment_group(group) || holders().count() <= min_isr {
@@ -140,6 +142,18 @@ impl Waiter {
         let others = || holders().filter(|node| *node != self.node);
         let absence = |node| self.absence(node, shard, announced, facts);
         let staying = || others().filter(|node| absence(*node).is_none());
+        // A shard without any working state is down already, and this stop may be the one that repairs it.
+        let may_work = |node| {
+            let is_running = facts
+                .layout
+                .nodes
+                .get(&node)
+                .is_some_and(|broker| is_up(broker, facts));
+            is_running && shard.isr.contains(&node) && !announced.rebuilding.contains(&node)
+        };
+        if facts.failing.contains(&(group.id, number)) && !others().any(may_work) {
+            return None;
+        }
         if staying().count() < min_isr {
             return others().find_map(absence);
         }
@@ -209,7 +223,10 @@ impl fmt::Display for Cause {
             Cause::Down(node) => write!(formatter, "broker {node} is down"),
             Cause::Stopping(node) => write!(formatter, "broker {node} is stopping"),
             Cause::OutOfSync(node) => write!(formatter, "broker {node} is not in sync"),
-            Cause::Rebuilding(node) => write!(formatter, "broker {node} is rebuilding its state"),
+            Cause::Rebuilding(node) => write!(
+                formatter,
+                "a state on broker {node} is rebuilding or failing"
+            ),
             Cause::CenterAway => write!(formatter, "the center does not respond"),
         }
     }

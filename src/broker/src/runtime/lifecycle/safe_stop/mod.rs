@@ -83,12 +83,20 @@ impl SafeStop {
         loop {
             let center = announcer.contact().await;
             let crashed = broker.crashed_brokers().await;
+            let failing = BTreeSet::from_iter(
+                broker
+                    .failing_machines()
+                    .await
+                    .into_iter()
+                    .map(|id| (id.group, id.number)),
+            );
             let machine_groups = self.machine_groups(broker);
             let need = waiter.check(Facts {
                 layout: &broker.0.view.layout(),
                 center: &center,
                 crashed: &crashed,
                 machine_groups: &machine_groups,
+                failing: &failing,
             });
             match need {
                 Need::WholeCluster => {

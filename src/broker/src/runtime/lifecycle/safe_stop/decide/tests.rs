@@ -16,6 +16,7 @@ struct Scene {
     center: Center,
     crashed: Vec<IsrMember>,
     machine_groups: BTreeSet<u32>,
+    failing: BTreeSet<(u32, u32)>,
 }
 
 impl Scene {
@@ -52,6 +53,7 @@ impl Scene {
             center: Center::Reachable(Announcements::default()),
             crashed: Vec::new(),
             machine_groups: BTreeSet::new(),
+            failing: BTreeSet::new(),
         }
     }
 
@@ -83,6 +85,7 @@ impl Scene {
             center: &self.center,
             crashed: &self.crashed,
             machine_groups: &self.machine_groups,
+            failing: &self.failing,
         };
         match waiter.check(facts) {
             Need::Shards(blockers) => blockers.to_string(),
@@ -175,7 +178,10 @@ fn state_machine_needs_one_successor_with_its_state() {
     scene.announced().rebuilding = [2, 3].into();
     assert_eq!(scene.need(), "Spare");
     scene.machine_groups.insert(GROUP);
-    assert_eq!(scene.need(), "orders/0 (broker 2 is rebuilding its state)");
+    assert_eq!(
+        scene.need(),
+        "orders/0 (a state on broker 2 is rebuilding or failing)"
+    );
     scene.announced().rebuilding.remove(&3);
     assert_eq!(scene.need(), "Spare");
 }
@@ -205,4 +211,15 @@ fn only_the_first_shards_are_named() {
     }
     let named = [0, 1, 2].map(|number| format!("orders/{number} (broker 3 is down)"));
     assert_eq!(scene.need(), format!("{} and 9 more", named.join(", ")));
+}
+
+#[test]
+fn failing_broker_waits_only_while_its_shard_works() {
+    let mut scene = Scene::new(3, 2);
+    scene.machine_groups.insert(GROUP);
+    scene.failing.insert((GROUP, 0));
+    scene.stop(3);
+    assert_eq!(scene.need(), "orders/0 (broker 3 is down)");
+    scene.announced().rebuilding.insert(2);
+    assert_eq!(scene.need(), "Spare");
 }
