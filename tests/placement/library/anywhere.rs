@@ -12,8 +12,8 @@ use futures::{FutureExt, TryFutureExt};
 use harness::job_queue::{Changes, JobQueue};
 use harness::{Server, ports, wait};
 use placement_broker::{
-    Broker, Bytes, Error, FileLog, IsrMember, NewBatch, Options, Record, Running, Sequence,
-    ShardId, Snapshot, StateMachine,
+    Broker, Bytes, Directory, Error, FileLog, IsrMember, NewBatch, Options, Record, Running,
+    Sequence, ShardId, Snapshot, StateMachine,
 };
 use placement_client::Client;
 use placement_client::broker::Registration;
@@ -492,11 +492,12 @@ async fn broker_that_is_too_old_for_a_replica_is_not_ready() -> Result<()> {
         .context("a broker")?
         .until(async {})
         .await?;
-    rig.brokers.remove(&3);
+    let directory = rig.server.dir().join("brokers/3");
+    let is_unlocked = || Directory::open(&directory).is_ok();
+    wait::until_async("the directory's lock", DEADLINE, is_unlocked).await?;
     let address = format!("127.0.0.1:{}", ports::several::<1>()?[0]);
     let registration = Registration::new(cluster("log", "main"), 3)?.address(&address);
-    let options =
-        Options::new(registration, rig.server.dir().join("brokers/3")).replication(address);
+    let options = Options::new(registration, directory).replication(address);
     let (old, _running) =
         Broker::start(Client::new([rig.server.url()])?, options, FileLog::open).await?;
     let failing = "placement_broker_local_replicas{state=\"failing\"} 1\n";

@@ -148,3 +148,25 @@ impl Assembly {
         Some((self.pieces - 1, piece))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::StoredBatch;
+    use crate::batch::appended_at;
+
+    /// Release 0.7.0 goes by the first byte of the header, and decodes chunks as this version does.
+    #[test]
+    fn versioned_command_is_stored_as_a_chunk_that_cannot_be_decoded() {
+        let valid_chunk = Chunk::default().encode_to_vec();
+        for command in [&valid_chunk[..], b"add ten"] {
+            let batch = NewBatch::of(Content::Command, command).needing(3);
+            let record = batch.into_record(1, 0, appended_at(7, 0));
+            assert_eq!(record.value[0], Content::Snapshot as u8);
+            assert!(Assembly::default().accept(&record).is_err());
+            let header = record.header().unwrap();
+            assert_eq!((header.content, header.version), (Content::Command, 3));
+            assert_eq!(StoredBatch::of(7, record).values, [command]);
+        }
+    }
+}
