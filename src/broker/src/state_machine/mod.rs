@@ -57,7 +57,8 @@ pub trait StateMachine: Any + Send {
     }
 
     /// Decides on the leader whether the callers of [`Anywhere::wait_until`](crate::Anywhere::wait_until) with this
-    /// question go on. `now_ms` is the log's clock: the time that a command would get now. `None` refuses the question.
+    /// question go on. `now_ms` is the log's clock: the Unix time in milliseconds that a command would get now. `None`
+    /// refuses the question.
     fn wake(&self, _question: &[u8], _now_ms: u64) -> Option<Wake> {
         None
     }

@@ -25,7 +25,7 @@ pub enum Wake {
     /// The caller that has waited longest gets this answer, as for a message that only one can take. Each
     /// [change](StateMachine::changed_questions) wakes one. While the answer lasts, more follow every 100 ms.
     One(Bytes),
-    /// The callers wait for a change, or until the log's clock reaches this time.
+    /// The callers wait for a change, or until the log's clock reaches this Unix time in milliseconds.
     At(u64),
     /// The callers wait for a change.
     NotYet,

@@ -179,6 +179,10 @@ impl Anywhere {
     /// last version.
     ///
     /// The result can fall again until a command has needed it, so [`Anywhere::propose`] checks it once more.
+    /// Cancel-safe.
+    ///
+    /// # Errors
+    /// [`Error::NotFound`] if the shard is gone, and [`Error::Unavailable`] if no leader has responded in time.
     pub async fn common_version(&self, shard: ShardId) -> Result<u32, Error> {
         let request = Request::new(Operation::CommonVersion, shard, 0);
         match self.request(request, Effect::Nothing).await {
@@ -200,10 +204,12 @@ impl Anywhere {
     /// caller. The state has every command that was acknowledged before the call. Use a timeout for a long poll.
     ///
     /// The answer reserves nothing, so take a message with a command, and wait again if another caller was faster.
+    /// Cancel-safe: if a woken caller has gone away, the next one is woken after 100 ms.
     ///
     /// # Errors
-    /// Those of [`Anywhere::ask`]. The call goes on waiting through failovers, and returns [`Error::Unavailable`] once
-    /// no leader has served it for the handle's time, or when this broker is [stopping](Broker::stopping).
+    /// [`Error::Invalid`] if the question is larger than 64 KiB, or if `wake` refuses it or panics. The call goes on
+    /// waiting through failovers, and returns [`Error::Unavailable`] once no leader has served it for the handle's
+    /// time, or when this broker is [stopping](Broker::stopping). [`Error::Outdated`] if the leader is too old.
     pub async fn wait_until(
         &self,
         shard: ShardId,

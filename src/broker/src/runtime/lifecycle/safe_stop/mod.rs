@@ -199,7 +199,7 @@ impl<'a> Announcer<'a> {
         Ok(announced)
     }
 
-    /// Lists the announcements, after adding this broker's wish to stop unless it is among them.
+    /// Lists the announcements, after announcing this broker's stop unless that is among them.
     async fn list_with_own(&self) -> Result<Announcements, placement_client::Error> {
         let announced = self.list().await?;
         if announced.stopping.contains_key(&self.broker.0.member.node) {
