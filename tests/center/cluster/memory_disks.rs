@@ -1,4 +1,4 @@
-//! A member whose data is on a file system in memory. ramfs refuses direct I/O, as tmpfs does before Linux 6.6.
+//! A member whose data is on a file system in memory. Such file systems lack features, such as direct I/O.
 
 use std::path::Path;
 use std::process::Command;
@@ -19,7 +19,7 @@ impl Drop for Mount<'_> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root: make test"]
-async fn large_values_survive_a_kill_with_and_without_direct_io() -> Result<()> {
+async fn large_values_survive_a_kill_on_memory_file_systems() -> Result<()> {
     /// More than the log's write buffers hold.
     const VALUES: u8 = 40;
     for file_system in ["ramfs", "tmpfs"] {

@@ -31,8 +31,6 @@ const STOPPED_PAUSES_MAX: u32 = 50;
 
 type EngineResult<T> = std::result::Result<T, EngineError>;
 
-/// How RocksDB says that a file system refuses `O_DIRECT`. It checks that before it recovers anything.
-const NO_DIRECT_IO: &str = "Direct I/O is not supported";
 /// Key of the filler writes that preallocate the WAL files.
 const FILLER_KEY: &[u8] = b"filler";
 /// One page per write. The kernel would cache larger writes in larger units, and count a whole unit as written whenever
@@ -62,18 +60,8 @@ impl RocksEngine {
         cache: &Cache,
     ) -> Result<RocksEngine> {
         let engine = RocksEngine::open_with(path, families, cache, || {
-            let mut options = database_options(profile, cache);
-            let open = |options: &_| {
-                DB::open_cf_descriptors(options, path, descriptors(profile, families, cache))
-            };
-            match open(&options) {
-                Err(error) if error.as_ref().contains(NO_DIRECT_IO) => {
-                    log::info!("{} does not support direct I/O", path.display());
-                    options.set_use_direct_io_for_flush_and_compaction(false);
-                    open(&options)
-                }
-                opened => opened,
-            }
+            let descriptors = descriptors(profile, families, cache);
+            DB::open_cf_descriptors(&database_options(profile, cache), path, descriptors)
         })?;
         if let Profile::Log = profile {
             engine
@@ -228,9 +216,13 @@ impl RocksEngine {
         }
         // While writes are only slowed down, RocksDB charges a failed attempt as if it had succeeded, so the wait must
         // cover both attempts, and retrying too early makes it longer.
-        let rate = property(ACTUAL_DELAYED_WRITE_RATE)?.filter(|rate| *rate > 0);
-        for _ in 0..=rate.map_or(0, |rate| 2 * bytes * 1000 / rate) {
+        // The rate is read after each pause, so that the wait ends with the slowdown.
+        for pauses in 0.. {
             std::thread::park_timeout(PAUSE);
+            let rate = property(ACTUAL_DELAYED_WRITE_RATE)?.filter(|rate| *rate > 0);
+            if rate.is_none_or(|rate| pauses >= 2 * bytes * 1000 / rate) || is_stopped()? {
+                break;
+            }
         }
         Ok(())
     }

@@ -99,9 +99,6 @@ pub(crate) fn database_options(profile: &Profile, cache: &Cache) -> Options {
         options.set_table_cache_num_shard_bits(OPEN_FILES_SHARD_BITS);
     }
     if let Profile::Log = profile {
-        // Flushed records are seldom read, and filling the page cache with them took a third of the CPU time of a large
-        // put. The state stays buffered, because its readers would otherwise wait for the disk after each compaction.
-        options.set_use_direct_io_for_flush_and_compaction(true);
         // Overwriting a recycled file keeps its size, so a sync writes no metadata.
         options.set_recycle_log_file_num(RECYCLED_LOG_FILES);
         // A power failure leaves a torn tail. `log_store::stamp` checks before opening that recovery drops no synced

@@ -63,10 +63,9 @@ fn scans_eventually_stop_skipping_tombstones() {
     assert!(is_quick, "it steps over {} deleted keys", steps_over());
 }
 
-#[test]
-fn large_writes_complete_during_write_slowdown() {
-    let dir = tempfile::tempdir().expect("the temporary directory is writable");
-    let engine = open(dir.path());
+/// Opens a state database whose writes RocksDB slows down.
+fn open_slowed(dir: &Path) -> RocksEngine {
+    let engine = open(dir);
     // A single level-0 file is enough to slow down writes.
     let eager = [
         ("level0_file_num_compaction_trigger", "100"),
@@ -80,7 +79,34 @@ fn large_writes_complete_during_write_slowdown() {
     }
     let rate = engine.db.property_int_value(ACTUAL_DELAYED_WRITE_RATE);
     assert!(rate.expect("a property") > Some(0), "nothing is slowed");
+    engine
+}
 
+#[test]
+fn slowed_write_stops_waiting_when_the_slowdown_ends() {
+    let dir = tempfile::tempdir().expect("the temporary directory is writable");
+    let engine = std::sync::Arc::new(open_slowed(dir.path()));
+    let (done_tx, done_rx) = sync_channel(1);
+    let waiter = std::sync::Arc::clone(&engine);
+    let writer = std::thread::Builder::new().name("writer".to_owned());
+    // At the delayed rate, a write of this size waits for minutes.
+    let waiting = writer.spawn(move || done_tx.send(waiter.wait_to_retry(1 << 30)));
+    let early = done_rx.recv_timeout(Duration::from_millis(200));
+    assert!(early.is_err(), "it does not wait");
+
+    let relaxed = [("level0_slowdown_writes_trigger", "100")];
+    let set = engine.db.set_options_cf(engine.family(KEYS), &relaxed);
+    set.expect("options that may change");
+    let waited = done_rx.recv_timeout(Duration::from_secs(10));
+    waited.expect("it goes on waiting").expect("a property");
+    let sent = waiting.expect("a thread").join().expect("no panic");
+    sent.expect("the receiver is alive");
+}
+
+#[test]
+fn large_writes_complete_during_write_slowdown() {
+    let dir = tempfile::tempdir().expect("the temporary directory is writable");
+    let engine = open_slowed(dir.path());
     let (done_tx, done_rx) = sync_channel(1);
     let writer = std::thread::Builder::new().name("writer".to_owned());
     let writing = writer.spawn(move || {
