@@ -341,6 +341,10 @@ tests:
         values: "0x20"
       - series: 'placement_consumer_warning{consumer="late", warning="skipped"}'
         values: "_x19 1 1"
+      - series: 'placement_consumer_warning{consumer="gone", warning="abandoned"}'
+        values: "1x20"
+      - series: 'placement_consumer_warning{consumer="gone", warning="expired"}'
+        values: "1x20"
       - series: 'placement_consumer_warning{consumer="poisoned", warning="stuck"}'
         values: "1x20"
     promql_expr_test:

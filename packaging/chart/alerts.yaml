@@ -347,6 +347,8 @@ groups:
           max by (job, kind, cluster, group, consumer) (
             max_over_time(placement_consumer_warning{warning=~"expired|skipped"}[2m])
           )
+          unless on (job, kind, cluster, group, consumer)
+            max_over_time(placement_consumer_warning{warning="abandoned"}[2m])
         labels:
           severity: ticket
         annotations:
