@@ -21,6 +21,8 @@ use crate::pool;
 /// The pause after an unlink is as long as the unlink, and at least this long. That leaves the file system's journal to
 /// the syncs for half of the time.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
+/// The pauses end once the queue has not been empty for this long, because files may arrive faster than they allow.
+const PAUSED_TIME_MAX: Duration = Duration::from_secs(60);
 /// The files that could not be unlinked are tried again after this time.
 const RETRY_TIME: Duration = Duration::from_millis(if cfg!(test) { 10 } else { 10_000 });
 
@@ -54,6 +56,13 @@ struct Queue {
     pace: Pace,
     has_worker: bool,
     is_closed: bool,
+}
+
+impl Queue {
+    /// Whether an unlink is followed by a pause, when the worker has had files for `busy_time`.
+    fn pauses(&self, busy_time: Duration) -> bool {
+        self.pace == Pace::WithPauses && !self.is_closed && busy_time < PAUSED_TIME_MAX
+    }
 }
 
 impl Deleter {
@@ -116,6 +125,7 @@ impl Shared {
         let mut queue = self.queue.lock();
         let (mut failed, mut has_warned) = (Vec::new(), false);
         let mut retry = Instant::now() + RETRY_TIME;
+        let mut busy_since = Instant::now();
         while !queue.is_closed {
             if retry <= Instant::now() && queue.files.is_empty() {
                 queue.files.extend(failed.drain(..));
@@ -126,6 +136,7 @@ impl Shared {
                     break;
                 }
                 self.changed.wait_until(&mut queue, retry.into_std());
+                busy_since = Instant::now();
                 continue;
             };
             let (path, began) = (file.path(&self.directory), Instant::now());
@@ -139,11 +150,23 @@ impl Shared {
                 }
                 _ => {}
             });
-            let pauses = |queue: &mut Queue| queue.pace == Pace::WithPauses && !queue.is_closed;
+            let pauses = |queue: &mut Queue| queue.pauses(busy_since.elapsed());
             self.changed
                 .wait_while_for(&mut queue, pauses, began.elapsed().max(PAUSE_MIN));
         }
         queue.has_worker = false;
         self.changed.notify_all();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_end_when_a_backlog_lasts() {
+        let queue = Queue::default();
+        assert!(queue.pauses(PAUSED_TIME_MAX / 2));
+        assert!(!queue.pauses(PAUSED_TIME_MAX));
     }
 }

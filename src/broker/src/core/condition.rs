@@ -179,7 +179,7 @@ impl Warning {
             }
             Warning::WrongClock(_) => "synchronize the clocks of both machines",
             Warning::LostRecords(_) => {
-                "restore that file from a copy that is no shorter, or let them expire"
+                "restore that file, or let them expire; never restore a shorter copy"
             }
             Warning::ExcludedFollower(_) => LacksBatches::REMEDY,
             Warning::OutdatedFollower { .. } => "upgrade that broker",
@@ -214,7 +214,7 @@ mod tests {
             (
                 Warning::LostRecords(Corruption::Unreadable("bad checksum".to_owned())),
                 "warning: the replica is corrupt: bad checksum, and no other supplies the records; remedy: \
-                 restore that file from a copy that is no shorter, or let them expire",
+                 restore that file, or let them expire; never restore a shorter copy",
             ),
             (
                 Warning::ExcludedFollower(LacksBatches { node: 3 }),

@@ -24,7 +24,7 @@ impl Core {
         self.replicas.values().any(|replica| {
             replica.is_assigned()
                 && !replica.assignment.is_learner(context.me.node)
-                && replica.log.version_fault(context).is_some()
+                && replica.log.noted_version_fault(context).is_some()
         })
     }
 

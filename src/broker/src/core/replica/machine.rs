@@ -47,7 +47,7 @@ impl Replica {
             None => self.machine.failure(),
         };
         failure
-            .or_else(|| self.log.version_fault(context))
+            .or_else(|| self.log.noted_version_fault(context))
             .is_some()
     }
 

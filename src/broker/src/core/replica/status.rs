@@ -69,7 +69,7 @@ impl Replica {
         {
             return Some(Fault::Corrupt(cause.clone()));
         }
-        if let Some(cause) = self.log.version_fault(context) {
+        if let Some(cause) = self.log.noted_version_fault(context) {
             return Some(Fault::Machine(cause));
         }
         let Some(leader) = self.leader() else {

@@ -62,6 +62,9 @@ pub(crate) struct ReplicaLog {
     repair: Option<Repair>,
     /// The table of producers was opened from the disk, and may lack records that the log has lost.
     has_unchecked_table: bool,
+    /// Whether the shard has ever had a [version](ReplicaLog::version). It spares each status a lookup in the storage,
+    /// which would be a fifth of the cost of an idle replica.
+    has_had_version: bool,
     expiry: Expiry,
     pub(crate) compaction: Compaction,
     /// The leader's records that will replace this log.
@@ -114,6 +117,7 @@ impl ReplicaLog {
             has_unchecked_table: context.storage.producers(id).is_some(),
             ..ReplicaLog::default()
         };
+        log.has_had_version = log.version(context) > 0;
         log.reload(context);
         if !mutant!(ForgetsCommit) {
             let committed = context.storage.stored_commit(id).min(log.end());
@@ -200,6 +204,11 @@ impl ReplicaLog {
         let (needed, own) = (self.version(context), context.version);
         (needed > own && !mutant!(AppliesNewerCommands))
             .then_some(MachineFault::Outdated { needed, own })
+    }
+
+    /// Like [`ReplicaLog::version_fault`], for a caller that asks every replica periodically.
+    pub(crate) fn noted_version_fault(&self, context: &Context) -> Option<MachineFault> {
+        self.has_had_version.then(|| self.version_fault(context))?
     }
 
     /// The table of producers for a log that starts over at `offset`.
@@ -362,7 +371,9 @@ impl ReplicaLog {
         context: &mut Context,
         call: impl FnOnce(&mut dyn Log, ShardId) -> io::Result<T>,
     ) -> Result<T, Error> {
-        call(&mut *context.storage, self.id).map_err(|error| {
+        let result = call(&mut *context.storage, self.id);
+        self.has_had_version = self.has_had_version || self.version(context) > 0;
+        result.map_err(|error| {
             self.record_error(&error, context);
             Unavailable::LogFailed(error.to_string()).error()
         })
