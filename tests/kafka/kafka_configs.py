@@ -10,7 +10,7 @@ from confluent_kafka.admin import AlterConfigOpType, ConfigResource
 
 import kafka_wire as wire
 from kafka_compaction import QUICK, Entry, contents, write_batches
-from kafka_fleet import Fleet, refusal
+from kafka_fleet import Fleet, refusal, write
 from kafka_restarts import restart
 from kafka_wire import Connection, array, batch, record, string
 from rig import DEADLINE_S, until
@@ -94,6 +94,14 @@ def configs_of_applications_are_kept_or_refused(directory: Path) -> None:
     until("the operator's retention", lambda: shown.items() <= fleet.configs(TOPIC).items())
 
 
+def setting_that_does_not_compact_needs_no_keys(directory: Path) -> None:
+    fleet = Fleet(directory)
+    fleet.create(TOPIC, 1)
+    fleet.ctl(f"group settings {TOPIC} compaction=off retention=1h")
+    until("the settings", lambda: fleet.configs(TOPIC)["retention.ms"] == "3600000")
+    write(TOPIC, {1: b"without a key"})
+
+
 def compacted_topic_needs_keys_and_has_no_retention(directory: Path) -> None:
     fleet = Fleet(directory)
     fleet.ctl("cluster balance manual")
@@ -147,6 +155,7 @@ def compaction_waits_for_the_upgrade_from_0_7_0(directory: Path) -> None:
 
 TESTS = (
     configs_of_applications_are_kept_or_refused,
+    setting_that_does_not_compact_needs_no_keys,
     compacted_topic_needs_keys_and_has_no_retention,
     compaction_waits_for_the_upgrade_from_0_7_0,
 )

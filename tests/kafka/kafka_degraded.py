@@ -5,6 +5,7 @@ import struct
 import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from confluent_kafka import KafkaError
@@ -16,6 +17,7 @@ from kafka_wire import Connection, array, batch, of_partition, string
 from rig import DEADLINE_S, NODES, until
 
 TOPIC = "news"
+OFFSETS = "__consumer_offsets"
 LATEST = -1
 
 
@@ -130,7 +132,7 @@ def down_majority_leaves_the_offsets_unavailable(directory: Path) -> None:
 
 
 def down_majority_makes_new_partitions_wait(directory: Path) -> None:
-    def errors() -> list[int]:
+    def errors(validate_only: bool) -> list[int]:
         topic = string("more") + struct.pack(">ih", 1, 3) + array() + array()
         requests = (
             (wire.CREATE_TOPICS, 2, topic),
@@ -138,24 +140,25 @@ def down_majority_makes_new_partitions_wait(directory: Path) -> None:
         )
         codes = []
         for key, version, entry in requests:
-            response = Connection(1).call(key, version, array(entry) + struct.pack(">i?", 10_000, False))
+            response = Connection(1).call(key, version, array(entry) + struct.pack(">i?", 10_000, validate_only))
             _entry = response.take("ii"), response.string()
             codes.append(response.take("h"))
         return codes
 
     fleet = led_by(1, directory)
     kill_and_fence(fleet, 2, 3)
-    assert errors() == [KafkaError.REQUEST_TIMED_OUT] * 2
+    until("the view", lambda: sorted(metadata(1).offline[0]) == [2, 3])
+    assert errors(validate_only=True) == errors(validate_only=False) == [KafkaError.REQUEST_TIMED_OUT] * 2
     fleet.start(2)
-    until("the broker", lambda: fleet.show("broker show 2")["state"] == "serving")
-    assert errors() == [0, 0]
+    until("the broker", lambda: metadata(1).offline == [[3]])
+    assert errors(validate_only=True) == errors(validate_only=False) == [0, 0]
 
 
 def down_coordinators_do_not_fail_the_list_of_groups(directory: Path) -> None:
     """The only broker that runs is out of sync, so the groups have no coordinator."""
 
     def shards() -> list[dict[str, list[int]]]:
-        return [shard for shard in fleet.show("shard list")["shards"] if "__consumer_offsets" in shard["shard"]]
+        return [shard for shard in fleet.show("shard list")["shards"] if OFFSETS in shard["shard"]]
 
     fleet = Fleet(directory)
     fleet.stop(1)
@@ -168,6 +171,34 @@ def down_coordinators_do_not_fail_the_list_of_groups(directory: Path) -> None:
     assert Connection(1).call(wire.LIST_GROUPS, 0, b"").take("hi") == (0, 0)
 
 
+def coordinator_election_has_the_list_of_groups_repeated(directory: Path) -> None:
+    """While a shard has no leader, no broker lists its groups. So even one that takes no part must not succeed."""
+
+    def transfer_back_and_forth() -> None:
+        for node in (2, 3) * 10:
+            until("a transfer", partial(is_led_by, node))
+
+    def is_led_by(node: int) -> bool:
+        if fleet.leader(OFFSETS) != node:
+            fleet.ctl(f"shard transfer {OFFSETS}/0 --to {node}")
+        return fleet.leader(OFFSETS) == node
+
+    def error() -> int:
+        return int(bystander.call(wire.LIST_GROUPS, 0, b"").take("h"))
+
+    fleet = Fleet(directory)
+    fleet.ctl("cluster balance manual")
+    until("a transfer", partial(is_led_by, 3))
+    bystander, errors = Connection(1), set()
+    until("the coordinators", lambda: error() == 0)
+    with ThreadPoolExecutor() as pool:
+        transfers = pool.submit(transfer_back_and_forth)
+        while not transfers.done():
+            errors.add(error())
+        transfers.result()
+    assert errors == {0, KafkaError.COORDINATOR_LOAD_IN_PROGRESS}, errors
+
+
 TESTS = (
     down_brokers_are_offline_replicas,
     down_broker_with_the_only_replica_is_not_the_controller,
@@ -176,4 +207,5 @@ TESTS = (
     down_majority_leaves_the_offsets_unavailable,
     down_majority_makes_new_partitions_wait,
     down_coordinators_do_not_fail_the_list_of_groups,
+    coordinator_election_has_the_list_of_groups_repeated,
 )

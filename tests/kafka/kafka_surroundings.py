@@ -53,6 +53,19 @@ def metadata_just_after_a_kill_has_the_next_leader(directory: Path) -> None:
     assert metadata(connection)[1] in set(NODES) - {leader}
 
 
+def crash_is_known_to_a_broker_that_shares_no_shard(directory: Path) -> None:
+    fleet = Fleet(directory)
+    fleet.ctl("cluster balance manual")
+    fleet.create(TOPIC, 1)
+    write(TOPIC, {1: b"first"})
+    fleet.transfer(TOPIC, 1)
+    fleet.start(4)
+    until("the new broker", lambda: metadata(Connection(4)) == ([1, 2, 3, 4], 1))
+    fleet.kill(1)
+    until("the failover", lambda: metadata(Connection(4))[1] in (2, 3))
+    assert metadata(Connection(4))[0] == [2, 3, 4]
+
+
 def topics_are_created_while_a_broker_is_down(directory: Path) -> None:
     def create(name: str, replicas: int) -> None:
         fleet.admin.create_topics([NewTopic(name, 1, replicas)])[name].result(DEADLINE_S)
@@ -110,6 +123,7 @@ def only_chosen_configs_are_the_topics_own(directory: Path) -> None:
 TESTS = (
     metadata_does_not_probe_advertised_addresses,
     metadata_just_after_a_kill_has_the_next_leader,
+    crash_is_known_to_a_broker_that_shares_no_shard,
     topics_are_created_while_a_broker_is_down,
     large_produce_is_accepted,
     first_rebalance_waits_for_members_that_keep_coming,

@@ -1,6 +1,6 @@
 //! Metadata and FindCoordinator, from the center's layout. A topic is a group there, and a partition a shard.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -16,7 +16,7 @@ use placement_broker::ShardId;
 use placement_broker::client::cluster::{
     ClusterView, Group, Layout, Node, NodeState, is_assignment_group,
 };
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use crate::api::check_items;
 use crate::groups::{self, OFFSETS_TOPIC};
@@ -45,9 +45,12 @@ fn is_topic(group: &Group) -> bool {
     group.shards > 0 && !is_assignment_group(group)
 }
 
+pub fn is_live(node: &Node) -> bool {
+    matches!(node.state(), NodeState::Serving | NodeState::Draining)
+}
+
 fn live_node(layout: &Layout, id: u32) -> Option<&Node> {
-    let node = layout.nodes.get(&id);
-    node.filter(|node| matches!(node.state(), NodeState::Serving | NodeState::Draining))
+    layout.nodes.get(&id).filter(|node| is_live(node))
 }
 
 fn live_broker(layout: &Layout, id: u32) -> Option<MetadataResponseBroker> {
@@ -100,43 +103,43 @@ fn responsive_brokers(layout: &Layout) -> Vec<MetadataResponseBroker> {
 /// A client that is sent to a dead broker asks again only after a pause, and kafkajs uses up its five retries. So this
 /// waits briefly for the shards of the brokers that have just crashed to fail over, and returns all crashed brokers.
 async fn await_failovers(server: &Server, view: &ClusterView) -> Vec<BrokerId> {
-    let crashed = server.broker.crashed_brokers().await;
+    // This broker notices a crash before the center does, but only that of a broker with which it shares a shard.
+    let neighbors = server.broker.crashed_brokers().await;
+    let mut crashed = BTreeSet::from_iter(neighbors.iter().map(|run| (run.node, run.epoch)));
+    {
+        let layout = view.layout();
+        let live = layout.nodes.values().filter(|node| is_live(node));
+        let recorded = live.filter(|node| layout.has_crashed(node.id));
+        crashed.extend(recorded.map(|node| (node.id, node.epoch)));
+    }
     let deadlines = {
         let mut noticed = server.noticed_crashes.lock();
-        noticed.retain(|(node, epoch), _| {
-            crashed
-                .iter()
-                .any(|run| (run.node, run.epoch) == (*node, *epoch))
-        });
-        Vec::from_iter(crashed.iter().map(|run| {
-            *noticed
-                .entry((run.node, run.epoch))
-                .or_insert_with(Instant::now)
-                + FAILOVER_TIME
-        }))
+        noticed.retain(|run, _| crashed.contains(run));
+        let deadline = |run: &_| *noticed.entry(*run).or_insert_with(Instant::now) + FAILOVER_TIME;
+        Vec::from_iter(crashed.iter().map(deadline))
     };
     let mut view = view.clone();
-    for (run, deadline) in crashed.iter().zip(deadlines) {
-        drop(
-            timeout_at(
-                deadline,
-                view.wait_for(|layout| has_failed_over(layout, run.node)),
-            )
-            .await,
-        );
+    for ((node, _), deadline) in crashed.iter().zip(deadlines) {
+        let failover = view.wait_for(|layout| has_failed_over(layout, *node));
+        drop(timeout_at(deadline, failover).await);
     }
-    crashed
-        .iter()
-        .map(|run| BrokerId(run.node as i32))
-        .collect()
+    let ids = crashed.iter().map(|(node, _)| BrokerId(*node as i32));
+    ids.collect()
 }
 
-/// The shards that have no leader although an in-sync replica is up, each with its leader epoch.
-fn elections(layout: &Layout) -> impl Iterator<Item = (ShardId, u64)> {
-    let leaderless = layout.shards.iter().filter(|(_, shard)| shard.leader == 0);
-    leaderless
-        .filter(|(_, shard)| shard.isr.iter().any(|id| live_node(layout, *id).is_some()))
-        .map(|(id, shard)| (*id, shard.leader_epoch))
+/// The leader epoch of a shard that has no leader although an in-sync replica is up.
+fn election(layout: &Layout, shard: ShardId) -> Option<u64> {
+    let known = layout.shards.get(&shard)?;
+    (known.leader == 0 && has_live_isr(layout, shard)).then_some(known.leader_epoch)
+}
+
+pub fn has_live_isr(layout: &Layout, shard: ShardId) -> bool {
+    let mut isr = layout
+        .shards
+        .get(&shard)
+        .into_iter()
+        .flat_map(|known| &known.isr);
+    isr.any(|id| live_node(layout, *id).is_some())
 }
 
 /// Whether an election in one of the `wanted` topics has just begun.
@@ -145,18 +148,21 @@ fn is_electing(
     layout: &Layout,
     wanted: &BTreeMap<TopicName, ResponseError>,
 ) -> bool {
-    let is_wanted = |shard: &ShardId| {
-        let group = layout.groups.get(&shard.group);
-        group.is_some_and(|group| wanted.contains_key(&TopicName(group.name.clone().into())))
-    };
+    let groups = wanted.keys().filter_map(|name| layout.group(name));
+    let shards = groups.flat_map(|group| {
+        (0..group.shards).map(|number| ShardId {
+            group: group.id,
+            number,
+        })
+    });
+    let elections =
+        Vec::from_iter(shards.filter_map(|shard| Some((shard, election(layout, shard)?))));
     let mut noticed = server.noticed_elections.lock();
-    let since = |election| noticed.get(&election).copied().unwrap_or_else(Instant::now);
-    *noticed = elections(layout)
-        .map(|election| (election, since(election)))
-        .collect();
-    noticed
-        .iter()
-        .any(|((shard, _), since)| since.elapsed() < FAILOVER_TIME && is_wanted(shard))
+    noticed.retain(|(shard, epoch), _| election(layout, *shard) == Some(*epoch));
+    let now = Instant::now();
+    let since = |election| *noticed.entry(election).or_insert(now);
+    let latest = elections.into_iter().map(since).max();
+    latest.is_some_and(|since| now < since + FAILOVER_TIME)
 }
 
 pub async fn describe(
@@ -165,6 +171,7 @@ pub async fn describe(
     version: i16,
 ) -> anyhow::Result<MetadataResponse> {
     let view = current_view(server).await?;
+    let deadline = Instant::now() + FAILOVER_TIME;
     let dead = await_failovers(server, &view).await;
     // Each with its error in case it does not exist.
     let mut wanted = BTreeMap::new();
@@ -205,7 +212,7 @@ pub async fn describe(
     // a partition for unknown when it looks up offsets, which ends Quix Streams.
     let mut watched = view.clone();
     let elected = watched.wait_for(|layout| !is_electing(server, layout, &wanted));
-    let elected = timeout(FAILOVER_TIME, elected).await;
+    let elected = timeout_at(deadline, elected).await;
     let layout = elected
         .ok()
         .and_then(Result::ok)

@@ -15,11 +15,14 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use placement_broker::Error;
-use placement_broker::client::cluster::{Group, GroupChange, Layout, NewGroup, Policy};
+use placement_broker::client::cluster::{
+    Group, GroupChange, Layout, NewGroup, Node, NodeState, Policy,
+};
 use placement_broker::client::{self, Code};
 
 use crate::configs::Configs;
 use crate::groups::OFFSETS_TOPIC;
+use crate::metadata::is_live;
 use crate::server::Server;
 
 /// As in Kafka.
@@ -71,10 +74,15 @@ pub fn check_name(name: &str) -> Result<(), Refusal> {
 pub fn existing(server: &Server, name: &str) -> Result<Group, Refusal> {
     match server.broker.view().layout().group(name) {
         Some(group) => Ok(group.clone()),
-        None => refuse(
-            server.unknown_topic(name, ResponseError::RequestTimedOut),
-            "this broker knows no such topic",
-        ),
+        None => match server.broker.shard(name, 0) {
+            Err(error @ Error::Unavailable(_)) => {
+                refuse(ResponseError::RequestTimedOut, error.to_string())
+            }
+            _ => refuse(
+                ResponseError::UnknownTopicOrPartition,
+                "this broker knows no such topic",
+            ),
+        },
     }
 }
 
@@ -100,8 +108,9 @@ pub async fn create(server: &Server, request: CreateTopicsRequest) -> CreateTopi
             None => continue,
         };
         let (code, message) = code_and_message(match planned {
-            Ok(group) if !request.validate_only => create_group(server, group).await,
-            checked => checked.map(drop),
+            Ok((group, _)) if !request.validate_only => create_group(server, group).await,
+            Ok((_, policy)) => check_running_brokers(server, policy),
+            Err(refusal) => Err(refusal),
         });
         let result = CreatableTopicResult::default().with_name(topic.name);
         response
@@ -116,7 +125,7 @@ pub async fn create_on_first_use(server: &Server, name: TopicName) {
         .with_name(name)
         .with_num_partitions(-1)
         .with_replication_factor(-1);
-    match async { create_group(server, plan(server, &topic)?).await }.await {
+    match async { create_group(server, plan(server, &topic)?.0).await }.await {
         Ok(()) | Err(Refusal(ResponseError::TopicAlreadyExists, _)) => {}
         Err(Refusal(_, reason)) => log::warn!("cannot create the topic {}: {reason}", topic.name.0),
     }
@@ -131,7 +140,24 @@ async fn create_group(server: &Server, group: NewGroup) -> Result<(), Refusal> {
     }
 }
 
-fn plan(server: &Server, topic: &CreatableTopic) -> Result<NewGroup, Refusal> {
+fn count_brokers(server: &Server, counts: impl Fn(&Node) -> bool) -> usize {
+    let view = server.broker.view();
+    let layout = view.layout();
+    layout.nodes.values().filter(|node| counts(node)).count()
+}
+
+/// For `validate_only`: the center refuses new shards while fewer brokers run than their min ISR.
+fn check_running_brokers(server: &Server, policy: Policy) -> Result<(), Refusal> {
+    let (running, needed) = (count_brokers(server, is_live), policy.min_isr);
+    if running < needed as usize {
+        let reason =
+            format!("new partitions need {needed} running brokers, and there are {running}");
+        return refuse(ResponseError::RequestTimedOut, reason);
+    }
+    Ok(())
+}
+
+fn plan(server: &Server, topic: &CreatableTopic) -> Result<(NewGroup, Policy), Refusal> {
     check_name(&topic.name)?;
     if existing(server, &topic.name).is_ok() {
         return refuse(ResponseError::TopicAlreadyExists, "the topic exists");
@@ -154,7 +180,7 @@ fn plan(server: &Server, topic: &CreatableTopic) -> Result<NewGroup, Refusal> {
         count => count.max(0) as u32,
     };
     // As in Kafka, a broker that is down counts. The center decides whether it gets a replica.
-    let brokers = server.broker.view().layout().nodes.len();
+    let brokers = count_brokers(server, |node| node.state() != NodeState::Removed);
     if !(1..=brokers).contains(&(replicas as usize)) {
         let reason = format!("{replicas} replicas do not fit on {brokers} brokers");
         return refuse(ResponseError::InvalidReplicationFactor, reason);
@@ -167,17 +193,17 @@ fn plan(server: &Server, topic: &CreatableTopic) -> Result<NewGroup, Refusal> {
         configs.set(&config.name, config.value.as_deref().unwrap_or_default())?;
     }
     let group = NewGroup::new(topic.name.as_str(), partitions);
-    Ok(configs.apply_to(group, &server.broker.view().layout()))
+    let group = configs.apply_to(group, &server.broker.view().layout());
+    Ok((group, configs.policy))
 }
 
 pub async fn grow(server: &Server, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
     let mut response = CreatePartitionsResponse::default();
     for topic in request.topics {
         let (code, message) = code_and_message(match check_growth(server, &topic) {
-            Ok(()) if !request.validate_only => {
-                grow_group(server, &topic.name, topic.count as u32).await
-            }
-            checked => checked,
+            Ok(policy) if request.validate_only => check_running_brokers(server, policy),
+            Ok(_) => grow_group(server, &topic.name, topic.count as u32).await,
+            Err(refusal) => Err(refusal),
         });
         let result = CreatePartitionsTopicResult::default().with_name(topic.name);
         response
@@ -187,9 +213,11 @@ pub async fn grow(server: &Server, request: CreatePartitionsRequest) -> CreatePa
     response
 }
 
-fn check_growth(server: &Server, topic: &CreatePartitionsTopic) -> Result<(), Refusal> {
+/// Returns the topic's policy.
+fn check_growth(server: &Server, topic: &CreatePartitionsTopic) -> Result<Policy, Refusal> {
     check_name(&topic.name)?;
-    let least = existing(server, &topic.name)?.shards as i32 + 1;
+    let group = existing(server, &topic.name)?;
+    let least = group.shards as i32 + 1;
     if !(least..=PARTITIONS_MAX).contains(&topic.count) {
         return refuse(
             ResponseError::InvalidPartitions,
@@ -203,14 +231,18 @@ fn check_growth(server: &Server, topic: &CreatePartitionsTopic) -> Result<(), Re
     {
         return refuse(ResponseError::InvalidReplicaAssignment, NO_ASSIGNMENTS);
     }
-    Ok(())
+    Ok(group.policy.unwrap_or_default())
 }
 
 async fn grow_group(server: &Server, name: &str, shards: u32) -> Result<(), Refusal> {
     let change = GroupChange::new(name).shards(shards);
+    let is_away = |node: &Node| !is_live(node) || node.stopping;
     match server.center.update_group(&server.cluster, change).await {
-        // Too many brokers are down. Kafka would not refuse, so the client gets an error that it may retry.
-        Err(error) if error.code() == Some(Code::FailedPrecondition) => {
+        // The refusal may end when the brokers return.
+        Err(error)
+            if error.code() == Some(Code::FailedPrecondition)
+                && count_brokers(server, is_away) > 0 =>
+        {
             return refuse(ResponseError::RequestTimedOut, error.to_string());
         }
         result => result?,

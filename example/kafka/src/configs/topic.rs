@@ -39,8 +39,13 @@ pub struct Configs {
 
 /// Whether the records of a group need keys.
 pub fn is_compacted(layout: &Layout, group: u32) -> bool {
-    let settings = layout.settings.get(&group);
-    settings.is_some_and(|settings| settings.values.contains_key(COMPACTION))
+    tombstone_lifetime_ms(layout.settings.get(&group)).is_some()
+}
+
+/// Absent unless the library compacts a group with these settings.
+fn tombstone_lifetime_ms(settings: Option<&GroupSettings>) -> Option<u64> {
+    let limit = RetentionLimit::parse(settings?.values.get(COMPACTION)?)?;
+    limit.age_ms.filter(|_| limit.bytes.is_none())
 }
 
 impl Configs {
@@ -66,9 +71,8 @@ impl Configs {
             }
         }
         configs.put(MIN_ISR, policy.min_isr.to_string());
-        let limit = |name| setting(name).and_then(|text| RetentionLimit::parse(text));
-        let retention = limit(RETENTION);
-        match limit(COMPACTION).and_then(|lifetime| lifetime.age_ms) {
+        let retention = setting(RETENTION).and_then(|text| RetentionLimit::parse(text));
+        match tombstone_lifetime_ms(settings) {
             Some(lifetime_ms) => {
                 let was_both = configs.has(COMPACT) && configs.has(DELETE);
                 let policy = if was_both || retention.is_some() {

@@ -19,6 +19,7 @@ use placement_broker::Error;
 use super::commits::{load, store};
 use super::group::{Awaited, Caller, Group};
 use super::{OFFSETS_SHARDS, OFFSETS_TOPIC, Offsets, groups_of, with_group};
+use crate::metadata::has_live_isr;
 use crate::server::{Server, code};
 
 /// A group is dropped, with the replies that it owes, when its shard gets another leader.
@@ -133,7 +134,13 @@ pub async fn list(server: &Server, request: ListGroupsRequest) -> ListGroupsResp
             groups_of(server, shard),
         ) {
             (Ok(names), Ok(groups)) => (names, groups),
-            (Err(Error::NotLeader(_)), _) => continue,
+            (Err(Error::NotLeader(Some(_))), _) => continue,
+            // As in Kafka, the groups of a shard that is down are left out. During an election, the client must retry.
+            (Err(Error::NotLeader(None)), _)
+                if !has_live_isr(&server.broker.view().layout(), shard) =>
+            {
+                continue;
+            }
             _ => return response.with_error_code(ResponseError::CoordinatorLoadInProgress.code()),
         };
         listed.extend(

@@ -19,6 +19,8 @@ pub const MOVES_PAUSED: &str = "placement.moves_paused";
 const LAST_CRASH: &str = "placement.last_crash";
 /// The kinds of evidence in [`LAST_CRASH`] behind [`Layout::is_silent`].
 const SILENCES: [&str; 2] = ["silent", "cut_off"];
+/// The kinds of evidence in [`LAST_CRASH`] behind [`Layout::has_crashed`].
+const CRASHES: [&str; 2] = ["refused", "restarted"];
 
 /// A cluster's brokers, groups and shards.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -108,12 +110,24 @@ impl Layout {
     /// broker still counts as serving. Only a view of the [whole cluster](crate::Client::follow) knows this of all
     /// brokers.
     pub fn is_silent(&self, node: u32) -> bool {
+        self.has_evidence(node, &SILENCES)
+    }
+
+    /// Whether the center has found that the process of a broker's current registration has ended. Such a broker counts
+    /// as serving until its lease expires. Only a view of the [whole cluster](crate::Client::follow) knows this of all
+    /// brokers.
+    pub fn has_crashed(&self, node: u32) -> bool {
+        self.has_evidence(node, &CRASHES)
+    }
+
+    /// Whether [`LAST_CRASH`] has one of these `kinds` of evidence against a broker's current registration.
+    fn has_evidence(&self, node: u32, kinds: &[&str]) -> bool {
         let config = self.configs.get(&node);
         let record = config.and_then(|config| config.values.get(LAST_CRASH)?.split_once(' '));
         record
             .zip(self.nodes.get(&node))
             .is_some_and(|((epoch, evidence), broker)| {
-                epoch.parse() == Ok(broker.epoch) && SILENCES.contains(&evidence)
+                epoch.parse() == Ok(broker.epoch) && kinds.contains(&evidence)
             })
     }
 
@@ -333,13 +347,16 @@ mod tests {
     }
 
     #[test]
-    fn silence_counts_only_for_the_current_registration() {
-        for (record, is_silent) in [
-            ("5 silent", true),
-            ("5 cut_off", true),
-            ("4 silent", false),
-            ("5 heard", false),
-            ("5 refused", false),
+    fn silences_and_crashes_count_only_for_the_current_registration() {
+        for (record, is_silent, has_crashed) in [
+            ("5 silent", true, false),
+            ("5 cut_off", true, false),
+            ("4 silent", false, false),
+            ("5 heard", false, false),
+            ("5 refused", false, true),
+            ("5 restarted", false, true),
+            ("4 refused", false, false),
+            ("5 refuted", false, false),
         ] {
             let (mut layout, mut node, mut config) = <(Layout, Node, Config)>::default();
             node.epoch = 5;
@@ -347,6 +364,7 @@ mod tests {
             layout.nodes.insert(1, node);
             layout.configs.insert(1, config);
             assert_eq!(layout.is_silent(1), is_silent, "{record}");
+            assert_eq!(layout.has_crashed(1), has_crashed, "{record}");
             assert!(!layout.is_silent(2));
         }
     }
