@@ -65,6 +65,7 @@ KAFKA_MANIFEST := --manifest-path example/kafka/Cargo.toml
 KAFKA_FLAGS := $(KAFKA_MANIFEST) --release --locked --target-dir "$(TARGET_DIR)/kafka"
 KAFKA_BASELINE := $(TARGET_DIR)/kafka-45a35ea2/kafka-example
 KAFKA_WITHOUT_COMPACTION := $(TARGET_DIR)/kafka-2d078ddf/kafka-example
+KAFKA_LAST_RELEASE := $(TARGET_DIR)/kafka-$(lastword $(RELEASES))/kafka-example
 # Debian keeps the sources of Go libraries here.
 GO := CGO_ENABLED=0 GO111MODULE=off GOPATH=/usr/share/gocode go
 # The tests of the examples run the binaries of PROFILE.
@@ -350,8 +351,9 @@ bench-broker: setup ## benchmark the broker library beside 0.4.0's example and N
 	    --baseline "$(TARGET_DIR)/release/examples/broker-754ee18" $(ARGS)
 	@$(if $(ARGS),,$(CARGO) bench --profile release --locked --workspace --bench waits)
 
-bench-kafka: ## benchmark the Kafka example with librdkafka, beside 0.6.0's and the disk's limit; ARGS selects a part
-bench-kafka: needs-kafka $(KAFKA_BASELINE) kafka-tools programs
+bench-kafka: ## benchmark the Kafka example beside the last release's and the disk's limit; ARGS selects a part
+bench-kafka: KAFKA_BASELINE := $(KAFKA_LAST_RELEASE)
+bench-kafka: needs-kafka $(KAFKA_LAST_RELEASE) kafka-tools programs
 	@$(KAFKA_TESTS) tests/kafka/kafka_bench.py $(ARGS)
 	@$(KAFKA_TESTS) tests/kafka/kafka_bench_compaction.py $(ARGS)
 
