@@ -161,6 +161,9 @@ fn consumer_that_falls_behind_a_periodic_job_is_growing() -> Result<()> {
             if rig.warning("slow")? != "growing" {
                 quiet_second = second;
             } else if second >= quiet_second + PERIOD_SECONDS / 2 {
+                slow.leave().await?;
+                let warnings = &rig.show_consumers("slow")?["warnings"];
+                ensure!(*warnings == json!(["abandoned"]), "{warnings}");
                 return Ok(());
             }
             wait::rest(Duration::from_secs(1)).await;

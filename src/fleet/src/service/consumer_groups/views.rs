@@ -80,7 +80,11 @@ pub fn views<'a>(
             (LagWarning::Abandoned, is_behind && members.is_empty()),
             (LagWarning::Stalled, members.iter().any(is_stalled)),
             // The last sample is up to five seconds old, and a consumer group without lag is neither behind nor stuck.
-            (LagWarning::Growing, is_behind && has(Setback::Growing)),
+            // Without members, `abandoned` names the cause of the growth.
+            (
+                LagWarning::Growing,
+                is_behind && !members.is_empty() && has(Setback::Growing),
+            ),
             (LagWarning::Expired, has_expired),
             (LagWarning::Stuck, is_behind && has(Setback::Stuck)),
             (LagWarning::Skipped, has(Setback::Skipped)),
