@@ -107,6 +107,17 @@ async fn retention_is_explained_and_stored_as_it_was_typed() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn fields_of_the_policy_get_a_warning_as_settings() -> Result<()> {
+    let server = Server::center()?;
+    let mut fleet = Fleet::new(vec![server.url()]);
+    fleet.start(1, 1).await?;
+    let create = "group create a --shards 1 --replicas 1 --setting min_isr=2";
+    check(&server, create, "group update --min-isr")?;
+    check(&server, "group settings a Min-ISR=2", "update --min-isr")?;
+    check(&server, "group settings a replicas=3", "update --replicas")
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn every_config_of_the_kafka_example_gets_a_warning_as_a_setting() -> Result<()> {
     let server = Server::center()?;
     let mut fleet = Fleet::new(vec![server.url()]);

@@ -87,6 +87,13 @@ const KAFKA_CONFIGS: [(&[&str], &str); 13] = [
     ),
 ];
 
+/// The fields of a group that `group show` prints beside its settings, and the flags that change them.
+const POLICY_FIELDS: [(&str, &str); 3] = [
+    ("min_isr", "--min-isr"),
+    ("replicas", "--replicas"),
+    ("shards", "--shards"),
+];
+
 /// A sentence for each of these names and values that the broker library ignores, or that loses data.
 pub fn warnings<'a>(
     settings: impl Iterator<Item = (&'a String, &'a String)> + Clone,
@@ -95,15 +102,18 @@ pub fn warnings<'a>(
     let check = |(name, text): (&String, &String)| match name.as_str() {
         RETENTION => check_retention(text),
         COMPACTION => check_compaction(text),
-        _ => check_kafka_name(name).or_else(|| {
-            let lowered = name.to_lowercase();
-            // Beside `retention`, a longer name such as `retention_note` is the broker's own.
-            let extended = (!has_retention && lowered.starts_with(RETENTION)).then_some(RETENTION);
-            let meant = extended.or_else(|| misspelled(&lowered))?;
-            Some(format!(
-                "the broker library ignores the setting {name:?}; did you mean {meant}?"
-            ))
-        }),
+        _ => check_kafka_name(name)
+            .or_else(|| check_policy_name(name))
+            .or_else(|| {
+                let lowered = name.to_lowercase();
+                // Beside `retention`, a longer name such as `retention_note` is the broker's own.
+                let extended =
+                    (!has_retention && lowered.starts_with(RETENTION)).then_some(RETENTION);
+                let meant = extended.or_else(|| misspelled(&lowered))?;
+                Some(format!(
+                    "the broker library ignores the setting {name:?}; did you mean {meant}?"
+                ))
+            }),
     };
     settings.filter_map(check).collect()
 }
@@ -130,6 +140,14 @@ fn check_kafka_name(name: &str) -> Option<String> {
         .find(|(names, _)| names.contains(&config))?;
     Some(format!(
         "the broker library ignores Kafka's config {name:?}; {remedy}"
+    ))
+}
+
+fn check_policy_name(name: &str) -> Option<String> {
+    let field = name.to_lowercase().replace(['-', '.'], "_");
+    let (_, flag) = POLICY_FIELDS.iter().find(|(known, _)| *known == field)?;
+    Some(format!(
+        "the setting {name:?} does not change the group; use `group update {flag}`"
     ))
 }
 
