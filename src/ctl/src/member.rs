@@ -127,10 +127,16 @@ pub fn dash() -> String {
     "-".to_owned()
 }
 
+/// Whether a member has not responded to the current leader, which then counts its whole log as lag.
+pub fn is_lag_unknown(progress: &ProgressView) -> bool {
+    progress.matched == 0 && progress.last_contact_ms.is_none()
+}
+
 /// How far behind a member is.
 pub fn lag(progress: &ProgressView) -> String {
     match progress.state.known() {
         Some(ReplicationState::Snapshot) => "snapshot".to_owned(),
+        _ if is_lag_unknown(progress) => "unknown".to_owned(),
         _ => progress.lag_entries.to_string(),
     }
 }

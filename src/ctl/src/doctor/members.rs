@@ -13,6 +13,7 @@ use super::rotation::RevocationLists;
 use super::{CheckResult, Finding};
 use crate::Error;
 use crate::http::Client;
+use crate::member::is_lag_unknown;
 use crate::status::all::{Cluster, age, failure, lags, stall};
 use crate::status::centers;
 use crate::tables::cell;
@@ -223,8 +224,13 @@ fn progress(cluster: &Cluster) -> Finding {
             .progress
             .as_ref()
             .filter(|progress| lags(progress))?;
+        let bound = if is_lag_unknown(progress) {
+            "unknown, at most "
+        } else {
+            ""
+        };
         Some(format!(
-            "{}: {} entries",
+            "{}: {bound}{} entries",
             entry.member.alias, progress.lag_entries
         ))
     });

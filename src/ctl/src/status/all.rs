@@ -12,7 +12,7 @@ use crate::Error;
 use crate::arguments::Status;
 use crate::http::Client;
 use crate::http::response::Response;
-use crate::member::{contact, dash, lag};
+use crate::member::{contact, dash, is_lag_unknown, lag};
 use crate::output::{Output, notify, printable, table};
 use crate::tables::cell;
 
@@ -198,6 +198,9 @@ fn bar(report: &MemberStatus) -> Option<String> {
                 format!("snapshot, {sent_mib:.1} of {all_mib:.1} MiB"),
             )
         }
+        None if is_lag_unknown(progress) && report.member.role != MemberRole::Learner => {
+            return None;
+        }
         None if lags(progress) || report.member.role == MemberRole::Learner => {
             let all = progress.matched.saturating_add(progress.lag_entries);
             (
@@ -299,6 +302,12 @@ mod tests {
         let nearly = shown(Voter, progress(9_999_000, 1_001, None)).expect("it lags");
         assert!(nearly.contains(".]  99 % log"), "{nearly}");
         assert_eq!(shown(Voter, progress(1, LAG_ENTRIES_SMALL, None)), None);
+        let unheard = ProgressView {
+            last_contact_ms: None,
+            ..progress(0, 9_999, None)
+        };
+        assert_eq!(lag(&unheard), "unknown");
+        assert_eq!(shown(Voter, unheard), None);
         let empty = shown(Voter, progress(0, 0, Some((7, 0)))).expect("a snapshot");
         assert!(empty.contains("]   0 % snapshot"), "{empty}");
         assert_eq!(bar(&report(MemberRole::Leader, None, true)), None);
