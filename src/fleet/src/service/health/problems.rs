@@ -98,7 +98,8 @@ pub(super) fn find(
                 counts.stalled,
                 "hold writes until a dead replica leaves the ISR",
             ),
-            "start the brokers that are down, or wait for the leaders to remove them",
+            "start the brokers that are down, or wait for the leaders to remove them; a leader with `fail_over_fast` \
+             does so at the first write",
         ),
         (
             (Critical, "fencing_frozen"),
