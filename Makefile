@@ -172,7 +172,7 @@ dist: needs-python build ## build a tar.gz, a Debian package and the Python whee
 	@bin/dist.sh
 	@bin/dist.sh wheel
 
-release: needs-pgo build ## like dist, with a profile-guided server and the container image; installs LLVM
+release: needs-pgo build ## like dist, with a profile-guided server and the container image; needs rustup's llvm-tools
 	@bin/pgo.sh
 	@BIN="$(TARGET_DIR)/pgo/optimized/placement-center" AGENT="$(TARGET_DIR)/release/placement-agent" bin/dist.sh
 	@bin/dist.sh wheel

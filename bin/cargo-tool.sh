@@ -4,7 +4,7 @@
 # Usage: bin/cargo-tool.sh DIRECTORY deny|fuzz|nextest|semver-checks
 set -euo pipefail
 
-declare -A versions=([deny]=0.22.3 [fuzz]=0.13.2 [nextest]=0.9.143 [semver-checks]=0.51.0)
+declare -A versions=([deny]=0.22.3 [fuzz]=0.13.2 [nextest]=0.9.155 [semver-checks]=0.51.0)
 if [[ $# -ne 2 || -z ${versions[$2]:-} ]]; then
   sed -n 's/^# Usage: /usage: /p' "$0" >&2
   exit 2

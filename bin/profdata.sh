@@ -1,6 +1,6 @@
 #!/bin/bash
 # Runs the llvm-profdata that fits rustc, because the format of profiles changes with LLVM: that of
-# `rustup component add llvm-tools`, or else Debian's.
+# `rustup component add llvm-tools`, or else the system's of the same version.
 # Usage: bin/profdata.sh ARGUMENT...
 set -euo pipefail
 

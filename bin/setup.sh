@@ -97,7 +97,6 @@ missing_packages() {
     command -v curl >/dev/null || echo curl
     command -v ip >/dev/null || [ -x /usr/sbin/ip ] || echo iproute2
   elif [ "$wanted" = redis-clients ]; then
-    command -v npm >/dev/null || echo npm
     command -v php >/dev/null || echo php-cli
     php -r 'require "Predis/autoload.php";' >/dev/null 2>&1 || echo php-predis
     command -v ruby >/dev/null || echo ruby
@@ -112,7 +111,6 @@ missing_packages() {
     command -v go >/dev/null || echo golang-go
     [ -d /usr/share/gocode/src/github.com/Shopify/sarama ] || echo golang-github-shopify-sarama-dev
   elif [ "$wanted" = kafka-clients ]; then
-    command -v npm >/dev/null || echo npm
     command -v ip >/dev/null || [ -x /usr/sbin/ip ] || echo iproute2
   elif [ "$wanted" = mqtt ]; then
     command -v mosquitto >/dev/null || [ -x /usr/sbin/mosquitto ] || echo mosquitto
@@ -126,13 +124,9 @@ missing_packages() {
     command -v systemd-nspawn >/dev/null || echo systemd-container
     command -v mmdebstrap >/dev/null || echo mmdebstrap
     command -v ssh-keygen >/dev/null || echo openssh-client
-  elif [ "$wanted" = pgo ]; then
-    "$(dirname "$0")/profdata.sh" --version >/dev/null 2>&1 ||
-      rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/llvm-\1/p'
   elif [ "$wanted" = lint ]; then
     command -v shellcheck >/dev/null || echo shellcheck
-    command -v npm >/dev/null || echo npm
-  elif [ -n "$wanted" ] && [ "$wanted" != python ]; then
+  elif [[ ! $wanted =~ ^(python|pgo)?$ ]]; then
     compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || compgen -G '/usr/lib*/faketime' >/dev/null ||
       [ -d /usr/local/lib/faketime ] || echo libfaketime
     command -v nginx >/dev/null || [ -x /usr/sbin/nginx ] || echo nginx
@@ -231,6 +225,13 @@ if [ "$wanted" = test ] && [ "$(uname -s)" != Linux ]; then
   fail "the tests need Linux"
 fi
 
+# Like Rust, Node.js is not installed here, because Debian's is too old.
+if [[ $wanted =~ ^(lint|kafka-clients|redis-clients)$ ]]; then
+  remedy="put Node.js 26 and its npm on the PATH, see https://nodejs.org"
+  command -v node >/dev/null && command -v npm >/dev/null || fail "node or npm is missing: $remedy"
+  require_version Node.js 26.0 "$(node --version)" "$remedy"
+fi
+
 read -r -a packages <<<"$(missing_packages | xargs)"
 [ -z "${packages[*]:-}" ] || install_packages "${packages[@]}"
 
@@ -246,4 +247,7 @@ if [ "$wanted" = test ]; then
   require_version etcd 3.4 "$(ETCDCTL_API=3 etcdctl version)" "put a newer etcd and etcdctl on the PATH"
 elif [ "$wanted" = lint ]; then
   { cargo fmt --version && cargo clippy --version; } >/dev/null || fail "run: rustup component add rustfmt clippy"
+elif [ "$wanted" = pgo ]; then
+  "$(dirname "$0")/profdata.sh" --version >/dev/null 2>&1 ||
+    fail "the llvm-profdata of this Rust toolchain is missing; run: rustup component add llvm-tools"
 fi

@@ -157,10 +157,10 @@ impl Broker {
     async fn run(mut self) {
         // Brokers start at different members and move to the next on failure.
         let mut retry = tokio::time::interval(HEARTBEAT / 5);
-        for at in self.node as usize.. {
+        let urls = self.urls.clone();
+        for url in urls.iter().cycle().skip(self.node as usize) {
             retry.tick().await;
-            let url = self.urls[at % self.urls.len()].clone();
-            if let Err(error) = self.run_session(&url).await {
+            if let Err(error) = self.run_session(url).await {
                 println!("broker {} leaves {url}: {error:#}", self.node);
             }
         }

@@ -14,7 +14,6 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 use std::cell::{Cell, RefCell};
-use std::convert::Infallible;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -127,12 +126,9 @@ fn shard(session: &Session, shard: &Shard) -> Value {
 pub type Answer = (StatusCode, &'static str, String);
 
 /// Answers one request per connection, forever.
-pub async fn serve(
-    listener: Option<TcpListener>,
-    respond: impl Fn(&Parts) -> Answer,
-) -> Infallible {
+pub async fn serve(listener: Option<TcpListener>, respond: impl Fn(&Parts) -> Answer) -> ! {
     let Some(listener) = listener else {
-        return std::future::pending().await;
+        std::future::pending().await
     };
     let service = service_fn(|request: Request<_>| {
         let (status, content_type, body) = respond(&request.into_parts().0);

@@ -10,7 +10,6 @@ use placement_client::cluster::Layout;
 use placement_client::cluster::{COPY_RATE, MOVES_PAUSED, RESTART_SOAK};
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::io::Write;
 use std::os::unix::fs::fchown;
 use std::path::PathBuf;
@@ -73,7 +72,7 @@ pub async fn create_config_file(config: &Config) {
 }
 
 /// Writes each version of the configuration and runs the hook, until both have succeeded.
-pub async fn apply_config(session: &Session) -> Infallible {
+pub async fn apply_config(session: &Session) -> ! {
     let mut wanted = session.broker_config.wanted.subscribe();
     let mut backoff = Backoff::long();
     loop {
@@ -129,7 +128,7 @@ pub async fn write(
 }
 
 /// Answers broadcasts, and takes the broker's turn in rolling restarts.
-pub async fn obey(session: &Session) -> Infallible {
+pub async fn obey(session: &Session) -> ! {
     let mut commands = session.broker.commands();
     let mut backoff = Backoff::long();
     loop {

@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 
 use placement_client::cluster::Layout;
 use tokio::sync::watch;
@@ -71,7 +70,7 @@ impl GroupSettings {
 }
 
 /// Writes each version of the file, and has the `config` hook run.
-pub async fn deliver(session: &Session) -> Infallible {
+pub async fn deliver(session: &Session) -> ! {
     let settings = &session.group_settings;
     let mut wanted = settings.wanted.subscribe();
     let mut backoff = Backoff::long();

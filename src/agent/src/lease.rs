@@ -95,7 +95,7 @@ impl Lease {
     }
 
     /// Reads the lease at every tick, which shows that the agent is not stuck.
-    pub async fn keep_reading(&self) -> std::convert::Infallible {
+    pub async fn keep_reading(&self) -> ! {
         loop {
             self.remaining();
             lock(&self.guards).alive_at = Instant::now();

@@ -27,7 +27,6 @@ use futures::FutureExt;
 use placement_client::Client;
 use placement_client::broker::{DataDirectory, ShutdownEnd};
 use startup::{prepare, register};
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
@@ -109,12 +108,12 @@ pub async fn run(mut config: Config, client: Client) -> Result<(), Error> {
         }))
     };
     let result = tokio::select! {
-        never = scratch::maintain(&config, restore_files) => match never {},
-        never = endpoint::serve(assignments, |it| endpoint::respond(it, &published)) => match never {},
-        never = endpoint::serve(checks, |it| health::respond(it, &published)) => match never {},
-        never = thaw_on_request(thaw_requests, &published) => match never {},
-        never = Box::pin(discovery) => match never {},
-        never = reaping => match never {},
+        never = scratch::maintain(&config, restore_files) => never,
+        never = endpoint::serve(assignments, |it| endpoint::respond(it, &published)) => never,
+        never = endpoint::serve(checks, |it| health::respond(it, &published)) => never,
+        never = thaw_on_request(thaw_requests, &published) => never,
+        never = Box::pin(discovery) => never,
+        never = reaping => never,
         result = Box::pin(agent.run()) => result,
     };
     let _ = timeout(EXIT_TIME, process::all_ended()).await;
@@ -236,7 +235,7 @@ impl Agent {
             biased;
             _ = session.panicked.wait() => None,
             end = serving => end.ok(),
-            never = session.lease.keep_reading() => match never {},
+            never = session.lease.keep_reading() => never,
         };
         match end {
             Some(end) => end,
@@ -377,7 +376,7 @@ async fn wait_while(holds: impl Fn() -> bool) {
 }
 
 /// Thaws the program at every SIGUSR1.
-async fn thaw_on_request(mut requests: Signal, published: &Published) -> Infallible {
+async fn thaw_on_request(mut requests: Signal, published: &Published) -> ! {
     loop {
         requests.recv().await;
         published

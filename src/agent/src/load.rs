@@ -9,7 +9,6 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use tokio::time::sleep;
 
 /// Load figures, or why they are invalid. That fails the load report and not the status, which would take the shards
@@ -81,7 +80,7 @@ impl TryFrom<BTreeMap<String, u64>> for Amounts {
 }
 
 /// Reports as often as the center asks, if the agent measures or the status has a capacity.
-pub async fn report(session: &Session) -> Infallible {
+pub async fn report(session: &Session) -> ! {
     let mut reporter = session.broker.load_reporter();
     let mut last_error = None;
     let mut meter = Meter::new(session.config.cpu, session.config.memory);

@@ -10,7 +10,6 @@ use rustix::process::{
     Pid, Resource, Signal, WaitOptions, getpid, getppid, getrlimit, kill_process,
     set_child_subreaper, set_parent_process_death_signal, setrlimit, wait,
 };
-use std::convert::Infallible;
 use std::ffi::CString;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -50,7 +49,7 @@ pub fn tied_to_parent(user: Option<&str>, command: &[String]) -> Command {
 
 /// The child's side of [`tied_to_parent`]. Returns only if it fails.
 pub fn exec(parent: i32, user: Option<&str>, arguments: &[String]) -> Error {
-    let attempt = || -> io::Result<Infallible> {
+    let attempt = || -> io::Result<!> {
         let mut command = Command::new(&arguments[0]);
         if let Some(user) = user
             .map(find_user)
@@ -123,7 +122,7 @@ pub fn descendants_of(root: Pid) -> Vec<Pid> {
 
 /// Prepares the agent to have many guards, and to inherit the processes of one that is killed. The returned future
 /// reaps all of its children.
-pub fn become_reaper() -> io::Result<impl Future<Output = Infallible>> {
+pub fn become_reaper() -> io::Result<impl Future<Output = !>> {
     let mut files = getrlimit(Resource::Nofile);
     files.current = files
         .current

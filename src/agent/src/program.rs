@@ -9,7 +9,6 @@ use crate::records;
 use crate::redis;
 use crate::saving::Saving;
 use std::cell::RefCell;
-use std::convert::Infallible;
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
@@ -123,5 +122,5 @@ async fn terminate(running: &Guarded, config: &Config, grace: Grace) {
             sleep(config.timing.shutdown).await;
         }
     };
-    let _: Result<Option<Infallible>, _> = timeout(grace.saving, waiting).await;
+    let _: Result<Option<!>, _> = timeout(grace.saving, waiting).await;
 }

@@ -7,7 +7,6 @@ use crate::lease::TICK;
 use crate::session::Session;
 use placement_client::cluster::{ShardId, ShardLogEnd, ShardStatus};
 use placement_client::{Code, Error};
-use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -19,7 +18,7 @@ const UNSUPPORTED_INTERVAL: Duration = Duration::from_secs(1);
 const ROUNDS_PER_REPORT_MAX: u64 = 10;
 
 /// Keeps the center informed of every shard's condition.
-pub async fn states(session: &Session) -> Infallible {
+pub async fn states(session: &Session) -> ! {
     let mut reporter = session.broker.shard_reporter();
     let mut rounds_without_time = 0;
     let mut last_code = None;
@@ -86,7 +85,7 @@ fn status(session: &Session, shard: &Shard) -> Option<ShardStatus> {
 }
 
 /// Sends the positions that the center waits for, once for every status.
-pub async fn log_ends(session: &Session) -> Infallible {
+pub async fn log_ends(session: &Session) -> ! {
     // The center reads the positions of an asynchronous program differently, and learns of one from that report.
     session.reported.wait().await;
     let mut last_sample = None;

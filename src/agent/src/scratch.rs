@@ -2,7 +2,6 @@
 
 use crate::config::Config;
 use crate::records::Records;
-use std::convert::Infallible;
 use std::fs::{DirBuilder, File, Permissions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -21,7 +20,7 @@ pub fn create() -> io::Result<TempDir> {
 }
 
 /// Protects the directory from systemd-tmpfiles, and creates it again if something else deletes it.
-pub async fn maintain(config: &Config, on_loss: impl Fn()) -> Infallible {
+pub async fn maintain(config: &Config, on_loss: impl Fn()) -> ! {
     while config.is_ephemeral() {
         let _lock = lock(&config.data);
         // Fails while the directory exists.

@@ -24,7 +24,6 @@ use placement_client::cluster::ShardLogEnd;
 use rustix::process::Pid;
 use std::cell::{Ref, RefCell};
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -135,15 +134,15 @@ impl Session {
             biased;
             failure = self.program.while_online(|| self.program.ended()) => (Fate::Kill, failure),
             end = self.end.wait() => end.clone(),
-            never = self.tick() => match never {},
-            never = Box::pin(self.follow_center()) => match never {},
-            never = Box::pin(status::watch(self)) => match never {},
-            never = Box::pin(reports::states(self)) => match never {},
-            never = Box::pin(reports::log_ends(self)) => match never {},
-            never = Box::pin(load::report(self)) => match never {},
-            never = Box::pin(fleet::apply_config(self)) => match never {},
-            never = Box::pin(group_settings::deliver(self)) => match never {},
-            never = Box::pin(fleet::obey(self)) => match never {},
+            never = self.tick() => never,
+            never = Box::pin(self.follow_center()) => never,
+            never = Box::pin(status::watch(self)) => never,
+            never = Box::pin(reports::states(self)) => never,
+            never = Box::pin(reports::log_ends(self)) => never,
+            never = Box::pin(load::report(self)) => never,
+            never = Box::pin(fleet::apply_config(self)) => never,
+            never = Box::pin(group_settings::deliver(self)) => never,
+            never = Box::pin(fleet::obey(self)) => never,
         }
     }
 
@@ -157,7 +156,7 @@ impl Session {
         self.slots.take();
     }
 
-    async fn tick(&self) -> Infallible {
+    async fn tick(&self) -> ! {
         loop {
             let started = Instant::now();
             if self
@@ -179,7 +178,7 @@ impl Session {
         }
     }
 
-    async fn follow_center(&self) -> Infallible {
+    async fn follow_center(&self) -> ! {
         let mut view = self.broker.follow();
         let me = self.broker.member();
         let error = loop {

@@ -10,7 +10,6 @@ use crate::load::{Amounts, BrokerLoad, Figures};
 use crate::session::Session;
 use serde::Deserialize;
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -133,10 +132,10 @@ pub async fn sample(
 }
 
 /// Keeps running the hook, and tells the core each result.
-pub async fn watch(session: &Session) -> Infallible {
+pub async fn watch(session: &Session) -> ! {
     let timing = &session.config.timing;
     if session.config.hook(Kind::Status).is_none() {
-        return std::future::pending().await;
+        std::future::pending().await
     }
     let mut backoff = Backoff::short();
     let mut retry = None;

@@ -357,6 +357,7 @@ impl ProducerTable {
 mod tests {
     use super::*;
     use crate::NewBatch;
+    use std::assert_matches;
 
     fn append(table: &mut ProducerTable, producer: u128, number: u64, time_ms: u64) {
         let sequence = Sequence::new(producer, number);
@@ -382,14 +383,11 @@ mod tests {
             (10..100_010).all(|producer| table.check(Sequence::new(producer, 0), 1) != Ok(None))
         );
         assert_eq!(ProducerTable::decode(&table.encode()).unwrap(), table);
-        assert!(matches!(
-            table.check(Sequence::new(1, 99_995), 1),
-            Ok(Some(_))
-        ));
-        assert!(matches!(
+        assert_matches!(table.check(Sequence::new(1, 99_995), 1), Ok(Some(_)));
+        assert_matches!(
             table.check(Sequence::new(1, 99_995), 2),
             Err(Error::Reused { .. })
-        ));
+        );
         assert_eq!(
             table.check(Sequence::new(1, 99_990), 1),
             Err(Error::Forgotten)

@@ -1,6 +1,5 @@
 //! Runs the builder's code, and other work that may never end, on the [pool](broker_log::pool).
 
-use std::convert::Infallible;
 use std::io;
 use std::ops::{Deref, DerefMut};
 
@@ -35,7 +34,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
 }
 
 /// A shutdown waits briefly until all clones of this value are dropped.
-pub(crate) type Unfinished = mpsc::Sender<Infallible>;
+pub(crate) type Unfinished = mpsc::Sender<!>;
 
 /// A value of the builder's, which is dropped on the pool, because its `Drop` may block or panic.
 pub(crate) struct Offloaded<T: Send + 'static> {

@@ -123,7 +123,7 @@ impl Members {
     /// Switches to the member `other` if the current one is `hung`.
     fn leave(&self, hung: MemberCursor, other: MemberCursor) {
         let distance = other.0.wrapping_sub(hung.0);
-        let _ = self.cursor.fetch_update(Relaxed, Relaxed, |cursor| {
+        let _ = self.cursor.try_update(Relaxed, Relaxed, |cursor| {
             (cursor % self.len() == hung.0 % self.len()).then(|| cursor.wrapping_add(distance))
         });
     }

@@ -9,7 +9,6 @@ mod signals;
 mod stop;
 
 use std::backtrace::{Backtrace, BacktraceStatus};
-use std::convert::Infallible;
 use std::ffi::OsString;
 use std::future::Future;
 use std::io::{self, Write};
@@ -242,8 +241,8 @@ async fn supervise(
     let first = tokio::select! {
         ended = &mut node => return ended.map(|()| code::STOPPED),
         signal = signals.next() => signal,
-        never = limit_start_wait() => match never {},
-        never = memory::purge_when_idle() => match never {},
+        never = limit_start_wait() => never,
+        never = memory::purge_when_idle() => never,
     };
     output::notify_systemd("STOPPING=1");
     stop.requested.cancel();
@@ -270,7 +269,7 @@ async fn supervise(
 }
 
 /// Tells systemd after [`START_WAIT_MAX`] that the start is complete. It ignores that if the member already serves.
-async fn limit_start_wait() -> Infallible {
+async fn limit_start_wait() -> ! {
     tokio::time::sleep(START_WAIT_MAX).await;
     output::notify_systemd("READY=1");
     std::future::pending().await

@@ -103,7 +103,7 @@ impl Shared {
             let add =
                 |used| (used == 0 || used + wanted <= priority.share(max)).then_some(used + wanted);
             pending
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, add)
                 .map_err(|_| ProposeError::Overloaded)
         };
         reserve(&self.pending_count, 1, self.count_max)?;

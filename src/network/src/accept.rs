@@ -4,7 +4,6 @@ use futures::StreamExt;
 use futures::future::{AbortHandle, abortable};
 use futures::stream::FuturesUnordered;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 
@@ -17,7 +16,7 @@ pub async fn serve<F: Future<Output = ()>>(
     listener: &TcpListener,
     connections_max: usize,
     handle: impl Fn(TcpStream) -> F,
-) -> Infallible {
+) -> ! {
     let (mut running, mut count) = (FuturesUnordered::new(), 0_u64);
     let mut open = BTreeMap::<u64, AbortHandle>::new();
     loop {

@@ -35,32 +35,47 @@ macro_rules! generated {
 
 generated!(
     /// One stored key, as etcd v3 puts it on the wire.
-    mvccpb, "mvccpb");
+    mvccpb,
+    "mvccpb"
+);
 generated!(
     /// Permissions, as etcd v3 puts them on the wire.
-    authpb, "authpb");
+    authpb,
+    "authpb"
+);
 generated!(
     /// The etcd v3 client API.
-    etcdserverpb, "etcdserverpb");
+    etcdserverpb,
+    "etcdserverpb"
+);
 generated!(
     /// etcd's lock service.
-    v3lockpb, "v3lockpb");
+    v3lockpb,
+    "v3lockpb"
+);
 generated!(
     /// etcd's election service.
-    v3electionpb, "v3electionpb");
+    v3electionpb,
+    "v3electionpb"
+);
 
 /// APIs and records of the placement center itself.
 pub mod placement {
     generated!(
         /// The native client API.
-        v1, "placement.v1", "servers/placement.v1");
+        v1,
+        "placement.v1",
+        "servers/placement.v1"
+    );
 
     /// The service that members call on each other. Not public API.
     #[doc(hidden)]
     pub mod peer {
         generated!(
             /// The gRPC service of the peer port.
-            v1, "placement.peer.v1");
+            v1,
+            "placement.peer.v1"
+        );
     }
 
     /// Records that only members of the center exchange or store. Not public API.
@@ -68,7 +83,9 @@ pub mod placement {
     pub mod internal {
         generated!(
             /// Commands of the replicated log.
-            v1, "placement.internal.v1");
+            v1,
+            "placement.internal.v1"
+        );
     }
 }
 

@@ -45,6 +45,16 @@ class Setup(unittest.TestCase):
             self.assertIn(message, done.stderr)
         self.assertIn("Python 3.10 is too old", self.setup({"python3": "echo Python 3.10.12"}, "python").stderr)
 
+    def test_a_missing_or_old_tool_of_one_target_is_named(self) -> None:
+        for programs, group, message in (
+            ({}, "lint", "node or npm is missing"),
+            ({"node": "echo v24.9.0", "npm": ":"}, "lint", "Node.js 24.9 is too old"),
+            ({"python3": "echo Python 3.11.2"}, "pgo", "rustup component add llvm-tools"),
+        ):
+            done = self.setup(programs, group)
+            self.assertEqual(done.returncode, 1, message)
+            self.assertIn(message, done.stderr)
+
 
 class RocksDb(unittest.TestCase):
     def levels(self, flags: str) -> set[str]:

@@ -1,4 +1,5 @@
 use super::*;
+use std::assert_matches;
 
 const BROKER: &str = "center = [\"a:1\"]\ncluster = \"k:n\"\nnode = 1\ndata = \"d\"\n";
 const WORKER: &str = "program = { command = [\"sh\"], per_shard = true }\n";
@@ -81,7 +82,7 @@ fn windows_line_ends_and_byte_order_mark_are_accepted() {
     let text = format!("\u{feff}{BROKER}{HOOKS}hooks.status = \"http://[::1]:8080/s\"\n");
     let config = load(&text.replace('\n', "\r\n")).unwrap();
     assert_eq!(config.data, config.directory.join("d"));
-    assert!(matches!(config.hook(Kind::Status), Some(Hook::Http(_))));
+    assert_matches!(config.hook(Kind::Status), Some(Hook::Http(_)));
 }
 
 #[test]

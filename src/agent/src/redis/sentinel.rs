@@ -23,7 +23,6 @@ use placement_client::cluster::ClusterView;
 use redis::Value;
 use reply::Reply;
 use std::cell::RefCell;
-use std::convert::Infallible;
 use std::io;
 use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
@@ -50,9 +49,9 @@ pub async fn serve(
     config: Rc<Config>,
     client: Client,
     published: &Published,
-) -> Infallible {
+) -> ! {
     let Some((listener, driver)) = listener.zip(config.driver()) else {
-        return std::future::pending().await;
+        std::future::pending().await
     };
     let topology = watch::Sender::new(Rc::new(Topology {
         me: config.node,
@@ -103,7 +102,7 @@ async fn follow(
     config: &Config,
     published: &Published,
     topology: &watch::Sender<Rc<Topology>>,
-) -> Infallible {
+) -> ! {
     // The cluster may not exist before the broker has registered.
     while published.session().is_none() {
         sleep(TICK).await;

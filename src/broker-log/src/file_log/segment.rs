@@ -203,7 +203,7 @@ pub(super) fn walk(
     let bytes = Bytes::from(salvage(path, position)?.bytes);
     let mut passed = 0;
     Ok(std::iter::from_fn(move || {
-        let offset = Some(offsets.start).filter(|_| !offsets.is_empty())?;
+        let offset = (!offsets.is_empty()).then_some(offsets.start)?;
         let rest = &bytes[passed..];
         let (record, _) = split_record(rest).unwrap_or_default();
         let is_intact = record

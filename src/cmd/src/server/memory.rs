@@ -1,7 +1,6 @@
 //! Keeps the server's memory small: sizes caches and queues from `storage.memory_mib` or from the limit of the
 //! process's cgroup, turns off huge pages, and makes the allocator return memory promptly where that is short.
 
-use std::convert::Infallible;
 use std::hint::black_box;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
@@ -53,7 +52,7 @@ pub fn configure_allocator() {
 }
 
 /// Makes an idle process return freed memory. mimalloc has no thread for that: it purges only while it frees a page.
-pub async fn purge_when_idle() -> Infallible {
+pub async fn purge_when_idle() -> ! {
     loop {
         tokio::time::sleep(PURGE_INTERVAL).await;
         drop(black_box(Vec::<u8>::with_capacity(OWN_PAGE_BYTES)));

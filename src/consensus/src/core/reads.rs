@@ -197,8 +197,11 @@ impl Reads {
 pub(crate) fn parse_context(context: &[u8]) -> Option<(u64, u64, u64)> {
     let context: &[u8; CONTEXT_BYTES] = context.try_into().ok()?;
     let mut words = context
-        .chunks_exact(8)
-        .map(|chunk| u64::from_be_bytes(chunk.try_into().expect("chunks of eight")));
+        .as_chunks()
+        .0
+        .iter()
+        .copied()
+        .map(u64::from_be_bytes);
     Some((words.next()?, words.next()?, words.next()?))
 }
 

@@ -124,6 +124,7 @@ fn push<T>(queue: &mut VecDeque<T>, value: T, length: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     /// Feeds up to 100 samples and returns the first decision to move leadership.
     fn first_transfer(
@@ -172,10 +173,7 @@ mod tests {
             applied_index: 9.min(number + 9),
         };
         let moved = first_transfer(&mut LeaderHealth::default(), hanging);
-        assert!(
-            matches!(moved, Some((8..=10, Reason::SlowDisk))),
-            "{moved:?}"
-        );
+        assert_matches!(moved, Some((8..=10, Reason::SlowDisk)));
     }
 
     #[test]
@@ -195,10 +193,7 @@ mod tests {
             ..healthy(number)
         };
         let moved = first_transfer(&mut LeaderHealth::default(), behind);
-        assert!(
-            matches!(moved, Some((13.., Reason::SlowApply))),
-            "{moved:?}"
-        );
+        assert_matches!(moved, Some((13.., Reason::SlowApply)));
         let keeping_up = |number: u64| HealthSample {
             applied_index: (1000 * number).saturating_sub(3000),
             ..healthy(number)

@@ -2,6 +2,7 @@
 
 use super::*;
 use raft::Storage as _;
+use std::assert_matches;
 use storage::LogWrite;
 
 fn entry(index: u64, kind: EntryType) -> Entry {
@@ -134,11 +135,11 @@ fn misplaced_entry_is_reported_as_corrupt() {
         )
         .expect("the memory log writes");
     let view = LogView::open(store, ConfState::default(), CACHE_BYTES_MAX).expect("the log opens");
-    assert!(matches!(
+    assert_matches!(
         view.term_at(1),
         Err(LogError::Codec(CodecError::Misplaced {
             record: 1,
             entry: 9
         }))
-    ));
+    );
 }

@@ -2,7 +2,6 @@
 
 use data_path::raft::{Deadline, Raft};
 use parking_lot::Mutex;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -42,7 +41,7 @@ impl Freshness {
     }
 
     /// Makes the time for stale answers count from the loss of the leader, and not from the last query.
-    pub(super) async fn track(&self) -> Infallible {
+    pub(super) async fn track(&self) -> ! {
         while !self.stale_max.is_zero() {
             self.confirm().await;
             sleep(CONFIRM_INTERVAL).await;

@@ -4,7 +4,6 @@ use super::Server;
 use super::message::{EDNS_BYTES_MAX, Transport};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -34,7 +33,7 @@ impl Listener {
     }
 
     /// Runs as one task, so a flood takes at most one core.
-    pub async fn serve(self, server: Server, stop: CancellationToken) -> Result<(), Infallible> {
+    pub async fn serve(self, server: Server, stop: CancellationToken) -> Result<(), !> {
         tokio::select! {
             never = serve_datagrams(&self.udp, &server) => Err(never),
             never = network::serve(&self.tcp, CONNECTIONS_MAX, |stream| converse(stream, &server)) => Err(never),
@@ -44,7 +43,7 @@ impl Listener {
     }
 }
 
-async fn serve_datagrams(socket: &UdpSocket, server: &Server) -> Infallible {
+async fn serve_datagrams(socket: &UdpSocket, server: &Server) -> ! {
     // One byte more shows that a datagram is too long.
     let mut buffer = vec![0; usize::from(EDNS_BYTES_MAX) + 1];
     let mut queries = FuturesUnordered::new();

@@ -18,7 +18,6 @@ const PLAIN_BYTES_MAX: u16 = 512;
 pub(super) const EDNS_BYTES_MAX: u16 = 1232;
 /// The size of a UDP response to a trusted client. It has room for [`TARGETS_MAX`] targets with usual names.
 const TRUSTED_BYTES_MAX: u16 = 32 << 10;
-const LABEL_BYTES_MAX: u8 = 63;
 /// Targets per response. This many of the longest fit a TCP message.
 pub(super) const TARGETS_MAX: usize = 200;
 
@@ -92,51 +91,6 @@ pub async fn respond(
     transport: Transport,
     find: impl AsyncFnOnce(Subject) -> Result<Vec<Target>, RCODE>,
 ) -> Option<Vec<u8>> {
-    let mut response = answer(zone, &parsable(packet), transport, find).await?;
-    // A response is only a header, or repeats the question at the same place.
-    if let Some((offset, fields)) = type_and_class(packet)
-        && let Some(repeated) = response.get_mut(offset..offset + fields.len())
-    {
-        repeated.copy_from_slice(&fields);
-    }
-    Some(response)
-}
-
-/// The offset and the bytes of the first question's type and class.
-fn type_and_class(packet: &[u8]) -> Option<(usize, [u8; 4])> {
-    let mut offset = HEADER_BYTES;
-    loop {
-        let length = *packet
-            .get(offset)
-            .filter(|length| **length <= LABEL_BYTES_MAX)?;
-        offset += 1 + usize::from(length);
-        if length == 0 {
-            return Some((offset, *packet[offset..].first_chunk()?));
-        }
-    }
-}
-
-/// An unknown type or class is no format error (RFC 3597), but simple-dns cannot parse it. This puts a type without
-/// records, or a class that is refused, in its place.
-pub fn parsable(packet: &[u8]) -> Vec<u8> {
-    let mut packet = packet.to_vec();
-    if let Some((offset, fields)) = type_and_class(&packet) {
-        let qtype =
-            QTYPE::try_from(u16::from_be_bytes([fields[0], fields[1]])).unwrap_or(TYPE::TXT.into());
-        let class =
-            CLASS::try_from(u16::from_be_bytes([fields[2], fields[3]])).unwrap_or(CLASS::CH);
-        let known = [u16::from(qtype), class as u16].map(u16::to_be_bytes);
-        packet[offset..offset + fields.len()].copy_from_slice(known.as_flattened());
-    }
-    packet
-}
-
-async fn answer(
-    zone: &Zone,
-    packet: &[u8],
-    transport: Transport,
-    find: impl AsyncFnOnce(Subject) -> Result<Vec<Target>, RCODE>,
-) -> Option<Vec<u8>> {
     let header = packet.get(..HEADER_BYTES)?;
     if header_buffer::has_flags(header, PacketFlag::RESPONSE).ok()? {
         return None;
@@ -152,13 +106,14 @@ async fn answer(
         opt_codes: Vec::new(),
         udp_packet_size: EDNS_BYTES_MAX,
         version: 0,
+        flags: 0,
     });
     if query.has_flags(PacketFlag::RECURSION_DESIRED) {
         response.set_flags(PacketFlag::RECURSION_DESIRED);
     }
     response.questions.clone_from(&query.questions);
     let question = &query.questions[0];
-    let meaning = check(&query, packet).and_then(|()| zone.meaning(&question.qname));
+    let meaning = check(&query).and_then(|()| zone.meaning(&question.qname));
     let lists_members = matches!(meaning, Ok(Meaning::Apex)) && question.qtype == TYPE::NS.into();
     let targets = match meaning {
         Ok(Meaning::Resource(cluster, resource)) => {
@@ -197,21 +152,11 @@ async fn answer(
     encode(response, bytes_max.into())
 }
 
-/// simple-dns reverses the four bytes of an OPT record's extended code, version and flags, so that its `version` is the
-/// byte with the DNSSEC flag.
-fn edns_version(query: &Packet<'_>, packet: &[u8]) -> Option<u8> {
-    let [high, low] = query.opt()?.udp_packet_size.to_be_bytes();
-    // The root name, the type OPT, and the size.
-    let start = [0, 0, 41, high, low];
-    let mut candidates = packet.windows(7).skip(HEADER_BYTES);
-    candidates.find(|it| it.starts_with(&start)).map(|it| it[6])
-}
-
-fn check(query: &Packet<'_>, packet: &[u8]) -> Result<(), RCODE> {
+fn check(query: &Packet<'_>) -> Result<(), RCODE> {
     let Question { qtype, qclass, .. } = query.questions[0];
     if query.opcode() != OPCODE::StandardQuery {
         Err(RCODE::NotImplemented)
-    } else if edns_version(query, packet) > Some(0) {
+    } else if query.opt().is_some_and(|opt| opt.version > 0) {
         Err(RCODE::BADVERS)
     } else if qclass != QCLASS::CLASS(CLASS::IN) || matches!(qtype, QTYPE::AXFR | QTYPE::IXFR) {
         Err(RCODE::Refused)
@@ -298,11 +243,7 @@ fn start_of_authority(zone: &Zone) -> ResourceRecord<'_> {
 /// Leaves out what does not fit: first the additional records, then answers, for which the client asks over TCP.
 fn encode(mut response: Packet<'_>, bytes_max: usize) -> Option<Vec<u8>> {
     loop {
-        let mut bytes = response.build_bytes_vec_compressed().ok()?;
-        if response.rcode() == RCODE::BADVERS {
-            // The end of the OPT record, from its extended code on. See `edns_version`.
-            *bytes.last_chunk_mut()? = [1, 0, 0, 0, 0, 0];
-        }
+        let bytes = response.build_bytes_vec_compressed().ok()?;
         if bytes.len() <= bytes_max || response.answers.is_empty() {
             return Some(bytes);
         }

@@ -256,8 +256,8 @@ fn every_type_and_class_is_answered_with_its_question() {
                         .contains(&qtype),
             );
             assert_eq!(
-                (response[3], response[7]),
-                (code as u8, count),
+                (u16::from(response[3]), response[7]),
+                (u16::from(code), count),
                 "{qtype} {class}"
             );
             assert_eq!(response[12..packet.len()], packet[12..]);

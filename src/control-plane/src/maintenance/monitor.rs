@@ -8,7 +8,6 @@ use data_path::raft::Deadline;
 use protocol::etcdserverpb::alarm_request::AlarmAction;
 use state::integrity::{Alarm, IntegrityReader, StateHash, hash};
 use state::machine;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::{LogStore, Snapshot};
@@ -39,8 +38,8 @@ impl Monitor {
     pub async fn run(self, stop: CancellationToken) -> Result<(), JoinError> {
         tokio::select! {
             scanned = self.scan_on_request(&stop) => scanned,
-            never = self.compare_periodically() => match never {},
-            never = self.contain_corruption() => match never {},
+            never = self.compare_periodically() => never,
+            never = self.contain_corruption() => never,
         }
     }
 
@@ -96,9 +95,9 @@ impl Monitor {
         Ok(())
     }
 
-    async fn compare_periodically(&self) -> Infallible {
+    async fn compare_periodically(&self) -> ! {
         if self.interval.is_zero() {
-            return std::future::pending().await;
+            std::future::pending::<!>().await;
         }
         loop {
             sleep(self.interval).await;
@@ -171,7 +170,7 @@ impl Monitor {
 
     /// Replicates the alarm for corruption in this member's files, and transfers leadership to a member without an
     /// alarm.
-    async fn contain_corruption(&self) -> Infallible {
+    async fn contain_corruption(&self) -> ! {
         let own_alarm = Alarm::corrupt(self.service.raft.identity.node_id);
         loop {
             sleep(POLL_INTERVAL).await;

@@ -65,7 +65,7 @@ pub async fn promote<R: Send + 'static>(
     handle: Handle<R>,
     members: Arc<members::MembersReader>,
     stop: CancellationToken,
-) -> Result<(), std::convert::Infallible> {
+) -> Result<(), !> {
     let mut tracker = PromotionTracker::default();
     loop {
         tokio::select! {

@@ -190,6 +190,7 @@ fn to_etcd_member(identity: &Identity, view: MemberView) -> Member {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn peer_url_must_be_a_single_host_and_port() {
@@ -213,10 +214,7 @@ mod tests {
         ];
         for urls in wrong {
             let refused = read(urls).expect_err(&format!("{urls:?}"));
-            assert!(matches!(
-                refused,
-                ServiceError::Admin(AdminError::BadAddress(_))
-            ));
+            assert_matches!(refused, ServiceError::Admin(AdminError::BadAddress(_)));
         }
     }
 }

@@ -21,7 +21,6 @@ use serde_json::{Value, json};
 use state::auth::ClusterAccess;
 use state::placement::Entry;
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, watch};
@@ -133,10 +132,7 @@ fn observe(shared: &Shared) -> (Center, u64) {
 ///
 /// # Errors
 /// Never; the `Result` matches the signature of the server's tasks.
-pub async fn record_leader_changes(
-    shared: Shared,
-    stop: CancellationToken,
-) -> Result<(), Infallible> {
+pub async fn record_leader_changes(shared: Shared, stop: CancellationToken) -> Result<(), !> {
     let handle = &shared.raft.handle;
     while !stop.is_cancelled() {
         observe(&shared);
@@ -213,7 +209,7 @@ impl Center {
 }
 
 impl Reader {
-    fn follow(self) -> impl Stream<Item = Result<Event, Infallible>> {
+    fn follow(self) -> impl Stream<Item = Result<Event, !>> {
         stream::unfold(self, async |mut reader| {
             let event = reader.next().await?;
             Some((Ok(event), reader))

@@ -19,7 +19,6 @@ use placement_model::unlogged::load::{Freshness, Summary};
 use rest::health::Report;
 use serde::Serialize;
 use std::collections::{BTreeMap, VecDeque};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -151,7 +150,7 @@ pub async fn record(
     shared: Shared,
     placement: Arc<Placement>,
     stop: CancellationToken,
-) -> Result<(), Infallible> {
+) -> Result<(), !> {
     let recording = async {
         loop {
             let loads = sample_loads(&placement).await;

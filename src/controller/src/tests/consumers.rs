@@ -6,6 +6,7 @@ use placement_model::unlogged::liveness::Heartbeat;
 use placement_model::{
     Command, ConsumptionChange, GroupChange, NewConsumer, OffsetCommit, Reply, Session, State,
 };
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 const STEPS: u64 = 150;
@@ -342,7 +343,7 @@ fn offsets_outlast_the_members_and_go_with_the_topic() {
         }),
         Command::DeleteGroup { group: rig.group },
     ] {
-        assert!(matches!(rig.fleet.apply(refused), Reply::Refused(_)));
+        assert_matches!(rig.fleet.apply(refused), Reply::Refused(_));
     }
     assert_eq!(rig.fleet.state.revision(), revision);
     rig.fleet.run(6);

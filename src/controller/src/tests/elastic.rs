@@ -4,6 +4,7 @@ use super::fixture::{CLUSTER, Fixture, UUID, key, registration};
 use placement_model::entity::*;
 use placement_model::*;
 use scheduler::*;
+use std::assert_matches;
 
 pub(super) const TOPIC: GroupId = GroupId(1);
 pub(super) const READERS: GroupId = GroupId(2);
@@ -230,10 +231,7 @@ fn merge_that_times_out_reopens_both_parents_and_voids_their_reports() {
             .eq(before.open_shards(TOPIC))
     );
     center.done(reshard(&[1], 2));
-    assert!(matches!(
-        center.refused(late),
-        Rejection::StaleShardEpoch { .. }
-    ));
+    assert_matches!(center.refused(late), Rejection::StaleShardEpoch { .. });
 }
 
 #[test]

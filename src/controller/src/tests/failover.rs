@@ -4,6 +4,7 @@ use super::fixture::*;
 use placement_model::entity::*;
 use placement_model::*;
 use scheduler::*;
+use std::assert_matches;
 
 #[test]
 fn shards_of_a_fenced_node_get_live_leaders() {
@@ -275,5 +276,5 @@ fn a_state_is_rebuilt_from_its_records() {
         .records()
         .filter(|record| !matches!(record, Record::Node(..)));
     let missing = State::restore(without_nodes).expect_err("shards stand on nodes");
-    assert!(matches!(missing, RestoreError::Orphan(Key::Shard(_))));
+    assert_matches!(missing, RestoreError::Orphan(Key::Shard(_)));
 }

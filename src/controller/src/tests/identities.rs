@@ -4,6 +4,7 @@ use super::fixture::{CLUSTER, Fixture, UUID, key, registration};
 use placement_model::entity::*;
 use placement_model::*;
 use scheduler::*;
+use std::assert_matches;
 
 fn identified(nodes: u32) -> Fixture {
     let mut center = Fixture::new(nodes);
@@ -73,10 +74,7 @@ fn adopted_directory_is_accepted_but_unclean() {
         ..durable("d2", UUID)
     };
     for claim in [adopted, durable("d2", UUID)] {
-        assert!(matches!(
-            restart(&mut center, 1, claim),
-            Reply::Registered { .. }
-        ));
+        assert_matches!(restart(&mut center, 1, claim), Reply::Registered { .. });
         assert!(center.state.node(key(1)).is_some_and(|node| node.unclean));
     }
 }

@@ -3,6 +3,7 @@
 use super::fixture::*;
 use placement_model::entity::*;
 use placement_model::*;
+use std::assert_matches;
 
 fn one_shard(cluster: &mut Fixture, policy: Policy) -> ShardId {
     ShardId {
@@ -197,7 +198,7 @@ fn unsatisfiable_policies_are_rejected() {
         (policy(3, 2), 0),
         (policy(3, 2), SHARDS_MAX + 1),
     ] {
-        assert!(matches!(create(policy, shards), Rejection::Invalid(_)));
+        assert_matches!(create(policy, shards), Rejection::Invalid(_));
     }
     let session = cluster.session(2);
     cluster.done(Command::FenceNode(session));

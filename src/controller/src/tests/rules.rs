@@ -4,6 +4,7 @@ use super::fleet::{CLUSTER, Fleet};
 use placement_model::entity::*;
 use placement_model::unlogged::intents::{Intent, IntentKind, IntentState};
 use placement_model::*;
+use std::assert_matches;
 
 fn rules(require: &[&str], forbid: &[&str], leader_zones: &[&str]) -> Rules {
     let list = |items: &[&str]| items.iter().map(|it| (*it).to_owned()).collect();
@@ -81,10 +82,7 @@ fn malformed_rules_are_refused() {
         (rules(&[], &[], &["z"; 33]), "at most 32"),
     ] {
         let reply = fleet.apply(Command::UpdateGroup(GroupChange::of_rules(group, rules)));
-        assert!(
-            matches!(&reply, Reply::Refused(it) if it.to_string().contains(text)),
-            "{reply:?}"
-        );
+        assert_matches!(&reply, Reply::Refused(it) if it.to_string().contains(text));
     }
 }
 

@@ -225,6 +225,7 @@ pub fn fuzz_credentials(headers: &HeaderMap) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     fn read(name: &'static str, value: &str) -> Result<Option<Credentials>, Rejection> {
         let value = HeaderValue::from_bytes(value.as_bytes()).expect("a header");
@@ -267,6 +268,6 @@ mod tests {
             assert!(is_refused, "{wrong:?}: {received:?}");
         }
         assert_eq!(read("token", "\u{e9}"), Err(Rejection::InvalidToken));
-        assert!(matches!(read("token", ""), Ok(Some(Credentials::Token(_)))));
+        assert_matches!(read("token", ""), Ok(Some(Credentials::Token(_))));
     }
 }

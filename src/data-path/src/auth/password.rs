@@ -3,7 +3,6 @@
 //! Recently verified passwords are cached, because a restarting fleet logs in all at once,
 //! mostly as the same user.
 
-use argon2::password_hash::SaltString;
 use argon2::{Argon2, PasswordHash, PasswordHasher, PasswordVerifier};
 use hmac::{Hmac, KeyInit, Mac};
 use parking_lot::Mutex;
@@ -255,8 +254,7 @@ impl CpuShare {
 
 fn hashed(password: &Password) -> Option<String> {
     let salt: [u8; SALT_BYTES] = random().map_err(internal_error("generate a salt")).ok()?;
-    let salt = SaltString::encode_b64(&salt).ok()?;
-    let hashed = Argon2::default().hash_password(password.0.as_bytes(), &salt);
+    let hashed = Argon2::default().hash_password_with_salt(password.0.as_bytes(), &salt);
     let hashed = hashed.map_err(|error| log::error!("hash a password: {error}"));
     hashed.ok().map(|hash| hash.to_string())
 }

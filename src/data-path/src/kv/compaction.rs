@@ -9,7 +9,6 @@ use consensus::{Handle, Role};
 use samples::RevisionSamples;
 use state::kv::{KvReader, Rejection};
 use state::machine::{self, Reply};
-use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -82,7 +81,7 @@ pub async fn compact(
     handle: Handle<Reply>,
     published: Arc<KvReader>,
     stop: CancellationToken,
-) -> Result<(), Infallible> {
+) -> Result<(), !> {
     let retention = Retention {
         revisions: i64::try_from(config.auto_compaction_revisions).unwrap_or(i64::MAX),
         period: config.auto_compaction_period,

@@ -2,7 +2,6 @@
 
 use super::Budget;
 use super::account::Account;
-use std::convert::Infallible;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -26,10 +25,7 @@ pub(super) struct Sample {
 ///
 /// # Errors
 /// Never; the signature matches the member's other tasks.
-pub async fn evict_slow_clients(
-    budget: Arc<Budget>,
-    stop: CancellationToken,
-) -> Result<(), Infallible> {
+pub async fn evict_slow_clients(budget: Arc<Budget>, stop: CancellationToken) -> Result<(), !> {
     let checking = async {
         let mut samples = Vec::new();
         loop {

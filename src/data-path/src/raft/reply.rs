@@ -55,15 +55,13 @@ replies! { Reply, ():
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn reply_of_another_kind_is_an_internal_error() {
         let put = || Reply::Put(Ok(PutResponse::default()));
         assert_eq!(typed(put()), Ok(PutResponse::default()));
         let mismatch = typed::<TxnResponse, _, _>(put());
-        assert!(
-            matches!(&mismatch, Err(ServiceError::Internal(cause)) if cause.contains("TxnResponse")),
-            "{mismatch:?}"
-        );
+        assert_matches!(&mismatch, Err(ServiceError::Internal(cause)) if cause.contains("TxnResponse"));
     }
 }

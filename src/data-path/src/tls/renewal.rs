@@ -3,7 +3,6 @@
 use super::validity::{self, Expiry, Validity};
 use super::{Error, LOG_TARGET, Tls};
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -29,7 +28,7 @@ impl Renewal {
 
 impl Tls {
     /// Reloads changed files until stopped.
-    pub async fn keep(self, stop: CancellationToken) -> Result<(), Infallible> {
+    pub async fn keep(self, stop: CancellationToken) -> Result<(), !> {
         let mut logged = ExpiryWarnings::default();
         loop {
             let tls = self.clone();

@@ -10,7 +10,6 @@ use crate::raft::Raft;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use state::watch::{Hub, Runner};
-use std::convert::Infallible;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
@@ -28,9 +27,6 @@ fn hold_events<'e>(events: impl Iterator<Item = &'e Bytes>) -> Option<Charge> {
 }
 
 /// Delivers events until `stop`.
-pub fn run_hub(
-    runner: Runner,
-    stop: CancellationToken,
-) -> BoxFuture<'static, Result<(), Infallible>> {
+pub fn run_hub(runner: Runner, stop: CancellationToken) -> BoxFuture<'static, Result<(), !>> {
     Box::pin(runner.run(stop))
 }

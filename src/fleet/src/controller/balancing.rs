@@ -10,7 +10,6 @@ use futures::future::{BoxFuture, join};
 use placement_model::Command;
 use placement_model::entity::ClusterId;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -35,7 +34,7 @@ pub fn run_balancer(
     controller: Arc<Controller>,
     gate: Arc<Gate>,
     stop: CancellationToken,
-) -> BoxFuture<'static, Result<(), Infallible>> {
+) -> BoxFuture<'static, Result<(), !>> {
     Box::pin(async move {
         let running = async {
             let mut outdated = Outdated::new();
@@ -61,7 +60,7 @@ pub fn run_load_balancer(
     controller: Arc<Controller>,
     gate: Arc<Gate>,
     stop: CancellationToken,
-) -> BoxFuture<'static, Result<(), Infallible>> {
+) -> BoxFuture<'static, Result<(), !>> {
     Box::pin(async move {
         let running = async {
             let mut due = BTreeMap::new();

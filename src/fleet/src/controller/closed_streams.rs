@@ -6,7 +6,6 @@ use data_path::raft::Deadline;
 use parking_lot::Mutex;
 use placement_model::Session;
 use placement_model::unlogged::crashes::CrashSign;
-use std::convert::Infallible;
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -33,7 +32,7 @@ impl ClosedStreams {
 }
 
 /// Reports the closed streams as they are added.
-pub(super) async fn report(placement: &Placement) -> Infallible {
+pub(super) async fn report(placement: &Placement) -> ! {
     let closed = &placement.controller.closed_streams;
     loop {
         closed.added.notified().await;

@@ -8,7 +8,6 @@ use data_path::raft::Deadline;
 use futures::future::BoxFuture;
 use placement_model::entity::{ClusterId, NodeKey};
 use placement_model::{Session, State};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -68,7 +67,7 @@ impl Controller {
 pub fn follow_copy_limiters(
     placement: Arc<Placement>,
     stop: CancellationToken,
-) -> BoxFuture<'static, Result<(), Infallible>> {
+) -> BoxFuture<'static, Result<(), !>> {
     Box::pin(async move {
         let controller = &placement.controller;
         let following = async {

@@ -9,7 +9,6 @@ use super::{Controller, millis};
 use controller::Host;
 use controller::liveness::STALL_MS;
 use futures::future::BoxFuture;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -54,7 +53,7 @@ impl Proof {
 pub fn run_proof_renewal(
     controller: Arc<Controller>,
     stop: CancellationToken,
-) -> BoxFuture<'static, Result<(), Infallible>> {
+) -> BoxFuture<'static, Result<(), !>> {
     Box::pin(async move {
         // A separate loop: a renewal can block on other members while this one still receives heartbeats.
         let ticking = async {

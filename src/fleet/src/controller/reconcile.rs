@@ -12,7 +12,6 @@ use futures::future::BoxFuture;
 use placement_model::entity::{ClusterId, Millis, NodeKey, Symptom};
 use placement_model::{Command, CrashEvidence, Recovery, Session, State};
 use state::machine::{self, Reply};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -43,7 +42,7 @@ const PROBES_MAX: usize = 256;
 pub fn run_controller(
     placement: Arc<Placement>,
     stop: CancellationToken,
-) -> BoxFuture<'static, Result<(), Infallible>> {
+) -> BoxFuture<'static, Result<(), !>> {
     Box::pin(async move {
         tokio::select! {
             () = stop.cancelled() => Ok(()),
@@ -54,7 +53,7 @@ pub fn run_controller(
 }
 
 /// Reconciles after every change, and at least once in each [`RECONCILE_INTERVAL`].
-async fn run_passes(placement: &Placement) -> Infallible {
+async fn run_passes(placement: &Placement) -> ! {
     let controller = &placement.controller;
     let mut enabling = JoinSet::new();
     let mut changes = controller.core.host.placement.subscribe();

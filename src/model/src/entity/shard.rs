@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shard {
     /// One per replica, in preference order.
-    pub slots: SmallVec<[Slot; 4]>,
+    pub slots: SmallVec<Slot, 4>,
     /// See [`Leader`].
     pub leader: Option<Leader>,
     /// Increases with each leader change and each replica removal. Requests with an older one are rejected.

@@ -1,7 +1,7 @@
 //! Fuzzes DNS queries, and the addresses that answers are made of.
 
 use config::DnsConfig;
-use control_plane::dns::message::{Target, Transport, parsable, respond};
+use control_plane::dns::message::{Target, Transport, respond};
 use control_plane::dns::names::Zone;
 use futures::FutureExt;
 use simple_dns::{Packet, PacketFlag};
@@ -22,7 +22,7 @@ pub fn dns(bytes: &[u8]) {
         assert!(response.len() <= 1232);
         assert_eq!(response[..2], packet[..2]);
         assert!(
-            Packet::parse(&parsable(&response))
+            Packet::parse(&response)
                 .expect("a valid response")
                 .has_flags(PacketFlag::RESPONSE)
         );

@@ -7,7 +7,6 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use replica::peer::LinkState;
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -91,10 +90,7 @@ fn reached_by_majority(mut times: Vec<u64>, voters: usize) -> Option<u64> {
 }
 
 /// Probes until stopped.
-pub(super) async fn probe_peers(
-    frontend: Arc<Frontend>,
-    stop: CancellationToken,
-) -> Result<(), Infallible> {
+pub(super) async fn probe_peers(frontend: Arc<Frontend>, stop: CancellationToken) -> Result<(), !> {
     let (raft, clocks) = (&frontend.raft, Mutex::new(Clocks::default()));
     let probing = async {
         loop {
@@ -134,8 +130,11 @@ async fn probe(raft: &Raft, member: u64) -> Option<(Reading, Duration)> {
     let response = raft.peers.request(member, CLOCK, &[]).await.ok()?.ok()?;
     // A release before 0.3.0 responds with nothing, and is assumed to agree.
     let mut times = response
-        .chunks_exact(8)
-        .filter_map(|time| time.try_into().ok().map(u64::from_be_bytes));
+        .as_chunks()
+        .0
+        .iter()
+        .copied()
+        .map(u64::from_be_bytes);
     let wall_ms = times.next();
     // Only a leader adds its log time.
     if let Some(time_ms) = times

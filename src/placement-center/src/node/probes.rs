@@ -5,7 +5,6 @@ use control_plane::Http;
 use control_plane::monitoring::{self, Monitoring};
 use data_path::server::http::{self, Bounds};
 use data_path::tls::ClientAcceptor;
-use std::convert::Infallible;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -41,6 +40,6 @@ pub(super) fn serve(
     );
     tasks.spawn("metrics listener", async move {
         serving.await;
-        Ok::<(), Infallible>(())
+        Ok::<(), !>(())
     });
 }

@@ -37,7 +37,6 @@ use futures::FutureExt;
 use replica::peer;
 use state::members::MemberRecord;
 use state::watch;
-use std::convert::Infallible;
 use std::net::TcpListener;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::Semaphore;
@@ -294,7 +293,7 @@ fn listen(
     tasks.spawn("HTTP", async move {
         replayed.await;
         serving.await;
-        Ok::<(), Infallible>(())
+        Ok::<(), !>(())
     });
 }
 

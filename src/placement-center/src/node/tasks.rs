@@ -97,6 +97,7 @@ impl Tasks {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[tokio::test]
     async fn a_panic_keeps_the_name_of_its_task() {
@@ -118,9 +119,9 @@ mod tests {
         tasks.spawn::<_, std::io::Error>("good", async { Ok(()) });
         tasks.spawn("bad", async { Err(std::io::Error::other("no")) });
         tasks.join().await;
-        assert!(matches!(
+        assert_matches!(
             tasks.abort().await.map(TaskEnd::into_error),
             Some(RunError::Task { task: "bad", .. })
-        ));
+        );
     }
 }

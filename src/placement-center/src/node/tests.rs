@@ -6,6 +6,7 @@ use crate::testing::NEVER;
 use crate::testing::http_client::{TIMEOUT, get, read_answer, send};
 use crate::testing::log_level::FacadeLevel;
 use config::Config;
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,10 +59,9 @@ async fn a_second_node_on_the_same_directory_is_refused() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = start_ready(config(directory.path())).await;
     match start(config(directory.path())).await {
-        Err(StartError::Open { source, .. }) => assert!(
-            matches!(source, storage::Error::Locked { .. }),
-            "{source:?}"
-        ),
+        Err(StartError::Open { source, .. }) => {
+            assert_matches!(source, storage::Error::Locked { .. })
+        }
         Err(other) => panic!("{other:?}"),
         Ok(_) => panic!("two nodes share a directory"),
     }
@@ -81,7 +81,7 @@ async fn invalid_config_is_rejected_before_touching_disk() {
         ..config(directory.path())
     })
     .await;
-    assert!(matches!(refused.err(), Some(StartError::Config(_))));
+    assert_matches!(refused.err(), Some(StartError::Config(_)));
     assert_eq!(
         std::fs::read_dir(directory.path())
             .expect("readable")
@@ -103,12 +103,9 @@ async fn a_directory_of_another_node_is_refused() {
         ..config(directory.path())
     };
     let error = start(other).await.err().expect("another node");
-    assert!(
-        matches!(
-            error,
-            StartError::Group(consensus::StartError::WrongNode { .. })
-        ),
-        "{error:?}"
+    assert_matches!(
+        error,
+        StartError::Group(consensus::StartError::WrongNode { .. })
     );
 }
 
@@ -143,15 +140,12 @@ async fn a_panic_in_a_task_stops_the_node_with_its_name() {
     let ended = timeout(TIMEOUT, node.run_until(std::future::pending()))
         .await
         .expect("stops");
-    assert!(
-        matches!(
-            ended,
-            Err(RunError::TaskPanicked {
-                task: "panicking",
-                ..
-            })
-        ),
-        "{ended:?}"
+    assert_matches!(
+        ended,
+        Err(RunError::TaskPanicked {
+            task: "panicking",
+            ..
+        })
     );
     let node = start_ready(config(directory.path())).await;
     node.shutdown(TIMEOUT)

@@ -42,7 +42,7 @@ impl SafeStop {
             *self.responder.state_if_ready.lock() = ServerState::Stopping;
             tokio::select! {
                 () = self.poll() => {}
-                never = notices::serve_stopping(&self.member) => match never {},
+                never = notices::serve_stopping(&self.member) => never,
             }
         })
     }

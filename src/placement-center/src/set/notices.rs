@@ -17,7 +17,6 @@ use hyper::service::service_fn;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use parking_lot::Mutex;
-use std::convert::Infallible;
 use std::future::{pending, ready};
 use std::io;
 use std::net::IpAddr;
@@ -52,7 +51,7 @@ pub(super) async fn serve_waiting(
 }
 
 /// Announces that the member in a container has been sent SIGTERM.
-pub(super) async fn serve_stopping(member: &SetMember) -> Infallible {
+pub(super) async fn serve_stopping(member: &SetMember) -> ! {
     if member.pod.is_some() {
         let error = serve(member.config.addr, NOTICE_PORT, |_| {
             Some(stop_notice(&member.address))
@@ -152,7 +151,7 @@ async fn serve(ip: IpAddr, port: u16, failure: impl Fn(&str) -> Option<String>) 
             .serve_connection(TokioIo::new(stream), service);
         let _ = timeout(EXCHANGE_TIME, connection).await;
     });
-    match serving.await {}
+    serving.await
 }
 
 /// The response from another port of the host in `address`, if there is one in time.

@@ -2,6 +2,7 @@
 
 use super::fixture::*;
 use crate::*;
+use std::assert_matches;
 
 #[test]
 fn invalid_problems_are_rejected() {
@@ -17,10 +18,10 @@ fn invalid_problems_are_rejected() {
         refused(|it| it.nodes[1].weight = 0),
         Invalid::Weight { node, weight }
     );
-    assert!(matches!(
+    assert_matches!(
         refused(|it| it.nodes[1].weight = u32::MAX),
         Invalid::Weight { node: 1, .. }
-    ));
+    );
     assert_eq!(
         refused(|it| it.nodes[2].rack = 3),
         Invalid::Rack { node: 2, rack: 3 }
@@ -45,14 +46,11 @@ fn invalid_problems_are_rejected() {
         refused(|it| push(it, &[0, 1], Some(2))),
         Invalid::Leader { shard: 2, node: 2 }
     );
-    assert!(matches!(
+    assert_matches!(
         refused(|it| it.groups.clear()),
         Invalid::UnknownGroup { .. }
-    ));
-    assert!(matches!(
-        refused(|it| it.nodes.clear()),
-        Invalid::UnknownNode { .. }
-    ));
+    );
+    assert_matches!(refused(|it| it.nodes.clear()), Invalid::UnknownNode { .. });
 }
 
 #[test]

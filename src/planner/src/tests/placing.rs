@@ -2,6 +2,7 @@
 
 use super::fixture::*;
 use crate::*;
+use std::assert_matches;
 
 fn candidates(nodes: &[NodeInput], replicas: u32) -> Vec<NodeForGroup> {
     let candidate = |node: &NodeInput| NodeForGroup {
@@ -112,10 +113,10 @@ fn unplaceable_group_is_rejected_with_the_reason() {
         replicas: 0,
         ..GROUP
     };
-    assert!(matches!(
+    assert_matches!(
         refused(&nodes, none),
         Unplaceable::Invalid(Invalid::Replicas { .. })
-    ));
+    );
     nodes[3].accepts = false;
     let four = GroupToPlace {
         replicas: 4,
@@ -137,10 +138,10 @@ fn unplaceable_group_is_rejected_with_the_reason() {
         Unplaceable::Room { lacking: 6, wanted }
     );
     nodes[0].weight = 0;
-    assert!(matches!(
+    assert_matches!(
         refused(&nodes, GROUP),
         Unplaceable::Invalid(Invalid::Weight { .. })
-    ));
+    );
     let empty = GroupToPlace { shards: 0, ..GROUP };
     assert_eq!(
         place(

@@ -3,6 +3,7 @@
 use super::fixture::*;
 use crate::entity::*;
 use crate::{ClaimRequest, Command, Rejection, Reply};
+use std::assert_matches;
 
 #[test]
 fn failed_acquire_returns_current_holder() {
@@ -66,24 +67,21 @@ fn claim_is_released_atomically_when_owner_ends() {
         Rejection::NotServing(NodeId(1))
     );
     let new = fixture.start(1);
-    assert!(matches!(
+    assert_matches!(
         fixture.refused(lock(old, false)),
         Rejection::StaleNode { .. }
-    ));
+    );
     let (acquired, second) = fixture.bid(new, false);
     assert!(
         acquired && second.token > first.token,
         "also after it was free"
     );
     fixture.see(1, None);
-    assert!(matches!(
-        fixture.refused(lock(new, false)),
-        Rejection::Unknown(_)
-    ));
-    assert!(matches!(
+    assert_matches!(fixture.refused(lock(new, false)), Rejection::Unknown(_));
+    assert_matches!(
         fixture.refused(lock(Owner::Lease(9), false)),
         Rejection::Unknown(_)
-    ));
+    );
 }
 
 #[test]
@@ -121,10 +119,7 @@ fn hold_expires_exactly_at_its_deadline() {
         fixture.entry(Key::Claim(Purpose::Lock, "a".to_owned())),
         None
     );
-    assert!(matches!(
-        fixture.refused(bid(slow, Some(0))),
-        Rejection::Invalid(_)
-    ));
+    assert_matches!(fixture.refused(bid(slow, Some(0))), Rejection::Invalid(_));
 }
 
 #[test]
@@ -136,13 +131,13 @@ fn holders_sharing_an_owner_exclude_each_other() {
     if let Command::Acquire(bid) = &mut other {
         bid.holder.id = "another thread".to_owned();
     }
-    assert!(matches!(
+    assert_matches!(
         fixture.done(other),
         Reply::Claim {
             acquired: false,
             ..
         }
-    ));
+    );
 }
 
 #[test]
@@ -156,10 +151,7 @@ fn counter_add_checks_expected_value_and_overflow() {
     };
     assert_eq!(fixture.done(add(5, Some(0))), Reply::Counter(5));
     assert_eq!(fixture.refused(add(5, Some(0))), Rejection::Unexpected(5));
-    assert!(matches!(
-        fixture.refused(add(i64::MAX, None)),
-        Rejection::Limit(_)
-    ));
+    assert_matches!(fixture.refused(add(i64::MAX, None)), Rejection::Limit(_));
     assert_eq!(fixture.done(add(-5, None)), Reply::Counter(0));
     assert_eq!(fixture.entry(Key::Counter("n".to_owned())), None);
 }
@@ -182,5 +174,5 @@ fn names_and_values_have_bounds() {
     if let Command::Acquire(bid) = &mut long {
         bid.holder.value = "x".repeat(4097);
     }
-    assert!(matches!(fixture.refused(long), Rejection::Invalid(_)));
+    assert_matches!(fixture.refused(long), Rejection::Invalid(_));
 }

@@ -3,6 +3,7 @@
 use super::fixture::*;
 use crate::entity::*;
 use crate::{Command, CommandContext, Counters, Rejection, Reply, State};
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -69,10 +70,7 @@ fn failed_try_lock_does_not_rewrite_the_claim() {
     let known = |state: &State| Arc::clone(state.get(&entry_key).expect("it is there"));
     let before = known(&state);
     let reply = state.apply(&TURN, lock(Owner::Lease(9), false)).reply;
-    assert!(
-        matches!(reply, Reply::Claim { acquired, .. } if !acquired),
-        "{reply:?}"
-    );
+    assert_matches!(reply, Reply::Claim { acquired, .. } if !acquired);
     assert!(
         Arc::ptr_eq(&before, &known(&state)),
         "the entry is not replaced"
@@ -88,20 +86,14 @@ fn waiter_can_leave_when_quota_is_exhausted() {
     let mut state = state([(full, entry), queue("a", &[1, 2, 3])]);
     let mut acquire_as = |lease, waits| state.apply(&TURN, lock(Owner::Lease(lease), waits)).reply;
     let refused = acquire_as(9, true);
-    assert!(
-        matches!(refused, Reply::Refused(Rejection::Limit(_))),
-        "{refused:?}"
-    );
+    assert_matches!(refused, Reply::Refused(Rejection::Limit(_)));
     let Reply::Claim { acquired, claim } = acquire_as(2, false) else {
         panic!("it may leave");
     };
     assert!(!acquired);
     assert_eq!(claim.waiting.len(), 1, "{claim:?}");
     let kept = acquire_as(1, false);
-    assert!(
-        matches!(kept, Reply::Claim { acquired, .. } if acquired),
-        "{kept:?}"
-    );
+    assert_matches!(kept, Reply::Claim { acquired, .. } if acquired);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use super::fixture::*;
 use crate::entity::*;
 use crate::{Command, Rejection, Reply};
+use std::assert_matches;
 
 fn publish(timeout: Millis) -> Command {
     Command::Publish {
@@ -109,7 +110,7 @@ fn broadcast_closes_on_last_ack_and_oldest_is_evicted() {
         fixture.made(publish(100));
     }
     assert_eq!(fixture.entry(Key::Broadcast(id)), None);
-    assert!(matches!(fixture.refused(publish(0)), Rejection::Invalid(_)));
+    assert_matches!(fixture.refused(publish(0)), Rejection::Invalid(_));
 }
 
 #[test]
@@ -148,16 +149,12 @@ fn restart_stops_on_failure_or_timeout() {
     let mut fixture = Fixture::new();
     let id = fixture.restart(&[]);
     fixture.fence(3);
-    assert!(
-        matches!(fixture.restart_state(id), RestartState::Stopped(reason) if reason.contains("node 3"))
-    );
+    assert_matches!(fixture.restart_state(id), RestartState::Stopped(reason) if reason.contains("node 3"));
     assert_eq!(fixture.proceed(id, 1), Reply::Refused(Rejection::Ended));
     let slow = fixture.restart(&[1, 2]);
     fixture.now += 1_000;
     fixture.done(Command::Expire);
-    assert!(
-        matches!(fixture.restart_state(slow), RestartState::Stopped(reason) if reason.contains("too long"))
-    );
+    assert_matches!(fixture.restart_state(slow), RestartState::Stopped(reason) if reason.contains("too long"));
     let dead = Command::StartRestart {
         cluster: CLUSTER,
         nodes: vec![NodeId(3)],

@@ -4,6 +4,7 @@ use super::fixture::*;
 use crate::entity::*;
 use crate::health::{Streak, successes_needed};
 use crate::{Command, HealthReport, Rejection, Reply};
+use std::assert_matches;
 
 fn set(check: Option<Check>, protect: u8) -> Command {
     Command::SetService {
@@ -240,10 +241,7 @@ fn invalid_checks_and_addresses_are_rejected() {
         let rejection = fixture.refused(set(Some(wrong.clone()), 0));
         assert!(matches!(rejection, Rejection::Invalid(_)), "{wrong:?}");
     }
-    assert!(matches!(
-        fixture.refused(set(None, 101)),
-        Rejection::Invalid(_)
-    ));
+    assert_matches!(fixture.refused(set(None, 101)), Rejection::Invalid(_));
     for address in ["a", "a:", ":1", "a:0", "a:65536", "a b:1", "a\n:1"] {
         let mut wrong = registration("s", "i", None);
         wrong.address = address.to_owned();

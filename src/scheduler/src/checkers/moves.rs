@@ -384,7 +384,7 @@ impl Moves<'_, '_> {
                     Some(to)
                 } else {
                     // An owner is chosen when the command is applied, so that the shards spread over the brokers.
-                    let by_count = Some(to).filter(|_| !state.options(id.group).is_assignment());
+                    let by_count = (!state.options(id.group).is_assignment()).then_some(to);
                     self.targets.leader(id, Urgency::Planned).or(by_count)
                 };
                 transfers -= 1;

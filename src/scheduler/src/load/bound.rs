@@ -209,7 +209,7 @@ impl Demand {
     fn add(&mut self, model: &Model<'_>, shard: u32) {
         let class = model.class(shard);
         // The domain of each replica that cannot leave the allowed brokers.
-        let mut confined = SmallVec::<[u32; 8]>::new();
+        let mut confined = SmallVec::<u32, 8>::new();
         for broker in model.shards[shard as usize].replicas.iter().copied() {
             let is_member = model.broker(broker).is_member;
             let is_allowed = class.is_allowed[broker as usize];

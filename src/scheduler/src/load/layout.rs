@@ -56,7 +56,7 @@ pub(super) struct ShardLayout {
     pub(super) id: ShardId,
     pub(super) class: u32,
     /// Includes learners, and omits replicas that are being removed.
-    pub(super) replicas: SmallVec<[u32; 4]>,
+    pub(super) replicas: SmallVec<u32, 4>,
     /// One of `replicas`.
     pub(super) leader: Option<u32>,
     pub(super) leader_epoch: u64,

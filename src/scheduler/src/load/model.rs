@@ -82,7 +82,7 @@ pub(super) struct Eligibility {
 
 #[derive(Clone)]
 pub(super) struct Placement {
-    pub(super) replicas: SmallVec<[u32; 4]>,
+    pub(super) replicas: SmallVec<u32, 4>,
     pub(super) leader: Option<u32>,
 }
 

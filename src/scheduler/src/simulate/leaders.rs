@@ -16,7 +16,7 @@ struct Replay<'a> {
 struct SimulatedShard<'a> {
     options: &'a GroupOptions,
     leader: Option<u32>,
-    isr: SmallVec<[u32; 4]>,
+    isr: SmallVec<u32, 4>,
 }
 
 /// The `planned` moves as the center would carry them out. `options` has an entry for each group of the problem.

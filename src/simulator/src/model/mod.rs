@@ -145,7 +145,7 @@ impl Model {
         index: u64,
         request: &RangeRequest,
     ) -> Result<RangeResponse, Rejection> {
-        let at = usize::try_from(index).map_or(self.revisions_by_index.len(), |at| at);
+        let at = usize::try_from(index).unwrap_or(self.revisions_by_index.len());
         let revisions = *self
             .revisions_by_index
             .get(at)

@@ -11,6 +11,7 @@ use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::*;
 use protocol::placement::internal::v1::auth_change::Change;
 use protocol::placement::internal::v1::{Login, PermissionOfRole, RoleOfUser, UserRecord};
+use std::assert_matches;
 use storage::{Applied, Stores};
 
 struct Fixture {
@@ -467,10 +468,7 @@ fn placement_commands_allow_members_and_users() {
         assert_eq!(fixture.denied("ann", &command), None);
         // An anonymous client admitted by a member that did not yet know authentication was enabled.
         let anonymous = fixture.apply(machine::signed(&command, Author::default()));
-        assert!(
-            matches!(anonymous, Reply::Denied(Rejection::UserEmpty)),
-            "{anonymous:?}"
-        );
+        assert_matches!(anonymous, Reply::Denied(Rejection::UserEmpty));
     }
 }
 
@@ -478,14 +476,14 @@ fn placement_commands_allow_members_and_users() {
 fn internal_commands_need_no_user() {
     let mut fixture = Fixture::with_auth();
     let expire = machine::encode_lease_expire(1, Vec::new());
-    assert!(matches!(fixture.apply(expire), Reply::Decided(true)));
+    assert_matches!(fixture.apply(expire), Reply::Decided(true));
     let forget = machine::encode_auto_compact(1);
-    assert!(matches!(fixture.apply(forget), Reply::Compact(Ok(_))));
+    assert_matches!(fixture.apply(forget), Reply::Compact(Ok(_)));
     // Client-requested compaction is a different command and needs a user.
     let compact = machine::encode_compact(CompactionRequest::default());
-    assert!(matches!(fixture.apply(compact), Reply::Denied(_)));
+    assert_matches!(fixture.apply(compact), Reply::Denied(_));
     let now_ms = unix_seconds() * 1000;
-    assert!(matches!(fixture.apply_at(now_ms, login(7)), Reply::Done));
+    assert_matches!(fixture.apply_at(now_ms, login(7)), Reply::Done);
     assert_eq!(fixture.shown.auth.tokens().len(), 1);
     // Disabling authentication drops all tokens.
     assert_eq!(fixture.change(Change::Enable(false)), Ok(()));
@@ -504,7 +502,7 @@ fn change_is_published_before_commit() {
     };
     let mut batch = fixture.stores.writer.begin();
     let reply = fixture.machine.apply(context, change, &mut batch);
-    assert!(matches!(reply, Ok(Reply::Done)));
+    assert_matches!(reply, Ok(Reply::Done));
     // The change is visible before the commit, and so before any later write in the same batch.
     let seen = fixture.shown.auth.state().expect("it is known");
     assert!(seen.user("ann").is_some_and(|ann| ann.roles().is_empty()));
@@ -523,5 +521,5 @@ fn auth_is_closed_during_snapshot_install() {
         .expect("the same");
     assert!(!fixture.shown.auth.is_enforced());
     let reply = fixture.apply(machine::encode_put(put("k")));
-    assert!(matches!(reply, Reply::Put(Ok(_))), "{reply:?}");
+    assert_matches!(reply, Reply::Put(Ok(_)));
 }

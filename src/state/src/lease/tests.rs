@@ -7,6 +7,7 @@ use ::bytes::Bytes;
 use consensus::{ApplyContext, StateMachine};
 use proptest::prelude::*;
 use protocol::etcdserverpb::*;
+use std::assert_matches;
 use std::collections::BTreeMap;
 use storage::{Applied, Order, Stores};
 
@@ -249,7 +250,7 @@ fn txn_with_missing_lease_changes_nothing() {
     };
     let rejected = txn(vec![op("a", 7), op("b", 9)]);
     let reply = fixture.apply(machine::encode_txn(rejected));
-    assert!(matches!(reply, Reply::Txn(Err(Rejection::LeaseNotFound))));
+    assert_matches!(reply, Reply::Txn(Err(Rejection::LeaseNotFound)));
     assert_eq!(
         (fixture.live_keys().len(), fixture.attached(7).len()),
         (0, 0)

@@ -1,4 +1,5 @@
 use super::*;
+use std::assert_matches;
 use storage::Stores;
 
 struct Node {
@@ -138,36 +139,36 @@ fn replies_match_command_kind() {
         })
     );
     let refused = node.apply(encode_put(put("", "v"))).expect("apply");
-    assert!(matches!(refused, Reply::Put(Err(kv::Rejection::EmptyKey))));
+    assert_matches!(refused, Reply::Put(Err(kv::Rejection::EmptyKey)));
     let txn = node
         .apply(encode_txn(TxnRequest::default()))
         .expect("apply");
-    assert!(matches!(
+    assert_matches!(
         txn,
         Reply::Txn(Ok(TxnResponse {
             succeeded: true,
             ..
         }))
-    ));
+    );
     let delete = DeleteRangeRequest {
         key: "k".into(),
         ..DeleteRangeRequest::default()
     };
     let deleted = node.apply(encode_delete_range(delete)).expect("apply");
-    assert!(matches!(
+    assert_matches!(
         deleted,
         Reply::DeleteRange(Ok(DeleteRangeResponse { deleted: 1, .. }))
-    ));
+    );
     let compacted = node
         .apply(encode_compact(CompactionRequest {
             revision: 9,
             physical: false,
         }))
         .expect("apply");
-    assert!(matches!(
+    assert_matches!(
         compacted,
         Reply::Compact(Err(kv::Rejection::FutureRevision))
-    ));
+    );
 }
 
 #[test]
@@ -288,8 +289,5 @@ fn fenced_broker_write_is_rejected() {
         .expect("applied");
     let put = fence::attach(&encode_put(put("k", "v")), &session(epoch));
     let refused = node.apply(put).expect("applied");
-    assert!(
-        matches!(refused, Reply::Put(Err(kv::Rejection::Fenced))),
-        "{refused:?}"
-    );
+    assert_matches!(refused, Reply::Put(Err(kv::Rejection::Fenced)));
 }

@@ -66,7 +66,7 @@ pub enum MemberRef {
 }
 
 impl FromStr for MemberRef {
-    type Err = std::convert::Infallible;
+    type Err = !;
 
     /// A number is parsed as an id, so a numeric alias cannot be referenced.
     fn from_str(text: &str) -> Result<Self, Self::Err> {

@@ -12,6 +12,7 @@ use placement_model::entity::*;
 use placement_model::{
     Command, GroupChange, Key, NewGroup, NewPlan, Registration, Rejection, Session, State,
 };
+use std::assert_matches;
 use storage::{Applied, Order, Read, Stores};
 
 struct Rig {
@@ -297,5 +298,5 @@ fn open_fails_on_missing_record() {
     let view = rig.stores.state.view();
     assert!(view.scan(PLACEMENT, &[], None, Order::Forward).is_ok());
     let failed = Store::open(&view).expect_err("a shard names a node that is gone");
-    assert!(matches!(failed, storage::Error::Corrupt(_)), "{failed:?}");
+    assert_matches!(failed, storage::Error::Corrupt(_));
 }

@@ -4,7 +4,6 @@ use super::catch_up::StepResult;
 use super::dispatcher::{Dispatcher, PendingWork};
 use super::hub::{Command, Hub};
 use consensus::Handle;
-use std::convert::Infallible;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::{JoinSet, yield_now};
@@ -48,7 +47,7 @@ impl Runner {
     ///
     /// # Errors
     /// Never; the signature matches the member's other tasks.
-    pub async fn run(mut self, stop: CancellationToken) -> Result<(), Infallible> {
+    pub async fn run(mut self, stop: CancellationToken) -> Result<(), !> {
         let mut commands = Vec::with_capacity(COMMANDS_AT_ONCE);
         loop {
             let has_more = self.turn();
@@ -130,7 +129,7 @@ pub async fn follow_leader<R: Send + 'static>(
     hub: Hub,
     grace: Duration,
     stop: CancellationToken,
-) -> Result<(), Infallible> {
+) -> Result<(), !> {
     let following = async {
         loop {
             let changed = timeout(grace, handle.leader_changed()).await.is_ok();

@@ -2,6 +2,7 @@
 
 use super::identity::IdentityFile;
 use super::*;
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
@@ -90,7 +91,7 @@ fn second_open_fails_while_locked() {
     let root = root();
     let held = DataDir::open(root.path(), &OPTIONS).expect("an empty directory opens");
     let error = open_error(root.path());
-    assert!(matches!(error, Error::Locked { .. }), "{error:?}");
+    assert_matches!(error, Error::Locked { .. });
     assert!(error.to_string().contains("in use by another process"));
     drop(held);
     drop(DataDir::open(root.path(), &OPTIONS).expect("the lock is free again"));
@@ -121,7 +122,7 @@ fn unknown_format_is_rejected_with_both_versions() {
     for bytes in hostile {
         fs::write(&format, &bytes).expect("writable");
         let error = open_error(root.path());
-        assert!(matches!(error, Error::FormatUnknown { .. }), "{error:?}");
+        assert_matches!(error, Error::FormatUnknown { .. });
         assert!(error.to_string().len() < 1000, "the message is bounded");
     }
     fs::write(&format, good).expect("writable");
@@ -134,7 +135,7 @@ fn foreign_directory_is_rejected_and_unchanged() {
     fs::write(root.path().join("thesis.tex"), "years of work").expect("writable");
     set_mode(root.path(), 0o755);
     let error = open_error(root.path());
-    assert!(matches!(error, Error::PathRefused { .. }), "{error:?}");
+    assert_matches!(error, Error::PathRefused { .. });
     assert!(error.to_string().contains("thesis.tex"), "{error}");
     assert_eq!(names(root.path()), ["thesis.tex"]);
     assert_eq!(mode(root.path()), 0o755);
@@ -158,7 +159,7 @@ fn path_at_or_below_file_is_rejected() {
     let error = open_error(&file);
     assert!(error.to_string().contains("not a directory"), "{error}");
     let error = open_error(&file.join("below"));
-    assert!(matches!(error, Error::File { .. }), "{error:?}");
+    assert_matches!(error, Error::File { .. });
     assert_eq!(names(root.path()), ["file"]);
 }
 

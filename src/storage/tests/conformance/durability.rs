@@ -2,6 +2,7 @@
 
 use super::node::{FAMILIES, KEYS, Node, OTHER, commit, copy, on_both};
 use super::reads::entries;
+use std::assert_matches;
 use storage::{
     DataDir, Error, Identity, LogWrite, OpenOptions, Order, Read, Record, Result, Watermark,
 };
@@ -100,7 +101,7 @@ fn check_checkpoint(node: &mut Node) -> Result<()> {
     let path = node.checkpoint_path();
     stores.state.checkpoint(&path)?;
     let again = stores.state.checkpoint(&path);
-    assert!(matches!(again, Err(Error::Checkpoint { .. })), "{again:?}");
+    assert_matches!(again, Err(Error::Checkpoint { .. }));
     commit(&mut stores, |batch| batch.put(KEYS, b"a", b"2"))?;
     assert_eq!(stores.state.applied().index, 2);
     stores.state.flush()?;

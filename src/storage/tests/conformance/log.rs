@@ -1,6 +1,7 @@
 //! The log: contiguity, suffix replacement, truncation and bounds.
 
 use super::node::{Node, on_both};
+use std::assert_matches;
 use std::sync::atomic::{AtomicBool, Ordering};
 use storage::{Error, LogStore, LogWrite, Record, Result};
 
@@ -28,56 +29,41 @@ fn check_contiguity(node: &mut Node) -> Result<()> {
     let log = &stores.log;
     assert_eq!((log.first_index(), log.last_index()), (1, 0));
     let gap = append(log, [2], "x");
-    assert!(
-        matches!(
-            gap,
-            Err(Error::Gap {
-                expected: 1,
-                found: 2
-            })
-        ),
-        "{gap:?}"
+    assert_matches!(
+        gap,
+        Err(Error::Gap {
+            expected: 1,
+            found: 2
+        })
     );
     append(log, 1..=4, "a")?;
     let gap = append(log, [6], "x");
-    assert!(
-        matches!(
-            gap,
-            Err(Error::Gap {
-                expected: 5,
-                found: 6
-            })
-        ),
-        "{gap:?}"
+    assert_matches!(
+        gap,
+        Err(Error::Gap {
+            expected: 5,
+            found: 6
+        })
     );
     let gap = append(log, [5, 7], "x");
-    assert!(
-        matches!(
-            gap,
-            Err(Error::Gap {
-                expected: 6,
-                found: 7
-            })
-        ),
-        "{gap:?}"
+    assert_matches!(
+        gap,
+        Err(Error::Gap {
+            expected: 6,
+            found: 7
+        })
     );
     let twice = append(log, [5, 5], "x");
-    assert!(matches!(twice, Err(Error::Gap { .. })), "{twice:?}");
+    assert_matches!(twice, Err(Error::Gap { .. }));
     let zero = append(log, [0], "x");
-    assert!(matches!(zero, Err(Error::Compacted { .. })), "{zero:?}");
+    assert_matches!(zero, Err(Error::Compacted { .. }));
     assert_eq!(log.last_index(), 4, "a refused write leaves nothing");
     log.truncate_prefix(5, b"term 1")?;
     assert_eq!((log.first_index(), log.last_index()), (5, 4));
     let gap = append(log, [6], "x");
-    assert!(
-        matches!(gap, Err(Error::Gap { expected: 5, .. })),
-        "{gap:?}"
-    );
+    assert_matches!(gap, Err(Error::Gap { expected: 5, .. }));
     let old = append(log, [4], "x");
-    assert!(
-        matches!(old, Err(Error::Compacted { first: 5, .. })),
-        "{old:?}"
-    );
+    assert_matches!(old, Err(Error::Compacted { first: 5, .. }));
     append(log, [5], "b")?;
     assert_eq!(payloads(log, 5, 6)?, ["b5"]);
     Ok(())
@@ -94,15 +80,12 @@ fn check_suffix(node: &mut Node) -> Result<()> {
     append(&stores.log, 3..=4, "b")?;
     assert_eq!(stores.log.last_index(), 4);
     let beyond = stores.log.read(1..6, usize::MAX);
-    assert!(
-        matches!(
-            beyond,
-            Err(Error::Unavailable {
-                requested: 5,
-                last: 4
-            })
-        ),
-        "{beyond:?}"
+    assert_matches!(
+        beyond,
+        Err(Error::Unavailable {
+            requested: 5,
+            last: 4
+        })
     );
     drop((directory, stores));
     let (_directory, stores) = node.open()?;
@@ -130,26 +113,20 @@ fn check_truncation(node: &mut Node) -> Result<()> {
     log.truncate_prefix(3, b"ignored")?;
     assert_eq!((log.first_index(), log.last_index()), (4, 6));
     let too_far = log.truncate_prefix(8, b"");
-    assert!(
-        matches!(
-            too_far,
-            Err(Error::Unavailable {
-                requested: 7,
-                last: 6
-            })
-        ),
-        "{too_far:?}"
+    assert_matches!(
+        too_far,
+        Err(Error::Unavailable {
+            requested: 7,
+            last: 6
+        })
     );
     let below = log.read(3..5, usize::MAX);
-    assert!(
-        matches!(
-            below,
-            Err(Error::Compacted {
-                requested: 3,
-                first: 4
-            })
-        ),
-        "{below:?}"
+    assert_matches!(
+        below,
+        Err(Error::Compacted {
+            requested: 3,
+            first: 4
+        })
     );
     drop((directory, stores));
     let (directory, stores) = node.open()?;

@@ -1,6 +1,7 @@
 //! Injects a crash, an I/O error or a full disk at every storage operation of receiving and installing a snapshot. The
 //! node must reopen with either the complete old state and log or the complete new state.
 
+use std::assert_matches;
 use storage::{
     Applied, Crash, Error, Family, Fault, LogWrite, MemoryDisk, Read, Record, Result, Stores,
 };
@@ -150,7 +151,7 @@ fn full_disk_while_staging_leaves_current_state_usable() {
         .expect("no other snapshot is being staged");
     disk.fail_at(disk.operations() + 1, Fault::NoSpace);
     let full = chunks.iter().try_for_each(|chunk| stage.push(chunk));
-    assert!(matches!(full, Err(Error::Write(_))), "{full:?}");
+    assert_matches!(full, Err(Error::Write(_)));
     drop(stage);
     apply(&mut stores, OLD_INDEX + 1, b"served on").expect("the state in use is not poisoned");
     stores.state.stage().expect("the next attempt may begin");
@@ -173,9 +174,9 @@ fn failed_install_is_resolved_on_next_open() {
     disk.fail_at(disk.operations() + 1, Fault::Io);
     let values = [("boundary", "1".into())];
     let installed = stores.writer.install(staged, &stores.log, &values);
-    assert!(matches!(installed, Err(Error::Write(_))), "{installed:?}");
+    assert_matches!(installed, Err(Error::Write(_)));
     let next = stores.state.stage().map(drop);
-    assert!(matches!(next, Err(Error::StagingBusy)), "{next:?}");
+    assert_matches!(next, Err(Error::StagingBusy));
     drop((directory, stores));
     disk.crash(Crash::KeepAll);
     disk.heal();

@@ -2,6 +2,7 @@
 
 use super::node::{KEYS, Node, OTHER, commit, on_both};
 use proptest::prelude::*;
+use std::assert_matches;
 use storage::{Error, LogWrite, Read, Record, Result, Snapshot, SnapshotStage, Stores};
 
 const VALUE_BYTES: usize = 3000;
@@ -187,10 +188,7 @@ fn check_refused(node: &mut Node) -> Result<()> {
     refused(&longer, "more than the end")?;
     refused(&[vec![0; storage::CHUNK_BYTES_MAX + 1]], "a huge chunk")?;
     let busy = stores.state.stage()?;
-    assert!(matches!(
-        stores.state.stage().map(drop),
-        Err(Error::StagingBusy)
-    ));
+    assert_matches!(stores.state.stage().map(drop), Err(Error::StagingBusy));
     drop(busy);
     stores.state.stage().map(drop)?;
     assert_eq!(
@@ -210,10 +208,7 @@ fn invalid_snapshot_is_rejected_and_state_is_unaffected() {
 fn empty_state_cannot_be_snapshotted() {
     on_both(|node| {
         let (_directory, stores) = node.open()?;
-        assert!(matches!(
-            stores.state.snapshot(),
-            Err(Error::BadSnapshot(_))
-        ));
+        assert_matches!(stores.state.snapshot(), Err(Error::BadSnapshot(_)));
         Ok(())
     });
 }

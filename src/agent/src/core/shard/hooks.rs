@@ -301,7 +301,7 @@ impl Step<'_> {
     /// The program is started again whatever the result.
     pub(super) fn offline_ended(&mut self, attempt: Attempt, error: Option<HookError>) {
         self.log(Level::Info, "starting the program");
-        let step = Some(attempt.kind).filter(|_| error.is_none() && self.is_wanted(&attempt.goal));
+        let step = (error.is_none() && self.is_wanted(&attempt.goal)).then_some(attempt.kind);
         self.start(
             Phase::StartingProgram(attempt, error),
             Task::StartProgram { step },

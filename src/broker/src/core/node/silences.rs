@@ -180,7 +180,7 @@ impl Silences {
         // Up to an interval of a pause passes before a beat is missed, so the next pause may seem that much longer.
         let pause_ms = neighbor.limit_ms.and_then(|limit_ms| {
             let pause_ms = silent_ms + limit_ms / BEATS_PER_LIMIT;
-            Some(pause_ms).filter(|_| pause_ms >= limit_ms && silent_ms < PAUSE_MS_MAX)
+            (pause_ms >= limit_ms && silent_ms < PAUSE_MS_MAX).then_some(pause_ms)
         });
         if let Some(pause_ms) = pause_ms.filter(|_| was_connected && !mutant!(ForgetsPauses)) {
             let limit_ms = PAUSE_MS_MAX.min(RAISED_LIMIT_FACTOR * pause_ms);

@@ -237,8 +237,7 @@ impl Replica {
             leader_node_epoch,
             ..
         } = self.assignment.shard;
-        let activity;
-        if (leader, leader_node_epoch) == (context.me.node, context.me.epoch) {
+        let activity = if (leader, leader_node_epoch) == (context.me.node, context.me.epoch) {
             self.log.drop_staged(context);
             // After an unclean election, the log of a sealed shard may have records that were never committed.
             let sealed_end = self
@@ -260,14 +259,14 @@ impl Replica {
                 context.now_ms,
                 carried,
             )));
-            activity = format!("leads from offset {}", self.log.end());
+            format!("leads from offset {}", self.log.end())
         } else if leader == 0 || leader == context.me.node {
             self.role = Role::Idle;
-            activity = "waits for a leader".to_owned();
+            "waits for a leader".to_owned()
         } else {
             self.role = Role::Follower(Follower::default());
-            activity = format!("follows broker {leader}");
-        }
+            format!("follows broker {leader}")
+        };
         let text = format!("{activity}, in leader epoch {leader_epoch}");
         context.events.push(Event::Notice(self.log.id(), text));
         if let Some(mut following) = self.following(context) {

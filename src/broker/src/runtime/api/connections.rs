@@ -3,7 +3,6 @@
 //! The kernel hands out the lowest free descriptor, so closing each connection that gets a high descriptor keeps the
 //! highest ones free.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
@@ -61,10 +60,7 @@ async fn next(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     }
 }
 
-pub(crate) async fn accept_peers(
-    listener: TcpListener,
-    broker: Broker,
-) -> Result<Infallible, Error> {
+pub(crate) async fn accept_peers(listener: TcpListener, broker: Broker) -> Result<!, Error> {
     loop {
         broker.serve_peer(next(&listener).await.0);
     }

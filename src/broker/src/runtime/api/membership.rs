@@ -1,6 +1,5 @@
 //! What a broker knows of its own standing in the cluster, and of the other brokers.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use placement_client::cluster::{IsrMember, Layout, Node, NodeState};
@@ -88,7 +87,7 @@ fn next_signal(
 pub(crate) async fn watch_lease(
     broker: Broker,
     signals: LeaseSignals<watch::Sender<()>>,
-) -> Result<Infallible, Error> {
+) -> Result<!, Error> {
     let mut view = broker.view();
     let (mut checked, mut was_fenced) = (Instant::now(), true);
     loop {

@@ -1,6 +1,5 @@
 //! Keeps the core's [`Settings`] in a file: `checksum: u32, message`. A broker also works without the file.
 
-use std::convert::Infallible;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -74,7 +73,7 @@ pub(crate) async fn store(
     calls: Calls,
     directory: PathBuf,
     progress: Progress,
-) -> Result<Infallible, Error> {
+) -> Result<!, Error> {
     let mut stored = Vec::new();
     loop {
         // The name of a new group is stored at once, since it may get records at once.

@@ -1,7 +1,6 @@
 //! The loops on the driver's thread. They pass calls, layouts, the results of syncs and the time to the core.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,7 +28,7 @@ const ROOM_INTERVAL: Duration = Duration::from_millis(1);
 /// What other threads send to the driver.
 pub(crate) struct Inputs {
     pub(crate) calls: Vec<mpsc::Receiver<Call>>,
-    pub(crate) stop: oneshot::Receiver<Infallible>,
+    pub(crate) stop: oneshot::Receiver<!>,
 }
 
 /// Runs after the core has applied a layout, and gets the brokers to which this one then needs a connection.

@@ -1,7 +1,6 @@
 //! What the options have a broker keep up: its internal groups, and the builder's task for each shard that it leads.
 
 use std::collections::{HashMap, HashSet};
-use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,7 +43,7 @@ struct Leadership {
 }
 
 /// Creates a group whenever it is missing.
-pub(super) async fn keep_group(broker: Broker, group: NewGroup) -> Result<Infallible, Error> {
+pub(super) async fn keep_group(broker: Broker, group: NewGroup) -> Result<!, Error> {
     let (mut view, name) = (broker.view(), group.name());
     let mut last_error = None;
     let epoch = broker.0.member.epoch;
@@ -63,10 +62,7 @@ pub(super) async fn keep_group(broker: Broker, group: NewGroup) -> Result<Infall
 }
 
 /// Runs `task` once for each leadership of this broker, and drops it when that ends.
-pub(super) async fn follow_leaderships(
-    broker: Broker,
-    task: LeaderTask,
-) -> Result<Infallible, Error> {
+pub(super) async fn follow_leaderships(broker: Broker, task: LeaderTask) -> Result<!, Error> {
     let mut view = broker.view();
     let mut tasks = JoinSet::new();
     let mut running: HashMap<Leadership, AbortHandle> = HashMap::new();

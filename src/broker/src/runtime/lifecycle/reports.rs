@@ -1,7 +1,6 @@
 //! The periodic reports to the center. Each task ends when the driver has stopped.
 
 use std::collections::{BTreeMap, HashSet};
-use std::convert::Infallible;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -56,7 +55,7 @@ pub(super) async fn states(
     calls: Calls,
     reference: Arc<Mutex<clock::Reference>>,
     outages: Arc<Mutex<Outages>>,
-) -> Result<Infallible, Error> {
+) -> Result<!, Error> {
     let mut reporter = session.shard_reporter();
     let mut rejections = Rejections::default();
     loop {
@@ -95,10 +94,7 @@ pub(super) async fn states(
 
 /// Reports the committed offsets and the followers' lag, and looks up the offsets of the times that the center
 /// requests.
-pub(super) async fn offsets(
-    session: Arc<Session>,
-    broker: crate::Broker,
-) -> Result<Infallible, Error> {
+pub(super) async fn offsets(session: Arc<Session>, broker: crate::Broker) -> Result<!, Error> {
     let mut rejections = Rejections::default();
     let mut pause = LOGS_INTERVAL;
     let mut lookups = Vec::new();
@@ -136,7 +132,7 @@ pub(super) async fn logs(
     session: Arc<Session>,
     calls: Calls,
     view: ClusterView,
-) -> Result<Infallible, Error> {
+) -> Result<!, Error> {
     let mut rejections = [Rejections::default(), Rejections::default()];
     let mut logged = BTreeMap::new();
     loop {
@@ -223,7 +219,7 @@ pub(super) async fn load(
     calls: Calls,
     capacity: Resources,
     directory: PathBuf,
-) -> Result<Infallible, Error> {
+) -> Result<!, Error> {
     let mut reporter = session.load_reporter();
     let mut rejections = Rejections::default();
     let mut since = Instant::now();

@@ -1,6 +1,5 @@
 //! Moves the leaderships away, lets the requests in flight end, and closes the log.
 
-use std::convert::Infallible;
 use std::os::unix::process::CommandExt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,14 +67,14 @@ pub struct Running {
     pub(super) directory: Directory,
     pub(super) shutdown_timeout: Duration,
     pub(super) safe_stop: Option<SafeStop>,
-    pub(super) tasks: JoinSet<Result<Infallible, Error>>,
+    pub(super) tasks: JoinSet<Result<!, Error>>,
     pub(super) restart: Arc<Notify>,
-    pub(super) stop: oneshot::Sender<Infallible>,
+    pub(super) stop: oneshot::Sender<!>,
     /// The result of the driver's thread. The thread is not joined, because a disk that hangs would then block the
     /// runtime.
     pub(super) closed: oneshot::Receiver<Result<(), Error>>,
     /// Closes once the state machines are dropped and the last events are logged.
-    pub(super) finished: mpsc::Receiver<Infallible>,
+    pub(super) finished: mpsc::Receiver<!>,
     pub(super) broker: Broker,
     pub(super) serving: watch::Sender<()>,
     pub(super) servers: JoinSet<()>,

@@ -1,6 +1,5 @@
 //! Starts a broker: opens its data directory and log, registers with the center, and starts the driver and the tasks.
 
-use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -271,7 +270,7 @@ impl Broker {
     /// Spawns the periodic reports, and the tasks that the `options` ask for.
     fn spawn_upkeep(
         &self,
-        tasks: &mut JoinSet<Result<Infallible, Error>>,
+        tasks: &mut JoinSet<Result<!, Error>>,
         session: &Arc<Session>,
         options: &Options,
         directory: &Directory,
@@ -415,7 +414,7 @@ async fn handle_fleet_commands(
     session: Arc<Session>,
     handler: OnBroadcast,
     restart: Arc<Notify>,
-) -> Result<Infallible, Error> {
+) -> Result<!, Error> {
     let mut commands = session.commands();
     loop {
         match commands.next().await {

@@ -2,7 +2,6 @@
 //! that they wait for no disk, no records and no code of the builder.
 
 use std::collections::{BTreeMap, HashMap};
-use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,8 +33,8 @@ pub(crate) struct Beats {
     source: Source,
     runtime: Handle,
     /// The task for each neighbor, by its id. Removing an entry aborts its task.
-    neighbors: HashMap<u32, (Upstream, JoinSet<Infallible>)>,
-    _running: oneshot::Sender<Infallible>,
+    neighbors: HashMap<u32, (Upstream, JoinSet<!>)>,
+    _running: oneshot::Sender<!>,
 }
 
 /// What the task for each neighbor needs.
@@ -108,13 +107,13 @@ impl Beats {
 impl Source {
     /// Sends beats to one neighbor, unless that does not watch for silence. Failures are not logged, because the
     /// replication meets them too.
-    async fn keep_sending(self, node: u32, upstream: Upstream) -> Infallible {
+    async fn keep_sending(self, node: u32, upstream: Upstream) -> ! {
         let mut backoff = RECONNECT_BACKOFF;
         loop {
             let failure = Box::pin(self.send(node, &upstream)).await.err();
             let code = failure.and_then(|error| error.downcast_ref().map(Status::code));
             if code == Some(Code::Unimplemented) {
-                return future::pending().await;
+                future::pending().await
             }
             sleep(backoff.next_delay()).await;
         }

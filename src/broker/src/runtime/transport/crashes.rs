@@ -1,7 +1,6 @@
 //! Finds the peers whose process has ended, and reports them to the center with the silent ones. A peer's port is
 //! probed when a replication stream to or from it has closed.
 
-use std::convert::Infallible;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
@@ -100,7 +99,7 @@ pub(crate) async fn report(
     session: Arc<Session>,
     calls: Calls,
     has_news: Arc<Notify>,
-) -> Result<Infallible, Error> {
+) -> Result<!, Error> {
     let mut has_reported_silence = false;
     loop {
         let lost = |state: &mut State| {

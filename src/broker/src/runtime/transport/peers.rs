@@ -2,7 +2,6 @@
 //! one way, and records the other. A second connection is the bulk lane, which a leader of version 0.5.0 refuses.
 //! This module has the side that listens, where [relayed requests](super::RelayService) and beats arrive too.
 
-use std::convert::Infallible;
 use std::sync::{Arc, Weak};
 use std::task::Poll;
 use std::time::Duration;
@@ -193,7 +192,7 @@ async fn respond(
     transport: Weak<Transport>,
     caller: Result<IsrMember, Status>,
     request: hyper::Request<Incoming>,
-) -> Result<hyper::Response<tonic::body::Body>, Infallible> {
+) -> Result<hyper::Response<tonic::body::Body>, !> {
     let Some(transport) = transport.upgrade() else {
         return Ok(Status::unavailable("the broker has stopped").into_http());
     };

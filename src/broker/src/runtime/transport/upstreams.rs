@@ -1,7 +1,6 @@
 //! The side of the [replication](super::peers) that connects: a follower's streams to its leaders.
 
 use std::collections::{BTreeSet, HashMap};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -102,7 +101,7 @@ struct Connection {
     upstream: Upstream,
     /// No replica follows that broker any more. It may serve on without the center, so it still has to hear of that.
     is_former: bool,
-    _task: JoinSet<Infallible>,
+    _task: JoinSet<!>,
 }
 
 impl Upstreams {
@@ -142,7 +141,7 @@ impl Upstreams {
 }
 
 /// Replicates from one leader, and reconnects with a backoff after each failure.
-async fn follow(transport: Arc<Transport>, leader: Upstream) -> Infallible {
+async fn follow(transport: Arc<Transport>, leader: Upstream) -> ! {
     let driver = &transport.driver;
     let mut backoff = RECONNECT_BACKOFF;
     let mut connected = Instant::now();

@@ -6,7 +6,6 @@ use crate::cluster::cluster;
 use crate::endpoint::Address;
 use crate::{Client, Outcome};
 use futures::future::BoxFuture;
-use std::convert::Infallible;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::task::{Context, Poll};
 use tokio::task::JoinSet;
@@ -50,10 +49,10 @@ fn calls_of(paths: &[String], method: &str) -> usize {
 
 impl Service<http::Request<Body>> for Mock {
     type Response = http::Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+    type Error = !;
+    type Future = BoxFuture<'static, Result<Self::Response, !>>;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 

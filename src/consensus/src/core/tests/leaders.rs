@@ -4,6 +4,7 @@
 use super::harness::*;
 use crate::core::*;
 use raft::eraftpb::MessageType;
+use std::assert_matches;
 
 /// A cluster of three led by node 1, with node 4 as a learner that has caught up.
 fn with_learner() -> Cluster {
@@ -165,7 +166,7 @@ fn leader_steps_down_when_no_longer_voter() {
     cluster.dropped_links.clear();
     tick_all(&mut cluster, 4 * ELECTION_TICKS as u32);
     let leader = cluster.member(3).core.leader();
-    assert!(matches!(leader, Some(1 | 3)), "{leader:?}");
+    assert_matches!(leader, Some(1 | 3));
 }
 
 #[test]

@@ -4,6 +4,7 @@
 use super::harness::*;
 use crate::core::*;
 use raft::eraftpb::MessageType;
+use std::assert_matches;
 
 /// Ticks all members and delivers their messages, but lets only the disk of node 1 write. A follower may drop appends.
 fn tick_with_stalled_followers(cluster: &mut Cluster) {
@@ -13,10 +14,7 @@ fn tick_with_stalled_followers(cluster: &mut Cluster) {
         let members = cluster.members.values_mut();
         for message in Vec::from_iter(members.flat_map(|member| member.outgoing.drain(..))) {
             let receiver = cluster.member(message.to());
-            assert!(matches!(
-                receiver.core.step(message),
-                Ok(()) | Err(StepError::Busy)
-            ));
+            assert_matches!(receiver.core.step(message), Ok(()) | Err(StepError::Busy));
             receiver.take();
         }
     }

@@ -6,6 +6,7 @@ use crate::core::{ChangeRefused, MemberChange};
 use crate::status::Role;
 use crate::{ChangeError, ProposeError, TransferError};
 use bytes::Bytes;
+use std::assert_matches;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
@@ -68,12 +69,9 @@ async fn write_on_partitioned_leader_is_not_acknowledged() {
     let old = cluster.leader().await;
     cluster.cut(old);
     let lost = cluster.nodes[&old].handle.propose("lost".into()).await;
-    assert!(
-        matches!(
-            lost,
-            Err(ProposeError::OutcomeUnknown { .. } | ProposeError::NotLeader { .. })
-        ),
-        "{lost:?}"
+    assert_matches!(
+        lost,
+        Err(ProposeError::OutcomeUnknown { .. } | ProposeError::NotLeader { .. })
     );
     cluster.heal();
     let leader = cluster.leader().await;

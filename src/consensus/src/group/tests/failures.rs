@@ -5,6 +5,7 @@ use crate::ProposeError;
 use crate::group::*;
 use crate::machine::MachineError;
 use bytes::Bytes;
+use std::assert_matches;
 use storage::{Fault, LogWrite};
 
 const IN_FLIGHT: ProposeError = ProposeError::Stopping {
@@ -133,7 +134,7 @@ async fn unknown_payload_version_is_fatal() {
         .unwrap();
     let mut node = start_on(config(), directory, stores).unwrap();
     let error = in_time(node.group.failed()).await;
-    assert!(matches!(error, FatalError::Payload { .. }), "{error:?}");
+    assert_matches!(error, FatalError::Payload { .. });
     let source = std::error::Error::source(&error).unwrap().to_string();
     assert!(source.contains("version 9"), "{source}");
 }

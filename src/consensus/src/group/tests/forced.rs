@@ -9,6 +9,7 @@ use crate::{ForceError, MemberChange, force_new_cluster};
 use bytes::Bytes;
 use raft::eraftpb::{Entry, EntryType, HardState};
 use raft_prost::Message as _;
+use std::assert_matches;
 use storage::{Crash, LogWrite, MemoryDisk};
 
 /// Number of unapplied entries on the survivor. Two of them are changes that would add members.
@@ -154,21 +155,18 @@ async fn force_rejects_empty_or_foreign_directory() {
     let disk = MemoryDisk::new();
     let (directory, stores) = disk.open(FAMILIES).unwrap();
     let refused = force_new_cluster(1, &directory, &stores, CONTEXT);
-    assert!(matches!(refused, Err(ForceError::Empty)), "{refused:?}");
+    assert_matches!(refused, Err(ForceError::Empty));
     start_on(of_three(), directory, stores)
         .unwrap()
         .stop()
         .await;
     let (directory, stores) = disk.open(FAMILIES).unwrap();
     let refused = force_new_cluster(1, &directory, &stores, CONTEXT);
-    assert!(matches!(refused, Err(ForceError::Empty)), "{refused:?}");
+    assert_matches!(refused, Err(ForceError::Empty));
     drop((directory, stores));
     let disk = survivor().await;
     let (directory, stores) = disk.open(FAMILIES).unwrap();
     let refused = force_new_cluster(2, &directory, &stores, CONTEXT);
-    assert!(
-        matches!(refused, Err(ForceError::WrongNode { .. })),
-        "{refused:?}"
-    );
+    assert_matches!(refused, Err(ForceError::WrongNode { .. }));
     assert_eq!(stores.log.last_index(), ENTRIES, "nothing was written");
 }

@@ -4,6 +4,7 @@ use super::fixture::*;
 use crate::machine::MachineError;
 use crate::{FatalError, ProposeError};
 use bytes::Bytes;
+use std::assert_matches;
 
 fn is_apply_thread() -> bool {
     std::thread::current().name() == Some("apply")
@@ -38,7 +39,7 @@ async fn driver_applies_only_quick_commands_and_its_failure_is_fatal() {
     let outcome_unknown = true;
     assert_eq!(error, ProposeError::Stopping { outcome_unknown });
     let error = in_time(node.group.failed()).await;
-    assert!(matches!(error, FatalError::Apply { .. }), "{error:?}");
+    assert_matches!(error, FatalError::Apply { .. });
     assert_eq!(count(&node.state), applied);
 }
 

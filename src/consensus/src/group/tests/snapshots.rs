@@ -6,6 +6,7 @@ use crate::core::MemberChange;
 use crate::status::SnapshotDirection;
 use crate::{ChangeError, Config, ProposeError};
 use bytes::Bytes;
+use std::assert_matches;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -203,10 +204,7 @@ async fn entries_covered_by_snapshot_report_unknown_outcome() {
     cluster.heal();
     caught_up(&cluster, 1, "missed 29").await;
     let unknown = in_time(pending).await;
-    assert!(
-        matches!(unknown, Err(ProposeError::OutcomeUnknown { .. })),
-        "{unknown:?}"
-    );
+    assert_matches!(unknown, Err(ProposeError::OutcomeUnknown { .. }));
     let change = in_time(changes.join_next()).await.expect("one was spawned");
     assert_eq!(change.expect("no panic"), Err(ChangeError::OutcomeUnknown));
     cluster.converged().await;

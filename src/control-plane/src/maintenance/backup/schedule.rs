@@ -7,7 +7,6 @@ use crate::maintenance::{MaintenanceService, snapshot};
 use anyhow::{Context, Result};
 use config::Config;
 use data_path::raft::Deadline;
-use std::convert::Infallible;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -39,7 +38,7 @@ impl Schedule {
     }
 
     /// A failure is logged and shows in the age of the newest backup. It never stops the member.
-    pub async fn run(self, stop: CancellationToken) -> Result<(), Infallible> {
+    pub async fn run(self, stop: CancellationToken) -> Result<(), !> {
         let checking = async {
             loop {
                 let pause = self.check().await.unwrap_or_else(|error| {

@@ -10,6 +10,7 @@ use protocol::etcdserverpb::PutRequest;
 use sha2::{Digest, Sha256};
 use state::bump::Bump;
 use state::machine::{self, Machine};
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::io::Cursor;
 use std::num::NonZeroU8;
@@ -156,7 +157,7 @@ fn corrupt_backup_is_rejected_and_leaves_nothing() {
         assert!(corrupt.is_err(), "restored with a changed byte at {at}");
     }
     let longer = [&bytes[..], b"x"].concat();
-    assert!(matches!(verify(&longer), Err(FileError::Corrupt(_))));
+    assert_matches!(verify(&longer), Err(FileError::Corrupt(_)));
     let left = std::fs::read_dir(parent.path()).expect("a directory");
     assert_eq!(left.count(), 0, "something was left behind");
 }
@@ -165,15 +166,15 @@ fn corrupt_backup_is_rejected_and_leaves_nothing() {
 fn recognizes_other_file_types() {
     let mut etcds = vec![0; 4096];
     etcds[16..20].copy_from_slice(&0xED0C_DAED_u32.to_le_bytes());
-    assert!(matches!(verify(&etcds), Err(FileError::Etcd)));
-    assert!(matches!(verify(&[7; 4096]), Err(FileError::Other)));
-    assert!(matches!(verify(b""), Err(FileError::Truncated(_))));
+    assert_matches!(verify(&etcds), Err(FileError::Etcd));
+    assert_matches!(verify(&[7; 4096]), Err(FileError::Other));
+    assert_matches!(verify(b""), Err(FileError::Truncated(_)));
     let mut newer = backup();
     newer[16] = 9;
-    assert!(matches!(verify(&newer), Err(FileError::Version(9))));
+    assert_matches!(verify(&newer), Err(FileError::Version(9)));
     let mut long = backup();
     long[44..48].copy_from_slice(&u32::MAX.to_le_bytes());
-    assert!(matches!(verify(&long), Err(FileError::Corrupt(_))));
+    assert_matches!(verify(&long), Err(FileError::Corrupt(_)));
 }
 
 #[test]
@@ -210,14 +211,14 @@ fn restore_never_overwrites() {
     let target = tempfile::tempdir().expect("a directory");
     std::fs::write(target.path().join("mine"), "x").expect("a file");
     let refused = restore(Cursor::new(&bytes), &plan(target.path()), |_| {});
-    assert!(matches!(refused, Err(RestoreError::Occupied(_))));
+    assert_matches!(refused, Err(RestoreError::Occupied(_)));
     let file = target.path().join("mine");
     assert!(restore(Cursor::new(&bytes), &plan(&file), |_| {}).is_err());
     assert_eq!(std::fs::read(&file).expect("a file"), b"x");
     let mut non_member = plan(&target.path().join("new"));
     non_member.node_id = 9;
     let refused = restore(Cursor::new(&bytes), &non_member, |_| {});
-    assert!(matches!(refused, Err(RestoreError::Plan(_))));
+    assert_matches!(refused, Err(RestoreError::Plan(_)));
     // An empty directory, as created by a package or container, is accepted.
     let empty = target.path().join("empty");
     std::fs::create_dir(&empty).expect("a directory");

@@ -18,7 +18,6 @@ use state::machine::{self, Reply};
 use state::placement;
 use state::registry::RegistryReader;
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -60,7 +59,7 @@ impl RegistryController {
 pub async fn run_registry_controller(
     registry_controller: RegistryController,
     stop: CancellationToken,
-) -> Result<(), Infallible> {
+) -> Result<(), !> {
     let mut checks = Checks::default();
     let (mut protecting, mut known) = (BTreeSet::new(), 0);
     loop {

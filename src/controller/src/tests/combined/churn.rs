@@ -1,6 +1,7 @@
 //! Temporary groups come and go between the making of a plan and its start.
 
 use super::*;
+use std::assert_matches;
 
 /// A cluster that is balanced by counts, but for a seventh broker, and its temporary group.
 fn grown() -> (Fleet, GroupId) {
@@ -52,10 +53,10 @@ fn manual_plan_survives_churn_but_not_a_move_of_its_shards() {
     assert_eq!(fleet.apply(first), Reply::Done);
     fleet.run(120);
     assert!(fleet.copies() > 0);
-    assert!(matches!(
+    assert_matches!(
         fleet.apply(twin),
         Reply::Refused(Rejection::StalePlan { .. })
-    ));
+    );
 }
 
 #[test]

@@ -5,6 +5,7 @@ use crate::tests::fleet::{CLUSTER, Process};
 use crate::{Phase, Turn};
 use placement_model::entity::*;
 use placement_model::{Command, ConfigChange, RESTART_SOAK};
+use std::assert_matches;
 
 const TIMEOUT_SECONDS: u64 = 600;
 /// In a full pool, a job that is handed over can displace others, which then start anew.
@@ -131,7 +132,7 @@ fn a_new_leader_of_the_center_finds_a_bad_release_again() -> Checked {
         });
         world.begin_turn(NodeId(1))?;
         for _ in 0..2 {
-            assert!(matches!(world.watch_turn(120)?, Phase::Failed(_)));
+            assert_matches!(world.watch_turn(120)?, Phase::Failed(_));
             world.fleet.elect_new_center_leader();
         }
     }
@@ -169,7 +170,7 @@ fn canaries_cover_each_group_and_a_worker_without_jobs() -> Checked {
             uptime: 5,
         });
         world.begin_turn(worker)?;
-        assert!(matches!(world.watch_turn(300)?, Phase::Failed(_)));
+        assert_matches!(world.watch_turn(300)?, Phase::Failed(_));
     }
     Ok(())
 }

@@ -205,7 +205,7 @@ impl World {
             },
             (92, 2, _) => Command::Maintenance {
                 node: at,
-                until: Some(self.now + 50_000).filter(|_| b < 64),
+                until: (b < 64).then_some(self.now + 50_000),
             },
             (92, _, _) => Command::DescribeNode(Description {
                 node: at,

@@ -28,7 +28,6 @@ use protocol::etcdserverpb::{LeaseGrantRequest, RangeResponse, TxnRequest, TxnRe
 use state::lease::TimeToLive;
 use state::watch::Hub;
 use state::watch::{Keys, Spec, Watch, WatchError};
-use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -192,7 +191,7 @@ impl ConcurrencyService {
                 tokio::select! {
                     result = deleted(ahead) => result,
                     result = deleted(own) => result,
-                    never = &mut renewing, if entry.has_own_lease => match never {},
+                    never = &mut renewing, if entry.has_own_lease => never,
                     () = self.raft.draining.cancelled() => Err(ServiceError::Stopping(Outcome::NotApplied)),
                     // Without a leader this member may miss releases. A retry at another member with the same lease
                     // keeps the position.
@@ -250,7 +249,7 @@ impl ConcurrencyService {
     }
 
     /// Renews a lease for as long as this is polled.
-    async fn renew(&self, lease: i64) -> Infallible {
+    async fn renew(&self, lease: i64) -> ! {
         loop {
             tokio::time::sleep(OWN_LEASE_RENEWAL).await;
             let deadline = Deadline::after(self.raft.limits.request_timeout);

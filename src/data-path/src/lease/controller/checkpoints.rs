@@ -5,7 +5,6 @@ use super::Leases;
 use futures::future::BoxFuture;
 use state::lease::Checkpoint;
 use state::machine::{self, Reply};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -23,7 +22,7 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 pub fn write_checkpoints(
     leases: Arc<Leases>,
     stop: CancellationToken,
-) -> BoxFuture<'static, Result<(), Infallible>> {
+) -> BoxFuture<'static, Result<(), !>> {
     Box::pin(async move {
         loop {
             tokio::select! {

@@ -6,7 +6,6 @@ use consensus::Role;
 use futures::future::BoxFuture;
 use state::lease::LeaseRef;
 use state::machine::{self, Reply};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -33,7 +32,7 @@ pub fn run_lease_expiry(
     leases: Arc<Leases>,
     peers: Requester,
     stop: CancellationToken,
-) -> BoxFuture<'static, Result<(), Infallible>> {
+) -> BoxFuture<'static, Result<(), !>> {
     Box::pin(async move {
         let mut pause = Duration::ZERO;
         let mut last_leader = None;

@@ -5,7 +5,6 @@ use crate::error::ServiceError;
 use crate::members::NodeStatus;
 use crate::raft::Deadline;
 use consensus::Role;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -29,10 +28,7 @@ impl Gate {
         self.is_enabled(feature)
     }
 
-    pub async fn run(
-        self: Arc<Self>,
-        stop: CancellationToken,
-    ) -> std::result::Result<(), Infallible> {
+    pub async fn run(self: Arc<Self>, stop: CancellationToken) -> std::result::Result<(), !> {
         let starting = async {
             while self.raft.state.is_directory_new() {
                 if let Err(error) = self.take_initial_format().await {

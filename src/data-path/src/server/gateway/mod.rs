@@ -79,7 +79,7 @@ impl Gateway {
         if is_page(request.uri().path()) {
             request.extensions_mut().insert(dispatch.client().clone());
             let result = self.pages.call(request).await;
-            return result.map_or_else(|never| match never {}, |page| page.map(Body::new));
+            return result.map_or_else(|never| never, |page| page.map(Body::new));
         }
         let (method, uri) = (request.method(), request.uri());
         let visit = match self

@@ -9,7 +9,6 @@ use http::{Response, header};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use prost_reflect::MessageDescriptor;
-use std::convert::Infallible;
 use tonic::body::Body;
 
 /// The state of a stream between lines.
@@ -35,7 +34,7 @@ pub(super) async fn respond(mut replies: Replies, output: MessageDescriptor) -> 
     };
     let lines = stream::unfold(state, |mut state| async move {
         let line = state.line().await?;
-        Some((Ok::<_, Infallible>(Frame::data(line)), state))
+        Some((Ok::<_, !>(Frame::data(line)), state))
     });
     let mut response = Response::new(Body::new(StreamBody::new(lines)));
     let headers = response.headers_mut();

@@ -32,7 +32,6 @@ use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Ve
 use hyper::body::Incoming;
 use panics::{PanicGuardBody, catch_panic};
 use state::auth::{Rejection, Rule};
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll, ready};
@@ -73,7 +72,7 @@ pub trait DirectRoute: Send + Sync {
 
 impl<S> DirectRoute for S
 where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send>,
+    S: Service<Request<Body>, Response = Response<Body>, Error = !, Future: Send>,
     S: Clone + Send + Sync + 'static,
 {
     fn call(&self, dispatch: &Dispatch, request: Request<Body>) -> BoxedResponse {
@@ -162,7 +161,7 @@ impl Dispatch {
 
     fn authenticated<S>(&self, service: S, request: Request<Body>) -> BoxedResponse
     where
-        S: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send>,
+        S: Service<Request<Body>, Response = Response<Body>, Error = !, Future: Send>,
         S: Send + 'static,
     {
         let (frontend, client) = (Arc::clone(&self.frontend), Arc::clone(&self.client));
@@ -235,7 +234,7 @@ fn is_grpc<B>(request: &Request<B>) -> bool {
 
 impl hyper::service::Service<Request<Incoming>> for Dispatch {
     type Response = Response<ResponseBody>;
-    type Error = Infallible;
+    type Error = !;
     type Future = ResponseFuture;
 
     fn call(&self, request: Request<Incoming>) -> Self::Future {
@@ -285,7 +284,7 @@ pub struct ResponseFuture {
 }
 
 impl Future for ResponseFuture {
-    type Output = Result<Response<ResponseBody>, Infallible>;
+    type Output = Result<Response<ResponseBody>, !>;
 
     fn poll(mut self: Pin<&mut Self>, task: &mut TaskContext<'_>) -> Poll<Self::Output> {
         let mut response = ready!(Pin::new(&mut self.handler).poll(task));
@@ -309,7 +308,7 @@ async fn call_authenticated<S>(
     request: Request<Body>,
 ) -> Response<Body>
 where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+    S: Service<Request<Body>, Response = Response<Body>, Error = !>,
 {
     let started = Instant::now();
     let path = request.uri().path();
@@ -355,7 +354,7 @@ async fn call_service<S>(
     request: Request<Body>,
 ) -> Response<Body>
 where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+    S: Service<Request<Body>, Response = Response<Body>, Error = !>,
 {
     let started = Instant::now();
     if let Err(failure) = wait_for_min_revision(&frontend, request.headers()).await {
@@ -396,7 +395,7 @@ async fn wait_for_min_revision(
 /// Awaits a handler and turns a panic into an error response.
 async fn guarded<F>(metrics: &Metrics, handler: F) -> Response<Body>
 where
-    F: Future<Output = Result<Response<Body>, Infallible>>,
+    F: Future<Output = Result<Response<Body>, !>>,
 {
     match catch_panic(metrics, handler).await {
         Some(Ok(mut response)) => {
@@ -404,7 +403,7 @@ where
             streaming::complete(&mut response);
             response
         }
-        Some(Err(never)) => match never {},
+        Some(Err(never)) => never,
         None => ServiceError::internal("the handler panicked")
             .into_etcd_status()
             .into_http(),

@@ -25,7 +25,6 @@ use dispatch::GrpcServices;
 use futures::future::BoxFuture;
 use replica::{accept_failed, prepare};
 use standby::{Standby, Standing};
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -52,7 +51,7 @@ pub fn serve(
     services: GrpcServices,
     pages: Router,
     stop: CancellationToken,
-) -> BoxFuture<'static, Result<(), Infallible>> {
+) -> BoxFuture<'static, Result<(), !>> {
     let connections = Connections {
         acceptor,
         dispatch: Dispatch::new(Arc::clone(&frontend), services, pages),
@@ -68,7 +67,7 @@ async fn run(
     listener: TcpListener,
     mut connections: Connections,
     stop: CancellationToken,
-) -> Result<(), Infallible> {
+) -> Result<(), !> {
     loop {
         tokio::select! {
             () = stop.cancelled() => break,
@@ -202,7 +201,7 @@ impl Connections {
         self.running.spawn(async move {
             let ended = tokio::select! {
                 biased;
-                never = counting => match never {},
+                never = counting => never,
                 ended = Box::pin(serving) => ended,
                 () = seat.evicted() => Ended::Closed,
             };
@@ -245,7 +244,7 @@ fn refuse(frontend: &Frontend, address: SocketAddr) {
 }
 
 /// Keeps a connection in the gauge until it is dropped. One in the reserve counts once it is admitted.
-async fn count_as_open(frontend: Arc<Frontend>, standby: Option<Arc<Standby>>) -> Infallible {
+async fn count_as_open(frontend: Arc<Frontend>, standby: Option<Arc<Standby>>) -> ! {
     let is_admitted = match standby {
         Some(standby) => standby.decision().await == Standing::Admitted,
         None => true,

@@ -11,7 +11,6 @@ use hyper::body::{Body as _, Frame};
 use prost::Message;
 use protocol::etcdserverpb::RangeRequest;
 use protocol::etcdserverpb::kv_server::{Kv, KvServer};
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -28,7 +27,7 @@ const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const GRPC_CONTENT: HeaderValue = HeaderValue::from_static("application/grpc");
 const STATUS_OK: HeaderValue = HeaderValue::from_static("0");
 
-pub type BoxedResponse = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
+pub type BoxedResponse = Pin<Box<dyn Future<Output = Result<Response<Body>, !>> + Send>>;
 type Received = Option<Result<Frame<Bytes>, Status>>;
 
 /// `etcdserverpb.KV` with the fast path for `Put` and `Range`.
@@ -57,10 +56,10 @@ pub(crate) fn has_fast_path(path: &str) -> bool {
 
 impl<K: Kv> Service<Request<Body>> for FastKv<K> {
     type Response = Response<Body>;
-    type Error = Infallible;
+    type Error = !;
     type Future = BoxedResponse;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 
@@ -89,7 +88,7 @@ async fn call_unary<K: Kv, Q, A, F>(
     mut general: KvServer<K>,
     request: Request<Body>,
     call: F,
-) -> Result<Response<Body>, Infallible>
+) -> Result<Response<Body>, !>
 where
     Q: Message + Default,
     A: Message,

@@ -22,7 +22,6 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use replica::guests::{ConnectionLimiter, ConnectionPermit, Full};
 use replica::{accept_failed, prepare};
-use std::convert::Infallible;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -206,7 +205,7 @@ async fn connection(
             let account = Account::open(&memory);
             let handler = router.call(request.map(|body| RequestBody::new(body, &account)));
             let handler = handler.map(|Ok(response)| response.map(Body::new));
-            Responding::new(Box::pin(handler), account, Delivery::Http).map(Ok::<_, Infallible>)
+            Responding::new(Box::pin(handler), account, Delivery::Http).map(Ok::<_, !>)
         })
     };
     let serving = builder(&bounds).serve_connection(

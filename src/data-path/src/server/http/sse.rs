@@ -5,7 +5,6 @@ use axum::response::IntoResponse;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use futures::Stream;
 use serde_json::{Value, json};
-use std::convert::Infallible;
 use std::time::Duration;
 
 /// Keep-alive interval of an idle stream; proxies close connections that are idle for a minute.
@@ -16,7 +15,7 @@ pub const LAST: &str = "last-event-id";
 
 /// A response of server-sent events that proxies neither buffer nor close.
 pub fn event_stream(
-    events: impl Stream<Item = Result<Event, Infallible>> + Send + 'static,
+    events: impl Stream<Item = Result<Event, !>> + Send + 'static,
 ) -> impl IntoResponse {
     let alive = KeepAlive::new().interval(KEEP_ALIVE_INTERVAL);
     // Otherwise nginx holds events back until its buffer is full.

@@ -9,6 +9,7 @@ use data_path::error::admin::AdminError;
 use futures::future::join_all;
 use protocol::etcdserverpb::RangeRequest;
 use protocol::etcdserverpb::kv_client::KvClient;
+use std::assert_matches;
 use std::collections::BTreeMap;
 use tempfile::TempDir;
 use tonic::Request;
@@ -397,7 +398,7 @@ async fn demoted_voter_stays_learner() {
         .expect("demoted");
     assert_eq!(view.role, MemberRole::Learner);
     let again = members[old].admin().demote(other.clone()).await;
-    assert!(matches!(again, Err(AdminError::Refused(_))), "{again:?}");
+    assert_matches!(again, Err(AdminError::Refused(_)));
     let view = members[old].admin().promote(other).await.expect("promoted");
     assert_eq!(view.role, MemberRole::Voter);
     for member in members {

@@ -7,6 +7,7 @@ use futures::stream;
 use protocol::placement::v1::operation::Operation as Kind;
 use protocol::placement::v1::operation_result::Result as Answer;
 use protocol::placement::v1::*;
+use std::assert_matches;
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
@@ -118,50 +119,44 @@ async fn results_keep_request_order_and_reads_see_earlier_writes() {
         None,
         "a read does not see a later write of its key"
     );
-    assert!(matches!(
+    assert_matches!(
         responses[1],
         Answer::Exists(ExistsResponse { exists: false, .. })
-    ));
-    assert!(matches!(
+    );
+    assert_matches!(
         responses[2],
         Answer::Set(SetResponse {
             revision: 2,
             written: true
         })
-    ));
+    );
     assert_eq!(value(&responses[3]), Some(&b"1"[..]));
-    assert!(matches!(
-        responses[4],
-        Answer::Set(SetResponse { revision: 3, .. })
-    ));
+    assert_matches!(responses[4], Answer::Set(SetResponse { revision: 3, .. }));
     assert_eq!(value(&responses[5]), Some(&b"2"[..]));
-    assert!(matches!(
+    assert_matches!(
         responses[6],
         Answer::Exists(ExistsResponse { exists: true, .. })
-    ));
-    assert!(matches!(
+    );
+    assert_matches!(
         responses[7],
         Answer::Delete(DeleteResponse {
             revision: 4,
             deleted: true
         })
-    ));
-    assert!(matches!(
+    );
+    assert_matches!(
         responses[8],
         Answer::Exists(ExistsResponse { exists: false, .. })
-    ));
+    );
     assert_eq!(value(&responses[9]), None);
-    assert!(matches!(
+    assert_matches!(
         responses[10],
         Answer::Delete(DeleteResponse {
             revision: 4,
             deleted: false
         })
-    ));
-    assert!(matches!(
-        responses[11],
-        Answer::Set(SetResponse { revision: 5, .. })
-    ));
+    );
+    assert_matches!(responses[11], Answer::Set(SetResponse { revision: 5, .. }));
     assert_eq!(value(&responses[12]), Some(&b"3"[..]));
 }
 
@@ -186,10 +181,7 @@ async fn a_failed_operation_fails_alone() {
     ];
     let responses = run(&node, operations).await;
     assert_eq!(responses.len(), 6);
-    assert!(matches!(
-        responses[0],
-        Answer::Set(SetResponse { revision: 2, .. })
-    ));
+    assert_matches!(responses[0], Answer::Set(SetResponse { revision: 2, .. }));
     assert_eq!(
         error(&responses[1]),
         (Code::InvalidArgument, "key is not provided")
@@ -209,10 +201,7 @@ async fn a_failed_operation_fails_alone() {
         error(&responses[4]),
         (Code::InvalidArgument, "request is too large")
     );
-    assert!(matches!(
-        responses[5],
-        Answer::Set(SetResponse { revision: 3, .. })
-    ));
+    assert_matches!(responses[5], Answer::Set(SetResponse { revision: 3, .. }));
 }
 
 #[tokio::test(flavor = "multi_thread")]

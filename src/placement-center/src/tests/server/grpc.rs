@@ -7,6 +7,7 @@ use data_path::server::grpc::rpc::Rpc;
 use prost_reflect::DescriptorPool;
 use protocol::etcdserverpb::RangeRequest;
 use protocol::etcdserverpb::kv_client::KvClient;
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -306,10 +307,7 @@ async fn stopping_refuses_new_connections_and_closes_the_others() {
     assert!(TcpStream::connect(node.address).await.is_err());
     let code = bounded(kv.range(range("a", ""))).await.unwrap_err().code();
     // The code comes from the client: `Cancelled` if it had not yet noticed the close.
-    assert!(
-        matches!(code, Code::Unavailable | Code::Cancelled),
-        "{code:?}"
-    );
+    assert_matches!(code, Code::Unavailable | Code::Cancelled);
     assert_eq!(node.services.frontend.metrics.connections.load(Relaxed), 0);
 }
 

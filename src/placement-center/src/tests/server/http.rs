@@ -12,7 +12,6 @@ use data_path::server::http::layers::{Counters, read_body};
 use data_path::server::http::timeout_extension::TimeoutExtension;
 use data_path::server::http::{ApiError, Bounds, Limits, guarded, serve};
 use data_path::tls::{ClientAcceptor, Tls};
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::Poll;
@@ -74,7 +73,7 @@ async fn flood() -> Vec<u8> {
 /// Breaks after its handler has returned, where no layer can catch it.
 async fn broken_body() -> Body {
     Body::from_stream(futures::stream::poll_fn(
-        |_| -> Poll<Option<Result<Bytes, Infallible>>> { panic!("deliberate panic") },
+        |_| -> Poll<Option<Result<Bytes, !>>> { panic!("deliberate panic") },
     ))
 }
 

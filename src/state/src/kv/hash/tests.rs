@@ -3,6 +3,7 @@
 use super::*;
 use crate::kv::Rejection;
 use crate::kv::tests::fixture::{Command, Fixture};
+use std::assert_matches;
 
 fn hash(fixture: &Fixture, revision: i64) -> HistoryHash {
     let view = fixture.stores.state.view();
@@ -71,14 +72,8 @@ fn hash_rejects_unreadable_revisions() {
     fixture.apply(&[Command::Compact(4)]);
     let view = fixture.stores.state.view();
     let rejected = |at| crate::kv::history_hash(&view, at, || true).expect_err("rejected");
-    assert!(matches!(
-        rejected(3),
-        ReadFailure::Refused(Rejection::Compacted)
-    ));
-    assert!(matches!(
-        rejected(7),
-        ReadFailure::Refused(Rejection::FutureRevision)
-    ));
+    assert_matches!(rejected(3), ReadFailure::Refused(Rejection::Compacted));
+    assert_matches!(rejected(7), ReadFailure::Refused(Rejection::FutureRevision));
 }
 
 #[test]

@@ -6,6 +6,7 @@ use crate::kv::{PageRequest, ReadFailure, Rejection};
 use protocol::etcdserverpb::range_request::{SortOrder, SortTarget};
 use protocol::etcdserverpb::{RangeRequest, RangeResponse};
 use protocol::mvccpb::KeyValue;
+use std::assert_matches;
 
 fn keys(response: &RangeResponse) -> Vec<String> {
     response
@@ -434,5 +435,5 @@ fn limited_sort_covers_range_larger_than_memory_limit() {
         (vec![99, 98], 100, true)
     );
     let rejected = fixture.range_within(&newest(50), bytes_max);
-    assert!(matches!(rejected, Err(ReadFailure::TooLong)));
+    assert_matches!(rejected, Err(ReadFailure::TooLong));
 }

@@ -1,4 +1,5 @@
 use super::*;
+use std::assert_matches;
 use test_random::Random;
 
 const TERM: u64 = 7;
@@ -206,7 +207,7 @@ fn regularly_renewed_lease_is_never_checkpointed() {
         for (id, ttl) in [(1, 60), (2, 300)] {
             if now % (ttl * SECOND / 3) == 0 {
                 let renewed = deadlines.renew(id, now);
-                assert!(matches!(renewed, Renewal::Renewed { is_clean: true, .. }));
+                assert_matches!(renewed, Renewal::Renewed { is_clean: true, .. });
             }
         }
         deadlines.collect_due(now);
@@ -246,10 +247,10 @@ fn renewal_waits_for_checkpoint_clear() {
     );
     deadlines.cleared(1);
     assert_eq!(deadlines.holds(lease(1)), Some(true));
-    assert!(matches!(
+    assert_matches!(
         deadlines.renew(1, now),
         Renewal::Renewed { is_clean: true, .. }
-    ));
+    );
 }
 
 #[test]
@@ -270,13 +271,13 @@ fn first_renewal_clears_inherited_checkpoint() {
     let mut deadlines = Deadlines::default();
     deadlines.update(1, Some(&info(3600, 20 * SECOND)));
     deadlines.promote(TERM, 0, SLACK);
-    assert!(matches!(
+    assert_matches!(
         deadlines.renew(1, 0),
         Renewal::Renewed {
             is_clean: false,
             ..
         }
-    ));
+    );
     assert!(deadlines.has_clears());
 }
 

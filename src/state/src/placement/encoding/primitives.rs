@@ -63,7 +63,7 @@ macro_rules! sequences {
     )*};
 }
 
-sequences!(Vec<T>, SmallVec<[T; 4]>, BTreeSet<T>: Ord);
+sequences!(Vec<T>, SmallVec<T, 4>, BTreeSet<T>: Ord);
 
 impl<K: Encodable + Ord, V: Encodable> Encodable for BTreeMap<K, V> {
     fn write(&self, output: &mut Writer) {

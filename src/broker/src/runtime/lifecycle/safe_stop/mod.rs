@@ -7,7 +7,6 @@
 mod decide;
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -238,10 +237,7 @@ fn is_final(error: &placement_client::Error) -> bool {
 }
 
 /// Announces that this broker is no successor yet, from its start until its state machines have caught up.
-pub(super) async fn announce_rebuilding(
-    broker: Broker,
-    session: Arc<Session>,
-) -> Result<Infallible, Error> {
+pub(super) async fn announce_rebuilding(broker: Broker, session: Arc<Session>) -> Result<!, Error> {
     let announcer = Announcer::new(&broker, &session);
     broker.lease_held().await;
     while (announcer.announce(REBUILDING).await).is_err_and(|error| !is_final(&error)) {

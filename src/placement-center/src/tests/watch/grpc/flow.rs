@@ -4,6 +4,7 @@ use super::*;
 use config::LimitsConfig;
 use protocol::etcdserverpb::request_op::Request as Op;
 use state::watch::{Keys, Spec, WatchError};
+use std::assert_matches;
 use std::time::Duration;
 use tonic::Code;
 
@@ -248,7 +249,7 @@ async fn internal_watches_work_without_a_client() {
     assert_eq!(revisions, [4]);
     compact(&node, 4, false).await;
     let refused = bounded(hub.watch(Spec::new(keys.clone(), -1))).await;
-    assert!(matches!(refused, Err(WatchError::Refused(_))));
+    assert_matches!(refused, Err(WatchError::Refused(_)));
     let mut compacted = bounded(hub.watch(Spec::new(keys, 2))).await.unwrap();
     assert_eq!(
         bounded(compacted.next()).await.unwrap_err(),

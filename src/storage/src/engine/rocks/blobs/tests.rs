@@ -1,6 +1,7 @@
 use super::*;
 use crate::engine::{Change, Durability, Profile, block_cache};
 use crate::error::EngineError;
+use std::assert_matches;
 use std::fs;
 use std::path::{Path, PathBuf};
 use test_random::Random;
@@ -91,10 +92,7 @@ fn values_are_copied_only_if_the_disk_has_room() {
     write(&engine, 0..40, 0..0);
     write(&engine, 0..0, 0..20);
     engine.free_disk_bytes = |_| 8 * MIB;
-    assert!(matches!(
-        engine.reclaim(&|| true),
-        Err(EngineError::NoSpace(_))
-    ));
+    assert_matches!(engine.reclaim(&|| true), Err(EngineError::NoSpace(_)));
     assert!(engine.blobs().unwrap().garbage_bytes > 0);
     engine.free_disk_bytes = |_| 16 * MIB;
     engine.reclaim(&|| true).unwrap();
@@ -108,10 +106,7 @@ fn tables_are_not_rewritten_on_a_full_disk() {
     let mut engine = open(dir.path());
     write(&engine, 10..20, 0..0);
     engine.free_disk_bytes = |_| 0;
-    assert!(matches!(
-        engine.reclaim(&|| true),
-        Err(EngineError::NoSpace(_))
-    ));
+    assert_matches!(engine.reclaim(&|| true), Err(EngineError::NoSpace(_)));
     assert!(!engine.rewrite(FAMILY, None, None).unwrap());
     for (key, is_in_a_table) in [(9, false), (10, true), (19, true), (20, false)] {
         let key = Some(&vec![key]);
