@@ -228,7 +228,7 @@ fi
 # Like Rust, Node.js is not installed here, because Debian's is too old.
 if [[ $wanted =~ ^(lint|kafka-clients|redis-clients)$ ]]; then
   remedy="put Node.js 26 and its npm on the PATH, see https://nodejs.org"
-  command -v node >/dev/null && command -v npm >/dev/null || fail "node or npm is missing: $remedy"
+  hash node npm 2>/dev/null || fail "node or npm is missing: $remedy"
   require_version Node.js 26.0 "$(node --version)" "$remedy"
 fi
 
