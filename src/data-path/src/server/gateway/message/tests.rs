@@ -90,7 +90,7 @@ fn malformed_bodies_are_rejected_with_a_reason() {
         (
             "RangeRequest",
             br#"{"limit":9223372036854775808}"#,
-            "out of range",
+            "too large",
         ),
         ("RangeRequest", br#"{"sort_order":"WRONG"}"#, "WRONG"),
         ("RangeRequest", br#"{"serializable":1}"#, "boolean"),
