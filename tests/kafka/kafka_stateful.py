@@ -140,6 +140,9 @@ def state_is_restored(command: list[str], changelog: str, is_exact: bool, direct
     for fault in (rolling_restart, kill):
         written = sum(counting.ends(changelog))
         counting.send_during(fault)
+        # An application that has fallen behind writes its backlog in large batches. The second probe ends each
+        # partition of the changelog with a small one, which `is_compacted` needs.
+        counting.probe()
         _, before = counting.probe()
         assert before == counting.truth if is_exact else Counter(before) >= counting.truth, (before, counting.truth)
         for key in FORGOTTEN:
