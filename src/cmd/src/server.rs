@@ -242,7 +242,7 @@ async fn supervise(
         ended = &mut node => return ended.map(|()| code::STOPPED),
         signal = signals.next() => signal,
         never = limit_start_wait() => never,
-        never = memory::purge_when_idle() => never,
+        never = memory::purge_periodically() => never,
     };
     output::notify_systemd("STOPPING=1");
     stop.requested.cancel();

@@ -1,21 +1,19 @@
 //! Keeps the server's memory small: sizes caches and queues from `storage.memory_mib` or from the limit of the
 //! process's cgroup, turns off huge pages, and makes the allocator return memory promptly where that is short.
 
-use std::hint::black_box;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::Duration;
 use std::{env, fs};
 
 use input::cgroup::Cgroups;
+use mimalloc::sys::{mi_option_allow_thp, mi_option_arena_purge_mult, mi_option_purge_delay};
 use placement_center::config::Config;
 use placement_center::config::settings::{Effective, Origin};
 
 const MIB: usize = 1 << 20;
 
-const PURGE_INTERVAL: Duration = Duration::from_secs(2);
-/// mimalloc gives a block of this size a page of its own.
-const OWN_PAGE_BYTES: usize = 2 * MIB;
+const PURGE_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
 /// Up to this limit, what the allocator keeps for reuse could get the process killed.
 const SMALL_LIMIT_MAX: usize = 1024 * MIB;
@@ -29,7 +27,7 @@ const FRUGAL_ALLOCATOR: [(&str, &str); 2] = [
 ];
 
 /// In a small cgroup, replaces this process by itself with [`FRUGAL_ALLOCATOR`], except for the variables that are
-/// set. mimalloc reads them before `main`, and has no safe API for its options. Call this before anything else.
+/// set. mimalloc configures the main thread's heap before `main`, too early for its API. Call this before anything else.
 pub fn configure_allocator() {
     let limit = cgroup_limit().unwrap_or(usize::MAX);
     let purge_delay = if limit <= TINY_LIMIT_MAX { "0" } else { "10" };
@@ -51,17 +49,27 @@ pub fn configure_allocator() {
     }
 }
 
-/// Makes an idle process return freed memory. mimalloc has no thread for that: it purges only while it frees a page.
-pub async fn purge_when_idle() -> ! {
+/// Returns freed memory to the system once its purge delay has passed. mimalloc has no thread for that, and by itself
+/// purges only after thousands of allocations, which neither an idle process nor a few large requests make.
+pub async fn purge_periodically() -> ! {
+    let delay_ms = mimalloc::option_get(mi_option_purge_delay)
+        .saturating_mul(mimalloc::option_get(mi_option_arena_purge_mult));
+    let interval = match u64::try_from(delay_ms) {
+        Ok(delay_ms @ 1..) => Duration::from_millis(delay_ms).min(PURGE_INTERVAL_MAX),
+        // mimalloc purges at once, or never.
+        _ => PURGE_INTERVAL_MAX,
+    };
     loop {
-        tokio::time::sleep(PURGE_INTERVAL).await;
-        drop(black_box(Vec::<u8>::with_capacity(OWN_PAGE_BYTES)));
+        tokio::time::sleep(interval).await;
+        mimalloc::collect(false);
     }
 }
 
 /// Turns off transparent huge pages for this process. The allocator touches its heaps sparsely, so they add about
 /// 45 MiB of resident memory, for no measurable saving of CPU time.
 pub fn disable_huge_pages() {
+    // While mimalloc expects huge pages, it returns memory only in whole ones.
+    mimalloc::option_set_enabled(mi_option_allow_thp, false);
     // A sandbox may refuse the call, which costs only memory.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
