@@ -128,8 +128,12 @@ fn waits_since(server: &mut Server, offset: usize) -> Result<()> {
         !printed.contains("serving:"),
         "a second center serves: {printed}"
     );
-    let logged = server.everything_logged();
-    ensure!(logged.contains("replace `nodes` with `join"), "{logged}");
+    // The log has a thread of its own, so its line can follow the printed one.
+    wait::until("the remedy in the log", DEADLINE, || {
+        let logged = server.everything_logged();
+        logged.contains("replace `nodes` with `join").then_some(())
+    })
+    .with_context(|| server.everything_logged())?;
     ensure!(TcpStream::connect(server.endpoint()).is_err());
     Ok(())
 }
