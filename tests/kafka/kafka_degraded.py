@@ -1,5 +1,6 @@
 """What the APIs answer while one or two of three brokers are down."""
 
+import os
 import signal
 import struct
 import time
@@ -102,9 +103,12 @@ def down_followers_hold_a_write_only_for_its_timeout(directory: Path) -> None:
     producer, deleter = Connection(1), Connection(1)
     for node in (2, 3):
         fleet.brokers[node].send_signal(signal.SIGSTOP)
+        # On a busy machine, a follower's threads can still replicate a write after the signal was sent.
+        os.waitid(os.P_PID, fleet.brokers[node].pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
     began = time.monotonic()
     deleter.send(wire.DELETE_RECORDS, 0, of_partition(TOPIC, 0, struct.pack(">q", 1)) + struct.pack(">i", 100))
-    assert producer.produce(TOPIC, batch(), timeout_ms=100)[0] == KafkaError.REQUEST_TIMED_OUT
+    error = producer.produce(TOPIC, batch(), timeout_ms=100)[0]
+    assert error == KafkaError.REQUEST_TIMED_OUT, error
     # The library's own limit is 15 s.
     assert time.monotonic() - began < 10
     assert struct.unpack(">h", deleter.receive().rest[-2:]) == (KafkaError.REQUEST_TIMED_OUT,)
