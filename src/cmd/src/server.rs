@@ -237,12 +237,17 @@ async fn supervise(
     stop: &Stop,
     stop_time: Duration,
 ) -> anyhow::Result<u8> {
-    let mut node = std::pin::pin!(node);
+    // The purge lasts as long as the node, which goes on serving while a safe stop waits for the quorum.
+    let mut node = std::pin::pin!(async {
+        tokio::select! {
+            ended = node => ended,
+            never = memory::purge_periodically() => never,
+        }
+    });
     let first = tokio::select! {
         ended = &mut node => return ended.map(|()| code::STOPPED),
         signal = signals.next() => signal,
         never = limit_start_wait() => never,
-        never = memory::purge_periodically() => never,
     };
     output::notify_systemd("STOPPING=1");
     stop.requested.cancel();

@@ -16,7 +16,7 @@ const KEPT_MIB_MAX: u64 = 110;
 /// An idle member flushes once a minute, and compacts after the first flush that has nothing to write.
 const DEADLINE: Duration = Duration::from_secs(240);
 
-/// Their values make a response of 3 MB.
+/// The keys in one list, whose response then has 3 MB.
 const LISTED_KEYS: usize = 100;
 const LISTS: usize = 100;
 /// The allocator's pages that each thread keeps.
