@@ -1,4 +1,4 @@
-# From the repository's root: docker build --file packaging/Dockerfile --tag placement-center:0.8.0 .
+# From the repository's root: docker build --file packaging/Dockerfile --tag placement-center:0.9.0 .
 FROM rust:1.100-bookworm AS build
 RUN apt-get update \
     && apt-get install --yes --no-install-recommends libclang-dev libprotobuf-dev protobuf-compiler \

@@ -50,7 +50,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: copy-agent
-          image: placement-center:0.8.0
+          image: placement-center:0.9.0
           command: [cp, /usr/local/bin/placement-agent, /agent/]
           securityContext: &restricted
             allowPrivilegeEscalation: false
@@ -61,7 +61,7 @@ spec:
       containers:
         - name: worker
           # Your program's image. The agent needs glibc and libgcc in it.
-          image: placement-center:0.8.0
+          image: placement-center:0.9.0
           command:
             - /agent/placement-agent
             - --conf=/etc/worker/agent.toml

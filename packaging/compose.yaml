@@ -2,7 +2,7 @@
 name: placement-center
 
 x-member: &member
-  image: placement-center:0.8.0
+  image: placement-center:0.9.0
   pull_policy: never
   command: [placement-member, run]
   environment:

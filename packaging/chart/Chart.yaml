@@ -2,6 +2,6 @@ apiVersion: v2
 name: placement-center
 description: A Raft-backed metadata service for broker fleets that speaks etcd v3
 type: application
-version: 0.8.0
-appVersion: 0.8.0
+version: 0.9.0
+appVersion: 0.9.0
 kubeVersion: ">=1.27.0-0"
