@@ -29,8 +29,8 @@ QUICK := $(FLAGS) --config .config/quick.toml --config 'build.build-dir="$(TARGE
 RUN_FLAGS := $(QUICK) --features broker-log/mutants,consensus/mutants,state/mutants --target-dir "$(TARGET_DIR)/quick"
 BINARIES := $(TARGET_DIR)/quick/release
 endif
-# The commits of the releases, oldest first.
-RELEASES := 3e66a85 c568056 2cd13bd 754ee18 ccab9fd 45a35ea2 2d078ddf
+# The commit of the last release, whose programs must keep working.
+RELEASE := 3300334a
 PUBLIC_CRATES := placement-client placement-broker protocol consensus storage replica
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/placement-center
 TOOLS := $(CACHE)/tools
@@ -41,8 +41,6 @@ PREFIX ?= $(if $(filter 0,$(shell id -u)),/usr/local,$(HOME)/.local)
 BINDIR = $(DESTDIR)$(patsubst ~/%,$(HOME)/%,$(PREFIX)/bin)
 CONF ?= config/placement-center.toml
 FUZZ_SECONDS ?= 60
-# The releases whose samples run side by side.
-SAMPLE_JOBS ?= 3
 # Rustdoc output is for contributors: it includes private items and may link to them.
 RUSTDOC_LINTS := -D warnings --allow rustdoc::private_intra_doc_links
 CARGO_TEST = PLACEMENT_BINARIES="$(BINARIES)" $(CARGO) test $(RUN_FLAGS)
@@ -63,15 +61,13 @@ SCRIPTS += $(wildcard tests/center/*/*.sh tests/etcd/*/*.sh tests/packaging/*/*.
 PYTHON := $(wildcard example/*/*.py tests/*/*.py tests/*/*/*.py src/python/*.py src/python/*/*.py)
 KAFKA_MANIFEST := --manifest-path example/kafka/Cargo.toml
 KAFKA_FLAGS := $(KAFKA_MANIFEST) --release --locked --target-dir "$(TARGET_DIR)/kafka"
-KAFKA_BASELINE := $(TARGET_DIR)/kafka-45a35ea2/kafka-example
-KAFKA_WITHOUT_COMPACTION := $(TARGET_DIR)/kafka-2d078ddf/kafka-example
-KAFKA_LAST_RELEASE := $(TARGET_DIR)/kafka-$(lastword $(RELEASES))/kafka-example
+KAFKA_BASELINE := $(TARGET_DIR)/kafka-$(RELEASE)/kafka-example
 # Debian keeps the sources of Go libraries here.
 GO := CGO_ENABLED=0 GO111MODULE=off GOPATH=/usr/share/gocode go
 # The tests of the examples run the binaries of PROFILE.
 EXAMPLE_TESTS = BINARIES="$(BINARIES)" PATH="$$PATH:/usr/sbin" bin/python.sh python
 KAFKA_TESTS = KAFKA="$(TARGET_DIR)/kafka/release/kafka-example" KAFKA_CLIENTS="$(TOOLS)/kafka-clients" \
-    KAFKA_BASELINE="$(KAFKA_BASELINE)" KAFKA_WITHOUT_COMPACTION="$(KAFKA_WITHOUT_COMPACTION)" \
+    KAFKA_BASELINE="$(KAFKA_BASELINE)" \
     EXTRA_PYTHONPATH="$(TOOLS)/kafka-clients/python" $(EXAMPLE_TESTS)
 
 .PHONY: help setup build examples dist server run cluster cluster-stop demo demo-stop demo-redis demo-redis-stop \
@@ -258,20 +254,20 @@ test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARG
 corruption-test: test-programs ## flip bytes across the files of a killed member, FLIPS per file (20); takes minutes
 	@CORRUPTION_FLIPS=$(or $(FLIPS),20) $(CARGO_TEST) --test system -- --nocapture corruption::sweep::
 
-upgrade-test: ## upgrade from each release, roll back, run its samples, and then old-tests; OLD="path ..." names its binaries
+upgrade-test: ## upgrade from the last release, roll back, run its samples and old-tests; OLD=path names its server
 upgrade-test: $(if $(ARGS),,needs-redis needs-mqtt) test-programs
-	@tests/release/upgrade.sh "$(CACHE)/releases" "$(BINARIES)" $(or $(OLD),$(RELEASES)) \
+	@tests/release/upgrade.sh "$(CACHE)/releases" "$(BINARIES)" $(or $(OLD),$(RELEASE)) \
 	    -- $(or $(QUICK),$(FLAGS)) -- $(RUN_FLAGS) -- $(ARGS)
-	@$(if $(ARGS),,tests/release/all-samples.sh "$(BINARIES)" $(SAMPLE_JOBS) $(RELEASES) -- $(RUN_FLAGS))
+	@$(if $(ARGS),,tests/release/examples.sh $(RELEASE) $(RUN_FLAGS))
+	@$(if $(ARGS),,bin/python.sh tests/release/samples.sh $(RELEASE) "$(BINARIES)")
 	@$(if $(ARGS),,$(MAKE) old-tests)
 
-old-tests: RELEASE ?= $(lastword $(RELEASES))
-old-tests: test-tools ## run the system tests of the last release, or of RELEASE=commit, against this build's programs
+old-tests: test-tools ## run the system tests of the last release against this build's programs
 	@CARGO="$(CARGO)" python3 tests/release/old_tests.py $(RELEASE) "$(TARGET_DIR)" "$(BINARIES)" $(ARGS)
 
 semver-test: setup ## compare the Rust API of the public crates with the last release
 	@bin/cargo-tool.sh "$(TOOLS)" semver-checks
-	@tests/release/semver.sh "$(TARGET_DIR)" $(lastword $(RELEASES)) $(PUBLIC_CRATES)
+	@tests/release/semver.sh "$(TARGET_DIR)" $(RELEASE) $(PUBLIC_CRATES)
 
 api-test: test-programs ## test every HTTP route with generated requests (schemathesis); takes minutes
 	@tests/center/api/install.sh
@@ -299,7 +295,7 @@ installation-test: needs-installation test-programs
 systemd-test: ## run the package and its guides on machines with a live systemd, as root; installs systemd-nspawn
 	@reason=$$(tests/systemd/run.sh 2>&1) || { echo "systemd-test: skipped: $$reason"; exit; }; \
 	$(MAKE) needs-systemd test-programs; \
-	tests/systemd/run.sh "$(TARGET_DIR)/systemd" "$(BINARIES)" $(lastword $(RELEASES)) $(addprefix -k ,$(ARGS))
+	tests/systemd/run.sh "$(TARGET_DIR)/systemd" "$(BINARIES)" $(RELEASE) $(addprefix -k ,$(ARGS))
 
 chart-test: CHART_TOOLS ?= $(TARGET_DIR)/kubernetes
 chart-test: ## run the Helm chart and the Compose file in namespaces, as root; installs Kubernetes
@@ -314,7 +310,7 @@ compat-test: needs-conda test-programs
 	@COMPAT_DIR="$(abspath $(COMPAT_DIR))" $(CARGO_TEST) --test system -- --ignored --nocapture --test-threads 1 compat::
 
 kafka-test: ## lint the Kafka example, and test it with seven clients, faults and upgrades; installs them
-kafka-test: $(if $(ARGS),,kafka-check) needs-kafka $(KAFKA_BASELINE) $(KAFKA_WITHOUT_COMPACTION) kafka-tools programs
+kafka-test: $(if $(ARGS),,kafka-check) needs-kafka $(KAFKA_BASELINE) kafka-tools programs
 	@$(KAFKA_TESTS) tests/kafka/kafka_tests.py $(ARGS)
 
 redis-test: ## test Redis under the agent's driver and under the example's hooks; installs servers and clients
@@ -352,8 +348,7 @@ bench-broker: setup ## benchmark the broker library beside 0.4.0's example and N
 	@$(if $(ARGS),,$(CARGO) bench --profile release --locked --workspace --bench waits)
 
 bench-kafka: ## benchmark the Kafka example beside the last release's and the disk's limit; ARGS selects a part
-bench-kafka: KAFKA_BASELINE := $(KAFKA_LAST_RELEASE)
-bench-kafka: needs-kafka $(KAFKA_LAST_RELEASE) kafka-tools programs
+bench-kafka: needs-kafka $(KAFKA_BASELINE) kafka-tools programs
 	@$(KAFKA_TESTS) tests/kafka/kafka_bench.py $(ARGS)
 	@$(KAFKA_TESTS) tests/kafka/kafka_bench_compaction.py $(ARGS)
 

@@ -23,7 +23,7 @@ named=$(($# - 1))
 make=("${MAKE:-make}" ARGS=)
 
 has_history() {
-  git cat-file -e "c568056^{commit}" 2>/dev/null || echo "needs a clone with the history of the releases"
+  git cat-file -e "3300334a^{commit}" 2>/dev/null || echo "needs a clone with the history of the releases"
 }
 
 # obstacle SUITE: prints why the suite cannot run here, if it cannot.

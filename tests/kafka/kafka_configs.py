@@ -1,6 +1,5 @@
-"""The configs of compacted topics, also beside a broker of version 0.7.0."""
+"""The configs of compacted topics."""
 
-import os
 import time
 from functools import partial
 from pathlib import Path
@@ -9,10 +8,9 @@ from confluent_kafka import KafkaError, TopicPartition
 from confluent_kafka.admin import AlterConfigOpType, ConfigResource
 
 import kafka_wire as wire
-from kafka_compaction import QUICK, Entry, contents, write_batches
+from kafka_compaction import Entry, contents, write_batches
 from kafka_fleet import Fleet, refusal, write
-from kafka_restarts import restart
-from kafka_wire import Connection, array, batch, record, string
+from kafka_wire import Connection, batch, record
 from rig import DEADLINE_S, until
 
 TOPIC = "news"
@@ -122,40 +120,8 @@ def compacted_topic_needs_keys_and_has_no_retention(directory: Path) -> None:
     until("the expiry", lambda: leader.produce(TOPIC, batch())[2] > len(written))
 
 
-def compaction_waits_for_the_upgrade_from_0_7_0(directory: Path) -> None:
-    def alter_through_broker_3() -> int:
-        resource = b"\2" + string(TOPIC) + array(string("retention.ms") + b"\0" + string("1"))
-        response = Connection(3).call(wire.INCREMENTAL_ALTER_CONFIGS, 0, array(resource) + b"\0")
-        return int(response.take("iih")[2])
-
-    def health() -> str:
-        return str(fleet.show("cluster health"))
-
-    fleet = Fleet(directory, program=os.environ["KAFKA_WITHOUT_COMPACTION"])
-    fleet.ctl("cluster balance manual")
-    fleet.program = os.environ["KAFKA"]
-    restart(fleet, (1, 2))
-    fleet.create(TOPIC, 1, QUICK | {"retention.ms": "1"})
-    written = write_batches(TOPIC, [[Entry(b"key", b"%d" % number)] for number in range(9)] + [[Entry(b"last", b"")]])
-    assert alter_through_broker_3() == KafkaError.INVALID_REQUEST
-    for leader in (3, 1):
-        fleet.transfer(TOPIC, leader)
-        time.sleep(PATIENCE_S)
-        assert contents(TOPIC) == written
-    until("the warning", lambda: "cannot compact" in health())
-
-    restart(fleet, (3,))
-    until("the compaction", lambda: contents(TOPIC) == written[-2:])
-    until("the end of the warning", lambda: "cannot compact" not in health())
-    fleet.transfer(TOPIC, 3)
-    until("the compaction of the upgraded replica", lambda: contents(TOPIC) == written[-2:])
-    assert alter_through_broker_3() == 0
-    assert in_effect(fleet, TOPIC) == {"compaction": "1000ms"}
-
-
 TESTS = (
     configs_of_applications_are_kept_or_refused,
     setting_that_does_not_compact_needs_no_keys,
     compacted_topic_needs_keys_and_has_no_retention,
-    compaction_waits_for_the_upgrade_from_0_7_0,
 )

@@ -29,11 +29,16 @@ def fetch(broker: Connection, topic: str, partition: str, offset: str) -> list[A
     return [after_throttle(response).first_partition().take("h")]
 
 
-def produce(broker: Connection, topic: str, *numbers: str) -> list[Any]:
+def produce(broker: Connection, topic: str, *numbers: str, key: bytes | None = None) -> list[Any]:
     partition, producer, epoch, sequence, count = map(int, numbers)
-    records = b"".join(wire.record(index, b"after") for index in range(count))
+    records = b"".join(wire.record(index, b"after", key) for index in range(count))
     error, offset, _start = broker.produce(topic, wire.batch(count, (producer, epoch, sequence), records), partition)
     return [error, offset]
+
+
+def produce_keyed(broker: Connection, topic: str, *arguments: str) -> list[Any]:
+    *numbers, key = arguments
+    return produce(broker, topic, *numbers, key=key.encode())
 
 
 def delete_records(broker: Connection, topic: str, partition: str, offset: str) -> list[Any]:
@@ -77,6 +82,7 @@ REQUESTS: dict[str, Callable[..., list[Any]]] = {
     "ListOffsets": list_offsets,
     "Fetch": fetch,
     "Produce": produce,
+    "ProduceKeyed": produce_keyed,
     "DeleteRecords": delete_records,
     "DescribeGroups": describe_groups,
     "Heartbeat": heartbeat,

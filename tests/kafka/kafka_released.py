@@ -12,7 +12,7 @@ from kafka_pinned import respond
 from rig import BINARIES, DEADLINE_S, NODES, ROOT, run, until
 
 # The number of pinned requests of each release, by its commit.
-REQUEST_COUNTS = {"45a35ea2": 8, "2d078ddf": 37}
+REQUEST_COUNTS = {"45a35ea2": 8, "2d078ddf": 37, "3300334a": 38}
 # The pinned configuration and data name these addresses.
 CENTER = "127.0.0.1:18871"
 PORTS = {node: 19500 + node for node in NODES}
@@ -81,6 +81,14 @@ def check(leader: int, line: str) -> None:
     assert actual == json.loads(expected), f"{command}\nreleased: {expected}\nnow: {actual}\n{result.stderr}"
 
 
+def holds(leader: int, line: str) -> bool:
+    try:
+        check(leader, line)
+    except AssertionError:
+        return False
+    return True
+
+
 def released_directories_keep_their_records_and_commits(release: str, directory: Path) -> None:
     pinned = ROOT / "tests/release" / release
     enter_namespace()
@@ -102,6 +110,9 @@ def released_directories_keep_their_records_and_commits(release: str, directory:
     for line in lines:
         if line.startswith(CHANGE_PREFIX):
             check(NODES[-1], line.removeprefix(CHANGE_PREFIX))
+    if (cleaned := Path("kafka-cleaned.txt")).exists():
+        ctl("group settings profiles compaction=1s")
+        until("the next pass of the cleaner", partial(holds, NODES[-1], cleaned.read_text().strip("\n")))
     # A replica that cannot read its files could copy the records from the others.
     for node in NODES:
         assert "corrupt" not in Path(f"broker{node}.out").read_text(), f"broker {node} has found corruption"

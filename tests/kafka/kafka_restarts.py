@@ -1,4 +1,4 @@
-"""Applications through a rolling restart of all brokers, and through the upgrade from version 0.6.0."""
+"""Applications through a rolling restart of all brokers, and through the upgrade from the last release."""
 
 import itertools
 import os
@@ -82,7 +82,7 @@ def consumers_go_on(command: list[str], directory: Path, may_repeat: bool = Fals
 
 
 def upgrade_keeps_producers_and_offsets(directory: Path) -> None:
-    """Once all brokers are upgraded, a group that has formed under version 0.6.0 outlasts its coordinator."""
+    """Once all brokers are upgraded, a group that has formed under the last release outlasts its coordinator."""
 
     def member_id() -> str:
         consumer.poll(0.1)

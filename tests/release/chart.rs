@@ -6,7 +6,7 @@ use anyhow::Result;
 use harness::binary;
 use serde_json::Value;
 
-use crate::pinned::{self, V0_2};
+use crate::pinned::{self, NEWEST};
 
 /// The path of every value that a schema declares.
 fn paths(prefix: &str, schema: &Value) -> BTreeSet<String> {
@@ -21,11 +21,9 @@ fn paths(prefix: &str, schema: &Value) -> BTreeSet<String> {
 #[test]
 fn released_chart_values_still_exist() -> Result<()> {
     let current = std::fs::read(binary::workspace().join("packaging/chart/values.schema.json"))?;
-    pinned::each_from(V0_2, |release| {
-        let released = release.decompressed("chart-values.schema.json.gz")?;
-        pinned::all_kept(
-            &paths("", &serde_json::from_slice(&released)?),
-            &paths("", &serde_json::from_slice(&current)?),
-        )
-    })
+    let released = NEWEST.decompressed("chart-values.schema.json.gz")?;
+    pinned::all_kept(
+        &paths("", &serde_json::from_slice(&released)?),
+        &paths("", &serde_json::from_slice(&current)?),
+    )
 }

@@ -11,7 +11,7 @@ use harness::binary;
 use harness::launch;
 use harness::server::center_command;
 
-use crate::pinned::{self, Release, V0_2, run};
+use crate::pinned::{self, NEWEST, run};
 
 /// The flags, variables and positional arguments that a help text declares. Mentions in descriptions do not count.
 fn declared(command: &mut Command) -> Result<BTreeSet<String>> {
@@ -49,20 +49,14 @@ fn names(text: &str) -> Vec<String> {
 #[test]
 fn released_server_flags_and_variables_still_exist() -> Result<()> {
     let current = declared(&mut launch::command()?)?;
-    pinned::each(|release| {
-        let released = release.lines("server-flags.txt")?.into_iter().collect();
-        pinned::all_kept(&released, &current)
-    })
+    let released = NEWEST.lines("server-flags.txt")?.into_iter().collect();
+    pinned::all_kept(&released, &current)
 }
 
 #[test]
 fn released_agent_flags_and_keys_still_exist() -> Result<()> {
-    pinned::each_from(V0_2, keeps_agent_flags_and_keys)
-}
-
-fn keeps_agent_flags_and_keys(release: Release) -> Result<()> {
     let current = declared(&mut Command::new(binary::placement_agent()?))?;
-    let released = release.lines("agent-flags.txt")?.into_iter().collect();
+    let released = NEWEST.lines("agent-flags.txt")?.into_iter().collect();
     pinned::all_kept(&released, &current)?;
     let directory = tempfile::TempDir::new_in(binary::scratch()?)?;
     let in_directory = |program| {
@@ -77,25 +71,21 @@ fn keeps_agent_flags_and_keys(release: Release) -> Result<()> {
     fs::write(file("password"), "secret")?;
     // Only root may name another user.
     let user = directory.path().metadata()?.uid().to_string();
-    let keys = fs::read_to_string(release.path("agent.toml"))?;
+    let keys = fs::read_to_string(NEWEST.path("agent.toml"))?;
     fs::write(file("placement-agent.toml"), keys.replace("root", &user))?;
     run(in_directory(binary::placement_agent()?).arg("--check-config")).map(drop)
 }
 
 #[test]
 fn released_commands_keep_their_arguments_and_flags() -> Result<()> {
-    pinned::each(keeps_commands)
-}
-
-fn keeps_commands(release: Release) -> Result<()> {
     let (mut released, mut current) = (BTreeSet::new(), BTreeSet::new());
-    for line in release.lines("commands.txt")? {
+    for line in NEWEST.lines("commands.txt")? {
         let (name, arguments) = line.split_once(" => ").unwrap_or((&line, ""));
         let mut command = Ctl::default().command("")?;
         // Fails when the command does not exist.
         let found = declared(command.args(name.split(' ').skip(1)))?;
         let qualified = |argument: String| format!("{name} {argument}");
-        for argument in names(&arguments.replace("NODE", "BROKER")) {
+        for argument in names(arguments) {
             // A flag that was renamed is a hidden alias.
             let is_alias = argument.starts_with("--")
                 && !found.contains(&argument)
@@ -116,10 +106,6 @@ fn keeps_commands(release: Release) -> Result<()> {
 
 #[test]
 fn released_configuration_keys_are_accepted() -> Result<()> {
-    pinned::each(accepts_keys)
-}
-
-fn accepts_keys(release: Release) -> Result<()> {
     let directory = tempfile::TempDir::new_in(binary::scratch()?)?;
     let check = |text: &str| {
         let file = directory.path().join("configuration.toml");
@@ -129,7 +115,7 @@ fn accepts_keys(release: Release) -> Result<()> {
             .arg(binary::workspace().join("config/log4rs.yaml"))
             .current_dir(&directory))
     };
-    let released = fs::read_to_string(release.path("configuration.toml"))?;
+    let released = fs::read_to_string(NEWEST.path("configuration.toml"))?;
     check(&released)?;
     let unknown = check(&format!("{released}unknown_key = 1\n"));
     ensure!(unknown.is_err(), "a removed key would go unnoticed");

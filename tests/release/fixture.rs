@@ -17,10 +17,10 @@ pub const HTTP: &str = "http://127.0.0.1:18971";
 /// The ports of `configuration.toml`. The stored member records and a stored health check name them.
 const OWN_PORTS: [u16; 3] = [17871, 18871, 18971];
 /// Ports of stored members and brokers that no longer run. The server dials them.
-const DIALED_PORTS: [u16; 32] = [
-    17872, 17874, 18891, 18892, 18893, 19301, 19302, 19303, 19311, 19312, 19313, 19401, 19402,
-    19403, 19411, 19412, 19413, 19501, 19502, 19503, 19511, 19512, 19513, 21001, 21002, 21003,
-    25801, 25802, 25803, 25804, 25805, 25806,
+const DIALED_PORTS: [u16; 37] = [
+    17872, 17873, 17874, 18872, 18873, 18972, 18973, 18891, 18892, 18893, 19301, 19302, 19303,
+    19311, 19312, 19313, 19401, 19402, 19403, 19411, 19412, 19413, 19501, 19502, 19503, 19511,
+    19512, 19513, 21001, 21002, 21003, 25801, 25802, 25803, 25804, 25805, 25806,
 ];
 
 /// An unpacked archive, with exclusive use of the ports that its data names.
@@ -29,7 +29,7 @@ pub struct Fixture {
     server: Option<Process>,
     pub directory: TempDir,
     release: Release,
-    _dialed: Vec<TcpSocket>,
+    dialed: Vec<TcpSocket>,
     _lock: File,
 }
 
@@ -56,9 +56,14 @@ impl Fixture {
             server: None,
             directory,
             release,
-            _dialed: dialed,
+            dialed,
             _lock: lock,
         })
+    }
+
+    /// Lets other members and brokers listen on the ports that the data names.
+    pub fn free_dialed_ports(&mut self) {
+        self.dialed.clear();
     }
 
     pub fn ctl(&self) -> Ctl {

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use harness::Server;
 use serde_json::{Value, json};
 
-use crate::pinned::{self, Release, V0_1, agent};
+use crate::pinned::{self, NEWEST, Release, agent};
 
 /// An OpenAPI document as a set of statements on which a client may rely.
 struct Facts<'a> {
@@ -157,7 +157,7 @@ fn released_routes_and_json_fields_still_exist() -> Result<()> {
     let url = server.http_url();
     let mut response = agent().get(format!("{url}/v1/openapi.json")).call()?;
     let current = response.body_mut().read_json()?;
-    pinned::each(|release| compatible(&released(release)?, &current))?;
+    compatible(&released(NEWEST)?, &current)?;
 
     ensure!(agent().get(&url).call()?.status() == 200, "the console");
     let url = server.url();
@@ -165,7 +165,7 @@ fn released_routes_and_json_fields_still_exist() -> Result<()> {
     let status = |path: &str| Ok::<_, ureq::Error>(agent().post(path).send("{")?.status());
     ensure!(status(&format!("{url}/v3/kv/unknown"))? == 404);
     for prefix in ["v3", "v3beta"] {
-        for path in V0_1.lines("gateway.txt")? {
+        for path in NEWEST.lines("gateway.txt")? {
             let status = status(&format!("{url}/{prefix}/{path}"))?;
             ensure!(status == 400, "/{prefix}/{path}: {status}");
         }
@@ -175,7 +175,7 @@ fn released_routes_and_json_fields_still_exist() -> Result<()> {
 
 #[test]
 fn breaking_changes_of_the_document_are_detected() -> Result<()> {
-    let released = released(V0_1)?;
+    let released = released(NEWEST)?;
     let schemas = "/components/schemas";
     for (object, field, value, is_compatible) in [
         ("/paths", "/v1/leader", Value::Null, false),

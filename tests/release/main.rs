@@ -1,4 +1,4 @@
-//! Contracts of released versions: stored data opens with the same responses, and every public name still exists.
+//! The stored data of every release opens with the same responses, and the public names of the last one still exist.
 //! Additions pass; a removal or a change fails.
 //! Revisions never go back across restores, forced recoveries and imports.
 
@@ -16,4 +16,5 @@ mod moves;
 mod pinned;
 mod requests;
 mod stored;
+mod three;
 mod upgrade;

@@ -22,9 +22,11 @@ pub const V0_4: Release = Release("754ee18");
 pub const V0_5: Release = Release("ccab9fd");
 pub const V0_6: Release = Release("45a35ea2");
 pub const V0_7: Release = Release("2d078ddf");
+pub const V0_8: Release = Release("3300334a");
 
 /// All releases, oldest first.
-const RELEASES: &[Release] = &[V0_1, V0_2, V0_3, V0_4, V0_5, V0_6, V0_7];
+const RELEASES: &[Release] = &[V0_1, V0_2, V0_3, V0_4, V0_5, V0_6, V0_7, V0_8];
+/// The only release whose programs must keep working. The data of all releases must open.
 pub const NEWEST: Release = RELEASES[RELEASES.len() - 1];
 
 /// Runs a check for every release.

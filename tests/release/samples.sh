@@ -66,7 +66,7 @@ works() {
 }
 
 agent() {
-  if [[ -e docs/agent.md ]]; then page agent; else page workers; fi
+  page workers
   bin/start.sh
   cp worker.sh config
   works worker:main placement-agent --conf config/placement-agent.toml --data "$PWD/agent"
@@ -76,8 +76,6 @@ agent() {
 workers() {
   bin/start.sh
   works example:workers assignment_worker 127.0.0.1:8871 1
-  # The worker of 0.2.0 uses generated stubs, and later ones the Python client.
-  python -m grpc_tools.protoc -I src/protocol/proto --{,grpc_}python_out=example/python placement/v1/placement.proto
   works worker:main python example/python/worker.py --node 1
 }
 
@@ -149,14 +147,7 @@ if ! "${isolated[@]}" ip link set lo up 2>/dev/null; then
   exit
 fi
 
-parts=(readme manual demo tls)
-# PART:PATH, for the releases that have the path.
-for optional in agent:config/placement-agent.toml workers:example/python redis:example/redis mqtt:example/mqtt \
-  postgres:example/postgres; do
-  if git -C "$pins" cat-file -e "$commit:${optional#*:}" 2>/dev/null; then
-    parts+=("${optional%:*}")
-  fi
-done
+parts=(readme manual demo tls agent workers redis mqtt postgres)
 [[ $# -eq 2 ]] || parts=("${@:3}")
 
 failures=0

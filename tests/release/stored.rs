@@ -14,7 +14,7 @@ use sha2::{Digest, Sha256};
 
 use crate::fixture::{Fixture, GRPC, HTTP};
 use crate::format::{RAISE_TIME, directory_format, keeps_format};
-use crate::pinned::{self, DEADLINE, Release, V0_2, agent};
+use crate::pinned::{self, DEADLINE, NEWEST, Release, V0_2, V0_8, agent};
 
 /// Sends the requests of a pinned file in order and compares the responses.
 pub fn replay(release: Release, answers: &str) -> Result<()> {
@@ -57,7 +57,7 @@ fn hash_values(response: &Value) -> Result<String> {
         .collect())
 }
 
-fn send(request: &str) -> Result<Value> {
+pub fn send(request: &str) -> Result<Value> {
     if let Some(arguments) = request.strip_prefix("sha256 ") {
         let mut response = send(&format!("etcdctl {arguments}"))?;
         response["body"] = json!([hash_values(&response["body"])?]);
@@ -88,7 +88,7 @@ fn send(request: &str) -> Result<Value> {
 }
 
 /// Equality, except that objects may have more fields than expected.
-fn contains(actual: &Value, expected: &Value) -> bool {
+pub fn contains(actual: &Value, expected: &Value) -> bool {
     match (actual, expected) {
         (Value::Object(actual), Value::Object(expected)) => expected
             .iter()
@@ -140,6 +140,49 @@ fn a_killed_data_directory_gives_the_released_responses() -> Result<()> {
             "answers.txt",
         )
     })
+}
+
+#[test]
+fn a_killed_data_directory_replays_the_released_events() -> Result<()> {
+    let mut fixture = Fixture::unpack(V0_8, "killed.tar.gz")?;
+    fixture.start("")?;
+    let printed = fixture
+        .ctl()
+        .run(&format!("--endpoint {GRPC} events -o json"))?;
+    let events = printed
+        .lines()
+        .map(serde_json::from_str)
+        .collect::<Result<Vec<Value>, _>>()?;
+    for line in V0_8.lines("events.txt")? {
+        let (kind, fields) = line.split_once(" => ").context("a kind and its fields")?;
+        let fields: Value = serde_json::from_str(fields)?;
+        let is_it = |event: &Value| event["kind"] == kind && contains(event, &fields);
+        ensure!(events.iter().any(is_it), "{line} is not among {printed}");
+    }
+    Ok(())
+}
+
+#[test]
+fn stored_settings_without_an_effect_stay_and_are_named() -> Result<()> {
+    let mut fixture = Fixture::unpack(V0_8, "clean.tar.gz")?;
+    fixture.start("")?;
+    let health = send("GET /v1/clusters/tiny:main/health")?;
+    let (notes, problems) = (
+        health["body"]["notes"].to_string(),
+        health["body"]["problems"].to_string(),
+    );
+    for name in ["retention.ms", "retension"] {
+        ensure!(notes.contains(name) && !problems.contains(name), "{health}");
+    }
+    let change = |settings: &str| {
+        let request =
+            format!("PATCH /v1/clusters/tiny:main/groups/foreign {{\"settings\":{settings}}}");
+        anyhow::Ok(send(&request)?["status"].clone())
+    };
+    assert_eq!(change(r#"{"retention.ms":"1000","owner":"ann"}"#)?, 200);
+    assert_eq!(change(r#"{"retention.ms":"2000"}"#)?, 400);
+    assert_eq!(change(r#"{"retention.ms":null}"#)?, 200);
+    Ok(())
 }
 
 #[test]
@@ -215,12 +258,8 @@ fn exported_metrics(url: &str) -> Result<BTreeSet<String>> {
 
 #[test]
 fn released_metrics_keep_their_names_types_and_labels() -> Result<()> {
-    pinned::each(exports_released_metrics)
-}
-
-fn exports_released_metrics(release: Release) -> Result<()> {
     // Some metrics exist only with learners, brokers or certificates.
-    let mut fixture = Fixture::unpack(release, "clean.tar.gz")?;
+    let mut fixture = Fixture::unpack(NEWEST, "clean.tar.gz")?;
     fixture.ctl().run("cert init --dir certs")?;
     fixture.ctl().run("cert issue --dir certs member 1")?;
     fixture.start(
@@ -228,12 +267,12 @@ fn exports_released_metrics(release: Release) -> Result<()> {
          --tls-peer-ca certs/peer-ca.crt --tls-peer-crl certs/peer-ca.crl",
     )?;
     send("etcdctl get empty")?;
-    exports_metrics(HTTP, release, "metrics.txt")
+    exports_metrics(HTTP, "metrics.txt")
 }
 
 /// Waits until the program at `url` exports every metric of a pinned file.
-pub fn exports_metrics(url: &str, release: Release, file: &str) -> Result<()> {
-    let released = release.lines(file)?.into_iter().collect();
+pub fn exports_metrics(url: &str, file: &str) -> Result<()> {
+    let released = NEWEST.lines(file)?.into_iter().collect();
     let mut kept = Ok(());
     // Series of peers and brokers appear shortly after the election.
     let waited = wait::until("all metrics", DEADLINE, || {

@@ -1,7 +1,5 @@
 //! A rolling upgrade under load, from a released server to this build. `make upgrade-test` runs it.
 
-mod fences;
-mod first_release;
 mod placement;
 mod rollback;
 
@@ -24,6 +22,8 @@ use crate::pinned::{self, DEADLINE, agent};
 
 /// Writes acknowledged after each step.
 const WRITES: u64 = 500;
+/// The data format of a center that the release has started.
+const RELEASED_FORMAT: u8 = 5;
 const PREFIX: &str = "upgrade";
 /// Retains so little log that a member needs a snapshot after a short stop.
 const SHORT_LOG: &str = "[raft]\nlog_retention_entries = 500\n[storage]\nwrite_buffer_mib = 1";
@@ -35,39 +35,6 @@ fn old_server() -> Result<PathBuf> {
     let is_other = version(&old)? != version(&binary::placement_center()?)?;
     ensure!(is_other, "OLD is this build: nothing to upgrade");
     Ok(old)
-}
-
-fn old_server_help() -> Result<String> {
-    let help = pinned::run(Command::new(old_server()?).arg("--help"))?;
-    Ok(String::from_utf8(help)?)
-}
-
-fn old_server_has(flag: &str) -> Result<bool> {
-    Ok(old_server_help()?.contains(flag))
-}
-
-/// The format in which the released server starts a new cluster. `None` for the releases that have no such setting.
-fn old_initial_format() -> Result<Option<u8>> {
-    let help = old_server_help()?;
-    let Some((_, description)) = help.split_once("--storage-initial-format") else {
-        return Ok(None);
-    };
-    let (_, default) = description.split_once("[default: ").context("a default")?;
-    let (format, _) = default.split_once(']').context("the end of the default")?;
-    Ok(Some(format.parse()?))
-}
-
-/// The protocol of links to the released server. The gRPC transport came with the same release as this flag.
-fn old_protocol() -> Result<&'static str> {
-    Ok(if old_server_has("--metrics-port")? {
-        "grpc"
-    } else {
-        "v1"
-    })
-}
-
-fn old_server_reads_format_2() -> Result<bool> {
-    old_server_has("--storage-large-values-raise-format")
 }
 
 async fn write_more(load: &Load) -> Result<()> {
@@ -124,14 +91,9 @@ async fn three_members_upgrade_one_at_a_time_under_load() -> Result<()> {
 #[ignore = "needs a released server: make upgrade-test"]
 async fn versions_exchange_snapshots_and_writes_and_a_member_rolls_back() -> Result<()> {
     let old = old_server()?;
-    // The first release has no state hashes.
-    let checks = match old_protocol()? {
-        "grpc" => "corruption_check_interval_ms = 2000",
-        _ => "",
-    };
     let mut cluster = Cluster::start(cluster::Plan {
         program: Some(old.clone()),
-        config: format!("{SHORT_LOG}\n{checks}"),
+        config: format!("{SHORT_LOG}\ncorruption_check_interval_ms = 2000"),
         ..cluster::Plan::default()
     })?;
     let base = client::revision(&mut client::kv(&cluster.url(1)?).await?).await?;
@@ -159,21 +121,11 @@ async fn versions_exchange_snapshots_and_writes_and_a_member_rolls_back() -> Res
         wait_for_links(&cluster, upgraded)?;
         forwarded.push(forward(&cluster, id, leader, forwarded.len()).await?);
         write_more(&load).await?;
-        if !checks.is_empty() {
-            compare_state_hashes(&cluster, leader)?;
-        }
-        // Large values raise the format only once every member reads it.
-        let expected = if let Some(format) = old_initial_format()? {
-            format
-        } else if upgraded.len() == 3 || old_server_reads_format_2()? {
-            2
-        } else {
-            1
-        };
-        let data = cluster.member(leader)?.data();
-        wait::until(&format!("data format {expected}"), DEADLINE, || {
-            (directory_format(&data).ok()? == expected).then_some(())
-        })?;
+        compare_state_hashes(&cluster, leader)?;
+        assert_eq!(
+            directory_format(&cluster.member(leader)?.data())?,
+            RELEASED_FORMAT
+        );
         println!(
             "member {id} installed a snapshot from {leader} and forwarded a write to it; new: {upgraded:?}"
         );
@@ -250,17 +202,10 @@ async fn forward(
     })
 }
 
-/// Waits until the upgraded members use gRPC with each other and the released server's protocol with the rest.
+/// Waits until the upgraded members are linked with both others.
 fn wait_for_links(cluster: &Cluster, upgraded: &[u64]) -> Result<()> {
-    let old_protocol = old_protocol()?;
     for id in upgraded {
-        let expected = |link: &Value| {
-            if upgraded.iter().any(|other| link["id"] == *other) {
-                link["protocol"] == "grpc"
-            } else {
-                link["protocol"] == old_protocol
-            }
-        };
+        let expected = |link: &Value| link["protocol"] == "grpc";
         wait::until(&format!("the links of member {id}"), DEADLINE, || {
             let status = cluster.get_json(*id, "/v1/status").ok()?;
             let links = status["links"].as_array()?;
@@ -294,7 +239,7 @@ async fn mixed_cluster_forms_through_a_slow_tunnel() -> Result<()> {
     let mut cluster = Cluster::start(cluster::Plan {
         with_network: true,
         program: Some(old_server()?),
-        // The releases complete a read only within four heartbeats, and a follower's read takes two round trips.
+        // A follower's read takes two round trips.
         config: "[raft]\nheartbeat_ms = 400\nelection_ms = 3000".to_owned(),
         ..cluster::Plan::default()
     })?;

@@ -21,8 +21,8 @@ from support import DEADLINE_SECONDS, ROOT, CommandError, run, until
 from writer import Writer
 
 PLAIN = "--set=tokenSecret=placement-center-token,insecureListen=true"
-RELEASED = "c568056"
-RELEASE_0_3_0 = "2cd13bd"
+RELEASED = "3300334a"
+RELEASED_VERSION = "0.8.0"
 BOOTSTRAPPING = "bootstrapping a cluster"
 BACKUP_CLAIM = {
     "apiVersion": "v1",
@@ -259,11 +259,6 @@ class Operations(unittest.TestCase):
         kubelet.unschedulable.clear()
         self.assertEqual(self.release.await_members(5), ids)
 
-    def test_released_chart_is_upgraded_before_it_shrinks(self) -> None:
-        self.install_released("--set=replicas=5", "--wait")
-        with self.assertRaisesRegex(CommandError, "upgrade with replicas=5 first"):
-            self.release.upgrade("replicas=3")
-
     def test_smaller_installation_on_old_volumes(self) -> None:
         self.install("--set=replicas=5")
         self.release.await_members(5)
@@ -339,24 +334,17 @@ class Operations(unittest.TestCase):
     def test_upgrade_from_the_released_chart(self) -> None:
         self.install_released()
         ids = self.release.await_members(3)
-        ready = ["kubectl", "get", "statefulset", NAME, "--output=jsonpath={.status.readyReplicas}"]
-        self.take_down_first_pod()
-        until("two ready pods", lambda: run(*ready) == "2")
-        with self.assertRaisesRegex(CommandError, "only 2 of 3 pods are ready"):
-            self.release.upgrade()
-        kubelet.unschedulable.clear()
-        until("three ready pods", lambda: run(*ready) == "3")
         with self.assertRaisesRegex(CommandError, "clusterDomain cannot change"):
             self.release.upgrade("clusterDomain=wrong.example")
         self.release.upgrade("commonLabels.team=storage", "serviceAccount.create=true", "backup.size=1Gi")
         self.assertEqual(self.release.await_members(3), ids)
 
-    @unittest.skipUnless("RELEASED_PROGRAMS" in os.environ, "RELEASED_PROGRAMS must hold the programs of 0.3.0")
+    @unittest.skipUnless("RELEASED_PROGRAMS" in os.environ, "RELEASED_PROGRAMS must hold the last release's programs")
     def test_pods_of_two_versions_cooperate(self) -> None:
-        run("git", "archive", f"--output={work}/old.tar", "--prefix=old/", RELEASE_0_3_0, cwd=ROOT)
+        run("git", "archive", f"--output={work}/old.tar", "--prefix=old/", RELEASED, cwd=ROOT)
         run("tar", "--extract", "--file=old.tar", cwd=work)
         programs = ROOT / os.environ["RELEASED_PROGRAMS"]
-        kubelet.other_images[f"{NAME}:0.3.0"] = Image(work / "old-image", work / "old", programs)
+        kubelet.other_images[f"{NAME}:{RELEASED_VERSION}"] = Image(work / "old-image", work / "old", programs)
         run("helm", "install", NAME, work / "old/packaging/chart", PLAIN)
         self.release.await_members(3)
         writer = Writer(self.release.addresses)
@@ -372,8 +360,8 @@ class Operations(unittest.TestCase):
         self.release.lose_volumes(2)
         ids = self.release.await_members(3)
         old, new = self.release.container(1), self.release.container(2)
-        self.assertIn("placement-center 0.3.0", old.log())
-        self.assertNotIn("placement-center 0.3.0", new.log())
+        self.assertIn(f"placement-center {RELEASED_VERSION}", old.log())
+        self.assertNotIn(f"placement-center {RELEASED_VERSION}", new.log())
 
         # Both are sent SIGTERM, and the quorum can spare only one.
         kubelet.unschedulable.add(pod_name(2))

@@ -1,10 +1,6 @@
-//! Brokers of a release and of this build in one cluster. `make upgrade-test` runs these.
-//! A test whose name begins with a data format runs only for the releases whose center has that as its newest.
+//! Brokers of the last release and of this build in one cluster. `make upgrade-test` runs these.
 
 mod sequences;
-mod split_manifest;
-mod versions;
-mod write_once;
 
 use std::path::PathBuf;
 
@@ -68,26 +64,15 @@ fn brokers_upgrade_and_roll_back_one_at_a_time_under_writes() -> Result<()> {
 
 #[test]
 #[ignore = "needs a released broker: make upgrade-test"]
-fn format_4_brokers_repair_and_expire_under_a_leader_of_the_other_version() -> Result<()> {
-    repair_and_expire("removed the offsets")
-}
-
-#[test]
-#[ignore = "needs a released broker: make upgrade-test"]
-fn format_5_brokers_repair_and_expire_under_a_leader_of_the_other_version() -> Result<()> {
-    repair_and_expire(REPAIRED)
-}
-
-/// `released_outcome` is what the released broker logs about a corrupt record.
-fn repair_and_expire(released_outcome: &str) -> Result<()> {
-    for (old, outcome) in [(&[2, 3][..], REPAIRED), (&[1], released_outcome)] {
+fn brokers_repair_and_expire_under_a_leader_of_the_other_version() -> Result<()> {
+    for old in [&[2, 3][..], &[1]] {
         let data = TempDir::new_in(binary::scratch()?)?;
         let (mut fleet, client) = start(&data, old)?;
         write_segments(&mut fleet, &client)?;
         fleet.transfer_to(1)?;
         flip_bit(&fleet, 1, 1)?;
         client.check()?;
-        fleet.has_printed(1, outcome)?;
+        fleet.has_printed(1, REPAIRED)?;
         fleet.healthy()?;
         fleet
             .center
@@ -103,83 +88,8 @@ fn repair_and_expire(released_outcome: &str) -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs a released broker: make upgrade-test"]
-fn format_4_brokers_never_get_a_batch() -> Result<()> {
-    const WRITE: &str = "orders?shard=0&producer=7&sequence=0";
-    let data = TempDir::new_in(binary::scratch()?)?;
-    let (mut fleet, client) = start(&data, &[3, 4])?;
-    fleet.transfer_to(3)?;
-    client.writes_everywhere()?;
-    fleet.transfer_to(1)?;
-    let responds = |node, path: &str, body, text: &str| {
-        wait::until(text, DEADLINE, || {
-            client
-                .ask(node, path, body)
-                .ok()?
-                .1
-                .contains(text)
-                .then_some(())
-        })
-    };
-    responds(1, WRITE, Some("new"), "broker 3 cannot keep batches")?;
-    fleet.stop(3)?;
-    fleet.launches.remove(&3);
-    fleet.spawn(3)?;
-    responds(1, WRITE, Some("new"), "offset")?;
-    fleet.healthy()?;
-    fleet.transfer_to(3)?;
-    responds(3, "orders/0?time_ms=1", None, "record-")?;
-
-    // The move is refused until the center has the load reports that tell whether the shard fits.
-    fleet
-        .center
-        .ctl()
-        .retry("shard move orders/0 --from 2 --to 4", DEADLINE)?;
-    fleet.shows("cluster health", "broker 4 cannot keep batches")?;
-    assert!(!fleet.shard("orders")?["isr"].to_string().contains('4'));
-    // The batch is first in the write-ahead log, and then in a segment.
-    for refusal in ["unknown change", "has format 2"] {
-        fleet.stop(1)?;
-        fleet.launches.insert(1, released()?);
-        fleet.spawn(1)?;
-        fleet.has_printed(1, refusal)?;
-        fleet.kill(1)?;
-        fleet.launches.remove(&1);
-        fleet.spawn(1)?;
-        fleet.has_printed(1, " 4 replicas found")?;
-        fleet.healthy()?;
-    }
-    client.check()
-}
-
-#[test]
-#[ignore = "needs a released broker: make upgrade-test"]
-fn format_5_version_0_6_replica_stops_only_its_shards_without_the_center() -> Result<()> {
-    let data = TempDir::new_in(binary::scratch()?)?;
-    let (mut fleet, client) = start(&data, &[3])?;
-    fleet.center.ctl().run("broker cordon 3")?;
-    fleet.center.ctl().run("group create news --shards 1")?;
-    fleet.transfer("news", 1)?;
-    fleet.transfer_to(1)?;
-    client.writes_everywhere()?;
-    let responds = |path: &str, body, wanted: u16, text: &str| {
-        wait::until(text, DEADLINE, || {
-            let (status, response) = client.ask(1, path, body).ok()?;
-            (status == wanted && response.contains(text)).then_some(())
-        })
-    };
-    responds("news?key=a", Some("before"), 200, "offset")?;
-    fleet.center.kill()?;
-    responds("orders/0?offset=0", None, 503, "lease has expired")?;
-    responds("news?key=a", Some("during"), 200, "offset")?;
-    fleet.center.restart()?;
-    client.writes_everywhere()?;
-    client.check()
-}
-
-#[test]
 #[ignore = "needs a released broker and center: make upgrade-test"]
-fn format_5_brokers_of_both_versions_pause_under_either_center() -> Result<()> {
+fn brokers_of_both_versions_pause_under_either_center() -> Result<()> {
     const RELEASED: u32 = 1;
     const CURRENT: u32 = 2;
     for program in [Some(released_program("OLD")?), None] {
@@ -204,8 +114,6 @@ fn format_5_brokers_of_both_versions_pause_under_either_center() -> Result<()> {
             }
             progress()
         })?;
-        let silence = format!("broker {RELEASED} is silent");
-        assert_eq!(examples.count_printed(&silence), 0);
     }
     Ok(())
 }

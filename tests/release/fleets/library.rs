@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::{center_with, get, resume};
 use crate::fixture::{Fixture, GRPC};
 use crate::format::directory_format;
-use crate::pinned::{DEADLINE, Release, V0_6, V0_7};
+use crate::pinned::{DEADLINE, NEWEST, Release, V0_6, V0_7, V0_8};
 use crate::stored::exports_metrics;
 
 const BROKERS: usize = 3;
@@ -177,19 +177,21 @@ fn send(url: &str, request: &str) -> Result<Value> {
 
 #[test]
 fn tiny_brokers_keep_their_released_batches_producers_and_metrics() -> Result<()> {
-    for (release, requests) in [(V0_6, 30), (V0_7, 21)] {
+    for (release, requests) in [(V0_6, 30), (V0_7, 21), (V0_8, 24)] {
         let fleet = Fleet::resume(release, "tiny_broker", "tiny")?;
         fleet
             .gives_released_responses(requests)
-            .and_then(|()| exports_metrics(&fleet.url(BROKERS), release, "broker-metrics.txt"))
             .with_context(|| format!("{release:?}"))?;
+        if release == NEWEST {
+            exports_metrics(&fleet.url(BROKERS), "broker-metrics.txt")?;
+        }
     }
     Ok(())
 }
 
 #[test]
 fn tiny_stores_restore_their_released_snapshots_and_results() -> Result<()> {
-    for (release, requests) in [(V0_6, 22), (V0_7, 20)] {
+    for (release, requests) in [(V0_6, 22), (V0_7, 20), (V0_8, 18)] {
         Fleet::resume(release, "tiny_store", "store")?
             .gives_released_responses(requests)
             .with_context(|| format!("{release:?}"))?;

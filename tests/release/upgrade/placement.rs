@@ -4,16 +4,17 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use harness::{Cluster, cluster, wait};
 use placement_client::Options;
 use placement_client::broker::{Broker, LoadReport, Registration};
-use placement_client::cluster::{NewGroup, Resource, Rules, ShardId, cluster as named};
+use placement_client::cluster::{Resource, Rules, ShardId, cluster as named};
 use serde_json::{Value, json};
-use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::{compare_state_hashes, make_leader, old_server, wait_until_restart_is_safe};
+use super::{
+    RELEASED_FORMAT, compare_state_hashes, make_leader, old_server, wait_until_restart_is_safe,
+};
 use crate::format::directory_format;
 use crate::pinned::DEADLINE;
 use crate::requests::http;
@@ -41,24 +42,20 @@ fn request(
 }
 
 /// A worker that reports requests, and CPU while `with_cpu` says so. It publishes the error of its last report.
-fn work(
-    broker: Broker,
-    with_cpu: watch::Receiver<bool>,
-    error_tx: watch::Sender<String>,
-) -> Result<JoinHandle<()>> {
+fn work(broker: Broker) -> Result<JoinHandle<()>> {
     let mut assignments = broker.assignments()?;
     let reporting = async move {
         let mut reporter = broker.load_reporter();
         let mut reports = tokio::time::interval(REPORT_INTERVAL);
-        while with_cpu.has_changed().is_ok() {
+        loop {
             let mut report = LoadReport::default();
             report.set_capacity(Resource::Requests, 1_500);
-            report.set_capacity(Resource::Cpu, 1_000 * u64::from(*with_cpu.borrow()));
+            report.set_capacity(Resource::Cpu, 1_000);
             for number in 0..SHARDS {
                 report.set_load(ShardId { group: 1, number }, Resource::Requests, 100);
             }
-            let error = reporter.send(&report).await.err();
-            error_tx.send_replace(error.map(|error| error.to_string()).unwrap_or_default());
+            // A report fails while its member restarts.
+            let _ = reporter.send(&report).await;
             reports.tick().await;
         }
     };
@@ -104,10 +101,7 @@ fn administer(center: &Cluster, member: u64) -> Result<()> {
 }
 
 /// Three released members, and six workers that share a group.
-async fn released_fleet(
-    cpu_rx: watch::Receiver<bool>,
-    error_tx: watch::Sender<String>,
-) -> Result<(Cluster, Vec<JoinHandle<()>>)> {
+async fn released_fleet() -> Result<(Cluster, Vec<JoinHandle<()>>)> {
     let center = Cluster::start(cluster::Plan {
         program: Some(old_server()?),
         config: "[storage]\ncorruption_check_interval_ms = 1000".to_owned(),
@@ -120,7 +114,7 @@ async fn released_fleet(
         let broker = client
             .register(&Registration::new(name.clone(), id)?, |_| {})
             .await?;
-        workers.push(work(broker, cpu_rx.clone(), error_tx.clone())?);
+        workers.push(work(broker)?);
         request(
             &center,
             1,
@@ -139,25 +133,8 @@ async fn released_fleet(
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a released server: make upgrade-test"]
-async fn format_3_members_agree_on_a_fleet_that_reports_cpu_and_roll_back() -> Result<()> {
-    agree_and_roll_back(3).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a released server: make upgrade-test"]
-async fn format_4_members_agree_on_a_fleet_and_roll_back() -> Result<()> {
-    agree_and_roll_back(4).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a released server: make upgrade-test"]
-async fn format_5_members_agree_on_a_fleet_and_roll_back() -> Result<()> {
-    agree_and_roll_back(5).await
-}
-
-async fn agree_and_roll_back(format: u8) -> Result<()> {
-    let (_cpu_tx, cpu_rx) = watch::channel(true);
-    let (mut center, _workers) = released_fleet(cpu_rx, watch::Sender::default()).await?;
+async fn members_agree_on_a_fleet_and_roll_back() -> Result<()> {
+    let (mut center, _workers) = released_fleet().await?;
     for program in [None, Some(old_server()?)] {
         for id in center.ids() {
             switch(&mut center, id, program.clone())?;
@@ -165,65 +142,10 @@ async fn agree_and_roll_back(format: u8) -> Result<()> {
             administer(&center, 1)?;
             compare_state_hashes(&center, 2)?;
         }
-        assert_eq!(directory_format(&center.member(1)?.data())?, format);
+        assert_eq!(
+            directory_format(&center.member(1)?.data())?,
+            RELEASED_FORMAT
+        );
     }
     Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a released server: make upgrade-test"]
-async fn format_2_members_agree_on_a_fleet_and_roll_back_until_it_reports_cpu() -> Result<()> {
-    let old = Some(old_server()?);
-    let (cpu_tx, cpu_rx) = watch::channel(false);
-    let (error_tx, error_rx) = watch::channel(String::new());
-    let (mut center, mut workers) = released_fleet(cpu_rx, error_tx).await?;
-    let client = Options::new(center.urls()).deadline(DEADLINE).client()?;
-    let name = named("worker", "main");
-    let adoption = client
-        .create(&name, NewGroup::new("kept", 1).adopt_from(2))
-        .await;
-    ensure!(
-        format!("{adoption:?}").contains("needs version 0.4.0"),
-        "{adoption:?}"
-    );
-
-    cpu_tx.send(true)?;
-    // Member 1 is upgraded after the first round, so each version then forwards to the other.
-    for (leader, member) in [(2, 3), (2, 1), (1, 2)] {
-        make_leader(&center, leader)?;
-        let failed = format!("GET nodes/{}", workers.len());
-        workers.pop().context("a worker")?.abort();
-        request(&center, member, &failed, Value::Null, |broker| {
-            broker["leaders"] == 0
-        })?;
-        administer(&center, member)?;
-        wait::until("the notice about CPU", DEADLINE, || {
-            error_rx.borrow().contains("ignores cpu").then_some(())
-        })?;
-        switch(&mut center, 1, None)?;
-        compare_state_hashes(&center, 2)?;
-    }
-    cpu_tx.send(false)?;
-    for program in [None, old.clone(), None] {
-        for id in center.ids() {
-            switch(&mut center, id, program.clone())?;
-        }
-        administer(&center, 3)?;
-        compare_state_hashes(&center, 2)?;
-    }
-    assert_eq!(directory_format(&center.member(1)?.data())?, 1);
-
-    cpu_tx.send(true)?;
-    request(&center, 1, "GET load", Value::Null, |load| {
-        load["nodes"][0]["capacity"]["cpu"] == 1_000
-    })?;
-    administer(&center, 2)?;
-    let refusal = format!(
-        "{:#}",
-        switch(&mut center, 1, old).expect_err("it is too old")
-    );
-    ensure!(refusal.contains("has format 3"), "{refusal}");
-    center.member_mut(1)?.set_program(None);
-    center.restart(1)?;
-    compare_state_hashes(&center, 2)
 }

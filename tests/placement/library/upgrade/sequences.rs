@@ -1,4 +1,4 @@
-//! Batches, producers and state machines pass between this build and a release that has them, from 0.6.0 on.
+//! Batches, producers and state machines pass between this build and the last release.
 
 use std::path::Path;
 
@@ -127,24 +127,4 @@ fn each_version_restores_the_snapshots_and_results_of_the_other() -> Result<()> 
         assert_eq!(counter, (last + 1).to_string());
         Ok(())
     })
-}
-
-#[test]
-#[ignore = "needs a released store: make upgrade-test"]
-fn format_5_version_0_6_leader_is_redirected_to_until_it_is_upgraded() -> Result<()> {
-    let data = TempDir::new_in(binary::scratch()?)?;
-    let (mut fleet, client) = start(&data, &released_program("OLD_STORE")?)?;
-    let current = binary::example("tiny_store")?;
-    let status_is = |wanted: u16| {
-        wait::until(&format!("the status {wanted}"), DEADLINE, || {
-            let (status, _) = client.ask(2, &format!("{TOPIC}/key"), Some("")).ok()?;
-            (status == wanted).then_some(())
-        })
-    };
-    switch(&mut fleet, 2, &current)?;
-    fleet.transfer(TOPIC, 1)?;
-    status_is(307)?;
-    switch(&mut fleet, 1, &current)?;
-    fleet.transfer(TOPIC, 1)?;
-    status_is(200)
 }
