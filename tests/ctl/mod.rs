@@ -5,6 +5,7 @@ mod administration;
 mod basics;
 mod brokers;
 mod escaping;
+mod guesses;
 mod leases;
 pub(crate) mod process;
 mod tools;

@@ -4,6 +4,7 @@
 use std::cell::OnceCell;
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
@@ -13,6 +14,7 @@ use placement_client::connection::Login;
 use super::Error;
 use super::endpoint::{self, Endpoints};
 use super::http::Client;
+use super::http::guess::Origin;
 use super::login::{LoginArguments, User};
 use super::profile::{Listed, Profile, Profiles};
 use super::session::Session;
@@ -115,6 +117,7 @@ impl CenterArguments {
     }
 
     fn resolve(&self) -> Result<Target, Error> {
+        crate::variables::check()?;
         let profile = self.chosen_profile()?;
         // If a flag or the profile selects the center, an HTTP address of lower precedence may belong to another one.
         let by_flag = self.endpoint.is_some();
@@ -126,6 +129,11 @@ impl CenterArguments {
         )?;
         let endpoints =
             resolve_endpoints(&self.endpoint, profile.endpoint, Some(endpoint::VARIABLE))?;
+        let guess = match (&endpoints, &http) {
+            (_, None) => Some(Guess::Http),
+            (None, Some(_)) => Some(Guess::Grpc),
+            (Some(_), Some(_)) => None,
+        };
         let endpoints = endpoints.unwrap_or_else(Endpoints::localhost);
         let trust = TrustArguments {
             cacert: self.trust.cacert.clone().or(profile.cacert),
@@ -146,10 +154,13 @@ impl CenterArguments {
         };
         Ok(Target {
             http: http.unwrap_or_else(|| endpoints.http()),
-            endpoints,
-            trust: trust::read(&trust)?,
-            login: login.resolve()?,
-            time,
+            guess,
+            grpc: Grpc {
+                endpoints,
+                trust: trust::read(&trust)?,
+                login: login.resolve()?,
+                time,
+            },
         })
     }
 }
@@ -172,13 +183,40 @@ fn resolve_endpoints(
     parsed.map_err(|reason| Error::Center(format!("{text:?} in {source}: {reason}")))
 }
 
+/// The addresses that the user has not given.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Guess {
+    Http,
+    Grpc,
+}
+
 #[derive(Debug)]
 struct Target {
-    endpoints: Endpoints,
+    grpc: Grpc,
     http: Endpoints,
+    guess: Option<Guess>,
+}
+
+/// A center's gRPC endpoints, and what a connection to it needs.
+#[derive(Clone, Debug)]
+pub struct Grpc {
+    pub endpoints: Endpoints,
     trust: Option<Tls>,
     login: Option<Login>,
     time: Duration,
+}
+
+impl Grpc {
+    /// Connects to the first healthy one of some `endpoints`, and logs in.
+    pub async fn open(&self, endpoints: &Endpoints) -> Result<Session, Error> {
+        Session::open(
+            endpoints,
+            self.trust.as_ref(),
+            self.time,
+            self.login.clone(),
+        )
+        .await
+    }
 }
 
 /// The center selected on the command line.
@@ -225,14 +263,14 @@ impl Center {
     /// Connects to the first healthy endpoint and logs in.
     pub async fn session(&self) -> Result<Session, Error> {
         let target = self.target()?;
-        self.session_with(&target.endpoints).await
+        self.session_with(&target.grpc.endpoints).await
     }
 
     /// Connects to every reachable endpoint; fails if there is none.
     pub async fn sessions(&self) -> Result<Vec<Session>, Error> {
         let target = self.target()?;
         let (mut sessions, mut failed) = (Vec::new(), None);
-        for endpoint in target.endpoints.iter() {
+        for endpoint in target.grpc.endpoints.iter() {
             match self.session_with(&Endpoints::one(endpoint)).await {
                 Ok(session) => sessions.push(session),
                 Err(error @ Error::Unreachable { .. }) => failed = Some(error),
@@ -247,25 +285,24 @@ impl Center {
 
     async fn session_with(&self, endpoints: &Endpoints) -> Result<Session, Error> {
         let target = self.target()?;
-        Session::open(
-            endpoints,
-            target.trust.as_ref(),
-            target.time,
-            target.login.clone(),
-        )
-        .await
+        let session = target.grpc.open(endpoints).await?;
+        if target.guess == Some(Guess::Grpc) {
+            self.client()?.confirm_session(&session).await?;
+        }
+        Ok(session)
     }
 
     /// A client of the HTTP API.
     pub fn client(&self) -> Result<Client, Error> {
-        let target = self.target()?;
+        let Target { grpc, http, guess } = self.target()?;
         let mut client = Client::new(
-            target.http.clone(),
-            target.trust.as_ref(),
-            target.time,
-            target.login.clone(),
+            http.clone(),
+            grpc.trust.as_ref(),
+            grpc.time,
+            grpc.login.clone(),
         )?;
         client.cluster.clone_from(&self.arguments.cluster);
+        client.origin = (*guess == Some(Guess::Http)).then(|| Arc::new(Origin::new(grpc.clone())));
         Ok(client)
     }
 }

@@ -15,12 +15,16 @@ use crate::placement::cluster_path;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The past events that are printed where the list need not be complete.
+const LATEST: usize = 100;
+
 /// `events`
 #[derive(Debug, Args)]
 pub struct Events {
-    /// How many past events to print; a member keeps 5000, since its start
-    #[arg(long, value_name = "N", default_value_t = 100)]
-    limit: usize,
+    /// How many past events to print; a member keeps 5000, since its start [default: 100 on a terminal or with
+    /// --follow, else all]
+    #[arg(long, value_name = "N")]
+    limit: Option<usize>,
     /// Go on printing new events until interrupted
     #[arg(short, long)]
     follow: bool,
@@ -35,7 +39,10 @@ pub async fn run(client: &Client, output: &Output, options: &Events) -> Result<(
         .transpose()?;
     let mut since = 0;
     let mut leader = None;
-    let mut limit = options.limit;
+    let is_whole = !options.follow && output.limit(None) == 0;
+    let mut limit = options
+        .limit
+        .unwrap_or(if is_whole { usize::MAX } else { LATEST });
     let mut is_failing = false;
     loop {
         let text = match client.text(&format!("/v1/events?since={since}")) {

@@ -1,6 +1,7 @@
 //! HTTP client of the administration commands: endpoint selection, timeouts and error responses.
 
 mod failover;
+pub mod guess;
 pub mod response;
 mod transport;
 
@@ -42,6 +43,8 @@ pub struct Client {
     /// The value of `--cluster`.
     pub cluster: Option<String>,
     endpoints: Endpoints,
+    /// What the endpoints were guessed from; `None` if the user has given them.
+    pub origin: Option<Arc<guess::Origin>>,
     /// Deadline shared by all requests, if any.
     deadline: Option<Instant>,
     tls: Option<Arc<ClientConfig>>,
@@ -71,6 +74,7 @@ impl Client {
         Ok(Client {
             cluster: None,
             endpoints,
+            origin: None,
             deadline: None,
             tls,
             time,
@@ -132,6 +136,7 @@ impl Client {
             endpoints: url.parse().ok()?,
             bases: vec![url.trim_end_matches('/').to_owned()],
             preferred: Arc::default(),
+            origin: None,
             ..self.clone()
         })
     }

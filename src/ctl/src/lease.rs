@@ -1,11 +1,13 @@
 //! `placement-ctl lease`: grants, renews, shows and revokes leases.
 
+use std::time::Duration;
+
 use clap::Subcommand;
 use rest::leases::{GrantedLease, LeaseLine, LeasePage, LeaseView, NewLease};
 
 use super::Error;
 use super::http::Client;
-use super::output::Output;
+use super::output::{Output, notify};
 use crate::http::NO_BODY;
 use crate::http::response::Response;
 use crate::tables::{Column, cell, facts, listed};
@@ -15,6 +17,9 @@ Examples:
   placement-ctl lease grant 60
   placement-ctl lease list
   placement-ctl lease revoke 37adc1257c12754d";
+
+/// The most leases in one response.
+const PAGE_MAX: usize = 10_000;
 
 /// Subcommands of `lease`.
 #[derive(Debug, Subcommand)]
@@ -36,9 +41,9 @@ pub enum LeaseCommand {
     /// List leases and their key counts
     #[command(after_help = "Example:\n  placement-ctl lease list --limit 10")]
     List {
-        /// Maximum number of leases
-        #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=10_000))]
-        limit: u32,
+        /// Maximum number of leases; 0 lists all [default: 1000 on a terminal, else all]
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(0..=PAGE_MAX as i64))]
+        limit: Option<u16>,
     },
     /// Show the remaining TTL and the keys of a lease
     #[command(after_help = "Example:\n  placement-ctl lease show 37adc1257c12754d", aliases = ["get", "timetolive"])]
@@ -66,16 +71,16 @@ pub fn id(text: &str) -> Result<i64, &'static str> {
 }
 
 /// Parses a TTL into seconds.
-pub fn ttl(text: &str) -> Result<i64, &'static str> {
-    let with_unit = || {
-        let time = crate::times::duration(text).ok()?;
-        let whole = (time.subsec_nanos() == 0).then_some(time.as_secs())?;
-        i64::try_from(whole).ok()
+pub fn ttl(text: &str) -> Result<i64, String> {
+    const EXPECTED: &str = "expected whole seconds, at least 1, such as 60, 90s or 5m";
+    let time = match text.parse() {
+        Ok(seconds) => Duration::from_secs(seconds),
+        Err(_) => crate::times::duration(text).map_err(|error| error.or_expected(EXPECTED))?,
     };
-    let seconds = text.parse().ok().or_else(with_unit);
+    let seconds = i64::try_from(time.as_secs()).ok();
     seconds
-        .filter(|seconds| *seconds > 0)
-        .ok_or("expected whole seconds, at least 1, such as 60, 90s or 5m")
+        .filter(|seconds| *seconds > 0 && time.subsec_nanos() == 0)
+        .ok_or_else(|| EXPECTED.to_owned())
 }
 
 fn granted(lease: &Response<GrantedLease>) -> String {
@@ -101,13 +106,22 @@ pub fn run(client: &Client, output: &Output, command: &LeaseCommand) -> Result<(
             output.print(&lease, granted)?;
         }
         LeaseCommand::List { limit } => {
-            let leases: Response<LeasePage> = client.get(&format!("/v1/leases?limit={limit}"))?;
+            let limit = output.limit(limit.map(usize::from));
+            let page = if limit == 0 { PAGE_MAX } else { limit };
+            let path = format!("/v1/leases?limit={page}");
+            let leases = client.pages::<LeasePage>(&path, "leases", limit)?;
             let columns: &[Column<LeaseLine>] = &[
                 ("ID", |lease| cell(&lease.id)),
                 ("SECONDS", |lease| cell(&lease.ttl)),
                 ("KEYS", |lease| cell(&lease.keys)),
             ];
             output.print(&leases, |leases| listed(&leases.leases, columns))?;
+            if leases.next.is_some() {
+                notify(&format!(
+                    "only the first {limit} of {}; --limit 0 lists all",
+                    leases.count
+                ));
+            }
         }
         LeaseCommand::Show { id } => {
             let lease: Response<LeaseView> = client.get(&format!("/v1/leases/{id:x}?keys"))?;

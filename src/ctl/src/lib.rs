@@ -31,6 +31,7 @@ mod progress;
 mod prompt;
 mod session;
 mod shell;
+mod signs;
 mod snapshot;
 mod status;
 mod suggest;
@@ -41,6 +42,7 @@ mod tree;
 mod trust;
 mod typed;
 mod user;
+mod variables;
 mod version;
 mod watch;
 
@@ -96,6 +98,7 @@ fn parse(words: &[OsString]) -> Result<(Arguments, String), Error> {
     let name = OsString::from(root.get_name());
     let matches = root.try_get_matches_from_mut([&name].into_iter().chain(words));
     let parsed = matches.and_then(|matches| {
+        signs::check(&root, &matches)?;
         Ok((
             Arguments::from_arg_matches(&matches)?,
             leaf_command_name(&matches),

@@ -52,6 +52,13 @@ impl Output {
         }
     }
 
+    /// The most rows of a list, or 0 for all. Only a terminal gets a limit that was not `given`, because a program
+    /// would take the first rows for the whole list.
+    pub fn limit(&self, given: Option<usize>) -> usize {
+        const TERMINAL_ROWS: usize = 1_000;
+        given.unwrap_or(if self.terminal { TERMINAL_ROWS } else { 0 })
+    }
+
     /// A copy with the flags of one command added.
     pub fn with_flags(&self, flags: OutputArguments) -> Output {
         Output {

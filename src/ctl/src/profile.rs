@@ -58,10 +58,13 @@ pub struct Profile {
 fn seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<f64>, D::Error> {
     let value = toml::Value::deserialize(deserializer)?;
     let text = value.as_str().unwrap_or_default().trim();
-    let with_unit = || Some(crate::times::duration(text).ok()?.as_secs_f64());
-    match text.parse().ok().or_else(with_unit) {
-        Some(seconds) => Ok(Some(seconds)),
-        None => value.try_into().map(Some).map_err(de::Error::custom),
+    match (text.parse(), crate::times::duration(text)) {
+        (Ok(seconds), _) => Ok(Some(seconds)),
+        (_, Ok(time)) => Ok(Some(time.as_secs_f64())),
+        (_, Err(crate::times::TimeError::Malformed)) => {
+            value.try_into().map(Some).map_err(de::Error::custom)
+        }
+        (_, Err(ambiguous)) => Err(de::Error::custom(ambiguous)),
     }
 }
 

@@ -2,47 +2,65 @@
 
 use std::time::{Duration, SystemTime};
 
+use chrono::{DateTime, Local, Offset};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
-
-use crate::output::notify;
 
 const DATE_BYTES: usize = "2027-01-31".len();
 const MINUTES_BYTES: usize = "08:00".len();
 
-/// Parses a duration such as `90s`, `1h 30m` or `7D`, and warns if its unit is ambiguous.
-pub fn duration(text: &str) -> Result<Duration, humantime::DurationError> {
-    let (duration, warning) = read_duration(text)?;
-    if let Some(warning) = warning {
-        notify(&warning);
-    }
-    Ok(duration)
+/// Why a text is no duration or point in time.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TimeError {
+    /// The text has no known form.
+    #[error("expected a time with its unit, such as 90s or 10m")]
+    Malformed,
+    /// The unit `M` is minutes to some programs, and months to others.
+    #[error("the unit M could be minutes or months: write `min` or `months`")]
+    CapitalM,
+    /// A time has no zone, and would differ between UTC and this machine's zone, which has this offset.
+    #[error(
+        "this machine is not in UTC, so the time needs a zone: append {0} for local time, or Z for UTC"
+    )]
+    NoZone(chrono::FixedOffset),
 }
 
-/// `30M` has always been months here, and minutes in the configuration. Neither can change.
-fn read_duration(text: &str) -> Result<(Duration, Option<String>), humantime::DurationError> {
-    let (duration, meaning) = match humantime::parse_duration(text) {
-        Ok(duration) => (duration, "months"),
-        Err(error) => {
-            let lower = humantime::parse_duration(&text.to_lowercase());
-            (lower.map_err(|_| error)?, "minutes")
+impl TimeError {
+    /// The text of this error, where `expected` says what a malformed text should be.
+    pub fn or_expected(self, expected: &str) -> String {
+        match self {
+            TimeError::Malformed => expected.to_owned(),
+            ambiguous => ambiguous.to_string(),
         }
-    };
-    let mut units = text.split(|letter: char| !letter.is_alphabetic());
-    let warning = units.any(|unit| unit == "M").then(|| {
-        format!(
-            "warning: the M in {text:?} was read as {meaning}; write `min` or `months` to be clear"
-        )
-    });
-    Ok((duration, warning))
+    }
 }
 
-/// Parses a time in RFC 3339, or one before `now` such as `-2h`. The seconds, the time of day and the zone may be left
-/// out, which means zero, midnight and UTC.
-pub fn instant(text: &str, now: SystemTime) -> Option<SystemTime> {
-    if let Some(ago) = text.strip_prefix('-') {
-        return now.checked_sub(duration(ago).ok()?);
+/// Parses a duration such as `90s`, `1h 30m` or `7D`.
+pub fn duration(text: &str) -> Result<Duration, TimeError> {
+    let duration =
+        humantime::parse_duration(&text.to_lowercase()).map_err(|_| TimeError::Malformed)?;
+    match humantime::parse_duration(text) {
+        Ok(with_months) if with_months != duration => Err(TimeError::CapitalM),
+        _ => Ok(duration),
     }
+}
+
+/// Parses a time in RFC 3339, or one before `now` such as `-2h`. The seconds and the time of day may be left out, and
+/// so may the zone if this machine is in UTC at that time.
+pub fn instant(text: &str, now: SystemTime) -> Result<SystemTime, TimeError> {
+    if let Some(ago) = text.strip_prefix('-') {
+        return now.checked_sub(duration(ago)?).ok_or(TimeError::Malformed);
+    }
+    let (time, has_zone) = absolute(text).ok_or(TimeError::Malformed)?;
+    let offset = DateTime::<Local>::from(time).offset().fix();
+    if !has_zone && offset.local_minus_utc() != 0 {
+        return Err(TimeError::NoZone(offset));
+    }
+    Ok(time)
+}
+
+/// The time, and whether the text has a zone. Without one, it is read as UTC.
+fn absolute(text: &str) -> Option<(SystemTime, bool)> {
     let text = text.to_ascii_uppercase().replace(" UTC", "Z");
     let (date, rest) = text.split_at_checked(DATE_BYTES)?;
     let is_zone = rest.starts_with(['+', '-']) && rest.len() <= 1 + MINUTES_BYTES;
@@ -58,6 +76,7 @@ pub fn instant(text: &str, now: SystemTime) -> Option<SystemTime> {
     } else {
         ""
     };
+    let has_zone = !zone.is_empty();
     let zone = match zone.split_at_checked("+08".len()) {
         Some((hours, minutes)) => {
             format!("{hours}:{}", minutes.strip_prefix(':').unwrap_or(minutes))
@@ -66,7 +85,10 @@ pub fn instant(text: &str, now: SystemTime) -> Option<SystemTime> {
         None => zone.to_owned(),
     };
     let complete = format!("{date}T{clock}{seconds}{zone}");
-    Some(OffsetDateTime::parse(&complete, &Rfc3339).ok()?.into())
+    Some((
+        OffsetDateTime::parse(&complete, &Rfc3339).ok()?.into(),
+        has_zone,
+    ))
 }
 
 #[cfg(test)]
@@ -74,27 +96,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn capital_m_keeps_its_meaning_and_gets_a_warning() {
-        const MONTH: u64 = 2_630_016;
-        for (text, seconds, meaning) in [
-            ("30M", 30 * MONTH, Some("read as months")),
-            ("1h 30M", 3_600 + 30 * MONTH, Some("read as months")),
-            ("1HOUR30M", 5_400, Some("read as minutes")),
-            ("30m", 1_800, None),
-            ("30MIN", 1_800, None),
-            ("2months", 2 * MONTH, None),
-            ("7D", 7 * 86_400, None),
+    fn capital_m_is_refused_where_it_could_be_months() {
+        for (text, seconds) in [
+            ("30M", Err(TimeError::CapitalM)),
+            ("1h 30M", Err(TimeError::CapitalM)),
+            ("1HOUR30M", Ok(5_400)),
+            ("30m", Ok(1_800)),
+            ("30MIN", Ok(1_800)),
+            ("2months", Ok(2 * 2_630_016)),
+            ("7D", Ok(7 * 86_400)),
+            ("7 fortnights", Err(TimeError::Malformed)),
         ] {
-            let (duration, warning) = read_duration(text).expect(text);
-            assert_eq!(duration, Duration::from_secs(seconds), "{text}");
-            assert_eq!(warning.is_some(), meaning.is_some(), "{text}");
-            assert!(
-                warning
-                    .unwrap_or_default()
-                    .contains(meaning.unwrap_or_default())
-            );
+            assert_eq!(duration(text), seconds.map(Duration::from_secs), "{text}");
         }
-        assert!(read_duration("7 fortnights").is_err());
     }
 
     #[test]
@@ -114,10 +128,14 @@ mod tests {
             ("2026-12-31+0800", "2026-12-30T16:00:00Z"),
             ("2026-12-31T08:00:00+0800", "2026-12-31T00:00:00Z"),
             ("2026-12-31 08:00:00 UTC", "2026-12-31T08:00:00Z"),
-            ("-7D", "2027-01-01T12:00:00Z"),
         ] {
-            assert_eq!(instant(text, now), Some(utc(expected)), "{text}");
+            assert_eq!(
+                absolute(text).map(|(time, _)| time),
+                Some(utc(expected)),
+                "{text}"
+            );
         }
+        assert_eq!(instant("-7D", now), Ok(utc("2027-01-01T12:00:00Z")));
         for text in [
             "",
             "-",
@@ -128,7 +146,7 @@ mod tests {
             "2026-02-30",
             "2026-12-3é",
         ] {
-            assert_eq!(instant(text, now), None, "{text}");
+            assert_eq!(instant(text, now), Err(TimeError::Malformed), "{text}");
         }
     }
 }

@@ -123,7 +123,7 @@ fn reset_shows_its_offsets_and_changes_no_topic_if_one_refuses() -> Result<()> {
 }
 
 #[test]
-fn offset_with_a_plus_gets_a_warning_and_skip_moves_forward() -> Result<()> {
+fn offset_with_a_plus_is_refused_and_skip_moves_forward() -> Result<()> {
     Rig::run("--shards 1", async |rig| {
         rig.write(7)?;
         rig.join().await?.leave().await?;
@@ -131,23 +131,21 @@ fn offset_with_a_plus_gets_a_warning_and_skip_moves_forward() -> Result<()> {
             (rig.show("orders").ok()?["lag"] == 7).then_some(())
         })?;
         for (flags, offset) in [
-            ("--to +1", json!(1)),
+            ("--to 1", json!(1)),
             ("--skip 1 --shard 0", json!(2)),
             ("--skip 3 --dry-run", json!(2)),
             ("--skip 18446744073709551615", json!(7)),
             ("--to earliest", Value::Null),
             ("--skip 3 --all-topics", json!(3)),
         ] {
-            let printed = rig.ctl(&format!("consumer reset orders billing {flags}"))?;
-            let is_warned = printed.contains("was read as the offset 1");
-            ensure!(is_warned == flags.contains('+'), "{flags}: {printed}");
+            rig.ctl(&format!("consumer reset orders billing {flags}"))?;
             assert_eq!(
                 rig.show("orders")?["shards"][0]["offset"],
                 offset,
                 "{flags}"
             );
         }
-        for flags in ["", "--skip 0", "--skip 1 --to 1"] {
+        for flags in ["", "--to +1", "--skip 0", "--skip 1 --to 1"] {
             let line = format!("consumer reset orders billing {flags}");
             assert_eq!(rig.fleet.center.ctl().outcome(&line)?.0, 2, "{flags}");
         }
@@ -206,11 +204,6 @@ fn times_are_read_as_people_type_them() -> Result<()> {
             rig.ctl(&format!("consumer reset orders billing --to {time}"))?;
             assert_eq!(rig.show("orders")?["shards"][0]["offset"], offset, "{time}");
         }
-        let ctl = rig.fleet.center.ctl();
-        let updated = ctl.output("consumer update orders billing --expiry 30M")?;
-        let warning = String::from_utf8(updated.stderr)?;
-        ensure!(updated.status.success(), "{warning}");
-        ensure!(warning.contains("read as months"), "{warning}");
         Ok(())
     })
 }

@@ -77,7 +77,12 @@ impl Client {
         let (first, count) = (self.preferred().load(Relaxed), self.bases.len());
         let (mut unreachable, mut failed) = (Vec::new(), None);
         for position in (0..count).map(|step| (first + step) % count) {
-            match self.send(position, method, path, body) {
+            let confirmed = if method == Method::GET {
+                Ok(())
+            } else {
+                self.confirm_guess(position)
+            };
+            match confirmed.and_then(|()| self.send(position, method, path, body)) {
                 Ok(response) => {
                     self.preferred().store(position, Relaxed);
                     return Ok((self.endpoint(position), response));

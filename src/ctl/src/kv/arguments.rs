@@ -141,9 +141,9 @@ pub struct List {
         hide_default_value = true
     )]
     pub prefix: OsString,
-    /// Maximum number of keys; 0 lists all and holds them in memory
-    #[arg(long, value_name = "N", default_value_t = 1000)]
-    pub limit: u64,
+    /// Maximum number of keys; 0 lists all and holds them in memory [default: 1000 on a terminal, else all]
+    #[arg(long, value_name = "N")]
+    pub limit: Option<usize>,
     /// List at this revision; 0 is the latest
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
     pub revision: i64,

@@ -45,7 +45,7 @@ impl Found {
 
 /// Lists keys.
 pub async fn run(session: Session, output: &Output, list: &List) -> Result<(), Error> {
-    let found = read(&session, list).await?;
+    let found = read(&session, list, output.limit(list.limit)).await?;
     let listed = Listed {
         revision: found.revision,
         more: found.more,
@@ -74,7 +74,7 @@ pub async fn run(session: Session, output: &Output, list: &List) -> Result<(), E
 }
 
 /// Reads all pages at the revision of the first, for a consistent listing.
-async fn read(session: &Session, list: &List) -> Result<Found, Error> {
+async fn read(session: &Session, list: &List, limit: usize) -> Result<Found, Error> {
     let mut found = Found {
         revision: list.revision,
         more: true,
@@ -85,11 +85,12 @@ async fn read(session: &Session, list: &List) -> Result<Found, Error> {
     } else {
         PAGE_KEYS_MAX
     };
-    while found.more && (list.limit == 0 || (found.items.len() as u64) < list.limit) {
-        let wanted = match list.limit {
+    while found.more && (limit == 0 || found.items.len() < limit) {
+        let wanted = match limit {
             0 => page_max,
-            limit => u32::try_from(limit - found.items.len() as u64)
-                .map_or(page_max, |rest| rest.min(page_max)),
+            limit => {
+                u32::try_from(limit - found.items.len()).map_or(page_max, |rest| rest.min(page_max))
+            }
         };
         let request = ListPrefixRequest {
             prefix: bytes(&list.prefix),

@@ -84,7 +84,8 @@ pub(super) fn path(ShardName { group, number }: &ShardName, rest: &str) -> Strin
 }
 
 fn list(cluster_api: &ClusterApi<'_>, options: &ShardList) -> Result<(), Error> {
-    let page = match options.limit {
+    let limit = cluster_api.output.limit(options.limit);
+    let page = match limit {
         0 => PAGE_MAX,
         limit => limit.min(PAGE_MAX),
     };
@@ -99,7 +100,7 @@ fn list(cluster_api: &ClusterApi<'_>, options: &ShardList) -> Result<(), Error> 
         let only = only.get_name().replace('-', "_");
         query.push_str(&format!("&only={only}"));
     }
-    let shards = cluster_api.pages::<Shards>(&query, "shards", options.limit)?;
+    let shards = cluster_api.pages::<Shards>(&query, "shards", limit)?;
     cluster_api.output.print(&shards, |shards| {
         let columns: &[Column<ShardView>] = &[
             ("SHARD", |shard| cell(&shard.shard)),

@@ -6,7 +6,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use placement_model::entity::NodeId;
 use rest::consumers::ResetTarget;
 
-use crate::output::notify;
+use crate::times::TimeError;
 use crate::{Error, times};
 
 /// Subcommands of `consumer`.
@@ -38,7 +38,7 @@ pub enum ConsumerCommand {
     Reset {
         #[command(flatten)]
         name: Name,
-        /// `earliest`, `latest`, an offset, a time such as `2027-01-31T08:00:00Z` or `2027-01-31` (UTC), or `-2h`
+        /// `earliest`, `latest`, an offset, a time such as `2027-01-31T08:00:00Z` or `2027-01-31+01:00`, or `-2h`
         #[arg(long, value_parser = parse_target, allow_hyphen_values = true, required_unless_present = "skip")]
         to: Option<ResetTarget>,
         /// Skip this many unread records in each shard, or all if there are fewer
@@ -152,7 +152,7 @@ impl Name {
     }
 }
 
-fn parse_ms(text: &str) -> Result<u64, humantime::DurationError> {
+fn parse_ms(text: &str) -> Result<u64, TimeError> {
     Ok(times::duration(text)?
         .as_millis()
         .try_into()
@@ -166,7 +166,7 @@ fn parse_poll_limit(text: &str) -> Result<u64, String> {
     parse_ms(text).map_err(|error| error.to_string())
 }
 
-fn parse_expiry(text: &str) -> Result<u64, humantime::DurationError> {
+fn parse_expiry(text: &str) -> Result<u64, TimeError> {
     if text.eq_ignore_ascii_case("never") {
         Ok(0)
     } else {
@@ -185,30 +185,23 @@ fn parse_skip(text: &str) -> Result<ResetTarget, &'static str> {
         .ok_or("expected a number of records above 0")
 }
 
-fn parse_target(text: &str) -> Result<ResetTarget, &'static str> {
+fn parse_target(text: &str) -> Result<ResetTarget, String> {
     let word = text.to_lowercase();
     match (word.as_str(), text.parse(), times::instant(text, now())) {
         ("earliest", ..) => Ok(ResetTarget::Earliest),
         ("latest" | "now", ..) => Ok(ResetTarget::Latest),
-        (_, Ok(offset), _) => {
-            // Scripts may rely on this meaning.
-            if text.starts_with('+') {
-                notify(&format!(
-                    "warning: {text} was read as the offset {offset}, not as a step forward; to skip records, write `--skip {offset}`"
-                ));
-            }
-            Ok(ResetTarget::Offset(offset))
-        }
-        (.., Some(time)) if time > now() + Duration::from_secs(1) => {
-            Err("that is in the future; a time without a zone is in UTC")
-        }
-        (.., Some(time)) => Ok(ResetTarget::TimeMs(
+        (_, Ok(offset), _) if text.starts_with('+') => Err(format!(
+            "write `--skip {offset}` to step forward, or `--to {offset}` for that offset"
+        )),
+        (_, Ok(offset), _) => Ok(ResetTarget::Offset(offset)),
+        (.., Ok(time)) if time > now() + Duration::from_secs(1) => Err("that is in the future".to_owned()),
+        (.., Ok(time)) => Ok(ResetTarget::TimeMs(
             time.duration_since(UNIX_EPOCH)
                 .unwrap_or_default()
                 .as_millis() as u64,
         )),
-        _ => Err(
+        (.., Err(error)) => Err(error.or_expected(
             "write earliest, latest, an offset, a time such as 2027-01-31T08:00:00Z, or one such as -2h; --skip N skips records",
-        ),
+        )),
     }
 }

@@ -184,9 +184,9 @@ pub enum BroadcastCommand {
 }
 
 /// The API takes 0 for the default.
-fn positive_millis(text: &str) -> Result<u64, &'static str> {
-    let time = Some(millis(text)?).filter(|time| *time > 0);
-    time.ok_or("expected a time above 0")
+fn positive_millis(text: &str) -> Result<u64, String> {
+    let time = Some(millis(text).map_err(|error| error.to_string())?).filter(|time| *time > 0);
+    time.ok_or_else(|| "expected a time above 0".to_owned())
 }
 
 /// `restart`
