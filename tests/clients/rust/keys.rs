@@ -248,3 +248,24 @@ async fn session_reads_own_writes_on_every_member() -> Result<()> {
     ensure!(old.context("a key")?.value == "199");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn default_reads_at_a_cut_off_member_return_no_old_value() -> Result<()> {
+    let cluster = Cluster::three_with_network()?;
+    let leader = cluster.leader(DEADLINE)?;
+    let follower = cluster.others(leader)[0];
+    let (writer, url) = (client([cluster.url(leader)?])?, cluster.url(follower)?);
+    let reader = Options::new([url])
+        .deadline(Duration::from_secs(1))
+        .client()?;
+    writer.put("color", "old").await?;
+    cluster.converged(&cluster.ids(), DEADLINE)?;
+    reader.put("seen", "yes").await?;
+    cluster.network()?.isolate(follower);
+    writer.put("color", "new").await?;
+    let read = reader.get("color").await;
+    ensure!(matches!(read, Err(Error::Unavailable { .. })), "{read:?}");
+    let local = reader.read("color", Read::with(Consistency::Local)).await?;
+    assert_eq!(local.context("the key")?.value, "old");
+    Ok(())
+}

@@ -46,7 +46,7 @@ impl Client {
 }
 
 impl Pages {
-    /// Sets the read consistency. The default is session consistency.
+    /// Sets the read consistency. The default is linearizable.
     pub fn read(self, read: Read) -> Pages {
         let request = ListPrefixRequest {
             revision: read.revision,

@@ -64,10 +64,10 @@ impl From<native::Item> for Item {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Consistency {
     /// Monotonic reads that see this client's own writes, at the cost of a local read on any member. May miss another
-    /// client's most recent writes.
-    #[default]
+    /// client's writes, for as long as the member is cut off from the leader.
     Session,
     /// Sees every write acknowledged before the read began. Costs a quorum round trip.
+    #[default]
     Linearizable,
     /// The member's local state, possibly stale. Works without a leader.
     Local,
@@ -82,7 +82,7 @@ pub struct Read {
 }
 
 impl Read {
-    /// Selects a consistency level. The default is [`Consistency::Session`].
+    /// Selects a consistency level. The default is [`Consistency::Linearizable`].
     pub fn with(consistency: Consistency) -> Read {
         Read {
             consistency,
@@ -123,7 +123,7 @@ impl Client {
         Ok(revision)
     }
 
-    /// Reads a key with [`Consistency::Session`].
+    /// Reads a key, and sees every write that was acknowledged before.
     ///
     /// ```no_run
     /// # async fn example(client: placement_client::Client) -> Result<(), placement_client::Error> {
@@ -264,12 +264,10 @@ mod tests {
                 serializable,
             )
         };
-        assert_eq!(options_for(Read::default(), 0), (false, false));
-        assert_eq!(options_for(Read::default(), 7), (true, true));
-        assert_eq!(
-            options_for(Read::with(Consistency::Linearizable), 7),
-            (false, false)
-        );
+        let session = Read::with(Consistency::Session);
+        assert_eq!(options_for(session, 0), (false, false));
+        assert_eq!(options_for(session, 7), (true, true));
+        assert_eq!(options_for(Read::default(), 7), (false, false));
         assert_eq!(
             options_for(Read::with(Consistency::Local), 7),
             (false, true)
@@ -280,6 +278,6 @@ mod tests {
             (true, true)
         );
         // Only a linearizable read can tell whether an unseen revision exists.
-        assert_eq!(options_for(Read::default().at(7), 5), (false, false));
+        assert_eq!(options_for(session.at(7), 5), (false, false));
     }
 }
