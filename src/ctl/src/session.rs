@@ -197,7 +197,7 @@ impl Session {
         ] {
             let value = std::env::var(variable)
                 .ok()
-                .and_then(|text| text.parse().ok());
+                .and_then(|text| MetadataValue::try_from(text.as_bytes()).ok());
             let missing = || {
                 Error::Center(format!(
                     "--fenced needs {variable}, as placement-agent sets it"

@@ -69,9 +69,11 @@ class Shard:
     ) -> TxnResult:
         """Like `Client.txn`. If it can write, it raises `DeposedError` once the next owner may have started."""
         cluster = self._session.cluster
-        session = f"{cluster.kind}/{cluster.name}/{self._session.node}/{self._session.epoch}"
-        if not (session.isascii() and session.isprintable()):
-            raise InvalidError("a fenced write needs a cluster whose kind and name are printable ASCII")
+        name = f"{cluster.kind}/{cluster.name}"
+        if not name.isascii():
+            # A leading slash marks the form that is percent-encoded.
+            name = "/" + quote(name)
+        session = f"{name}/{self._session.node}/{self._session.epoch}"
         shard = f"{quote(self.group, safe='')}/{self.number}/{self.epoch}"
         fence = ("placement-session", session), ("placement-shard", shard)
         return transact(self._transport, fence, when, then, otherwise)

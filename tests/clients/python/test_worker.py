@@ -9,7 +9,7 @@ from subprocess import Popen
 from unittest import mock
 
 from center import DEADLINE_S, LONG_LEASE, ROOT, Center, Link, Running, until
-from placement_client import DeposedError, LostError, Shard
+from placement_client import Client, DeposedError, LostError, NewGroup, Shard
 
 SHARDS = 6
 
@@ -87,6 +87,18 @@ class Callbacks(unittest.TestCase):
         self.assertEqual(new.shards[0].delete("offset"), 1)
         self.assertRaises(DeposedError, deposed.put, "offset", "100")
         self.assertIsNone(center.client().get("offset"))
+
+    def test_owner_writes_in_a_cluster_whose_name_is_not_ascii(self) -> None:
+        center = Center(self, 1, LONG_LEASE)
+        client = self.enterContext(Client(center.endpoints, cluster="worker:订单", timeout=DEADLINE_S))
+        client.groups.create(NewGroup("jobs", 1, mode="assignment"))
+        running = Running(center, 1, client=client)
+        until("the start", lambda: running.shards)
+        shard = running.shards[0]
+        shard.put("offset", "100")
+        self.assertEqual(shard.delete("offset"), 1)
+        client.groups.delete("jobs")
+        self.assertRaises(DeposedError, shard.put, "offset", "100")
 
     def test_stop_is_not_repeated_for_a_refused_last_write(self) -> None:
         center = Center(self, 1, LONG_LEASE)

@@ -347,3 +347,35 @@ async fn malformed_session_fails_no_request_that_a_fence_does_not_cover() -> Res
         cluster,
     )
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_are_fenced_in_a_cluster_of_any_name() -> Result<()> {
+    let server = Server::center()?;
+    let client = client([server.url()])?;
+    for name in ["订单", "订单/100%41", "100%41"] {
+        let cluster = placement_client::cluster::cluster("worker", name);
+        let registration = placement_client::broker::Registration::new(cluster.clone(), 1)?;
+        let mut worker = Worker::of(&client, &registration).await?;
+        client
+            .create_assignment_group(&cluster, "任务", 1, Rules::default())
+            .await?;
+        let shard = worker.started().await?;
+        worker.broker.put(KEY, "1").await?;
+        let writer = worker.broker.shard_writer("任务", 0, shard.epoch());
+        writer.put(KEY, "2").await?;
+        let [(_, session), (_, led)] = fence(&worker, &shard);
+        // The agent of version 0.8.0 passes the name on as it is.
+        let plain = format!("worker/{name}/1/{}", worker.broker.member().epoch);
+        for session in [session, &plain] {
+            let mut put = server.ctl().command("kv put offset 3 --fenced")?;
+            let output = put
+                .env("PLACEMENT_SESSION", session)
+                .env("PLACEMENT_SHARD_FENCE", led)
+                .output()?;
+            ensure!(output.status.success(), "{session}: {output:?}");
+        }
+        client.delete_group(&cluster, "任务").await?;
+        ensure!(matches!(writer.put(KEY, "4").await, Err(Error::Deposed)));
+    }
+    Ok(())
+}

@@ -35,10 +35,8 @@ pub(super) struct Origin {
 impl Origin {
     pub(super) fn new(client: Client, session: &native_api::Session) -> Arc<Origin> {
         let cluster = session.cluster.clone().unwrap_or_default();
-        let session = format!(
-            "{}/{}/{}/{}",
-            cluster.kind, cluster.name, session.node, session.epoch
-        );
+        let cluster = header_name(&cluster.kind, &cluster.name);
+        let session = format!("{cluster}/{}/{}", session.node, session.epoch);
         Arc::new(Origin {
             client,
             session,
@@ -57,6 +55,15 @@ impl Origin {
             origin: Arc::clone(self),
             shard: format!("{group}/{number}/{leader_epoch}").into(),
         }
+    }
+}
+
+/// A cluster in `placement-session`: `KIND/NAME`, or a slash and that in percent-encoding if the name is not ASCII.
+fn header_name(kind: &str, name: &str) -> String {
+    if name.is_ascii() {
+        format!("{kind}/{name}")
+    } else {
+        format!("/{kind}/{}", utf8_percent_encode(name, ESCAPED))
     }
 }
 

@@ -10,7 +10,8 @@ use percent_encoding::percent_decode_str;
 use protocol::placement::internal::v1::{Fence, ShardFence};
 use state::machine::fence::{FORMAT, Subject, attach, check};
 
-/// Metadata key and HTTP header for a broker session: `kind/cluster/node/epoch`.
+/// Metadata key and HTTP header for a broker session: `kind/cluster/node/epoch`. After a leading slash, the kind and the
+/// cluster are percent-encoded, because most gRPC libraries send only ASCII.
 pub const SESSION_METADATA: &str = "placement-session";
 /// Metadata key and HTTP header for a shard that the session leads: `group/number/leader_epoch`.
 pub const SHARD_METADATA: &str = "placement-shard";
@@ -115,12 +116,17 @@ fn parse_shard(text: &str) -> Option<ShardFence> {
 
 /// Parses from both ends, because a cluster name may contain slashes.
 fn parse(text: &str) -> Option<Fence> {
-    let (kind, rest) = text.split_once('/')?;
+    let encoded = text.strip_prefix('/');
+    let decoded = |part: &str| match encoded {
+        Some(_) => Some(percent_decode_str(part).decode_utf8().ok()?.into_owned()),
+        None => Some(part.to_owned()),
+    };
+    let (kind, rest) = encoded.unwrap_or(text).split_once('/')?;
     let (rest, epoch) = rest.rsplit_once('/')?;
     let (name, node) = rest.rsplit_once('/')?;
     Some(Fence {
-        kind: kind.to_owned(),
-        cluster: name.to_owned(),
+        kind: decoded(kind)?,
+        cluster: decoded(name)?,
         node: node.parse().ok()?,
         epoch: epoch.parse().ok()?,
         shard: None,
