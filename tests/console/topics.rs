@@ -152,8 +152,9 @@ fn topics_are_listed_with_their_sizes_and_warn_of_ignored_settings() -> Result<(
         browser.fill("setting", name)?;
         browser.fill("value", "2")?;
         browser.click("Save")?;
+        browser.sees(&[remedy, "placement.own_settings"])?;
+        browser.click("Cancel")?;
         browser.closed()?;
-        browser.sees(&[remedy])?;
     }
     browser.screenshot("topic-warnings")?;
     fixture.brokers.kill(2)?;

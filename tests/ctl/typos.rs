@@ -153,25 +153,3 @@ async fn every_config_of_the_kafka_example_gets_a_warning_as_a_setting() -> Resu
         "",
     )
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn more_replicas_warn_of_a_min_isr_that_stays_below_a_majority() -> Result<()> {
-    let server = Server::center()?;
-    let mut fleet = Fleet::new(vec![server.url()]);
-    for broker in 1..=3 {
-        fleet.start(broker, 1).await?;
-    }
-    server.ctl().run("group create a --shards 1 --replicas 1")?;
-    for (flags, remark) in [
-        ("--replicas 2", ""),
-        ("--replicas 3", "the min ISR stays 1"),
-        ("--replicas 3", "group update a --min-isr 2"),
-        ("--replicas 3 --min-isr 1", ""),
-        ("--priority 1", ""),
-        ("--min-isr 2", ""),
-        ("--replicas 3", ""),
-    ] {
-        check(&server, &format!("group update a {flags}"), remark)?;
-    }
-    Ok(())
-}

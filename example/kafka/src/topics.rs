@@ -235,7 +235,8 @@ fn check_growth(server: &Server, topic: &CreatePartitionsTopic) -> Result<Policy
 }
 
 async fn grow_group(server: &Server, name: &str, shards: u32) -> Result<(), Refusal> {
-    let change = GroupChange::new(name).shards(shards);
+    // Kafka adds partitions to compacted topics too.
+    let change = GroupChange::new(name).shards(shards).remap_keys();
     let is_away = |node: &Node| !is_live(node) || node.stopping;
     match server.center.update_group(&server.cluster, change).await {
         // The refusal may end when the brokers return.

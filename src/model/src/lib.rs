@@ -31,8 +31,8 @@ pub use constraints::{Spread, place};
 #[cfg(feature = "mutants")]
 pub use mutants::{Mutation, is_active_mutant, plant, plant_shard};
 pub use own_settings::{
-    COPY_RATE, CrashEvidence, LAST_CRASH, LAST_OUTAGE, MOVES_PAUSED, RESTART_SOAK, UNLIMITED,
-    is_recorded_by_center,
+    COPY_RATE, CrashEvidence, LAST_CRASH, LAST_OUTAGE, MOVES_PAUSED, OWN_SETTINGS, PENDING_MIN_ISR,
+    RESTART_SOAK, STATE_MACHINE, UNLIMITED, is_recorded_by_center, lists_setting,
 };
 pub use planner::{counted, counted_as};
 pub use record::{Counters, Key, Record};

@@ -1,4 +1,4 @@
-//! The broker settings that the center itself reads or writes. Brokers receive, override and confirm them like any
+//! The settings of brokers and groups that the center itself reads or writes. Brokers receive them like any
 //! other. `apply` never reads them.
 
 use crate::entity::{ClusterId, ConfigScope, Millis, NodeId, NodeKey};
@@ -18,6 +18,13 @@ pub const LAST_OUTAGE: &str = "placement.served_without_center_ms";
 /// The setting of a broker in which the center records its last crash or silence: the epoch of that run, and the
 /// evidence. Each change leaves an event, like that of [`LAST_OUTAGE`].
 pub const LAST_CRASH: &str = "placement.last_crash";
+/// The setting of a cluster with the names of the group settings that its brokers' program reads itself, separated by
+/// commas. The center accepts any value for those.
+pub const OWN_SETTINGS: &str = "placement.own_settings";
+/// The setting of a group with the min ISR that it gets once its added replicas are in sync.
+pub const PENDING_MIN_ISR: &str = "placement.pending_min_isr";
+/// The setting of a group in which the center records that a broker runs a state machine for it.
+pub const STATE_MACHINE: &str = "placement.state_machine";
 const DEFAULT_SOAK_MS: u32 = 30_000;
 
 /// Why the center takes a broker for down before its lease has expired, or no longer does.
@@ -132,6 +139,11 @@ pub fn is_recorded_by_center(name: &str) -> bool {
     [LAST_CRASH, LAST_OUTAGE].contains(&name)
 }
 
+/// Whether a value of [`OWN_SETTINGS`] has this name.
+pub fn lists_setting(list: &str, name: &str) -> bool {
+    list.split(',').any(|listed| listed.trim() == name)
+}
+
 impl State {
     fn setting(&self, cluster: ClusterId, node: Option<NodeId>, name: &str) -> Option<&str> {
         Some(
@@ -169,6 +181,15 @@ impl State {
             .and_then(|text| text.parse().ok())
             .unwrap_or(DEFAULT_SOAK_MS)
             .into()
+    }
+
+    /// Whether a cluster's [`OWN_SETTINGS`] has this name.
+    pub fn is_own_setting(&self, cluster: ClusterId, name: &str) -> bool {
+        lists_setting(
+            self.setting(cluster, None, OWN_SETTINGS)
+                .unwrap_or_default(),
+            name,
+        )
     }
 
     /// See [`MOVES_PAUSED`].

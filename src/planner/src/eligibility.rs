@@ -15,6 +15,8 @@ pub(super) enum RejectReason {
     Cordoned,
     /// Its rack is at the per-rack limit for the shard.
     Rack,
+    /// Its host has more replicas of the shard than the one where the replica may stay.
+    Host,
     /// It is at its replica cap.
     Full,
 }
@@ -45,6 +47,10 @@ impl Assignment<'_> {
         }
         if self.holders(query.shard).any(|holder| holder == to) {
             return Some(RejectReason::Holds);
+        }
+        let beside = |node| self.on_host(query.shard, node, query.from);
+        if query.from.is_some_and(|from| beside(to) > beside(from)) {
+            return Some(RejectReason::Host);
         }
         let stays = query.from.map(|from| self.node(from));
         let same_rack = stays.is_some_and(|from| from.rack == node.rack && !from.leaves);

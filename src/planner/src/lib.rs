@@ -5,7 +5,7 @@
 //!
 //! This planner balances counts; `load` has the one for measured load. It first gives each broker a share by its
 //! weight, within its cap and what its rack may hold (`targets`). It then makes the moves that are due anyway:
-//! elections, lost replicas, the rack spread and drains (`repair`). Replicas go from brokers above their share to those
+//! elections, lost replicas, the rack spread and drains (`repair`, `hosts`). Replicas go from brokers above their share to those
 //! below it (`balance`), through a third broker if no direct move is allowed (`chain`). Leaderships come last, because
 //! they copy nothing (`leaders`, `groups`).
 //!
@@ -23,6 +23,7 @@ mod eligibility;
 mod failover_load;
 mod forecast;
 mod groups;
+mod hosts;
 mod initial_leaders;
 mod leaders;
 mod lookup;

@@ -17,7 +17,7 @@ pub enum Motive {
     Lost,
     /// The shard has more replicas than its group asks for.
     Extra,
-    /// The rack holds more replicas of the shard than necessary.
+    /// The rack or the host holds more replicas of the shard than necessary.
     Crowded,
     /// The node is being drained.
     Drain,

@@ -77,6 +77,7 @@ pub fn plan(problem: &Problem) -> Result<Solution, Invalid> {
     let mut run = Planning::new(problem);
     let before = score(&run);
     let lower_bound = lower_bound(&run);
+    run.spread_hosts();
     // A later phase can unblock an earlier one, so iterate to a fixed point. That also makes a second plan empty.
     loop {
         let moves = run.moves.len();

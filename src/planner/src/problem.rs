@@ -19,6 +19,8 @@ pub struct NodeInput {
     pub weight: u32,
     /// Its rack, zone or other failure domain. Any number below the number of nodes.
     pub rack: u32,
+    /// Its machine, on which a plan keeps as few replicas of one shard as the racks allow. `None` if it shares none.
+    pub host: Option<u32>,
     /// Its replica cap, or [`UNLIMITED`].
     pub replicas_max: u32,
     /// Its leader cap. Availability comes first, so an election may exceed it.
@@ -37,6 +39,7 @@ impl NodeInput {
         NodeInput {
             weight,
             rack,
+            host: None,
             replicas_max: UNLIMITED,
             leaders_max: UNLIMITED,
             accepts: true,

@@ -192,6 +192,7 @@ impl<'a> Planning<'a> {
                 };
                 (
                     crowd,
+                    self.assignment.on_host(shard, *node, query.from),
                     self.targets[at].fill(self.assignment.load(at) + 1),
                     self.assignment.spread.get(group, at),
                     mix(shard as u64, u64::from(*node)),

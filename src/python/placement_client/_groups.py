@@ -14,6 +14,7 @@ from ._transport import Transport
 
 SERVICE = "/placement.v1.PlacementService/"
 FEATURE = "administering groups from Python"
+PENDING_MIN_ISR = "placement.pending_min_isr"
 SHARDS_MAX = 10_000
 BYTE_MAX = 255
 UINT32_MAX = 2**32 - 1
@@ -165,6 +166,7 @@ class Groups:
         name: str,
         *,
         shards: int | None = None,
+        remap_keys: bool = False,
         replicas: int | None = None,
         min_isr: int | None = None,
         priority: int | None = None,
@@ -174,6 +176,9 @@ class Groups:
     ) -> Group:
         """Atomically changes what is given.
 
+        More `shards` for a group that has a state machine or is compacted need `remap_keys`, because no data moves.
+        When `replicas` rise to three or more without a `min_isr`, it rises to a majority once they are in sync.
+
         Raises `RefusedError` with the code ABORTED if the settings are not at `if_version`, or if another client
         changes the policy at the same time.
         """
@@ -181,13 +186,19 @@ class Groups:
             cluster=self._cluster,
             name=check.text("name", name),
             shards=None if shards is None else check.integer("shards", shards, 1, UINT32_MAX),
+            remap_keys=check.boolean("remap_keys", remap_keys),
             set_settings=check.texts_by_name("settings", {} if settings is None else settings),
             remove_settings=check.texts("remove_settings", remove_settings),
             expected_settings_version=None if if_version is None else check.integer("if_version", if_version),
         )
         if changes := dict(counts(replicas, min_isr, priority)):
-            request.expected_policy.CopyFrom(self._read(name).policy)
-            request.policy.CopyFrom(request.expected_policy)
+            group = self._read(name)
+            request.expected_policy.CopyFrom(group.policy)
+            request.policy.CopyFrom(group.policy)
+            added = changes.get("replicas", group.policy.replicas) - group.policy.replicas
+            if added > 0 or (added == 0 and PENDING_MIN_ISR in group.settings):
+                # The center then chooses the min ISR, and the time at which it rises.
+                request.policy.min_isr = 0
             for count, value in changes.items():
                 setattr(request.policy, count, value)
         response = self._transport.call(

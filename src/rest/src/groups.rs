@@ -196,6 +196,11 @@ pub struct GroupResult {
 pub struct Update {
     /// New number of shards; it cannot decrease.
     pub shards: Option<u32>,
+    /// Adds shards even to a group that has a state machine or is compacted. No data moves, so the keys that then map
+    /// to other shards lose their state.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub remap_keys: bool,
+    /// Without a `min_isr`, the min ISR rises to a majority of three or more replicas once added ones are in sync.
     pub policy: Option<PolicyPatch>,
     /// Replaces the rules.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -209,6 +214,10 @@ pub struct Update {
     /// Precondition: the version that the settings must have.
     #[serde(default, skip_serializing_if = "is_default")]
     pub expected_settings_version: Option<u64>,
+    /// The min ISR for a `policy` that names none and adds no replicas; else the current one. gRPC replaces the whole
+    /// policy, so it gives the default.
+    #[serde(skip)]
+    pub default_min_isr: Option<u8>,
 }
 
 /// A partial policy; omitted fields are unchanged.

@@ -17,7 +17,7 @@ pub struct Report {
     /// Most severe first.
     #[schema(value_type = Vec<Problem>, required)]
     pub problems: Option<Vec<Problem>>,
-    /// What is worth knowing but is no problem, such as the kept data of a lost group that was created anew.
+    /// What is worth knowing but is no problem, such as a stored setting that has no effect.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
     /// Total shards: the sum of `writable`, `unavailable`, `under_min_isr` and `stalled`.
@@ -57,8 +57,8 @@ pub struct Report {
     pub intents: Vec<IntentView>,
     /// The worst-case effect of losing one more broker, before any replica is moved.
     pub one_more_lost: WorstLoss,
-    /// The worst effect of losing one rack, zone or host, by each group's `spread`. Absent unless that would stop
-    /// shards that outlast the loss of any one broker.
+    /// The worst effect of losing one rack, zone or host, by each group's `spread`, or else by shared hosts. Absent
+    /// unless that would stop shards that outlast the loss of any one broker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub one_domain_lost: Option<DomainLoss>,
 }
@@ -113,7 +113,7 @@ pub struct Problem {
     /// A stable identifier: `unavailable`, `under_min_isr`, `stalled`, `fencing_frozen`, `brokers_down`, `suspect`,
     /// `under_replicated`, `blocked`, `address_clash`, `overloaded`, `too_hot`, `load_unknown`, `failing`,
     /// `broker_warning`, `brokers_unheard`,
-    /// `starting`, `spread_broken`, `no_capacity`, `paused`, `not_split`, `retention_ignored`,
+    /// `starting`, `spread_broken`, `no_capacity`, `paused`, `not_split`,
     /// `group_lost`, `restarting` or `avoided`.
     pub code: String,
     pub message: String,

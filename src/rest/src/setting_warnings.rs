@@ -1,6 +1,6 @@
-//! Finds the settings of a group that are probably mistakes. The center stores them all the same, because other brokers
-//! than those of the library may read them. `placement-ctl` prints these sentences, and the console gets them from the
-//! server.
+//! Finds the settings of a group that are probably mistakes. The center refuses those without an effect in a cluster of
+//! the broker library. Other brokers may read them, so `placement-ctl` and the console then show these sentences as
+//! warnings.
 
 use broker_contract::compaction::{self, COMPACTION};
 use broker_contract::retention::{self, Limit, RETENTION};
@@ -94,28 +94,52 @@ const POLICY_FIELDS: [(&str, &str); 3] = [
     ("shards", "--shards"),
 ];
 
-/// A sentence for each of these names and values that the broker library ignores, or that loses data.
+/// A sentence for each of these names and values that the broker library ignores, or that loses data. `is_own` names
+/// the settings that the brokers' program reads itself.
 pub fn warnings<'a>(
     settings: impl Iterator<Item = (&'a String, &'a String)> + Clone,
+    is_own: impl Fn(&str) -> bool,
 ) -> Vec<String> {
+    let ignored = ignored(settings.clone()).filter(|(name, _)| !is_own(name));
+    let harmful = settings.filter_map(|(name, text)| match name.as_str() {
+        RETENTION if keeps_nothing(text) => Some(format!(
+            "retention={text} deletes every record; remove it to keep them all"
+        )),
+        COMPACTION if compaction::lifetime_ms(text) == Some(0) => Some(format!(
+            "with compaction={text}, a reader can miss any tombstone"
+        )),
+        _ => None,
+    });
+    harmful
+        .chain(ignored.map(|(_, sentence)| sentence))
+        .collect()
+}
+
+/// The settings that are meant for the broker library but have no effect on it, each with a sentence on what has.
+pub fn ignored<'a>(
+    settings: impl Iterator<Item = (&'a String, &'a String)> + Clone,
+) -> impl Iterator<Item = (&'a str, String)> {
     let has_retention = settings.clone().any(|(name, _)| name == RETENTION);
-    let check = |(name, text): (&String, &String)| match name.as_str() {
-        RETENTION => check_retention(text),
-        COMPACTION => check_compaction(text),
-        _ => check_kafka_name(name)
-            .or_else(|| check_policy_name(name))
-            .or_else(|| {
-                let lowered = name.to_lowercase();
-                // Beside `retention`, a longer name such as `retention_note` is the broker's own.
-                let extended =
-                    (!has_retention && lowered.starts_with(RETENTION)).then_some(RETENTION);
-                let meant = extended.or_else(|| misspelled(&lowered))?;
-                Some(format!(
-                    "the broker library ignores the setting {name:?}; did you mean {meant}?"
-                ))
-            }),
-    };
-    settings.filter_map(check).collect()
+    settings.filter_map(move |(name, text)| {
+        let sentence = match name.as_str() {
+            RETENTION => check_retention(text),
+            COMPACTION => check_compaction(text),
+            _ => check_kafka_name(name)
+                .or_else(|| check_policy_name(name))
+                .or_else(|| check_spelling(name, has_retention)),
+        };
+        Some((name.as_str(), sentence?))
+    })
+}
+
+fn check_spelling(name: &str, has_retention: bool) -> Option<String> {
+    let lowered = name.to_lowercase();
+    // Beside `retention`, a longer name such as `retention_comment` is the broker's own.
+    let extended = (!has_retention && lowered.starts_with(RETENTION)).then_some(RETENTION);
+    let meant = extended.or_else(|| misspelled(&lowered))?;
+    Some(format!(
+        "the broker library ignores the setting {name:?}; did you mean {meant}?"
+    ))
 }
 
 /// Whether a value of `retention` is zero, which elsewhere often means no limit.
@@ -152,11 +176,6 @@ fn check_policy_name(name: &str) -> Option<String> {
 }
 
 fn check_retention(text: &str) -> Option<String> {
-    if keeps_nothing(text) {
-        return Some(format!(
-            "retention={text} deletes every record; remove it to keep them all"
-        ));
-    }
     (Limit::parse(text).is_none() && !retention::is_unlimited(text)).then(|| {
         let remedy = retention::suggestion(text);
         format!(
@@ -166,16 +185,8 @@ fn check_retention(text: &str) -> Option<String> {
 }
 
 fn check_compaction(text: &str) -> Option<String> {
-    match compaction::lifetime_ms(text) {
-        Some(0) => Some(format!(
-            "with compaction={text}, a reader can miss any tombstone"
-        )),
-        Some(_) => None,
-        None => {
-            let remedy = compaction::SUGGESTION;
-            Some(format!(
-                "the broker library ignores compaction={text}; {remedy}"
-            ))
-        }
-    }
+    compaction::lifetime_ms(text).is_none().then(|| {
+        let remedy = compaction::SUGGESTION;
+        format!("the broker library ignores compaction={text}; {remedy}")
+    })
 }

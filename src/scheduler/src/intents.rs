@@ -184,6 +184,14 @@ impl IntentContext<'_> {
                 shards.push(id);
             }
         }
+        // The work includes the min ISR that follows the replicas.
+        let own = self
+            .state
+            .groups()
+            .filter(|group| group.cluster == self.cluster.id);
+        for change in own.filter_map(|group| crate::min_isr::due_change(self.state, group)) {
+            groups.entry(change.group).or_insert((1, Vec::new()));
+        }
         groups.into_iter().filter_map(|(id, (remaining, shards))| {
             let Group { name, policy, .. } = self.state.group(id)?;
             let title = format!(

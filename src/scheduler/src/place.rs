@@ -1,14 +1,16 @@
 //! Initial placement of a new group by load. The Raft leader names the result in the command.
 
+use crate::hosts::Hosts;
 use crate::load::{measured_resources, usage_permille};
-use placement_model::constraints::{Duty, place, place_weighted};
+use placement_model::constraints::{Booked, Duty, place, place_weighted};
 use placement_model::entity::*;
 use placement_model::unlogged::load::{Freshness, NodeUsage, Summary};
 use placement_model::{Rejection, SHARDS_MAX, State};
 use std::collections::BTreeMap;
 
-/// Chooses the brokers of a new group with what [`place`] must ignore, because it runs in `apply`: the `load`, and
-/// brokers with the same address. `None` if neither makes a difference, or [`place`] fails anyway.
+/// Chooses the brokers of a new group with what [`place`] must ignore, because it runs in `apply`: the `load`,
+/// shared hosts, and brokers with the same address. `None` if none of these makes a difference, or [`place`] fails
+/// anyway. `booked` has the groups that were placed so and are not yet applied.
 ///
 /// The load of the new shards is unknown, so they are spread by weight as usual, but a weight is scaled by the square
 /// of the broker's headroom: one at 70 % gets a quarter as many as one at 40 %. It is also scaled by the room in
@@ -21,6 +23,7 @@ pub fn place_by_load(
     (cluster, policy, options): (ClusterId, &Policy, &GroupOptions),
     count: u32,
     load: Option<&Summary>,
+    booked: &Booked,
 ) -> Result<Option<Vec<Vec<NodeId>>>, Rejection> {
     let rooms = load
         .map(|load| memory_rooms(load, &state.load_settings(cluster)))
@@ -54,7 +57,9 @@ pub fn place_by_load(
     let clashes = (policy.replicas > 1).then(|| state.address_clashes(cluster));
     let clashes = clashes.unwrap_or_default();
     let is_even = headrooms.values().min() == headrooms.values().max();
-    if is_even && rooms.is_empty() && clashes.is_empty() || !(1..=SHARDS_MAX).contains(&count) {
+    let hosts = Hosts::among(state.nodes(cluster), &options.rules).filter(|_| policy.replicas > 1);
+    let is_plain = is_even && rooms.is_empty() && clashes.is_empty() && hosts.is_none();
+    if is_plain || !(1..=SHARDS_MAX).contains(&count) {
         return Ok(None);
     }
     // Of the brokers with one address, the first that can takes part.
@@ -89,7 +94,25 @@ pub fn place_by_load(
             .is_none_or(|it| chosen.get(it) == Some(&node.id));
         takes_part.then_some(weight.max(1) as u32)
     };
-    let placed = place_weighted(state, cluster, (policy, options), (0, count), weigh);
+    let mut planned = policy.clone();
+    if let Some(hosts) = &hosts
+        && hosts.domain(policy.spread) != policy.spread
+    {
+        (planned.spread, planned.strictness) = (Domain::Host, Strictness::Preferred);
+    }
+    let mut placed = place_weighted(
+        state,
+        cluster,
+        (&planned, options),
+        (0, count),
+        booked,
+        weigh,
+    );
+    if let (Some(hosts), Ok(placed)) = (&hosts, &mut placed) {
+        let weigh = |broker: &Node| weigh(broker).filter(|_| may_hold(&broker));
+        let group = (cluster, policy.spread);
+        separate_hosts(state, hosts, group, booked.clone(), weigh, placed);
+    }
     match (placed, clashes.iter().find(|(node, first)| node != first)) {
         (Err(rejection), Some((node, first)))
             if place(state, cluster, policy, options, 0, count).is_ok() =>
@@ -99,6 +122,52 @@ pub fn place_by_load(
             )))
         }
         (placed, _) => Ok(placed.ok()),
+    }
+}
+
+/// Adds the replicas and the leaderships of new shards to `booked`.
+pub fn book(booked: &mut Booked, shards: &[Vec<NodeId>]) {
+    for replicas in shards {
+        for (position, node) in replicas.iter().enumerate() {
+            let load = booked.entry(*node).or_default();
+            load.replicas += 1;
+            load.leaders += u32::from(position == 0);
+        }
+    }
+}
+
+/// Replaces the followers that share a host by the emptiest brokers that would not. The planner separates only the
+/// domains of the spread, so this concerns a domain that has to hold several replicas.
+fn separate_hosts(
+    state: &State,
+    hosts: &Hosts<'_>,
+    (cluster, spread): (ClusterId, Domain),
+    mut booked: Booked,
+    weigh: impl Fn(&Node) -> Option<u32>,
+    shards: &mut [Vec<NodeId>],
+) {
+    book(&mut booked, shards);
+    let key = |node| NodeKey { cluster, node };
+    for shard in shards {
+        let mut replicas = Vec::from_iter(shard.iter().filter_map(|node| state.node(key(*node))));
+        for position in 1..replicas.len() {
+            let fill = |broker: &Node| {
+                let held = state.node_load(key(broker.id)).replicas
+                    + booked.get(&broker.id).map_or(0, |load| load.replicas);
+                let weight =
+                    weigh(broker).filter(|_| broker.caps.replicas.is_none_or(|cap| held < cap))?;
+                Some((u64::from(held + 1) << 20) / u64::from(weight))
+            };
+            let better = hosts.better_than(replicas[position], &replicas, spread);
+            let best = better
+                .filter_map(|broker| Some((fill(broker)?, broker)))
+                .min_by_key(|(fill, _)| *fill);
+            if let Some((_, to)) = best {
+                booked.entry(shard[position]).or_default().replicas -= 1;
+                booked.entry(to.id).or_default().replicas += 1;
+                (shard[position], replicas[position]) = (to.id, to);
+            }
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Adapts between the placement state and the planner, which knows only numbers: builds its input, and converts its
 //! moves into a plan.
 
+use crate::hosts::Hosts;
 use placement_model::constraints::{planner_cap, planner_node, racks, racks_of};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,7 +45,10 @@ impl PlannerInput {
     ) -> Option<PlannerInput> {
         let cluster = state.cluster(id)?;
         let nodes: Vec<&Node> = state.nodes(id).collect();
-        let racks = racks(&nodes, domain);
+        let hosts = Hosts::among(nodes.iter().copied(), &options.rules)
+            .filter(|_| !options.is_assignment());
+        let planned = hosts.as_ref().map_or(domain, |hosts| hosts.domain(domain));
+        let racks = racks(&nodes, planned);
         let wait = cluster.limits.replace_after;
         let rows = nodes.iter().zip(racks);
         let rows = rows.map(|(node, rack)| planner_node(node, rack, now, wait));
@@ -69,6 +73,20 @@ impl PlannerInput {
                     own == options && group.policy.spread == domain,
                 );
             }
+        }
+        if hosts.is_some() {
+            for (row, host) in input.problem.nodes.iter_mut().zip(Hosts::numbers(&nodes)) {
+                row.host = Some(host);
+            }
+        }
+        // A strict spread binds only the domain that the policy names.
+        for group in input
+            .problem
+            .groups
+            .iter_mut()
+            .filter(|_| planned != domain)
+        {
+            group.racks = planner::Racks::Preferred;
         }
         input.restrict(state, &nodes, options);
         Some(input)

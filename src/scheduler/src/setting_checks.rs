@@ -3,11 +3,15 @@
 use placement_model::entity::NodeId;
 use placement_model::scaling::{MAX_SHARDS, MERGE_AFTER, MIN_SHARDS, TARGET_RATE};
 use placement_model::{COPY_RATE, MOVES_PAUSED, RESTART_SOAK, Rejection, UNLIMITED};
+use placement_model::{OWN_SETTINGS, PENDING_MIN_ISR, STATE_MACHINE};
+
+/// What the names of the center's own settings begin with.
+const PREFIX: &str = "placement.";
 
 /// Returns whether a setting limits copies.
 ///
 /// # Errors
-/// If the center reads it, and the value is invalid.
+/// If the center reads it and the value is invalid, or for an unknown name with the center's prefix.
 pub fn check_setting(broker: Option<NodeId>, name: &str, value: &str) -> Result<bool, Rejection> {
     let wanted = match name {
         COPY_RATE if value != UNLIMITED && !value.parse().is_ok_and(|rate: u64| rate > 0) => {
@@ -19,7 +23,13 @@ pub fn check_setting(broker: Option<NodeId>, name: &str, value: &str) -> Result<
         RESTART_SOAK if broker.is_some() || value.parse::<u32>().is_err() => {
             "a number of milliseconds, for the whole cluster"
         }
-        _ => return Ok([COPY_RATE, MOVES_PAUSED].contains(&name)),
+        OWN_SETTINGS if broker.is_some() || value.split(',').any(is_several_names) => {
+            "names separated by commas, for the whole cluster"
+        }
+        _ => {
+            check_name(name, &[COPY_RATE, MOVES_PAUSED, OWN_SETTINGS, RESTART_SOAK])?;
+            return Ok([COPY_RATE, MOVES_PAUSED].contains(&name));
+        }
     };
     Err(Rejection::Invalid(format!("{name} must be {wanted}")))
 }
@@ -31,13 +41,27 @@ pub fn check_setting(broker: Option<NodeId>, name: &str, value: &str) -> Result<
 pub fn check_setting_names<'a>(
     mut names: impl Iterator<Item = &'a String>,
 ) -> Result<(), Rejection> {
-    const KNOWN: [&str; 4] = [TARGET_RATE, MIN_SHARDS, MAX_SHARDS, MERGE_AFTER];
-    let unknown =
-        names.find(|name| name.starts_with("placement.") && !KNOWN.contains(&name.as_str()));
-    unknown.map_or(Ok(()), |name| {
-        Err(Rejection::Invalid(format!(
+    const KNOWN: &[&str] = &[
+        TARGET_RATE,
+        MIN_SHARDS,
+        MAX_SHARDS,
+        MERGE_AFTER,
+        PENDING_MIN_ISR,
+        STATE_MACHINE,
+    ];
+    names.try_for_each(|name| check_name(name, KNOWN))
+}
+
+fn is_several_names(text: &str) -> bool {
+    text.trim().contains([' ', ';'])
+}
+
+fn check_name(name: &str, known: &[&str]) -> Result<(), Rejection> {
+    if name.starts_with(PREFIX) && !known.contains(&name) {
+        return Err(Rejection::Invalid(format!(
             "{name:?} is none of the center's settings: {}",
-            KNOWN.join(", ")
-        )))
-    })
+            known.join(", ")
+        )));
+    }
+    Ok(())
 }

@@ -5,6 +5,7 @@
 //! Only the Raft leader knows the load, so it names its choice in the command. `apply` checks the choice against the
 //! replicated state, and never depends on the load.
 
+use crate::hosts;
 use crate::load::{BUSY, Figures, Ledger, PERCENT, Unknown};
 use crate::proposal::copies;
 use placement_model::constraints::{Candidate, Duty, Rank, TargetCheck, Usage};
@@ -185,8 +186,9 @@ impl<'a> Targets<'a> {
             .or_else(|| self.ledger.replica_obstacle(id, from, to))
     }
 
-    /// Picks the target for a replica that replaces the one on `from`, in a domain with the fewest replicas of the
-    /// shard. If the brokers there are only busy, it waits for them rather than go where it would have to move again.
+    /// Picks the target for a replica that replaces the one on `from`, in a domain and then on a host with the
+    /// fewest replicas of the shard. If the brokers there are only busy, it waits for them rather than go where it
+    /// would have to move again.
     pub(crate) fn replica(
         &self,
         id: ShardId,
@@ -218,8 +220,13 @@ impl<'a> Targets<'a> {
         let doubt = |node: &Node| (self.refusals.contains(&(id, node.id)), node.symptom());
         let least = open.iter().map(|(node, _)| doubt(node)).min();
         open.retain(|(node, _)| Some(doubt(node)) == least);
-        let nearest = open.iter().map(|(node, _)| check.near(node)).min();
-        open.retain(|(node, it)| Some(check.near(node)) == nearest && (it.is_none() || is_blind));
+        let others = hosts::staying(self.state, cluster, check.shard, from);
+        let near = |node: &Node| {
+            let on_host = hosts::count_beside(node, others.iter().copied(), Domain::Host);
+            (check.near(node), on_host)
+        };
+        let nearest = open.iter().map(|(node, _)| near(node)).min();
+        open.retain(|(node, it)| Some(near(node)) == nearest && (it.is_none() || is_blind));
         if open.is_empty() {
             let obstacles = brokers
                 .iter()

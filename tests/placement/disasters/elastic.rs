@@ -192,18 +192,6 @@ fn retention_takes_a_shard_from_a_consumer_that_never_commits() -> Result<()> {
 }
 
 #[test]
-fn health_reports_a_retention_that_the_brokers_ignore() -> Result<()> {
-    let rig = Rig::elastic(3, "--setting retention=10G")?;
-    let health = rig.get("/health")?.to_string();
-    ensure!(
-        health.contains("retention_ignored") && health.contains("write 10GiB"),
-        "{health}"
-    );
-    rig.ctl().run("group settings events retention=10GiB")?;
-    rig.healthy()
-}
-
-#[test]
 fn refused_split_names_the_broker_that_cannot_take_a_child() -> Result<()> {
     let rig = Rig::elastic(3, "")?;
     rig.ctl().run("broker cordon 2")?;

@@ -132,17 +132,15 @@ fn retention_without_a_limit_is_no_problem() -> Result<()> {
     let (fleet, client) = Fleet::start(data.path())?;
     client.writes_everywhere()?;
     let ctl = fleet.center.ctl();
-    for (value, is_ignored) in [("-1", false), ("10G", true), ("forever", false)] {
+    for value in ["-1", "forever"] {
         let output = ctl.output(&format!("group settings orders retention={value}"))?;
-        assert_eq!(
-            String::from_utf8(output.stderr)?.contains("warning"),
-            is_ignored,
+        assert!(output.status.success(), "{output:?}");
+        assert!(
+            !String::from_utf8(output.stderr)?.contains("warning"),
             "{value}"
         );
-        assert_eq!(
-            ctl.run("cluster health -o json")?
-                .contains("retention_ignored"),
-            is_ignored,
+        assert!(
+            !ctl.run("cluster health -o json")?.contains("retention"),
             "{value}"
         );
     }

@@ -15,6 +15,7 @@ mod disks;
 mod exactly_once;
 mod faults;
 mod flags;
+mod group_changes;
 mod guides;
 mod in_process;
 mod job_fleet;

@@ -225,7 +225,7 @@ fn table_that_has_lost_shards_or_its_successor_in_a_restore_is_unavailable() -> 
     ctl.run("group create again --shards 1")?;
     ctl.run(&format!("snapshot save {}", backup.display()))?;
     for line in [
-        "group update table --shards 3",
+        "group update table --shards 3 --remap-keys",
         "group delete again --yes",
         "group create again --shards 1",
     ] {
@@ -492,18 +492,28 @@ fn unclean_election_of_an_empty_replica_erases_no_other() -> Result<()> {
 }
 
 #[test]
-fn more_shards_come_with_a_warning_and_an_event() -> Result<()> {
-    let store = Store::start()?;
-    let output = store
+fn more_shards_need_a_flag_also_while_the_brokers_are_down() -> Result<()> {
+    let mut store = Store::start()?;
+    store
         .fleet
-        .center
-        .ctl()
-        .output("topic update table --shards 3")?;
-    let warning = String::from_utf8(output.stderr)?;
-    ensure!(
-        output.status.success() && warning.contains("a state machine no longer finds"),
-        "it says {warning:?}"
-    );
+        .shows("topic show table", "placement.state_machine")?;
+    let ctl = store.fleet.center.ctl();
+    let is_refused = || {
+        let (code, text) = ctl.outcome("topic update table --shards 3 --yes")?;
+        ensure!(
+            code == 1 && text.contains("has a state machine") && text.contains("--remap-keys"),
+            "{text}"
+        );
+        Ok(())
+    };
+    is_refused()?;
+    let nodes = Vec::from_iter(store.fleet.processes.keys().copied());
+    nodes.iter().try_for_each(|node| store.fleet.kill(*node))?;
+    store.fleet.center.kill()?;
+    store.fleet.center.restart()?;
+    is_refused()?;
+    nodes.iter().try_for_each(|node| store.fleet.spawn(*node))?;
+    ctl.until_ok("topic update table --shards 3 --remap-keys")?;
     store.fleet.shows("events", "from 1 to 3 shards")
 }
 

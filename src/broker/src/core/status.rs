@@ -23,6 +23,8 @@ pub struct Status {
     pub shards: Vec<ShardStatus>,
     /// The progress of the learners.
     pub copies: Vec<CopyProgress>,
+    /// The ids of the groups of which this broker leads a shard with a state machine.
+    pub(crate) machine_groups: Vec<u32>,
 }
 
 impl Core {
@@ -52,6 +54,9 @@ impl Core {
             .filter(|replica| replica.is_assigned())
         {
             let group = replica.log.id().group;
+            if replica.leader().is_some() && replica.has_machine() {
+                status.machine_groups.push(group);
+            }
             let hidden = replica.leader().and_then(|_| {
                 self.settings
                     .known_groups
@@ -82,6 +87,7 @@ impl Core {
                 ..ShardStatus::default()
             });
         }
+        status.machine_groups.dedup();
         status.shards.extend(lost.iter().map(|lost| ShardStatus {
             shard: Some(ShardId {
                 group: lost.id,

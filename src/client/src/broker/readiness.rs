@@ -52,6 +52,7 @@ pub struct ShardReporter {
     copies: Option<Vec<native_api::CopyProgress>>,
     shards: Vec<ShardStatus>,
     restarts: Vec<native_api::ShardRestarts>,
+    state_machine_groups: Vec<u32>,
     /// The time without the center that has yet to be reported.
     outage: Duration,
     /// When the center last confirmed that it has `shards`.
@@ -69,6 +70,7 @@ impl Broker {
             is_asynchronous: false,
             copies: None,
             restarts: Vec::new(),
+            state_machine_groups: Vec::new(),
             outage: Duration::ZERO,
             shards: Vec::new(),
             confirmed: None,
@@ -110,6 +112,14 @@ impl ShardReporter {
             self.restarts = restarts;
             self.confirmed = None;
             self.sequence += 1;
+        }
+    }
+
+    /// Sets for the next reports the ids of the groups whose keys have a state in their shard. The center then adds
+    /// shards to them only with [`GroupChange::remap_keys`](crate::cluster::GroupChange::remap_keys).
+    pub fn set_state_machine_groups(&mut self, groups: Vec<u32>) {
+        if groups != self.state_machine_groups {
+            (self.state_machine_groups, self.confirmed) = (groups, None);
         }
     }
 
@@ -173,6 +183,7 @@ impl ShardReporter {
             },
             enforces_copy_rate: self.copies.is_some(),
             copies: self.copies.clone().unwrap_or_default(),
+            state_machine_groups: self.state_machine_groups.clone(),
             served_without_center_ms: self.outage.as_millis() as u64,
         };
         let pending = self.client.call(

@@ -36,13 +36,21 @@ impl GroupChange {
         })
     }
 
-    /// Grows the group to this many shards, which maps some keys to other shards.
+    /// Grows the group to this many shards, which maps some keys to other shards. If the group has a state machine or
+    /// is compacted, that needs [`GroupChange::remap_keys`].
     pub fn shards(mut self, shards: u32) -> GroupChange {
         self.0.shards = Some(shards);
         self
     }
 
-    /// Replaces the whole policy.
+    /// Accepts that the keys which more shards map elsewhere lose their state, because no data moves.
+    pub fn remap_keys(mut self) -> GroupChange {
+        self.0.remap_keys = true;
+        self
+    }
+
+    /// Replaces the whole policy. If that raises the replicas to three or more and its `min_isr` is 0, the min ISR
+    /// rises to a majority once the new replicas are in sync.
     pub fn policy(mut self, policy: Policy) -> GroupChange {
         self.0.policy = Some(policy);
         self

@@ -195,7 +195,13 @@ async fn one(
     let (wants_data, wants_size) = (query.flag(DATA)?, query.flag(SIZE)?);
     let wants_warnings = query.flag(WARNINGS)?;
     let ((cluster, name), groups) = (in_cluster(name)?, shared.services().groups());
-    let (mut group, _) = groups.get(&cluster, &name, group_view).await?;
+    let view = |state: &placement_model::State, group: &Group| {
+        let is_own = |name: &str| state.is_own_setting(group.cluster, name);
+        let settings = group.settings.values.iter();
+        let warnings = wants_warnings.then(|| rest::setting_warnings::warnings(settings, is_own));
+        (group_view(state, group), warnings)
+    };
+    let ((mut group, warnings), _) = groups.get(&cluster, &name, view).await?;
     let tag = etag(version(&group));
     if wants_data && group.mode != GroupMode::Assignment {
         let reports = shared.services().group_data();
@@ -204,9 +210,7 @@ async fn one(
     if wants_size {
         add_sizes(&shared, &cluster, std::slice::from_mut(&mut group)).await?;
     }
-    if wants_warnings {
-        group.setting_warnings = rest::setting_warnings::warnings(group.settings.iter());
-    }
+    group.setting_warnings = warnings.unwrap_or_default();
     Ok((tag, Json(group)))
 }
 

@@ -260,6 +260,9 @@ pub enum GroupCommand {
         /// New total number of shards; cannot decrease
         #[arg(long, alias = "partitions", value_name = "N")]
         shards: Option<u32>,
+        /// Add shards even if the group has a state machine or is compacted; keys that map elsewhere lose their state
+        #[arg(long, requires = "shards")]
+        remap_keys: bool,
         #[command(flatten)]
         scaling: super::elastic::Scaling,
         #[command(flatten)]
@@ -372,9 +375,9 @@ pub struct ShardList {
     /// Only shards with this problem
     #[arg(long, value_enum, value_name = "WHAT")]
     pub only: Option<Defect>,
-    /// Maximum number of shards; 0 lists all and holds them in memory
-    #[arg(long, value_name = "N", default_value_t = 1000)]
-    pub limit: usize,
+    /// Maximum number of shards; 0 lists all and holds them in memory [default: 1000 on a terminal, else all]
+    #[arg(long, value_name = "N")]
+    pub limit: Option<usize>,
 }
 
 /// A problem of a shard.

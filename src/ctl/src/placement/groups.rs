@@ -50,7 +50,8 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
             elastic,
             scaling,
         } => {
-            let mut settings = super::settings::initial(settings)?;
+            let typed = settings;
+            let mut settings = super::settings::initial(typed)?;
             settings.extend(
                 scaling
                     .settings()
@@ -74,11 +75,15 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
                 Some(Mode::Assignment) => typos::check_new_cluster(client, send),
                 _ => send(),
             };
-            created.inspect(|()| typos::check_labels(&cluster_api, rules.given()))
+            created.inspect(|()| {
+                typos::explain_settings(&cluster_api, typed);
+                typos::check_labels(&cluster_api, rules.given());
+            })
         }
         GroupCommand::Update {
             name,
             shards,
+            remap_keys,
             scaling,
             policy,
             wait,
@@ -86,6 +91,7 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
             let body = Update {
                 settings: scaling.settings(),
                 shards: *shards,
+                remap_keys: *remap_keys,
                 policy: policy.patch(),
                 ..Update::default()
             };
@@ -100,9 +106,7 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
                 return cluster_api.done(&updated, &accepted);
             }
             let group: Response<GroupView> = client.get(&path(name))?;
-            if policy.min_isr.is_none() {
-                typos::check_min_isr(&group);
-            }
+            typos::explain_min_isr(&group);
             cluster_api
                 .started(
                     &updated,

@@ -19,6 +19,7 @@ use crate::http::response::Response;
 use crate::output::{notify, table};
 use crate::prompt::confirmed;
 use crate::tables::{cell, facts};
+use crate::times::TimeError;
 
 /// The labels that have fields of their own.
 const DOMAINS: [(&str, Domain); 3] = [
@@ -122,7 +123,6 @@ pub(super) fn initial(pairs: &[(String, String)]) -> Result<Values, Error> {
     };
     edits.patch(&Values::new())?;
     edits.warn_of_list();
-    typos::explain_settings(pairs);
     Ok(edits.set.into_iter().collect())
 }
 
@@ -139,13 +139,11 @@ fn cap(text: &str) -> Result<Cap, &'static str> {
     number.map_err(|_| "expected a number, or none")
 }
 
-pub(super) fn millis(text: &str) -> Result<u64, &'static str> {
-    let time = crate::times::duration(text)
-        .ok()
-        // A bare 0 is easily meant as "never".
-        .filter(|_| text.contains(char::is_alphabetic))
-        .and_then(|it| it.as_millis().try_into().ok());
-    time.ok_or("expected a time with its unit, such as 90s or 10m")
+pub(super) fn millis(text: &str) -> Result<u64, TimeError> {
+    let time = crate::times::duration(text)?.as_millis().try_into().ok();
+    // A bare 0 is easily meant as "never".
+    time.filter(|_| text.contains(char::is_alphabetic))
+        .ok_or(TimeError::Malformed)
 }
 
 fn values_table(values: &Values) -> String {
@@ -382,7 +380,7 @@ impl OfGroup {
                 },
             )?;
             self.edits.warn_of_list();
-            typos::explain_settings(&self.edits.set);
+            typos::explain_settings(api, &self.edits.set);
             group = api.client.get(&path)?;
         }
         let shown =

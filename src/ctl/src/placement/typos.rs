@@ -1,14 +1,16 @@
 //! Warns of input that the center accepts, but that is probably mistyped. A check that fails does not fail the command.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use broker_contract::compaction::{self, COMPACTION};
 use broker_contract::retention::{self, Limit, RETENTION};
-use placement_model::counted;
 use placement_model::entity::{GroupMode, NodeState, Rules};
+use placement_model::{OWN_SETTINGS, PENDING_MIN_ISR, STATE_MACHINE, lists_setting};
 use rest::brokers::Brokers;
-use rest::groups::{GroupView, PolicyView};
+use rest::clusters::Settings;
+use rest::groups::GroupView;
 use rest::setting_warnings;
 
 use super::settings::by_name;
@@ -70,8 +72,10 @@ pub(super) fn check_growth(group: &GroupView, shards: u32) {
     if shards as usize > group.shards && group.mode != GroupMode::Assignment {
         let effect = if group.settings.contains_key(COMPACTION) {
             "their old values stay, and no later record or tombstone replaces those"
+        } else if group.settings.contains_key(STATE_MACHINE) {
+            "the state machine no longer finds those keys"
         } else {
-            "a state machine no longer finds those keys"
+            "what was written for them stays in their old shards"
         };
         let name = &group.name;
         let problem =
@@ -80,20 +84,13 @@ pub(super) fn check_growth(group: &GroupView, shards: u32) {
     }
 }
 
-/// Warns that a `group` which has been given three or more replicas still commits with fewer than a majority.
-pub(super) fn check_min_isr(group: &GroupView) {
-    let PolicyView {
-        replicas, min_isr, ..
-    } = group.policy;
-    let majority = replicas / 2 + 1;
-    // The majority of two replicas is both, with which the restart of any broker would stop writes.
-    if min_isr < majority && majority < replicas {
-        let (name, copies) = (&group.name, counted(min_isr, "replica"));
-        let problem = format!(
-            "the min ISR stays {min_isr}, so a write can be acknowledged with only {copies}; once the new replicas \
-             are in sync, run `placement-ctl group update {name} --min-isr {majority}`"
-        );
-        warn(&problem, None);
+/// Says which min ISR a `group` gets once its added replicas are in sync.
+pub(super) fn explain_min_isr(group: &GroupView) {
+    if let Some(pending) = group.settings.get(PENDING_MIN_ISR) {
+        notify(&printable(&format!(
+            "the min ISR rises from {} to {pending} once all replicas are in sync",
+            group.policy.min_isr
+        )));
     }
 }
 
@@ -105,7 +102,7 @@ pub(super) fn keeps_nothing(settings: &[(String, String)]) -> bool {
 }
 
 /// Says how the broker library reads a group's `settings`, and warns of probable mistakes.
-pub(super) fn explain_settings(settings: &[(String, String)]) {
+pub(super) fn explain_settings(api: &ClusterApi<'_>, settings: &[(String, String)]) {
     for (name, text) in settings {
         let meaning = match name.as_str() {
             RETENTION => explain_retention(text),
@@ -116,7 +113,13 @@ pub(super) fn explain_settings(settings: &[(String, String)]) {
             notify(&printable(&meaning));
         }
     }
-    for problem in setting_warnings::warnings(settings.iter().map(|(name, text)| (name, text))) {
+    let own = LazyCell::new(|| {
+        let config = api.get::<Settings>("/config?node=0").ok();
+        config.and_then(|mut config| config.values.remove(OWN_SETTINGS))
+    });
+    let is_own = |name: &str| own.as_ref().is_some_and(|list| lists_setting(list, name));
+    let pairs = settings.iter().map(|(name, text)| (name, text));
+    for problem in setting_warnings::warnings(pairs, is_own) {
         warn(&problem, None);
     }
 }

@@ -142,6 +142,17 @@ pub(super) fn partial(cause: ErrorInfo) -> ErrorInfo {
     }
 }
 
+impl super::ServiceError {
+    /// This error for a request of which other steps have been applied, or may have been.
+    #[must_use]
+    pub fn after_changes(self) -> Self {
+        match self.info().outcome {
+            super::Outcome::NotApplied => Self::Partial(Box::new(self)),
+            super::Outcome::Unknown | super::Outcome::Applied => self,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

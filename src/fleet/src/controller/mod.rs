@@ -16,6 +16,7 @@
 //! on the center does not delay it.
 
 mod balancing;
+pub(crate) mod bookings;
 mod closed_streams;
 mod copy_limiters;
 mod forwarded;
@@ -139,6 +140,9 @@ pub struct Controller {
     handle: Handle<Reply>,
     /// Allows one request at a time to plan, simulate or explain by load, since each occupies a whole core.
     load_planning: Arc<Semaphore>,
+    pub(crate) bookings: bookings::Bookings,
+    /// A permit for each group that the requests for many groups may change at a time.
+    pub(crate) bulk_changes: Semaphore,
     /// Locked while a partial update is proposed.
     update_in_flight: tokio::sync::Mutex<Option<PendingReply<Reply>>>,
     proof: Mutex<Option<Proof>>,
@@ -187,6 +191,8 @@ impl Controller {
             core: Arc::new(Core::new(member, settings)),
             handle,
             load_planning: Arc::new(Semaphore::new(1)),
+            bookings: bookings::Bookings::default(),
+            bulk_changes: Semaphore::new(rest::groups::BATCH_GROUPS_MAX),
             update_in_flight: tokio::sync::Mutex::default(),
             proof: Mutex::default(),
             lease: config.lease,

@@ -6,7 +6,7 @@ use super::translate::{
 use crate::service::consumers::{Held, Position, Progress};
 use crate::service::names::{ConsumerGroupName, any_broker};
 use crate::service::{Result, Services};
-use data_path::error::ServiceError;
+use data_path::error::{Outcome, ServiceError};
 use futures::future::join_all;
 use native_api::*;
 use placement_model::entity;
@@ -32,35 +32,55 @@ fn consumer_from(consumer: Option<Consumer>) -> Result<(ConsumerGroupName, u128)
     ))
 }
 
-/// Runs the parts of a request together. One that the client would retry or log in for fails the whole call.
+/// Runs the parts of a request together. One that the client would retry or log in for fails the whole call, with an
+/// outcome that covers the other parts. `writes` says whether a part that succeeds may have changed something.
 async fn run_parts<T: Default>(
     parts: Vec<impl Future<Output = Result<T>>>,
+    writes: bool,
 ) -> Result<(Vec<T>, Vec<ConsumerFailure>)> {
     let mut results = Vec::new();
     let mut failures = Vec::new();
+    let (mut fatal, mut has_changed) = (None, false);
     for (index, result) in (0..).zip(join_all(parts).await) {
-        if let Err(error) = &result {
-            let status = error.clone().into_native_status();
-            let deposed = matches!(error, ServiceError::Refused(state::kv::Rejection::Deposed));
-            if !(deposed
-                || status.code() == Code::InvalidArgument
-                || matches!(
-                    error,
-                    ServiceError::Placement(_) | ServiceError::NotFound(_)
-                ))
-            {
-                return Err(error.clone());
+        match &result {
+            Ok(_) => has_changed |= writes,
+            Err(error) => {
+                let info = error.info();
+                let deposed = matches!(error, ServiceError::Refused(state::kv::Rejection::Deposed));
+                let is_final = deposed
+                    || info.code == Code::InvalidArgument
+                    || matches!(
+                        error,
+                        ServiceError::Placement(_) | ServiceError::NotFound(_)
+                    );
+                if info.outcome != Outcome::NotApplied {
+                    fatal = Some(error.clone());
+                } else if is_final {
+                    failures.push(ConsumerFailure {
+                        index,
+                        code: info.native_code().into(),
+                        message: info.message.into_owned(),
+                        deposed,
+                    });
+                } else {
+                    fatal.get_or_insert_with(|| error.clone());
+                }
             }
-            failures.push(ConsumerFailure {
-                index,
-                code: status.code().into(),
-                message: status.message().to_owned(),
-                deposed,
-            });
         }
         results.push(result.unwrap_or_default());
     }
-    Ok((results, failures))
+    fatal.map_or(Ok((results, failures)), |error| {
+        Err(after(has_changed, error))
+    })
+}
+
+/// An error of a request that `has_changed` something before.
+fn after(has_changed: bool, error: ServiceError) -> ServiceError {
+    if has_changed {
+        error.after_changes()
+    } else {
+        error
+    }
 }
 
 fn bounded<T>(parts: Vec<T>) -> Result<impl Iterator<Item = T>> {
@@ -110,7 +130,8 @@ async fn join_or_find(services: Services<'_>, request: ConsumeRequest) -> Result
     };
     let held = consumers
         .held(&name, progress, listener.as_deref(), view)
-        .await?;
+        .await
+        .map_err(|error| after(request.member == 0, error))?;
     Ok(held.map(|held| (held, request.poll_age_ms)))
 }
 
@@ -154,9 +175,11 @@ pub(super) async fn consume(
     services: Services<'_>,
     request: ConsumeRequest,
 ) -> Result<ConsumeResponse> {
+    let joins = request.member == 0;
     let found = join_or_find(services, request).await?;
     Ok(renew(services, vec![found])
-        .await?
+        .await
+        .map_err(|error| after(joins, error))?
         .pop()
         .unwrap_or_default())
 }
@@ -177,12 +200,15 @@ pub(super) async fn consume_many(
             "a request can name each group only once",
         ));
     }
+    let joins = request.requests.iter().any(|part| part.member == 0);
     let (mut members, failures) = run_parts(
         bounded(request.requests)?
             .map(|part| join_or_find(services, part))
             .collect(),
+        joins,
     )
     .await?;
+    let has_joined = joins && members.iter().any(Option::is_some);
     let mut committed = Vec::new();
     for (held, _) in members.iter_mut().flatten() {
         let group = held.topic;
@@ -203,7 +229,8 @@ pub(super) async fn consume_many(
     let extents = services
         .consumers()
         .extents(committed.iter().map(|(id, _)| *id).collect())
-        .await?;
+        .await
+        .map_err(|error| after(has_joined, error))?;
     for (id, shard) in committed {
         let passed = extents
             .get(&id)
@@ -211,7 +238,7 @@ pub(super) async fn consume_many(
         shard.kept = passed.map(|&Extent { start, end, .. }| KeptOffsets { start, end });
     }
     Ok(ConsumeManyResponse {
-        responses: renew(services, members).await?,
+        responses: (renew(services, members).await).map_err(|error| after(has_joined, error))?,
         failures,
     })
 }
@@ -243,6 +270,7 @@ pub(super) async fn commit_offsets(
         bounded(request.commits)?
             .map(|part| commit_offset(services, part))
             .collect(),
+        true,
     )
     .await?;
     Ok(ConsumerFailures { failures })
@@ -270,6 +298,7 @@ pub(super) async fn leave_consumer_groups(
         bounded(request.consumers)?
             .map(|part| leave_consumer_group(services, part))
             .collect(),
+        true,
     )
     .await?;
     Ok(ConsumerFailures { failures })

@@ -8,7 +8,7 @@ use data_path::error::ServiceError;
 use native_api::*;
 use placement_model::State;
 use placement_model::entity::{self, NodeId};
-use rest::groups::{Creation, Update};
+use rest::groups::{Creation, PolicyPatch, Update};
 
 pub(super) async fn create_group(
     services: Services<'_>,
@@ -99,11 +99,18 @@ pub(super) async fn update_group(
         .set_settings
         .into_iter()
         .map(|(name, value)| (name, Some(value)));
+    let given = request.policy.map(policy_from).transpose()?;
+    let policy = given.clone().map(|patch| patch.completed());
     let update = Update {
+        remap_keys: request.remap_keys,
+        default_min_isr: policy.as_ref().and_then(|policy| policy.min_isr),
         settings: removed.chain(set).collect(),
         expected_settings_version: request.expected_settings_version,
         shards: request.shards,
-        policy: request.policy.map(whole).transpose()?,
+        policy: policy.zip(given).map(|(policy, given)| PolicyPatch {
+            min_isr: given.min_isr,
+            ..policy
+        }),
         rules: request.rules.map(rules_from),
         expected: request.expected_policy.map(whole).transpose()?,
     };

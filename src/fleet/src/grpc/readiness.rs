@@ -58,6 +58,16 @@ pub(super) async fn report_shards(
     if request.asynchronous {
         services.readiness().declare_asynchronous(&session).await?;
     }
+    if !request.state_machine_groups.is_empty() {
+        let groups = request
+            .state_machine_groups
+            .into_iter()
+            .map(placement_model::entity::GroupId);
+        let recording = services
+            .readiness()
+            .record_state_machines(&session, groups.collect());
+        Box::pin(recording).await?;
+    }
     if request.served_without_center_ms > 0 {
         services
             .readiness()

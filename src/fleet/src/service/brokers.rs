@@ -147,7 +147,7 @@ impl Brokers<'_> {
             let what = format!("{} node {node} of {cluster}", change.wording());
             revision = match audit_change(&what, self.change_once(cluster, node, change)).await {
                 Err(failure) if revision.is_some() => {
-                    return Err(ServiceError::Partial(Box::new(failure)));
+                    return Err(failure.after_changes());
                 }
                 changed => Some(changed?),
             };

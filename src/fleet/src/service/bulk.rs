@@ -5,14 +5,15 @@ use std::collections::BTreeSet;
 use futures::{StreamExt, stream};
 use placement_model::{Rejection, SHARDS_MAX};
 use rest::groups::{BATCH_GROUPS_MAX, BATCH_SHARDS_MAX};
+use tokio::sync::Semaphore;
 
 use super::Result;
 use super::groups::Groups;
 use super::names::ClusterName;
 use data_path::error::ServiceError;
 
-/// Groups that are placed by load at the same time do not see each other, so there are few.
-const CONCURRENCY: usize = 32;
+/// The requests for many groups leave the other writes all but this share of `limits.proposals_count_max`.
+const PROPOSALS_DIVISOR: usize = 4;
 
 impl Groups<'_> {
     /// Runs `change` for each item, and returns the results in order. `describe` gives an item's name, and the number
@@ -22,7 +23,7 @@ impl Groups<'_> {
         cluster: &ClusterName,
         items: Vec<I>,
         describe: fn(&I) -> (&str, u32),
-        change: impl FnMut(I) -> F,
+        mut change: impl FnMut(I) -> F,
     ) -> Result<Vec<F::Output>> {
         // A caller without access gets one refusal.
         match self.store.cluster(cluster).await {
@@ -30,12 +31,24 @@ impl Groups<'_> {
             Err(error) => return Err(error),
         }
         check(&Vec::from_iter(items.iter().map(describe))).map_err(Rejection::Invalid)?;
-        Ok(stream::iter(items)
-            .map(change)
-            .buffered(CONCURRENCY)
-            .collect()
-            .await)
+        let permits = &self.leader.controller.bulk_changes;
+        let changes = items
+            .into_iter()
+            .map(|item| with_permit(permits, change(item)));
+        let changes = Vec::from_iter(changes);
+        let concurrency = self
+            .store
+            .raft
+            .limits
+            .proposals_count_max
+            .div_ceil(PROPOSALS_DIVISOR);
+        Ok(stream::iter(changes).buffered(concurrency).collect().await)
     }
+}
+
+async fn with_permit<F: Future>(permits: &Semaphore, changing: F) -> F::Output {
+    let _permit = permits.acquire().await;
+    changing.await
 }
 
 fn check(groups: &[(&str, u32)]) -> std::result::Result<(), String> {

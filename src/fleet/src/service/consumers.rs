@@ -111,7 +111,14 @@ impl Consumers<'_> {
                 }))
                 .await?;
         }
-        let session = self.session(name, incarnation).await?;
+        let failed = |error: ServiceError| {
+            if is_member {
+                error
+            } else {
+                error.after_changes()
+            }
+        };
+        let session = self.session(name, incarnation).await.map_err(failed)?;
         let outdated = self.store.local().read(|state| {
             let group = state.group(state.consumer_group(topic, &name.name)?.id)?;
             (has_settings || group.consumption.is_none()).then_some(group.id)
@@ -121,7 +128,8 @@ impl Consumers<'_> {
         {
             self.store
                 .change(Command::SetConsumption(group, change))
-                .await?;
+                .await
+                .map_err(failed)?;
         }
         Ok(session.map(|session| session.node.node))
     }

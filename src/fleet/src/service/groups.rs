@@ -1,7 +1,8 @@
-//! Shard groups, with their modes and rules.
+//! Creates, reads and deletes shard groups.
 
-use super::clashes::{check_addresses, refuse_clash};
+use super::clashes::check_addresses;
 use super::clusters::Clusters;
+use super::ignored_settings;
 use super::leader::Leader;
 use super::load::Load;
 use super::lost_groups::{check_not_lost, check_recovered_id};
@@ -9,19 +10,17 @@ use super::names::{ClusterName, find_group};
 use super::shard_counts::count_shards;
 use super::store::Store;
 use super::{Page, Placement, Result, Versioned};
-use data_path::audit::{audit_change, wording};
+use crate::controller::bookings::Booking;
+use data_path::audit::audit_change;
 use data_path::error::ServiceError;
 use data_path::members::features::Feature;
 use data_path::raft::reply::FromReply;
 use placement_model::entity::*;
 use placement_model::unlogged::health::ShardCounts;
 use placement_model::{Command, GroupChange, NewGroup, Origin, Rejection, Reply, State, counted};
-use rest::groups::{Creation, PolicyPatch, Update};
+use rest::groups::Creation;
 use state::placement::Scan;
-use std::fmt::Display;
 
-/// Maximum attempts of a change that conflicts with concurrent changes.
-const ATTEMPTS_MAX: usize = 16;
 /// A page ends after this many bytes of settings, because many clients accept only 4 MiB.
 const PAGE_SETTINGS_BYTES: usize = 1 << 20;
 const RANGE_BYTES: usize = 32;
@@ -34,7 +33,7 @@ pub struct Groups<'a> {
     pub(super) clusters: Clusters<'a>,
 }
 
-impl Groups<'_> {
+impl<'a> Groups<'a> {
     pub async fn create(
         self,
         cluster: &ClusterName,
@@ -86,6 +85,12 @@ impl Groups<'_> {
                 ..NewGroup::default()
             };
             group.cluster = self.cluster_for(cluster, &group).await?;
+            // A recovered group gets the settings that it had.
+            let is_recovered = matches!(origin, Origin::Recovered(_));
+            self.store.local().read(|state| {
+                let target = (group.cluster, &group.options);
+                ignored_settings::check(state, target, group.settings.iter(), |_| is_recovered)
+            })?;
             if has_options {
                 self.store.require(Feature::SCHEDULING).await?;
             }
@@ -142,10 +147,10 @@ impl Groups<'_> {
             .local()
             .read(|state| check_addresses(state, &group))?;
         if group.assignment.is_none()
-            && let Some(assignment) = self.place_by_load(&group).await?
+            && let Some(booking) = self.place_by_load(&group).await?
         {
             let placed = NewGroup {
-                assignment: Some(assignment),
+                assignment: Some(booking.assignment().to_vec()),
                 ..group.clone()
             };
             match self.propose(placed).await {
@@ -176,16 +181,16 @@ impl Groups<'_> {
         };
         match self.store.change(Command::UpdateGroup(change)).await {
             Ok(revision) => Ok((id, revision)),
-            Err(error) => Err(Rejection::Waiting(format!(
+            Err(error) => Err(ServiceError::from(Rejection::Waiting(format!(
                 "the group was created with one replica, but adding the others failed \
                  ({error}): update its replicas and min ISR"
-            ))
-            .into()),
+            )))
+            .after_changes()),
         }
     }
 
-    /// See [`scheduler::place_by_load`].
-    async fn place_by_load(self, group: &NewGroup) -> Result<Option<Vec<Vec<NodeId>>>> {
+    /// See [`scheduler::place_by_load`]. Later placements count the result until the booking is dropped.
+    pub(super) async fn place_by_load(self, group: &NewGroup) -> Result<Option<Booking<'a>>> {
         let (cluster, local) = (group.cluster, self.store.local());
         let load = local.read(|state| state.cluster_load(cluster).copied());
         let summary = if load.is_some_and(|load| load.by_load || load.has_memory) {
@@ -194,42 +199,12 @@ impl Groups<'_> {
             None
         };
         let new = (cluster, &group.policy, &group.options);
-        let place =
-            |state: &State| scheduler::place_by_load(state, new, group.shards, summary.as_ref());
-        Ok(local.read(place)?)
-    }
-
-    /// Places the shards that a change adds, if the cluster has reported memory. Only then is the data format known to
-    /// allow that.
-    async fn place_added(self, change: &mut GroupChange) -> Result<()> {
-        let added = self.store.local().read(|state| {
-            let group = state.group(change.group)?;
-            let has = u32::try_from(state.shards(group.id).len()).ok()?;
-            let rules = change
-                .rules
-                .as_ref()
-                .unwrap_or(&group.options.rules)
-                .clone();
-            let added = NewGroup {
-                cluster: group.cluster,
-                policy: change.policy.as_ref().unwrap_or(&group.policy).clone(),
-                options: GroupOptions {
-                    rules,
-                    ..group.options
-                },
-                shards: change.shards?.checked_sub(has)?,
-                ..NewGroup::default()
-            };
-            state
-                .cluster_load(group.cluster)?
-                .has_memory
-                .then_some((has, added))
-        });
-        if let Some((has, added)) = added {
-            change.assignment = self.place_by_load(&added).await?;
-            change.expected_shards.get_or_insert(has);
-        }
-        Ok(())
+        let bookings = &self.leader.controller.bookings;
+        Ok(bookings.book(cluster, |booked| {
+            local.read(|state| {
+                scheduler::place_by_load(state, new, group.shards, summary.as_ref(), booked)
+            })
+        })?)
     }
 
     async fn propose(self, group: NewGroup) -> Result<Versioned<GroupId>> {
@@ -242,7 +217,7 @@ impl Groups<'_> {
 
     /// Proposes a command that may add some assignment shards to a `pool`. Its caps are enforced only for a valid
     /// command, because that can raise the data format.
-    async fn add_shards<T: FromReply<Reply, Placement>>(
+    pub(super) async fn add_shards<T: FromReply<Reply, Placement>>(
         self,
         command: Command,
         pool: Option<(ClusterId, u32)>,
@@ -348,145 +323,6 @@ impl Groups<'_> {
             .read(|state| expired.down(state))
             .with(readiness.unready_leaders());
         Ok(move |group| count_shards(local, Scan::new(cluster, Some(group), None), &down))
-    }
-
-    /// Changes the given fields and preserves concurrent changes to the others. A `precondition` must accept the group
-    /// as it is when the change is applied. Returns the group afterwards.
-    pub async fn update<T, E: From<ServiceError> + Display>(
-        self,
-        cluster: &ClusterName,
-        name: &str,
-        update: Update,
-        precondition: Option<impl Fn(&State, &Group) -> std::result::Result<(), E>>,
-        view: impl FnOnce(&State, &Group) -> T,
-    ) -> std::result::Result<Versioned<Option<T>>, E> {
-        let decide = |state: &State, group: &Group| -> std::result::Result<_, E> {
-            precondition
-                .iter()
-                .try_for_each(|check| check(state, group))?;
-            let patched = |patch: &PolicyPatch| patch.applied_to(&group.policy);
-            if (update.expected.as_ref()).is_some_and(|patch| patched(patch) != group.policy) {
-                return Err(ServiceError::from(Rejection::StalePolicy).into());
-            }
-            let shards = u32::try_from(state.shards(group.id).len()).unwrap_or(u32::MAX);
-            let policy = update.policy.as_ref().map(patched);
-            // `apply` places the added shards, and knows nothing of addresses.
-            if update.shards > Some(shards) && policy.as_ref().unwrap_or(&group.policy).replicas > 1
-            {
-                let clashes = state.address_clashes(group.cluster);
-                refuse_clash(clashes.into_iter().find(|(node, first)| node != first))?;
-            }
-            let is_unconditional = precondition.is_none()
-                && update.expected.is_none()
-                && update.expected_settings_version.is_none();
-            if is_unconditional
-                && policy.is_none()
-                && update.shards.is_none()
-                && update.settings.is_empty()
-                && let Some(rules) = &update.rules
-            {
-                return Ok(GroupChange::of_rules(group.id, rules.clone()));
-            }
-            // Otherwise the precondition alone would raise the data format.
-            let has_settings = group.settings.version > 0 || !update.settings.is_empty();
-            Ok(GroupChange {
-                group: group.id,
-                expected: Some(group.policy.clone()),
-                rules: update.rules.clone(),
-                assignment: None,
-                policy,
-                shards: update.shards,
-                expected_shards: precondition.as_ref().map(|_| shards),
-                settings: update.settings.clone(),
-                expected_settings: update
-                    .expected_settings_version
-                    .or((precondition.is_some() && has_settings).then_some(group.settings.version)),
-                completes_later: false,
-            })
-        };
-        let updating = async {
-            let set = update.settings.iter().filter(|(_, value)| value.is_some());
-            scheduler::check_setting_names(set.map(|(name, _)| name))
-                .map_err(ServiceError::from)?;
-            if update.rules.is_some() {
-                self.store.require(Feature::SCHEDULING).await?;
-            }
-            if let Some(count) = update.shards {
-                let grown = |state: &State, group: &Group| {
-                    (count as usize > state.shards(group.id).len()).then_some(group.cluster)
-                };
-                if let (Some(id), _) = self.get(cluster, name, grown).await? {
-                    check_not_lost(self.store, self.leader, id, name).await?;
-                }
-            }
-            let mut last_rejection = Rejection::StalePolicy;
-            for _ in 0..ATTEMPTS_MAX {
-                let mut change = self.get(cluster, name, decide).await?.0?;
-                self.place_added(&mut change).await?;
-                let id = change.group;
-                let pool = self
-                    .store
-                    .local()
-                    .read(|state| {
-                        Some(
-                            state
-                                .group(id)
-                                .filter(|group| group.options.is_assignment())?
-                                .cluster,
-                        )
-                    })
-                    .zip(change.shards);
-                let ((), revision) = match self.add_shards(Command::UpdateGroup(change), pool).await
-                {
-                    Err(ServiceError::Placement(
-                        rejection @ (Rejection::StalePolicy | Rejection::Node { .. }),
-                    )) => {
-                        // A concurrent change does not cause the same refusal of a broker twice.
-                        if rejection == last_rejection && rejection != Rejection::StalePolicy {
-                            break;
-                        }
-                        last_rejection = rejection;
-                        continue;
-                    }
-                    // The precondition decides again.
-                    Err(ServiceError::Placement(Rejection::StaleConfig { .. }))
-                        if update.expected_settings_version.is_none() =>
-                    {
-                        continue;
-                    }
-                    changed => changed?,
-                };
-                let read = |state: &State| Some(view(state, state.group(id)?));
-                return Ok((self.store.read_at(revision, read).await?, revision));
-            }
-            Err(ServiceError::from(last_rejection).into())
-        };
-        // The values of settings may be secret.
-        let settings =
-            (!update.settings.is_empty()).then(|| Vec::from_iter(update.settings.keys()));
-        let changes = serde_json::json!({
-            "shards": update.shards, "policy": update.policy, "rules": update.rules, "settings": settings
-        });
-        let what = format!(
-            "change group {name:?} of {cluster}: {}",
-            wording::value(&changes)
-        );
-        audit_change(&what, updating).await
-    }
-
-    pub async fn set_rules(self, cluster: &ClusterName, name: &str, rules: Rules) -> Result<u64> {
-        let what = format!(
-            "set the rules of group {name:?} of {cluster} to {}",
-            wording::value(&rules)
-        );
-        let changing = async {
-            let (group, _) = self.get(cluster, name, |_, group| group.id).await?;
-            self.store.require(Feature::SCHEDULING).await?;
-            self.store
-                .change(Command::UpdateGroup(GroupChange::of_rules(group, rules)))
-                .await
-        };
-        audit_change(&what, changing).await
     }
 
     pub async fn delete(self, cluster: &ClusterName, name: &str) -> Result<u64> {

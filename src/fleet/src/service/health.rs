@@ -6,7 +6,6 @@ mod intents;
 mod load;
 mod problems;
 mod reported;
-mod retention;
 
 use super::Result;
 use super::brokers::broker_status;
@@ -187,9 +186,9 @@ impl<'a> Health<'a> {
             scan.step(state, SCAN_BATCH, |id, shard| {
                 forecast.count(state, id, shard);
                 exposure.add(state, &down, &readiness, id, shard);
-                domains.add(state, &down, id, shard);
                 crowded += u64::from(checker.has(id, shard, ShardProblem::Crowded));
                 if let Some(group) = state.group(id.group) {
+                    domains.add(state, &down, checker.domain(group), id, shard);
                     down.count(&mut counts, id, shard, &group.policy);
                     if checker.spread(group).is_broken(shard) {
                         *broken_spreads.entry(id.group).or_default() += 1;
@@ -220,7 +219,6 @@ impl<'a> Health<'a> {
             problems.extend(problems::of_readiness(state, cluster, &readiness, &intents));
             problems.extend(problems::of_pause(state, cluster));
             problems.extend(problems::of_elastic(state, cluster));
-            problems.extend(retention::problem(state, cluster));
             problems.extend(problems::of_spread(state, &broken_spreads));
             problems.extend(problems::address_clashes(state, cluster));
             problems.extend(load::problems(state, cluster, summary.as_ref()));

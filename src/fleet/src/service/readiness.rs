@@ -6,15 +6,20 @@ use super::names::{ClusterName, SessionName};
 use super::store::Store;
 use crate::controller::BrokerRequest;
 use data_path::members::features::Feature;
-use placement_model::entity::{ConfigScope, ShardId};
+use futures::future::join_all;
+use placement_model::entity::{ConfigScope, GroupId, ShardId};
 use placement_model::unlogged::crashes::{CrashReport, CrashSign, CrashedPeer};
 use placement_model::unlogged::health::{Readiness, ShardReport};
 use placement_model::unlogged::offsets::Offsets;
 use placement_model::{
-    BATCH_MAX, Command, ConfigChange, LAST_OUTAGE, NewAddress, Rejection, Session,
+    BATCH_MAX, Command, ConfigChange, GroupChange, LAST_OUTAGE, NewAddress, Rejection,
+    STATE_MACHINE, Session,
 };
 use std::time::Duration;
 use tokio::time::Instant;
+
+/// The most groups whose state machine one report records, so that an upgraded fleet does not crowd out other writes.
+const RECORDS_PER_REPORT_MAX: usize = 128;
 
 #[derive(Clone, Copy)]
 pub struct ShardReports<'a> {
@@ -99,6 +104,43 @@ impl ShardReports<'_> {
             self.store
                 .change(Command::MarkAsynchronous(session))
                 .await?;
+        }
+        Ok(())
+    }
+
+    /// Records that these groups have a state machine. What fails now is done at one of the broker's next reports.
+    pub(crate) async fn record_state_machines(
+        self,
+        session: &SessionName,
+        mut groups: Vec<GroupId>,
+    ) -> Result<()> {
+        let cluster = self.store.session(session).await?.node.cluster;
+        let value = true.to_string();
+        self.store.local().read(|state| {
+            groups.retain(|id| {
+                state.group(*id).is_some_and(|group| {
+                    group.cluster == cluster
+                        && !group.settings.values.contains_key(STATE_MACHINE)
+                        && group.has_room_for(STATE_MACHINE, &value)
+                })
+            })
+        });
+        let store = self.store.briefly();
+        if groups.is_empty() || !store.enable(Feature::GROUP_SETTINGS).await {
+            return Ok(());
+        }
+        let changes = groups
+            .into_iter()
+            .take(RECORDS_PER_REPORT_MAX)
+            .map(|group| {
+                store.change(Command::UpdateGroup(GroupChange {
+                    group,
+                    settings: [(STATE_MACHINE.to_owned(), Some(value.clone()))].into(),
+                    ..GroupChange::default()
+                }))
+            });
+        if let Some(error) = join_all(changes).await.into_iter().find_map(Result::err) {
+            log::debug!("cannot record a group's state machine: {error}");
         }
         Ok(())
     }

@@ -1,9 +1,9 @@
 //! Problems that a single shard can have.
 
 use placement_model::Spread;
-use placement_model::entity::{Group, GroupId, Shard, ShardId};
+use placement_model::entity::{Domain, Group, GroupId, Shard, ShardId};
 use placement_model::unlogged::health::{Readiness, ShardState};
-use scheduler::{Availability, DownNodes};
+use scheduler::{Availability, DownNodes, Hosts};
 
 /// A way in which a shard violates its group's policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub(super) struct ProblemChecker<'a> {
     state: &'a placement_model::State,
     down: &'a DownNodes,
     readiness: &'a Readiness,
-    group: Option<(GroupId, Spread<'a>)>,
+    group: Option<(GroupId, Spread<'a>, Option<Hosts<'a>>)>,
 }
 
 impl<'a> ProblemChecker<'a> {
@@ -46,12 +46,23 @@ impl<'a> ProblemChecker<'a> {
         }
     }
 
+    fn domains(&mut self, group: &'a Group) -> (&Spread<'a>, Option<&Hosts<'a>>) {
+        let state = self.state;
+        let known = self.group.take().filter(|(known, ..)| *known == group.id);
+        let new = || (group.id, Spread::of(state, group), Hosts::of(state, group));
+        let (_, spread, hosts) = self.group.insert(known.unwrap_or_else(new));
+        (spread, hosts.as_ref())
+    }
+
     pub(super) fn spread(&mut self, group: &'a Group) -> &Spread<'a> {
-        let known = self.group.take().filter(|(known, _)| *known == group.id);
-        let (_, spread) = self
-            .group
-            .insert(known.unwrap_or_else(|| (group.id, Spread::of(self.state, group))));
-        spread
+        self.domains(group).0
+    }
+
+    /// The kind of failure domain that separates a group's replicas in practice.
+    pub(super) fn domain(&mut self, group: &'a Group) -> Domain {
+        let spread = group.policy.spread;
+        let (_, hosts) = self.domains(group);
+        hosts.map_or(spread, |hosts| hosts.domain(spread))
     }
 
     pub(super) fn has(&mut self, id: ShardId, shard: &Shard, problem: ShardProblem) -> bool {
@@ -68,7 +79,12 @@ impl<'a> ProblemChecker<'a> {
             ShardProblem::UnderMinIsr => is(Availability::UnderMinIsr),
             ShardProblem::Stalled => is(Availability::Stalled),
             ShardProblem::UnderReplicated => self.down.is_under_replicated(shard, &group.policy),
-            ShardProblem::Crowded => self.spread(group).is_crowded(shard),
+            ShardProblem::Crowded => {
+                let state = self.state;
+                let (spread, hosts) = self.domains(group);
+                spread.is_crowded(shard)
+                    || hosts.is_some_and(|hosts| hosts.is_crowded(state, group, shard))
+            }
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::cluster::check_name;
 use super::{ApplyResult, Edit};
 use crate::command::ConfigChange;
-use crate::entity::{Config, ConfigScope, NodeKey};
+use crate::entity::{Config, ConfigScope, Group, NodeKey};
 use crate::record::Key;
 use crate::reply::{Rejection, Reply};
 
@@ -69,6 +69,14 @@ impl Config {
             config.version = revision;
         }
         Ok(config)
+    }
+}
+
+impl Group {
+    /// Whether the limits on a group's settings leave room for this one.
+    pub fn has_room_for(&self, name: &str, value: &str) -> bool {
+        let change = [(name.to_owned(), Some(value.to_owned()))];
+        self.settings.patched(None, change, GROUP_BOUNDS, 0).is_ok()
     }
 }
 

@@ -12,7 +12,7 @@ mod usage;
 pub(crate) use absent::place_with_absent;
 pub use eligibility::TargetCheck;
 pub use filters::{Candidate, Duty, Relation, Spare};
-pub use place::{place, place_weighted};
+pub use place::{Booked, place, place_weighted};
 pub use planner_input::{planner_cap, planner_node, racks, racks_of};
 pub use rank::Rank;
 pub use spread::Spread;
@@ -49,15 +49,7 @@ impl DomainLimit {
         replicas: u8,
         rules: &Rules,
     ) -> DomainLimit {
-        let stays = |broker: &&Node| {
-            broker.liveness != Liveness::Removed
-                && !broker.draining
-                && !broker.run.hidden
-                && !broker.is_ephemeral
-        };
-        let usable = brokers
-            .filter(stays)
-            .filter(|broker| rules.allows(&broker.labels));
+        let usable = brokers.filter(|broker| counts_for_spread(broker, rules));
         let mut domains: Vec<FailureDomain<'_>> = usable
             .map(|broker| FailureDomain::of(broker, spread))
             .collect();
@@ -69,6 +61,15 @@ impl DomainLimit {
             max_replicas: u32::from(replicas).div_ceil(domains),
         }
     }
+}
+
+/// Whether a broker can hold replicas under these rules in the long run, even if it is down now.
+pub fn counts_for_spread(broker: &Node, rules: &Rules) -> bool {
+    broker.liveness != Liveness::Removed
+        && !broker.draining
+        && !broker.run.hidden
+        && !broker.is_ephemeral
+        && rules.allows(&broker.labels)
 }
 
 /// The failure domain of a broker.

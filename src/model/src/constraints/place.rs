@@ -5,9 +5,12 @@ use super::{planner_node, racks, racks_of};
 use crate::counted;
 use crate::entity::*;
 use crate::reply::Rejection;
-use crate::state::{NodeEntry, State};
+use crate::state::{NodeEntry, NodeLoad, State};
 use planner::{self, GroupToPlace};
 use std::collections::BTreeMap;
+
+/// The replicas and leaderships that each broker is about to get, and that the state does not show yet.
+pub type Booked = BTreeMap<NodeId, NodeLoad>;
 
 /// Chooses brokers for `count` new shards numbered from `first`, the leader first for each. This function runs inside
 /// `apply`, so its result is part of the log's format; see [`planner::place()`].
@@ -22,8 +25,9 @@ pub fn place(
     first: u32,
     count: u32,
 ) -> Result<Vec<Vec<NodeId>>, Rejection> {
-    place_weighted(state, cluster, (policy, options), (first, count), |it| {
-        Some(it.weight)
+    let (group, shards) = ((policy, options), (first, count));
+    place_weighted(state, cluster, group, shards, &Booked::new(), |broker| {
+        Some(broker.weight)
     })
 }
 
@@ -34,11 +38,12 @@ pub fn place_weighted(
     cluster: ClusterId,
     group: (&Policy, &GroupOptions),
     shards: (u32, u32),
+    booked: &Booked,
     weigh: impl Fn(&Node) -> Option<u32>,
 ) -> Result<Vec<Vec<NodeId>>, Rejection> {
     let weigh_trusted = |broker: &Node| weigh(broker).filter(|_| broker.suspicion.is_none());
-    place_among(state, cluster, group, shards, &weigh_trusted).or_else(|_| {
-        let mut placed = place_among(state, cluster, group, shards, &weigh)?;
+    place_among(state, cluster, group, shards, booked, &weigh_trusted).or_else(|_| {
+        let mut placed = place_among(state, cluster, group, shards, booked, &weigh)?;
         for replicas in &mut placed {
             replicas.sort_by_key(|node| {
                 state
@@ -58,6 +63,7 @@ fn place_among(
     cluster: ClusterId,
     (policy, options): (&Policy, &GroupOptions),
     (first, count): (u32, u32),
+    booked: &Booked,
     weigh: &dyn Fn(&Node) -> Option<u32>,
 ) -> Result<Vec<Vec<NodeId>>, Rejection> {
     let node_entries = state.node_entries(cluster);
@@ -109,6 +115,11 @@ fn place_among(
     if options.is_elastic {
         count_only_class(state, cluster, options, &nodes, &mut candidates);
     }
+    for (candidate, node) in candidates.iter_mut().zip(&nodes) {
+        let booked = booked.get(&node.id).copied().unwrap_or_default();
+        candidate.replicas += booked.replicas;
+        candidate.leaders += booked.leaders;
+    }
     let group = GroupToPlace {
         shards: count,
         replicas: u32::from(policy.replicas),
@@ -138,7 +149,7 @@ fn count_only_class(
     brokers: &[&Node],
     candidates: &mut [planner::NodeForGroup],
 ) {
-    let mut counts = vec![crate::NodeLoad::default(); brokers.len()];
+    let mut counts = vec![NodeLoad::default(); brokers.len()];
     let class = state
         .groups()
         .filter(|group| group.cluster == cluster && group.options == *options);

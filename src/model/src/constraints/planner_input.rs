@@ -13,6 +13,7 @@ pub fn planner_node(node: &Node, rack: u32, now: Millis, wait: Millis) -> planne
     planner::NodeInput {
         weight: node.weight.clamp(1, WEIGHT_MAX),
         rack,
+        host: None,
         replicas_max: planner_cap(spare.replicas),
         leaders_max: planner_cap(spare.leaders),
         accepts: !node.cordoned,

@@ -183,6 +183,11 @@ function tools(group, visit) {
     const { name, policy, mode, rules, elastic } = group;
     const size = shardCount(group);
     const growth = elastic ? [] : [number('shards', 'Partitions', size, { min: size })];
+    const keepsKeys = ['compaction', 'placement.state_machine'].some((setting) => group.settings?.[setting]);
+    if (keepsKeys && !elastic) {
+        const label = 'Add partitions although keys that then map elsewhere lose their state';
+        growth.push({ name: 'remap_keys', label, kind: 'checkbox' });
+    }
     const act = acting(visit);
     const base = `${visit.cluster}${path`/groups/${name}`}`;
     const revision = {
@@ -191,10 +196,15 @@ function tools(group, visit) {
         fields: [...growth, ...(mode === 'assignment' ? [] : fields(policy))],
         confirm: 'Save',
         // Refused if somebody else has changed the policy meanwhile.
-        run: ({ shards: wanted, ...wish }) =>
+        run: ({ shards: wanted, remap_keys: remaps, ...wish }, edited) =>
             change('PATCH', base, {
                 ...(!elastic && { shards: Number(wanted) }),
-                ...(mode !== 'assignment' && { policy: policyOf(wish), expected: policy }),
+                ...(remaps && { remap_keys: true }),
+                // A min ISR that is left as it is follows the replicas.
+                ...(mode !== 'assignment' && {
+                    policy: policyOf({ ...wish, min_isr: edited.min_isr ?? '' }),
+                    expected: policy,
+                }),
             }),
     };
     const removal = {

@@ -115,6 +115,7 @@ pub fn checkers(state: &State, observed: &Observations, now: Millis) -> Vec<Comm
     commands.extend(served.map(Command::ServeNode));
     commands.extend(overdue_seals(state, now));
     routine::propose_due(state, observed, &mut targets, now, &mut commands);
+    crate::min_isr::propose(state, &mut commands);
     for (cluster, targets) in state.clusters().zip(targets.values_mut()) {
         pool::propose(state, cluster, observed, targets, &mut commands);
         if state.are_moves_paused(cluster.id) {

@@ -4,6 +4,7 @@ use super::Observations;
 use super::relief::{relief_candidates, relief_kind, relieving_transfer};
 use crate::checkers::rules::repairs_leader;
 use crate::checkers::rules::some_violations;
+use crate::hosts;
 use crate::targets::{Targets, Urgency, has_capacity};
 use placement_model::constraints::spread;
 use placement_model::entity::*;
@@ -216,6 +217,7 @@ impl Moves<'_, '_> {
     /// Picks the surplus replica that is cheapest to drop.
     fn surplus(&self, group: &Group, shard: &Shard) -> Option<NodeId> {
         let near = spread(self.state, group, shard, None);
+        let all = hosts::staying(self.state, group.cluster, shard, None);
         let dispensable = |slot: &&Slot| {
             let key = NodeKey {
                 cluster: group.cluster,
@@ -235,6 +237,7 @@ impl Moves<'_, '_> {
                 slot.sync != InSync::Yes,
                 !suitable,
                 crowd.copied(),
+                node.map(|node| hosts::count_beside(node, all.iter().copied(), Domain::Host)),
                 !leads,
                 self.state.node_load(key).replicas,
             )

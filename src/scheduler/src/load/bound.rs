@@ -9,7 +9,8 @@
 //! one of them also 70 of other data. Spread evenly, that is 160 / 300 = 53 %, but the other data cannot leave. So the
 //! replicas go to the two other disks, whose level is 90 / 200 = 45 %, and the bound is 70 %.
 
-use super::model::{Eligibility, Model};
+use super::eligibility::Eligibility;
+use super::model::Model;
 use super::scale::Scale;
 use super::{BUSY, FULL, SIZES, percent_of};
 use placement_model::entity::*;

@@ -19,6 +19,7 @@
 mod balancer;
 mod bound;
 mod counts;
+mod eligibility;
 mod footprint;
 mod large;
 mod layout;

@@ -1,10 +1,10 @@
 //! The placement that the load planner changes, with the load of each broker and the constraints on each change.
 
-use super::layout::Class;
+use super::eligibility::Eligibility;
 use super::scale::Scale;
 use super::sizes::{Room, SIZES, clearly_below};
 use super::snapshot::Snapshot;
-use placement_model::constraints::{Candidate, DomainLimit, Duty, Spare, racks};
+use placement_model::constraints::{Candidate, Duty, Spare};
 use placement_model::entity::*;
 use placement_model::unlogged::load::Freshness;
 use smallvec::SmallVec;
@@ -65,19 +65,6 @@ struct Headroom {
     bytes: Option<u64>,
     /// The low watermark in bytes; `None` if the room is unknown or unlimited.
     low: Option<u64>,
-}
-
-/// The filters and rules of a [`Class`], evaluated for each broker.
-#[derive(Clone)]
-pub(super) struct Eligibility {
-    pub(super) is_assignment: bool,
-    may_hold: Vec<bool>,
-    may_lead: Vec<bool>,
-    pub(super) is_allowed: Vec<bool>,
-    pub(super) is_preferred: Vec<bool>,
-    pub(super) domains: Vec<u32>,
-    /// Most replicas of a shard in one domain.
-    pub(super) per_domain: usize,
 }
 
 #[derive(Clone)]
@@ -314,7 +301,7 @@ impl<'a> Model<'a> {
         let domain = class.domains[to as usize];
         let is_spread = domain == class.domains[from as usize]
             || self.in_domain(shard, domain) < class.per_domain
-            || self.may_crowd && !layout.classes[row.class as usize].is_strict;
+            || self.may_crowd && !class.is_strict;
         let clashes = self.broker(to).clash.is_some_and(|clash| {
             let mut holders = row
                 .replicas
@@ -324,7 +311,9 @@ impl<'a> Model<'a> {
         });
         let waits =
             layout.is_repairing || self.is_patient && (self.expects_broker || !row.is_healthy);
+        let crowds_host = self.on_host(shard, to, from) > self.on_host(shard, from, from);
         is_spread
+            && (!crowds_host || self.may_crowd)
             && !clashes
             && !waits
             && row.replicas.contains(&from)
@@ -337,6 +326,18 @@ impl<'a> Model<'a> {
         let replicas = self.shards[shard as usize].replicas.iter();
         replicas
             .filter(|it| domains[**it as usize] == domain)
+            .count()
+    }
+
+    /// The number of a shard's replicas on the host of `broker`, without the one on `except`.
+    pub(super) fn on_host(&self, shard: u32, broker: u32, except: u32) -> usize {
+        let hosts = &self.class(shard).hosts;
+        let Some(host) = hosts.get(broker as usize) else {
+            return 0;
+        };
+        let replicas = self.shards[shard as usize].replicas.iter();
+        replicas
+            .filter(|replica| **replica != except && hosts[**replica as usize] == *host)
             .count()
     }
 
@@ -461,35 +462,4 @@ fn brokers(snapshot: &Snapshot) -> Vec<Broker> {
         }
     });
     brokers.collect()
-}
-
-impl Eligibility {
-    fn new(class: &Class, brokers: &[Node]) -> Eligibility {
-        let rules = &class.options.rules;
-        let candidates = || {
-            brokers
-                .iter()
-                .map(|broker| Candidate::for_group(broker, &class.options))
-        };
-        let mask = |duty| {
-            candidates()
-                .map(|candidate| candidate.passes(duty))
-                .collect()
-        };
-        let limit = DomainLimit::among(brokers.iter(), class.spread, class.replicas, rules);
-        Eligibility {
-            is_assignment: class.options.is_assignment(),
-            may_hold: mask(Duty::Replica),
-            may_lead: mask(Duty::leading(&class.options)),
-            is_allowed: brokers
-                .iter()
-                .map(|broker| rules.allows(&broker.labels))
-                .collect(),
-            is_preferred: candidates()
-                .map(|candidate| candidate.is_preferred())
-                .collect(),
-            domains: racks(&brokers.iter().collect::<Vec<_>>(), class.spread),
-            per_domain: limit.max_replicas as usize,
-        }
-    }
 }

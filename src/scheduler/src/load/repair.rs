@@ -8,14 +8,27 @@ use placement_model::entity::Resources;
 use std::cmp::Reverse;
 
 impl Model<'_> {
-    /// Moves replicas out of the failure domains that hold more of a shard than necessary.
+    /// Moves replicas out of the failure domains and off the hosts that hold more of a shard than necessary.
     pub(super) fn restore_spread(&mut self) {
         for shard in 0..self.shards.len() as u32 {
             let is_healthy = self.snapshot.layout.shards[shard as usize].is_healthy;
             while is_healthy && let Some(shift) = self.spreading_move(shard) {
                 self.apply(shift);
             }
+            while is_healthy && let Some(shift) = self.host_move(shard) {
+                self.apply(shift);
+            }
         }
+    }
+
+    fn host_move(&self, shard: u32) -> Option<Shift> {
+        let replicas = self.shards[shard as usize].replicas.iter().copied();
+        let sharing = replicas.filter(|from| self.on_host(shard, *from, *from) > 0);
+        let moves = sharing.filter_map(|from| {
+            let beside = |broker| self.on_host(shard, broker, from);
+            self.coolest_move(shard, from, |to| beside(to) < beside(from))
+        });
+        moves.min_by_key(|shift| self.leads(shard, shift.from))
     }
 
     fn spreading_move(&self, shard: u32) -> Option<Shift> {

@@ -76,6 +76,7 @@ pub(super) async fn states(
         let (revision, status) = response?;
         let intervals = 1 + (status.shards.len() / STATES_PER_INTERVAL) as u32;
         reporter.set_copies(status.copies);
+        reporter.set_state_machine_groups(status.machine_groups);
         reporter.add_outage(std::mem::take(&mut outages.lock().unreported));
         let sent_ms = clock::unix_ms();
         let result = reporter.send(revision, status.shards).await;

@@ -8,7 +8,7 @@ use state::placement::PlacementReader;
 use std::collections::BTreeSet;
 
 /// The problems that have a series while they are absent.
-const PROBLEMS: [&str; 24] = [
+const PROBLEMS: [&str; 23] = [
     "unavailable",
     "under_min_isr",
     "stalled",
@@ -29,7 +29,6 @@ const PROBLEMS: [&str; 24] = [
     "no_capacity",
     "paused",
     "not_split",
-    "retention_ignored",
     "group_lost",
     "restarting",
     "avoided",

@@ -82,7 +82,10 @@ impl Claims<'_> {
         let until = Instant::now() + wait.min(left - WITHDRAWAL_TIME.min(left / 4));
         let claim = match self.wait_for_claim(&bid, revision, until).await? {
             // Leave the queue before reporting failure. The claim may have been granted meanwhile.
-            None => self.withdraw(&bid).await?,
+            None => self
+                .withdraw(&bid)
+                .await
+                .map_err(ServiceError::after_changes)?,
             claim => claim,
         };
         let acquired = (claim.as_ref()).is_some_and(|claim| claim.holder.is_still(&bid.holder));

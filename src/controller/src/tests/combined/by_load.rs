@@ -148,7 +148,7 @@ fn a_new_group_avoids_the_hottest_broker() {
         fleet.sample().summary(),
         (CLUSTER, &Policy::default(), &GroupOptions::default()),
     );
-    let placed = place_by_load(&fleet.state, new, 60, Some(&summary));
+    let placed = place_by_load(&fleet.state, new, 60, Some(&summary), &Default::default());
     let placed = placed.expect("enough brokers").expect("load decides");
     let leads = placed.iter().filter(|it| it[0] == hot).count();
     let holds = placed.iter().filter(|it| it.contains(&hot)).count();

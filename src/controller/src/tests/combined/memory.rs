@@ -339,6 +339,7 @@ fn new_shards_go_where_memory_has_room_and_stay_there_until_they_are_measured() 
             (CLUSTER, &policy, &options),
             SHARDS as u32,
             Some(&summary),
+            &Default::default(),
         );
         let starting = [ShardLoad::default(); SHARDS];
         fleet

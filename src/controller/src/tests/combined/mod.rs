@@ -4,6 +4,7 @@
 mod by_load;
 mod churn;
 mod failing;
+mod hosts;
 mod memory;
 mod status;
 mod stuck;

@@ -20,8 +20,15 @@ pub(super) fn noun(domain: Domain) -> &'static str {
 }
 
 impl DomainForecast {
-    /// Counts a shard against each domain of its group's spread that holds too many of its in-sync replicas.
-    pub(super) fn add(&mut self, state: &State, down: &DownNodes, id: ShardId, shard: &Shard) {
+    /// Counts a shard against each domain of this `kind` that holds too many of its in-sync replicas.
+    pub(super) fn add(
+        &mut self,
+        state: &State,
+        down: &DownNodes,
+        kind: Domain,
+        id: ShardId,
+        shard: &Shard,
+    ) {
         let Some(group) = state.group(id.group) else {
             return;
         };
@@ -36,15 +43,12 @@ impl DomainForecast {
         if !takes_writes || count <= min_isr {
             return;
         }
-        let label = |node| state.node(NodeKey { cluster, node })?.domain(policy.spread);
+        let label = |node| state.node(NodeKey { cluster, node })?.domain(kind);
         let mut labels = Vec::from_iter(live().filter_map(label));
         labels.sort_unstable();
         for together in labels.chunk_by(PartialEq::eq) {
             if count - together.len() < min_isr {
-                *self
-                    .0
-                    .entry((policy.spread, together[0].to_owned()))
-                    .or_default() += 1;
+                *self.0.entry((kind, together[0].to_owned())).or_default() += 1;
             }
         }
     }

@@ -1,11 +1,12 @@
 //! The problems that brokers report although their replicas work: their own warnings, and lost groups.
 
 use super::problems::{NAMED_MAX, warning};
+use crate::service::ignored_settings;
 use crate::service::lost_groups::{self, LostGroups};
 use broker_contract::detail::{Direction, Warning};
-use placement_model::State;
 use placement_model::entity::{ClusterId, NodeId, NodeKey};
 use placement_model::unlogged::health::Readiness;
+use placement_model::{State, counted};
 use rest::health::Problem;
 
 const BROKER_WARNING: &str = "broker_warning";
@@ -45,7 +46,7 @@ pub(super) fn problems(state: &State, cluster: ClusterId, readiness: &Readiness)
     lost.chain(outvoted).chain(warnings).collect()
 }
 
-/// Says that the brokers keep the data of lost groups that were created anew.
+/// Says that the brokers keep the data of lost groups that were created anew, and which stored settings they ignore.
 pub(super) fn notes(state: &State, cluster: ClusterId, readiness: &Readiness) -> Vec<String> {
     let replaced = LostGroups::of(state, cluster, readiness).replaced;
     let notes = replaced.into_iter().take(NAMED_MAX).map(|lost| {
@@ -57,7 +58,10 @@ pub(super) fn notes(state: &State, cluster: ClusterId, readiness: &Readiness) ->
         let remedy = lost_groups::remedy(state, cluster, &lost);
         format!("{lost}. {successor}. To read the old data, or to delete it afterwards, {remedy}")
     });
-    notes.collect()
+    let ignored = ignored_settings::findings(state, cluster);
+    let more = ignored.len().saturating_sub(NAMED_MAX);
+    let more = (more > 0).then(|| format!("{} without an effect", counted(more, "more setting")));
+    (notes.chain(ignored.into_iter().take(NAMED_MAX)).chain(more)).collect()
 }
 
 /// Blames the center's clock if most brokers, and at least two, differ from it in the same `direction`. Their warnings
