@@ -106,3 +106,24 @@ fn lost_shard_is_unavailable_with_the_remedy() -> Result<()> {
         (1..=BROKERS).any(is_served).then_some(())
     })
 }
+
+#[test]
+fn topic_that_has_lost_shards_takes_no_record_until_they_are_recovered() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (fleet, client) = restored(&data)?;
+    // A client that maps keys itself names the shard, and gets its count from the center.
+    for path in ["grown?key=a", "grown?key=b", "grown?shard=0"] {
+        let (status, text) = wait::until("a decision", DEADLINE, || {
+            let mut responses =
+                (1..=BROKERS).flat_map(|node| client.ask(node, path, Some("record")));
+            responses.find(|(status, text)| *status == 200 || text.contains(RECOVER_GROWN))
+        })?;
+        ensure!(status == 503, "{path}: {status} {text}");
+    }
+    fleet.center.ctl().retry(RECOVER_GROWN, DEADLINE)?;
+    wait::until("a write", DEADLINE, || {
+        let mut responses =
+            (1..=BROKERS).flat_map(|node| client.ask(node, "grown?key=a", Some("record")));
+        responses.any(|(status, _)| status == 200).then_some(())
+    })
+}

@@ -182,8 +182,7 @@ fn leader_that_alone_is_cut_off_redirects_to_its_successor() -> Result<()> {
 }
 
 #[test]
-fn shard_whose_replica_dies_without_the_center_refuses_appends_and_keeps_its_records_readable()
--> Result<()> {
+fn shard_whose_replica_dies_without_the_center_refuses_appends_and_reads() -> Result<()> {
     let data = TempDir::new_in(binary::scratch()?)?;
     let (mut fleet, client) = Fleet::start(data.path())?;
     fleet.add_topic("news")?;
@@ -207,8 +206,26 @@ fn shard_whose_replica_dies_without_the_center_refuses_appends_and_keeps_its_rec
         is_refused("news/0?offset=1", None).then_some(())
     })?;
     ensure!(is_refused("news?key=a", Some("new")));
+    ensure!(is_refused("news/0?offset=0", None));
+    Ok(())
+}
+
+#[test]
+fn leader_that_is_cut_off_returns_no_record_of_a_topic_that_was_created_anew() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (fleet, client) = Fleet::start(data.path())?;
+    fleet.add_topic("news")?;
+    wait::until("a write", DEADLINE, || {
+        let (status, _) = client.ask(1, "news?key=a", Some("old")).ok()?;
+        (status == 200).then_some(())
+    })?;
+    fleet.network.isolate(1);
+    let ctl = fleet.center.ctl();
+    ctl.run("group delete news")?;
+    ctl.retry("group create news --shards 1 --replicas 2", DEADLINE)?;
+    fleet.has_printed(1, "serving without the center")?;
     let (status, text) = client.ask(1, "news/0?offset=0", None)?;
-    ensure!(status == 200 && text.contains("old"), "{status}: {text}");
+    ensure!(status == 503, "{status}: {text}");
     Ok(())
 }
 

@@ -78,7 +78,8 @@ impl Core {
     }
 
     /// Runs a `request` that reads the shard `id`, and passes it the current authority. A result that depends on
-    /// the end of the log begins a round, unless the lease suffices.
+    /// the end of the log begins a round, unless the lease suffices. Without a lease every result does, because the
+    /// shard may have been deleted.
     pub(crate) fn answer<T: Observation>(
         &mut self,
         id: ShardId,
@@ -90,7 +91,8 @@ impl Core {
             Ok(observation) => observation.shows_end(),
             Err(error) => matches!(error, Error::OutOfRange(_)),
         };
-        let needs_round = shows_end && authority.needs_rounds();
+        let is_unleased = result.is_ok() && authority == Authority::AllReplicas;
+        let needs_round = shows_end && authority.needs_rounds() || is_unleased;
         let leading = leading(&mut self.replicas, &mut self.context, id);
         let Some(mut leading) = leading.filter(|_| needs_round) else {
             return Answer {

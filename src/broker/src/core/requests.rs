@@ -89,11 +89,9 @@ impl Core {
         time_ms: u64,
         authority: Authority,
     ) -> Result<u64, Error> {
-        serving(&mut self.replicas, &mut self.context, id, authority)?.append(
-            payload,
-            time_ms,
-            &self.settings,
-        )
+        let mut leading = serving(&mut self.replicas, &mut self.context, id, authority)?;
+        self.settings.known_groups.check_has_all_shards(id.group)?;
+        leading.append(payload, time_ms, &self.settings)
     }
 
     /// Admits the waiting appends that fit now, and refuses those whose shard takes none. The shards take turns, one

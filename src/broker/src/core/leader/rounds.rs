@@ -6,14 +6,14 @@
 //! an unclean election may choose any replica. Two rules then need no clock:
 //!
 //! * A record that was written without a lease is committed only once all candidates have synced it.
-//! * An answer about the end of the log is held back until all candidates have confirmed a *round* that began after the
-//!   answer was taken. No successor had started then.
+//! * An answer is held back until all candidates have confirmed a *round* that began after the answer was taken. No
+//!   successor had started then, and no candidate knew the shard to be deleted.
 //!
 //! A candidate stores no promise, because a new process has a new broker epoch, and starts from the center's state.
 //!
-//! A broker that [always confirms](crate::Options::always_confirm) also holds those answers back under its lease, but
-//! only for its ISR. The center starts a successor within that lease only once a member of the ISR has stopped
-//! following.
+//! A broker that [always confirms](crate::Options::always_confirm) also holds the answers about the end of the log
+//! back under its lease, but only for its ISR. The center starts a successor within that lease only once a member of
+//! the ISR has stopped following.
 
 use std::collections::VecDeque;
 
@@ -154,7 +154,7 @@ impl Leading<'_> {
             .filter(|progress| self.is_witness(progress))
     }
 
-    /// Checks that a leader without a lease takes requests. It then returns committed records at any time.
+    /// Checks that a leader without a lease takes requests.
     pub(super) fn check_serves_on(&self, authority: Authority) -> Result<(), Error> {
         if authority != Authority::AllReplicas {
             return Err(Unavailable::LeaseExpired.error());

@@ -10,7 +10,7 @@ pub(crate) enum Authority {
     Lease,
     /// The lease holds, and the ISR confirms each answer about the end of a log.
     LeaseAndIsr,
-    /// The center is away. All replicas confirm those answers, and store each record before it is committed.
+    /// The center is away. All replicas confirm every answer, and store each record before it is committed.
     AllReplicas,
     /// Leaders take no request. They finish the appends that they have taken by the rules of the lost authority.
     None(Lost),

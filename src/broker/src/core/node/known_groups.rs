@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use broker_contract::detail::LostGroup;
 use placement_client::cluster::Layout;
 
-use crate::cause::HiddenData;
+use crate::Error;
+use crate::cause::{HiddenData, Unavailable};
 
 /// Each restore makes the center's revision jump by a multiple of two to this power.
 const RESTORE_BITS: u32 = 40;
@@ -31,6 +32,16 @@ struct KnownGroup {
     /// Since a restore, the center has lacked the group or some of its shards.
     #[prost(bool, tag = "3")]
     is_lost: bool,
+}
+
+impl KnownGroup {
+    fn to_lost(&self, id: u32) -> LostGroup {
+        LostGroup {
+            id,
+            name: self.name.clone(),
+            shards: self.shards.max(1),
+        }
+    }
 }
 
 impl KnownGroups {
@@ -90,17 +101,22 @@ impl KnownGroups {
         HiddenData::of(lost.iter().rfind(has_name)?, Some(id), has_state)
     }
 
+    /// Checks that the center has all shards of a group that it lists. Otherwise keys map to other shards than before,
+    /// and a record would be stored apart from the earlier ones of its key.
+    pub(crate) fn check_has_all_shards(&self, id: u32) -> Result<(), Error> {
+        let lost = self.groups.get(&id).filter(|known| known.is_lost);
+        let hidden =
+            lost.and_then(|known| HiddenData::of_missing_shard(&known.to_lost(id), Some(id)));
+        hidden.map_or(Ok(()), |hidden| Err(Unavailable::GroupLost(hidden).error()))
+    }
+
     /// The groups that the center has lacked since a restore. One may also have been deleted while this broker was
     /// away.
     pub(crate) fn lost(&self) -> impl Iterator<Item = LostGroup> {
         let candidates = self.groups.iter().take_while(|_| self.era > 0);
         candidates
             .filter(|(_, known)| known.is_lost)
-            .map(|(id, known)| LostGroup {
-                id: *id,
-                name: known.name.clone(),
-                shards: known.shards.max(1),
-            })
+            .map(|(id, known)| known.to_lost(*id))
     }
 
     /// Drops a lost group that the center has deleted.

@@ -80,7 +80,7 @@ impl Broker {
         let is_known = handle.view.layout().group(&name).is_some();
         if !is_known {
             self.await_driver().await?;
-            handle.lost_groups.check(&name, &handle.view)?;
+            handle.lost_groups.check(&name, &handle.view, false)?;
         }
         let is_created = !is_known
             && match Box::pin(handle.center.create(&handle.cluster, group)).await {

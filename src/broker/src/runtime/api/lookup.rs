@@ -27,12 +27,15 @@ impl Broker {
     /// place of `NotFound`. It notices that only when its lease ends, so use [`Broker::confirmed_shard`] where a client
     /// would take `NotFound` for final.
     pub fn shard(&self, group: &str, number: u32) -> Result<ShardId, Error> {
+        self.0.lost_groups.check(group, &self.0.view, false)?;
         self.find(group, |_| number)
     }
 
     /// The shard of `group` that has `key`. The errors are those of [`Broker::shard`]. The result changes when the
-    /// group gains shards, or when an elastic shard is replaced.
+    /// group gains shards, or when an elastic shard is replaced. While a restore of the center has lost any shard of
+    /// the group, every key is [`Error::Unavailable`].
     pub fn shard_of(&self, group: &str, key: impl AsRef<[u8]>) -> Result<ShardId, Error> {
+        self.0.lost_groups.check(group, &self.0.view, true)?;
         self.find(group, |layout| {
             layout
                 .shard_id(group, key.as_ref())
@@ -146,7 +149,6 @@ impl Broker {
     }
 
     fn find(&self, name: &str, choose: impl FnOnce(&Layout) -> u32) -> Result<ShardId, Error> {
-        self.0.lost_groups.check(name, &self.0.view)?;
         let layout = self.0.view.layout();
         let group = layout
             .group(name)

@@ -26,8 +26,14 @@ impl LostGroups {
         *self.groups.write() = groups;
     }
 
-    /// Checks that what the `view` shows under a group's `name` hides none of that group's data.
-    pub(crate) fn check(&self, name: &str, view: &ClusterView) -> Result<(), Error> {
+    /// Checks that what the `view` shows under a group's `name` hides none of that group's data. A lookup that
+    /// `is_by_key` needs all shards of the group, as a state machine does.
+    pub(crate) fn check(
+        &self,
+        name: &str,
+        view: &ClusterView,
+        is_by_key: bool,
+    ) -> Result<(), Error> {
         let newest = self
             .groups
             .read()
@@ -43,8 +49,9 @@ impl LostGroups {
             .map(|group| (group.id, group.shards));
         // The view may show the group as recovered before the driver has seen that.
         let is_whole = shown.is_some_and(|(id, shards)| id == lost.id && shards >= lost.shards);
-        let has_state = !is_whole && self.machines.iter().any(|binding| (binding.matches)(name));
-        let hidden = HiddenData::of(&lost, shown.map(|(id, _)| id), has_state);
+        let has_state = || self.machines.iter().any(|binding| (binding.matches)(name));
+        let lacks_shards = !is_whole && (is_by_key || has_state());
+        let hidden = HiddenData::of(&lost, shown.map(|(id, _)| id), lacks_shards);
         hidden.map_or(Ok(()), |hidden| Err(Unavailable::GroupLost(hidden).error()))
     }
 
