@@ -23,7 +23,7 @@ class AgentUnit(unittest.TestCase):
         self.machine.run(f"cat >>/etc/redis/redis.conf <<'END'\n{lines}\nEND")
         configure_redis([self.machine], has_tls=False)
         self.machine.run("systemctl enable --now placement-agent@redis")
-        self.machine.until("placement-ctl group create mymaster --shards 1 --replicas 1 --unclean allow")
+        self.machine.until("placement-ctl group create mymaster --shards 1 --replicas 1")
 
     def write_keys(self, value: str) -> None:
         self.machine.until(f"redis-cli mset $(seq -f '%g {value}' {KEYS}) | grep -x OK")

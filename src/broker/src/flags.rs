@@ -1,5 +1,7 @@
 //! The command-line flags that every broker needs, and what follows from them.
 
+mod variables;
+
 use std::fmt::Display;
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -8,10 +10,12 @@ use placement_client::broker::Registration;
 use placement_client::cluster::ClusterName;
 use placement_client::{self as client, Client, Tls};
 
+use self::variables::Checking;
 use crate::{Error, Options};
 
 /// The flags for a broker's id, directory, addresses and rack, and for the center with its TLS and login. Each can also
-/// come from an environment variable, which `--help` names. This type needs the crate's feature `flags`.
+/// come from an environment variable, which `--help` names. A variable that begins with `PLACEMENT_BROKER_` and
+/// belongs to no flag of the command is refused. This type needs the crate's feature `flags`.
 ///
 /// ```no_run
 /// use clap::Parser;
@@ -40,7 +44,7 @@ use crate::{Error, Options};
 #[group(skip)]
 pub struct Flags {
     /// Broker id, from 1, or a pod name that ends in it, such as broker-1; stays with the data directory.
-    #[arg(long, value_name = "ID", env = variable("PLACEMENT_BROKER_NODE"), value_parser = node)]
+    #[arg(long, value_name = "ID", env = variable("PLACEMENT_BROKER_NODE"), value_parser = Checking(node))]
     node: u32,
     /// Data directory.
     #[arg(long, value_name = "DIR", env = variable("PLACEMENT_BROKER_DATA"))]

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use harness::process::Process;
+use harness::process::{Process, Signal};
 use harness::{Server, binary, ports, wait};
 use serde_json::Value;
 
@@ -45,6 +45,9 @@ fn broker_starts_from_the_environment_and_a_pod_name() -> Result<()> {
         ("PLACEMENT_BROKER_RACK", "overridden"),
         ("PLACEMENT_BROKER_CENTER", &center.endpoint()),
         ("PLACEMENT_BROKER_CACERT", ""),
+        ("PLACEMENT_BROKER_SERVICE_HOST", "10.96.0.7"),
+        ("PLACEMENT_BROKER_PORT", "tcp://10.96.0.7:9301"),
+        ("PLACEMENT_BROKER_PORT_9301_TCP_PROTO", "tcp"),
         ("PLACEMENT_CTL_CACERT", "the-administrators.crt"),
     ];
     let command = example("tiny_broker --rack north", &environment)?;
@@ -57,6 +60,52 @@ fn broker_starts_from_the_environment_and_a_pod_name() -> Result<()> {
     let is_ready = || ureq::get(format!("http://{listen}/readyz")).call().ok();
     wait::until("readiness", DEADLINE, is_ready)?;
     drop(process);
+    Ok(())
+}
+
+#[test]
+fn misspelled_variable_is_refused_with_those_that_work() -> Result<()> {
+    let directory = tempfile::TempDir::new_in(binary::scratch()?)?;
+    // The address ends a broker that accepts the variable.
+    let line = format!("tiny_broker --center :// --data data --node 1 {ADDRESSES}");
+    let mut command = example(&line, &[("PLACEMENT_BROKER_RACKS", SECRET)])?;
+    let output = command.current_dir(&directory).output()?;
+    let printed = String::from_utf8(output.stderr)?;
+    let names = ["PLACEMENT_BROKER_RACKS", "PLACEMENT_BROKER_RACK,"];
+    ensure!(
+        output.status.code() == Some(2) && names.iter().all(|name| printed.contains(name)),
+        printed
+    );
+    ensure!(!printed.contains(SECRET), printed);
+    Ok(())
+}
+
+#[test]
+fn broker_names_its_host_and_outlives_sighup() -> Result<()> {
+    let center = Server::center()?;
+    let [listen, replication] = ports::several()?;
+    let line = format!(
+        "tiny_broker --node 1 --data broker --listen 127.0.0.1:{listen} --replication 127.0.0.1:{replication} \
+         --center {}",
+        center.endpoint()
+    );
+    let mut command = example(&line, &[])?;
+    command.current_dir(center.dir());
+    let mut process = Process::spawn("broker", command, &center.dir().join("broker.out"))?;
+    let shown = await_broker(&center, "tiny:main", 1)?;
+    let url = format!("http://127.0.0.1:{listen}/readyz");
+    wait::until("readiness", DEADLINE, || ureq::get(&url).call().ok())?;
+    process.signal(Signal::Hangup)?;
+    process.signal(Signal::Terminate)?;
+    let status = process.wait(DEADLINE)?;
+    ensure!(status.success(), "{status}");
+
+    let machine = std::fs::read_to_string("/proc/sys/kernel/hostname")?;
+    let expected = Some(machine.trim()).filter(|name| !name.starts_with("localhost"));
+    ensure!(
+        shown["labels"]["host"] == expected.unwrap_or_default(),
+        shown
+    );
     Ok(())
 }
 

@@ -147,6 +147,17 @@ impl Registration {
         self
     }
 
+    /// Sets the label `host` to this machine's name, unless the broker has that label or the name is `localhost`. The
+    /// center keeps a shard's replicas on different hosts where it can. The broker library and the agent call this.
+    pub fn default_host(mut self) -> Registration {
+        let labels = self.request.labels.get_or_insert_default();
+        if labels.host.is_empty() {
+            let own = labels.others.get("host").cloned();
+            labels.host = own.or_else(host_name).unwrap_or_default();
+        }
+        self
+    }
+
     /// Adds a label of your own, which a later call of [`labels`](Registration::labels) replaces.
     pub fn label(mut self, name: impl Into<String>, value: impl Into<String>) -> Registration {
         let labels = self.request.labels.get_or_insert_default();
@@ -210,6 +221,20 @@ impl Registration {
             epoch: response.epoch,
         }
     }
+}
+
+/// The machine's name, unless it is one that many machines have.
+#[cfg(target_os = "linux")]
+fn host_name() -> Option<String> {
+    let system = rustix::system::uname();
+    let name = system.nodename().to_str().ok()?;
+    let is_own = !matches!(name.split('.').next(), Some("" | "localhost" | "(none)"));
+    (is_own && !name.contains(char::is_control)).then(|| name.to_owned())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn host_name() -> Option<String> {
+    None
 }
 
 #[cfg(test)]

@@ -100,7 +100,8 @@ impl Broker {
 impl Running {
     /// Runs until SIGTERM, Ctrl-C or a rolling restart, then moves the leaderships away and closes the log. Go on
     /// serving your protocol meanwhile. After an error, such as a second signal, the process should exit. With
-    /// [`Options::safe_stop`](crate::Options::safe_stop), the handover waits while a shard needs this broker.
+    /// [`Options::safe_stop`](crate::Options::safe_stop), the handover waits while a shard needs this broker. From this
+    /// call on, SIGHUP does not end the process.
     ///
     /// After the leaderships have moved, the appends in flight get five seconds, and then your
     /// [servers](Running::with_server) get five. Cancelling the call drops `self`, which stops the broker without a
@@ -115,6 +116,8 @@ impl Running {
             let mut signals = signal(kind).map_err(Error::cannot("listen for signals"))?;
             Ok(stream::poll_fn(move |context| signals.poll_recv(context)))
         };
+        // Sent when a terminal closes, and by log rotation. The handler stays installed.
+        drop(listen(SignalKind::hangup())?);
         self.run(stream::select(
             listen(SignalKind::terminate())?,
             listen(SignalKind::interrupt())?,

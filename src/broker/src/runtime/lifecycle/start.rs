@@ -368,6 +368,7 @@ async fn register(
         .registration
         .clone()
         .directory(&directory.identity, replicas > 0)
+        .default_host()
         .replace_crashed_run()
         .compare_logs()
         .seal_shards()
