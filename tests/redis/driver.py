@@ -14,7 +14,7 @@ from redis import RedisError
 
 import client
 import troubles
-from managed import SENTINEL_PORT, Setup, UnderDriver
+from managed import OPT_OUT, SENTINEL_PORT, Setup, UnderDriver
 from rig import (
     BINARIES,
     BRIDGE,
@@ -38,7 +38,7 @@ def test(function: Callable[[Path], None]) -> None:
 
 def filled(directory: Path, setup: Setup | None = None, *flags: str) -> UnderDriver:
     """By default without persistence, so that a kill shows."""
-    rig = UnderDriver(directory, setup or Setup(['save ""'])).open(*flags)
+    rig = UnderDriver(directory, setup or Setup(['save ""'], settings=OPT_OUT)).open(*flags)
     primary = rig.local(rig.primary())
     until(
         "the keys",

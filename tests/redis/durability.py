@@ -13,12 +13,14 @@ import redis
 
 import troubles
 from driver import KEYS, check_keys, filled, log
-from managed import SERVERS, Setup, UnderDriver
+from managed import OPT_OUT, SERVERS, Setup, UnderDriver
 from rig import BRIDGE, NODES, Writer, run, run_tests, send_signal, set_and_wait, until
 
 TESTS: dict[str, Callable[[Path], None]] = {}
 SYNCED = ["appendonly yes", "appendfsync always"]
 VOLATILE = ['save ""']
+# Without it, the center waits for an administrator if a server returns empty.
+ALLOW = "--unclean=allow"
 
 
 def test(function: Callable[[Path], None]) -> None:
@@ -81,7 +83,7 @@ def rewritten_file_of_a_dead_replica_does_not_win(server: str, directory: Path) 
 
 @with_each_server
 def snapshot_of_an_abandoned_history_does_not_win(server: str, directory: Path) -> None:
-    rig = filled(directory, Setup([*VOLATILE, "repl-diskless-load swapdb"], server=server))
+    rig = filled(directory, Setup([*VOLATILE, "repl-diskless-load swapdb"], settings=OPT_OUT, server=server), ALLOW)
     old, *_ = roles(rig)
     rig.set_connected(old, False)
     rig.local(old).set("abandoned", bytes(100_000))
@@ -96,7 +98,7 @@ def snapshot_of_an_abandoned_history_does_not_win(server: str, directory: Path) 
 
 @with_each_server
 def snapshot_of_a_primary_without_a_backlog_wins(server: str, directory: Path) -> None:
-    rig = filled(directory, Setup([*VOLATILE, "repl-backlog-ttl 1"], server=server))
+    rig = filled(directory, Setup([*VOLATILE, "repl-backlog-ttl 1"], settings=OPT_OUT, server=server), "--min-isr=1")
     primary, *replicas = roles(rig)
     rig.halt(replicas, signal.SIGTERM)
     until("the end of the backlog", lambda: not rig.local(primary).info()["repl_backlog_active"])
@@ -130,7 +132,7 @@ def primary_whose_file_predates_its_full_copy_does_not_win(server: str, director
 
 @with_each_server
 def primary_that_has_lost_its_files_does_not_win(server: str, directory: Path) -> None:
-    rig = filled(directory, Setup(SYNCED, server=server))
+    rig = filled(directory, Setup(SYNCED, server=server), ALLOW)
     wait_for_files(rig)
     shutil.rmtree(directory / f"host{rig.primary()}/appendonlydir")
     check_after_power_loss(rig, [])
@@ -153,7 +155,7 @@ def rolling_restart_waits_for_a_long_save(directory: Path) -> None:
 
 @with_each_server
 def killed_agent_leaves_its_primary_time_to_save(server: str, directory: Path) -> None:
-    rig = filled(directory, Setup(VOLATILE, server=server))
+    rig = filled(directory, Setup(VOLATILE, settings=OPT_OUT, server=server), ALLOW)
     primary, *replicas = roles(rig)
     # Redis waits for these before it saves.
     send_signal([pid for node in replicas for pid in rig.pids(node)], signal.SIGSTOP)
@@ -230,7 +232,7 @@ def primary_does_not_count_on_a_replica_that_would_not_wait(directory: Path) -> 
 
 @with_each_server
 def server_that_restarts_empty_refuses_reads_until_it_has_the_data(server: str, directory: Path) -> None:
-    rig = filled(directory, Setup(VOLATILE, server=server))
+    rig = filled(directory, Setup(VOLATILE, settings=OPT_OUT, server=server))
     _, replica, _ = roles(rig)
     rig.set_blocked(replica, "dport", True)
     troubles.redis_crashes(rig, replica, 0)

@@ -145,6 +145,7 @@ def last_replica_leads_once_the_others_are_removed(directory: Path) -> None:
     until("the remedy", lambda: "broker remove" in str(rig.request("health")["problems"]))
     for node in dead:
         rig.ctl("broker", "remove", str(node), "--force")
+    rig.ctl("group", "update", "cache", "--min-isr=1")
     until("a write", lambda: rig.local(survivor).set("alone", "x"))
     assert client.missing_keys(rig.local(survivor), KEYS) == []
 
@@ -156,7 +157,17 @@ def last_replica_leads_if_the_others_die_in_turn(directory: Path) -> None:
     rig.halt([replica], signal.SIGKILL)
     until("a smaller ISR", lambda: replica not in rig.shard()["isr"])
     rig.halt([primary], signal.SIGKILL)
-    until("a write", lambda: rig.local(survivor).set("alone", "x"))
+    until("its leadership", lambda: rig.local(survivor).role()[0] == b"master")
+
+
+@test
+def last_replica_leads_once_the_primary_has_restarted_from_its_file(directory: Path) -> None:
+    rig = filled(directory, Setup())
+    *dead, survivor = roles(rig)
+    rig.halt(dead, signal.SIGKILL)
+    wait_until_fenced(rig, dead)
+    rig.boot(dead[0])
+    until("a write", lambda: rig.local(survivor).set("again", "x"))
 
 
 @with_each_server

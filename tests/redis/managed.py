@@ -26,6 +26,8 @@ SENTINEL_PORT = 26379
 DOWN_AFTER_MS = 4000
 PASSWORD = "s3cret#\\x"
 DISK_BYTES = 64 << 20
+# The key by which an agent leaves persistence to redis.conf.
+OPT_OUT = "redis.append_only = false"
 
 
 @dataclass
@@ -178,10 +180,15 @@ class UnderDriver(Agents, Managed):
         self.prepare(setup)
         self.sentinels = [(self.host(node), SENTINEL_PORT) for node in NODES]
         (self.example / "redis.conf").write_text(self.conf())
+        self.configure(setup.settings)
+
+    def configure(self, settings: str) -> None:
+        """Writes the file of the agents that start from now on, with these further keys."""
+        setup = self.setup
         (self.example / "agent.toml").write_text(
             f'center = []\ncluster = "redis:demo"\nredis.conf = "redis.conf"\nredis.server = "{setup.executable}"\n'
             f'redis.sentinel.listen = "0.0.0.0:{SENTINEL_PORT}"\n'
-            f'redis.sentinel.tls = "{setup.security == "tls"}"\n{setup.settings}'
+            f'redis.sentinel.tls = "{setup.security == "tls"}"\n{settings}'
         )
 
     def boot(self, node: int) -> None:
@@ -189,7 +196,7 @@ class UnderDriver(Agents, Managed):
 
     def create_group(self, *flags: str) -> None:
         until("the brokers", lambda: [broker["state"] for broker in self.request("nodes")["nodes"]] == ["serving"] * 3)
-        self.ctl("group", "create", "cache", "--shards=1", "--unclean=allow", *flags)
+        self.ctl("group", "create", "cache", "--shards=1", *flags)
 
     def open(self, *flags: str) -> "UnderDriver":
         for node in NODES:

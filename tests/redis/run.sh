@@ -11,7 +11,7 @@ shift
 no_tests=5
 
 status=$no_tests
-for suite in driver failsafe durability discovery lifecycle; do
+for suite in driver failsafe durability persistence discovery lifecycle; do
   if BINARIES=$binaries PATH=$PATH:/usr/sbin bin/python.sh python "tests/redis/$suite.py" "$@"; then
     status=0
   elif (($? != no_tests)); then

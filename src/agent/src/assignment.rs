@@ -1,11 +1,16 @@
 //! What the center wants of this broker for one shard, taken from the layout. Pure.
 
 use crate::records::Record;
+use broker_contract::labels::ENFORCED_MIN_ISR;
 pub use broker_contract::labels::FAILSAFE_LABEL;
 use placement_client::cluster::{IsrMember, Layout, Node, NodeState, Shard, is_assignment_group};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
+
+/// More followers than any leader has. Redis counts replicas that the center does not, so only such a number stops
+/// its writes for certain.
+pub const UNREACHABLE_FOLLOWERS: u32 = 1_000_000;
 
 /// The name by which the program knows a shard. Displays as `GROUP/NUMBER`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -26,6 +31,8 @@ pub struct Assignment {
     pub record: Record,
     pub shard: Shard,
     pub min_isr: usize,
+    /// The part of `min_isr` that [binds Redis](ENFORCED_MIN_ISR); 0 if none does.
+    pub enforced_min_isr: u32,
     /// The replica count of its group.
     pub replicas_wanted: u32,
     /// Whether this registration is the leader. It also needs the lease.
@@ -97,6 +104,9 @@ impl Assignment {
             };
             Some((*id, peer))
         };
+        let settings = layout.settings.get(&id.group);
+        let enforced =
+            settings.and_then(|settings| settings.values.get(ENFORCED_MIN_ISR)?.parse().ok());
         Some(Assignment {
             record: Record {
                 name: ShardName {
@@ -109,6 +119,7 @@ impl Assignment {
             },
             shard: shard.clone(),
             min_isr: policy.min_isr as usize,
+            enforced_min_isr: policy.min_isr.min(enforced.unwrap_or_default()),
             replicas_wanted: policy.replicas,
             leads: shard.leader == me.node && shard.leader_node_epoch == me.epoch,
             peers: hosts().filter_map(peer).collect(),
@@ -151,6 +162,14 @@ impl Assignment {
                 .peers
                 .get(&old.leader)
                 .is_some_and(|peer| peer.epoch == old.leader_node_epoch)
+    }
+
+    /// The followers without which a Redis primary must refuse writes.
+    pub fn min_followers(&self) -> u32 {
+        if self.shard.isr.len() < self.enforced_min_isr as usize {
+            return UNREACHABLE_FOLLOWERS;
+        }
+        self.enforced_min_isr.saturating_sub(1)
     }
 
     /// Whether the leader may acknowledge records. Below `min_isr` the center may elect a replica outside the ISR.

@@ -2,6 +2,7 @@
 
 mod admission;
 mod checks;
+mod labels;
 pub mod lenient;
 mod overrides;
 mod timing;
@@ -13,6 +14,7 @@ use crate::hook::{Hook, Kind};
 use crate::ports::Ports;
 use crate::redis;
 use crate::values::Values;
+use broker_contract::labels::ENFORCES_MIN_ISR;
 use input::{encoding, spelling};
 pub use overrides::Overrides;
 use placement_client::broker::Registration;
@@ -92,7 +94,7 @@ pub struct Config {
     #[serde(default, deserialize_with = "lenient::switch")]
     pub synchronous: Option<bool>,
     #[serde(default, deserialize_with = "lenient::switch")]
-    keep_roles: bool,
+    pub keep_roles: bool,
     #[serde(default, deserialize_with = "lenient::switch")]
     failsafe: Option<bool>,
     #[serde(default, deserialize_with = "lenient::text")]
@@ -105,6 +107,9 @@ pub struct Config {
     redis: Option<redis::Options>,
     tls: Option<TlsFiles>,
     login: Option<Login>,
+    /// The input that has no effect, each with its remedy.
+    #[serde(skip)]
+    ignored: Vec<String>,
     /// The directory of the file. Commands run there, and relative paths start there.
     #[serde(skip)]
     pub directory: PathBuf,
@@ -158,10 +163,12 @@ impl Config {
         })?;
         config.directory = std::path::absolute(path).map_err(|error| Error::file(path, error))?;
         config.directory.pop();
+        config.read_domains(text);
         let sentinel_listen = overrides.sentinel_listen;
         config = overrides
             .apply_to(config)
             .map_err(|error| Error::file(path, error))?;
+        config.remove_reserved_labels();
         config.ports = config.address.as_deref().and_then(Ports::parse);
         config
             .check_broker()
@@ -248,8 +255,16 @@ impl Config {
                 redis::sentinel::PORT_LABEL.to_owned(),
                 listen.port().to_string(),
             );
+        } else if options.sentinel.tls || options.sentinel.password_file.is_some() {
+            let mistake = "`sentinel.tls` and `sentinel.password_file` need `sentinel.listen` or --sentinel-listen; \
+                           Redis's own password and TLS are in redis.conf";
+            self.ignored.push(mistake.to_owned());
         }
         let driver = Rc::new(redis::Driver::new(options, address, self)?);
+        if driver.enforces_min_isr {
+            self.labels
+                .insert(ENFORCES_MIN_ISR.to_owned(), true.to_string());
+        }
         self.program = Some(Program {
             command: driver.launch.command(),
             per_shard: false,
@@ -385,6 +400,7 @@ impl Config {
                 host: self.host.clone(),
                 others: self.labels.clone(),
             })
+            .default_host()
             .caps(Caps {
                 replicas: self.max_replicas,
                 leaders: None,

@@ -2,7 +2,7 @@
 
 use crate::config::Config;
 use crate::error::Failure;
-use crate::guard::{self, Guarded};
+use crate::guard::{self, Ending, Guarded};
 use crate::hook::Kind;
 use crate::lease::Lease;
 use crate::records;
@@ -41,16 +41,19 @@ impl Program {
         lease: Option<&Lease>,
     ) -> io::Result<()> {
         if let Some(command) = config.server_command() {
+            let mut command = command.to_vec();
             if let Some(driver) = config.driver() {
-                driver.prepare().await.map_err(io::Error::other)?;
+                command.extend(driver.prepare().await.map_err(io::Error::other)?);
             }
             let lock = format!("--lock={}", config.data.join(records::DIRECTORY).display());
             let values = config
                 .values()
                 .with("step", step.map(|it| it.to_string()).unwrap_or_default());
-            let guarded =
-                Guarded::start(guard::command(config, command, &values, Some(&lock)), lease)
-                    .await?;
+            let guarded = Guarded::start(
+                guard::command(config, &command, &values, Some(&lock)),
+                lease,
+            )
+            .await?;
             self.running.replace(Some(Rc::new(guarded)));
         }
         Ok(())
@@ -66,11 +69,15 @@ impl Program {
         let Some(running) = self.running() else {
             return true;
         };
-        let has_exited = tokio::select! {
-            ending = running.ended() => ending.is_voluntary(),
-            () = terminate(&running, config, grace) => false,
+        let ending = tokio::select! {
+            ending = running.ended() => ending,
+            () = terminate(&running, config, grace) => Ending::Killed,
         };
         running.kill().await;
+        if let (Ending::Exited(0), Some(driver)) = (&ending, config.driver()) {
+            driver.note_clean_stop().await;
+        }
+        let has_exited = ending.is_voluntary();
         if !has_exited {
             log::error!("killed the program, which did not exit after SIGTERM");
         }

@@ -1,12 +1,15 @@
 //! The driver for Redis and Valkey: the hooks of `docs/guides/redis.md`, over one connection that stays open. It reads
 //! and writes no key, so it also works at `maxmemory` and `maxclients`.
 
+mod append_only;
 mod conf;
 mod connection;
 mod epochs;
 mod info;
 mod launch;
 pub mod legacy;
+mod min_replicas;
+mod persistence;
 pub mod sentinel;
 
 pub use launch::Options;
@@ -15,10 +18,11 @@ use crate::clock::{self, Time};
 use crate::config::Config;
 use crate::hook::{Cause, Kind};
 use crate::values::Values;
+use append_only::Upkeep;
 use connection::{Connection, Refusal};
 use epochs::{Epochs, Position};
 use info::Info;
-use launch::Launch;
+use launch::{Launch, Source};
 use serde_json::{Map, Value, json};
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -39,11 +43,16 @@ const STALE_READS: &str = "replica-serve-stale-data";
 #[derive(Debug)]
 pub struct Driver {
     pub launch: Arc<Launch>,
+    /// Whether a primary refuses writes below its group's min ISR.
+    pub enforces_min_isr: bool,
     connection: Connection,
     epochs: RefCell<Epochs>,
     epochs_file: epochs::File,
     /// The server was started with [`STALE_READS`] off, although the user has it on.
     holds_reads: Cell<bool>,
+    upkeep: Cell<Upkeep>,
+    /// The last `min-replicas-to-write` that the driver has set in this run.
+    min_replicas: Cell<Option<u32>>,
     /// When the CPU time was last read in this run, that time in seconds, and the millicores before then.
     cpu: Cell<Option<(Time, f64, f64)>>,
 }
@@ -53,24 +62,40 @@ impl Driver {
         let launch = Arc::new(Launch::new(options, address, config)?);
         let (epochs_file, checkpoint) = epochs::File::open(&config.data);
         Ok(Driver {
+            enforces_min_isr: !config.keep_roles && launch.may_config(&launch.conf()?, "set"),
             connection: Connection::new(launch.clone()),
             epochs: RefCell::new(Epochs::new(checkpoint)),
             epochs_file,
             launch,
             holds_reads: Cell::default(),
+            upkeep: Cell::default(),
+            min_replicas: Cell::default(),
             cpu: Cell::default(),
         })
     }
 
-    /// Readies the data directory for a start of the server.
-    pub async fn prepare(&self) -> Result<(), String> {
+    /// Readies the data directory for a start of the server. Returns further arguments of the server.
+    pub async fn prepare(&self) -> Result<Vec<String>, String> {
         self.connection.reset().await;
-        self.epochs
-            .replace_with(|last_run| Epochs::new(last_run.checkpoint.clone()));
         self.cpu.take();
-        self.holds_reads
-            .set(self.launch.off_thread(Launch::prepare).await?);
-        Ok(())
+        self.min_replicas.take();
+        let checkpoint = self.epochs.borrow().checkpoint.clone();
+        let (last_run, final_snapshot) = (checkpoint.last_run(), checkpoint.final_snapshot);
+        let preparing = move |launch: &Launch| launch.prepare(last_run, final_snapshot);
+        let start = self.launch.off_thread(preparing).await?;
+        let mut epochs = Epochs::new(checkpoint);
+        match start.source {
+            Source::Log => epochs.had_log = true,
+            Source::NewLog => epochs.begin_log_from(start.stored.snapshot.as_ref()),
+            Source::Snapshot => {
+                epochs.had_log =
+                    start.stored.log.is_some() && last_run == persistence::LastRun::Logged;
+            }
+        }
+        self.epochs.replace(epochs);
+        self.holds_reads.set(start.holds_reads);
+        self.upkeep.set(Upkeep::of(&start));
+        Ok(start.arguments)
     }
 
     async fn allow_stale_reads(&self) {
@@ -98,12 +123,23 @@ impl Driver {
                     .to_string()
                     .into_bytes());
             }
-            Kind::Lead => self.replicate(epoch, None).await?,
+            Kind::Lead => {
+                let followers = values.get("min_followers").parse().unwrap_or_default();
+                match self.require_replicas(followers).await {
+                    // A primary that takes writes with too few replicas is better than none.
+                    Err(Refusal::LockedOut(problem)) => {
+                        log::error!("the min ISR is not enforced: {problem}")
+                    }
+                    result => result?,
+                }
+                self.replicate(epoch, None).await?;
+                self.save_checkpoint().await;
+            }
             Kind::Follow => {
                 let leader = values.get("leader");
-                self.replicate(epoch, Some(split_address(&leader))).await?;
+                self.demote(epoch, split_address(&leader)).await?;
             }
-            Kind::Stop => self.replicate(epoch, Some(NOWHERE)).await?,
+            Kind::Stop => self.demote(epoch, NOWHERE).await?,
             // `FLUSHALL` is often disabled, and would keep the offset from which a replica resumes.
             Kind::Drop if !self.info().await?.is_pristine() => return Err(Cause::WantsOffline),
             Kind::Offline if values.get("step") == "drop" => {
@@ -125,9 +161,23 @@ impl Driver {
     /// The position of the server's data. Keeps what is needed to find it again after a restart.
     async fn observe(&self, info: &Info) -> Position {
         let position = self.epochs.borrow_mut().observe(info);
+        self.save_checkpoint().await;
+        position
+    }
+
+    async fn save_checkpoint(&self) {
         let checkpoint = self.epochs.borrow().checkpoint.clone();
         self.epochs_file.save(checkpoint).await;
-        position
+    }
+
+    /// Makes the server a replica of `source`, with the user's own `min-replicas-to-write`.
+    async fn demote(&self, epoch: u64, source: (&str, &str)) -> Result<(), Refusal> {
+        self.replicate(epoch, Some(source)).await?;
+        // The directive has no effect on a replica, so its failure must not hold up a successor.
+        if let Err(refusal) = self.require_replicas(0).await {
+            log::warn!("cannot restore `min-replicas-to-write`: {refusal}");
+        }
+        Ok(())
     }
 
     /// Makes the server a replica of `source`, or the primary.
@@ -167,7 +217,7 @@ impl Driver {
                 .map(|name| (name.to_owned(), shard.clone()))
                 .collect()
         };
-        let info = match self.info().await {
+        let mut info = match self.info().await {
             Ok(info) => info,
             // It goes on serving the clients that it has.
             Err(Refusal::LockedOut(problem)) if self.cpu.get().is_some() => {
@@ -190,6 +240,7 @@ impl Driver {
         if info.is_loading() && self.cpu.get().is_none() {
             return Err(Refusal::Failed("Redis is loading its data".to_owned()));
         }
+        let log_problem = self.tend_log(&mut info).await?;
         let position = self.observe(&info).await;
         let lacks_data = !names.is_empty() && info.awaits_data();
         if self.holds_reads.get() && !lacks_data {
@@ -201,6 +252,9 @@ impl Driver {
         }
         let millicores = self.millicores(&info);
         let mut shard = info.shard_status(millicores);
+        if let Some(problem) = log_problem {
+            shard["problem"] = problem.into();
+        }
         shard["epoch"] = position.epoch.into();
         shard["position"] = position.offset.into();
         Ok(json!({

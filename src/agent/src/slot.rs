@@ -93,10 +93,16 @@ impl Slot {
             Goal::Lead {
                 in_sync,
                 may_commit,
+                min_followers,
                 ..
-            } => values
-                .with("may_commit", *may_commit)
-                .with("in_sync", in_sync.clone()),
+            } => {
+                if let Some(count) = min_followers {
+                    values = values.with("min_followers", *count);
+                }
+                values
+                    .with("may_commit", *may_commit)
+                    .with("in_sync", in_sync.clone())
+            }
             Goal::Follow { leader, .. } => values.with("leader", leader.as_str()),
             Goal::Stop => values,
         }

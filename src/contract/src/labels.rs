@@ -11,3 +11,8 @@ pub const REPLICATION_LISTENER: &str = "replication";
 pub const REVOKED_PEER_KEY: &str = "revoked";
 /// The label by which an agent announces failsafe mode.
 pub const FAILSAFE_LABEL: &str = "failsafe";
+/// The label by which an agent announces that its Redis refuses writes below [`ENFORCED_MIN_ISR`].
+pub const ENFORCES_MIN_ISR: &str = "enforces-min-isr";
+/// The setting of a group of Redis servers in which the center records the min ISR that the ISRs have reached. Without
+/// the setting, the min ISR does not bind the servers.
+pub const ENFORCED_MIN_ISR: &str = "placement.enforced_min_isr";

@@ -3,7 +3,7 @@
 //!
 //! A log does not shrink without a leader, so a report stays valid until the leader epoch changes.
 
-use placement_model::entity::{Node, NodeId, NodeKey, ShardId};
+use placement_model::entity::{Node, NodeId, NodeKey, ShardId, Unclean};
 use placement_model::unlogged::offsets::LogEnd;
 use placement_model::{LogReport, Recovery, Session, State};
 use std::collections::BTreeMap;
@@ -105,7 +105,8 @@ impl LogEnds {
     }
 
     /// Returns the unclean elections that are due and allowed by group policy: every live or last in-sync replica has
-    /// reported, or `wait` milliseconds have passed since the first report.
+    /// reported, or `wait` milliseconds have passed since the first report. Also returns those that
+    /// [lose nothing](lossless_recovery) which any replica has.
     pub fn decide(&mut self, state: &State, now: u64, wait: u64) -> Vec<Recovery> {
         let interval = SCAN_INTERVAL_MAX_MS.min(self.shards.len() as u64);
         if self.shards.is_empty() || now < self.last_scan + interval {
@@ -130,7 +131,12 @@ impl LogEnds {
             if is_empty && awaits_asynchronous(state, *shard) {
                 return None;
             }
-            state.recovery(*shard, &reported.reports, waited)
+            let reports = state.valid_reports(*shard, &reported.reports);
+            if !are_comparable(state, *shard, &reports) {
+                return None;
+            }
+            let allowed = state.recovery(*shard, &reports, waited);
+            allowed.or_else(|| lossless_recovery(state, *shard, &reports))
         });
         let due: Vec<Recovery> = due.take(DECISIONS_MAX).collect();
         if due.len() == DECISIONS_MAX {
@@ -139,6 +145,49 @@ impl LogEnds {
         }
         due
     }
+}
+
+/// Whether the replica behind a report acknowledges records before its followers have them.
+fn is_asynchronous(state: &State, id: ShardId, report: &LogReport) -> bool {
+    let node = report.node;
+    let broker = state
+        .cluster_of(id)
+        .and_then(|cluster| state.node(NodeKey { cluster, node }));
+    broker.is_some_and(|broker| broker.is_asynchronous)
+}
+
+/// Whether the ranking of the `reports` can be trusted. A Redis that has loaded its append-only file knows only its
+/// epoch, and would lose to one that has loaded a much older snapshot with its offset. After a restore of the center,
+/// the offsets are those of servers that have kept running.
+fn are_comparable(state: &State, id: ShardId, reports: &[LogReport]) -> bool {
+    let has_epoch =
+        |report: &LogReport| report.last_epoch > 0 && is_asynchronous(state, id, report);
+    let lacks_offset = |report: &LogReport| has_epoch(report) && report.end == 0;
+    let has_offset = |report: &LogReport| has_epoch(report) && report.end > 0;
+    !reports.iter().any(lacks_offset)
+        || !state.contenders(id, reports).iter().any(has_offset)
+        || state.shard(id).is_some_and(|shard| shard.is_unverified())
+}
+
+/// The election that an administrator of a group with [`Unclean::Ask`] could only approve: every replica is
+/// asynchronous, and so never counts as complete after a restart, and has reported data of a known epoch. An empty
+/// replica may lack only its disk.
+fn lossless_recovery(state: &State, id: ShardId, reports: &[LogReport]) -> Option<Recovery> {
+    let (group, shard) = state.group(id.group).zip(state.shard(id))?;
+    let has_known_data = |node: NodeId| {
+        let report = reports.iter().find(|report| report.node == node);
+        report.is_some_and(|report| report.last_epoch > 0 && is_asynchronous(state, id, report))
+    };
+    let is_due = group.policy.unclean == Unclean::Ask
+        && shard.replicas().all(has_known_data)
+        && state.recovery_leader(id, reports).is_ok();
+    is_due.then(|| Recovery {
+        shard: id,
+        expected: shard.shard_epoch,
+        reports: state.contenders(id, reports),
+        waited: false,
+        approved: true,
+    })
 }
 
 /// Whether a shard is in `leader_epoch`, and has no leader or is in a handover that compares logs.

@@ -5,7 +5,7 @@ use super::health::Health;
 use super::liveness::{BrokerSnapshot, LivenessReport};
 use super::restart::{self, Restart, Turn};
 use super::term::{PassMemory, TermMemory};
-use super::{Core, Host, elections, failover, failsafe};
+use super::{Core, Host, elections, enforced_min_isr, failover, failsafe, old_owners};
 use placement_model::entity::{Liveness, Millis, NodeKey};
 use placement_model::{BATCH_MAX, Command, LeaderChoice, Session, State, mutant};
 use scheduler::Observations;
@@ -183,6 +183,10 @@ impl<H: Host> Core<H> {
         };
         failsafe.filter_commands(&inputs, &mut commands);
         removals.filter_commands(state, &health.reports, now, &mut commands);
+        for cluster in state.clusters() {
+            commands.extend(enforced_min_isr::decide(state, &health.reports, cluster.id));
+        }
+        commands.extend(old_owners::decide(state, inputs.applied_revision));
         commands.extend(memory.consumers.lock().decide(
             state,
             &memory.extents.lock(),

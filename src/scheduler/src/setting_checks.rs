@@ -7,6 +7,8 @@ use placement_model::{OWN_SETTINGS, PENDING_MIN_ISR, STATE_MACHINE};
 
 /// What the names of the center's own settings begin with.
 const PREFIX: &str = "placement.";
+/// The center sets it for groups of Redis servers. A program may write back what it has read.
+const ENFORCED_MIN_ISR: &str = "placement.enforced_min_isr";
 
 /// Returns whether a setting limits copies.
 ///
@@ -47,6 +49,7 @@ pub fn check_setting_names<'a>(
         MAX_SHARDS,
         MERGE_AFTER,
         PENDING_MIN_ISR,
+        ENFORCED_MIN_ISR,
         STATE_MACHINE,
     ];
     names.try_for_each(|name| check_name(name, KNOWN))

@@ -142,9 +142,14 @@ impl Config {
         })
     }
 
-    /// What `--check-config` also rejects. Version 0.2.0 has started with these, so a start only warns.
+    /// What `--check-config` also rejects. Earlier versions have started with these, so a start only warns.
     pub fn mistakes(&self) -> Vec<String> {
         let mut mistakes = Vec::from_iter(self.address_mistake());
+        mistakes.extend(self.ignored.iter().cloned());
+        if !self.measures_load() && self.cpu.or(self.memory).is_some() {
+            mistakes
+                .push("`cpu` and `memory` have no effect with `measure_load = false`".to_owned());
+        }
         mistakes.extend(
             self.driver()
                 .into_iter()

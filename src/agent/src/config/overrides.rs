@@ -36,6 +36,9 @@ pub struct Overrides {
     /// Zone (failure domain)
     #[arg(long)]
     zone: Option<String>,
+    /// Machine (failure domain) [default: this machine's name]
+    #[arg(long)]
+    host: Option<String>,
     /// A label for the rules of groups; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = label)]
     label: Vec<(String, String)>,
@@ -78,6 +81,11 @@ impl Overrides {
         config.address = self.address.or(config.address);
         config.rack = self.rack.unwrap_or(config.rack);
         config.zone = self.zone.unwrap_or(config.zone);
+        config.host = self.host.unwrap_or(config.host);
+        config.ignored.extend(repeated("--label", &self.label));
+        config
+            .ignored
+            .extend(repeated("--listener", &self.listener));
         config.labels.extend(self.label);
         config.listeners.extend(self.listener);
         config.max_replicas = self.max_replicas.or(config.max_replicas);
@@ -108,6 +116,18 @@ impl Overrides {
     }
 }
 
+/// Finds a name to which a repeated `flag` gives two values.
+fn repeated(flag: &str, given: &[(String, String)]) -> Option<String> {
+    let (name, _) = given.iter().find(|(name, value)| {
+        given
+            .iter()
+            .any(|(other, other_value)| other == name && other_value != value)
+    })?;
+    Some(format!(
+        "{flag} has two values for `{name}`, of which only the last counts: give one"
+    ))
+}
+
 fn member(text: &str) -> Result<String, String> {
     let text = text.trim();
     match text {
@@ -119,8 +139,7 @@ fn member(text: &str) -> Result<String, String> {
 
 fn label(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
-        Some((name @ ("rack" | "zone"), _)) => Err(format!("use --{name}")),
-        Some(("host", _)) => Err("set `host` in a file".to_owned()),
+        Some((name @ ("rack" | "zone" | "host"), _)) => Err(format!("use --{name}")),
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
         _ => Err("expected NAME=VALUE".to_owned()),
     }

@@ -163,6 +163,8 @@ pub enum Goal {
         awaited: BTreeSet<u32>,
         in_sync: Vec<String>,
         may_commit: bool,
+        /// See [`Assignment::min_followers`]. Only the Redis driver gets it.
+        min_followers: Option<u32>,
     },
     Follow {
         epoch: u64,

@@ -151,6 +151,11 @@ impl Open {
                 log::warn!("Redis refuses {}: {error}", words.join(" "));
             }
         }
+        // `CONFIG GET` answers with the name and the value.
+        let first = match first {
+            Some(Value::Array(mut items)) => items.pop(),
+            other => other,
+        };
         Ok(match first {
             Some(Value::BulkString(text)) => String::from_utf8_lossy(&text).into_owned(),
             _ => String::new(),

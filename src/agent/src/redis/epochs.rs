@@ -8,6 +8,8 @@
 //! | loaded a snapshot | exact, but maybe of a history that was abandoned | in the epoch of the snapshot's id |
 //! | loaded one that a primary wrote without a backlog | 0 | just after the backlog ended |
 //! | loaded an append-only file | 0, or since Redis 8 estimated from file sizes | the file's epoch, and unknown in it |
+//! | loaded a snapshot in place of that file | exact | that of the file, to compare with servers that have crashed |
+//! | had no role since it began that file | 0 | that of the snapshot from which it began |
 //! | no backlog, as a primary without replicas | frozen, or counts commands | at least 1, in its own epoch |
 //! | been promoted by hand | counted on, under a new id | where it left the old id |
 //! | copied a foreign server, or loaded a foreign file | unrelated | [`Position::UNKNOWN`] |
@@ -18,14 +20,17 @@ mod file;
 pub(super) use file::File;
 
 use super::info::Info;
+use super::min_replicas::Raised;
+use super::persistence::{LastRun, Snapshot};
 use super::{NOWHERE, join_address};
 use serde::{Deserialize, Serialize};
+use std::time::SystemTime;
 
 const STARTS_MAX: usize = 64;
 /// In place of the id of a primary without a backlog, which its snapshots do not record.
 const NO_BACKLOG: &str = "-";
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub(super) struct Position {
     pub(super) epoch: u64,
     /// 0 if it is unknown.
@@ -54,9 +59,26 @@ pub(super) struct Checkpoint {
     ids: Vec<String>,
     /// The epoch that the append-only file reaches. A primary's file has all of its epoch, and so reaches the next.
     log_epoch: Option<u64>,
+    /// The position of the data from which the append-only file was begun, until the server has led or replicated.
+    log_origin: Option<Position>,
+    /// The server writes no append-only file, although it may have had one earlier in its run.
+    is_log_off: bool,
+    /// When the snapshot of the last clean stop was finished.
+    pub(super) final_snapshot: Option<SystemTime>,
+    pub(super) raised: Option<Raised>,
 }
 
 impl Checkpoint {
+    pub(super) fn last_run(&self) -> LastRun {
+        match self.log_epoch {
+            None if self.starts.is_empty() => LastRun::Unknown,
+            None => LastRun::Unlogged,
+            Some(_) if self.is_log_off => LastRun::Unknown,
+            Some(_) if self.log_origin == Some(Position::EMPTY) => LastRun::Empty,
+            Some(_) => LastRun::Logged,
+        }
+    }
+
     fn starts_of(&self, id: &str) -> impl DoubleEndedIterator<Item = (u64, u64)> {
         let starts = self.starts.iter().zip(&self.ids);
         starts.filter_map(move |(start, own)| (own == id).then_some(*start))
@@ -77,22 +99,36 @@ impl Checkpoint {
         self.ids = [&self.ids[range], &[id.to_owned()]].concat();
     }
 
-    /// The position of a server that has just loaded its files.
-    fn position_at_start(&self, info: &Info) -> Option<Position> {
+    /// The position of a server that has just loaded its files. See [`Epochs::had_log`].
+    fn position_at_start(&self, info: &Info, had_log: bool) -> Option<Position> {
         if info.has_log() {
+            if let Some(origin) = self.log_origin {
+                return Some(origin).filter(|origin| origin.epoch > 0);
+            }
             let last = self.starts.last();
             let epoch = self
                 .log_epoch
                 .or(last.map(|(epoch, _)| epoch + u64::from(self.was_primary)))?;
-            let has_history = info.has_data() || info.has_logged_writes();
+            let has_history = had_log || info.has_data() || info.has_logged_writes();
             return (has_history && epoch > 0).then_some(Position::new(epoch, 0));
         }
-        if info.offset() == 0 {
-            let (epoch, start) = self.starts_of(NO_BACKLOG).next_back()?;
-            return info.has_data().then_some(Position::new(epoch, start + 1));
+        let exact = self.position_of_snapshot(info.replication_id(), info.offset());
+        // An origin with an offset means that the file had no more than an earlier snapshot.
+        let is_beyond_snapshots = self.log_origin.is_none_or(|origin| origin.offset == 0);
+        match self.log_epoch {
+            Some(logged @ 1..) if had_log && is_beyond_snapshots => {
+                exact.map(|exact| Position::new(logged.max(exact.epoch), 0))
+            }
+            _ => exact.filter(|_| info.offset() > 0 || info.has_data()),
         }
-        self.locate(info.replication_id(), info.offset())
-            .or_else(|| self.locate("", info.offset()))
+    }
+
+    fn position_of_snapshot(&self, id: &str, offset: u64) -> Option<Position> {
+        if offset == 0 {
+            let (epoch, start) = self.starts_of(NO_BACKLOG).next_back()?;
+            return Some(Position::new(epoch, start + 1));
+        }
+        self.locate(id, offset).or_else(|| self.locate("", offset))
     }
 }
 
@@ -108,6 +144,8 @@ struct Role {
 pub(super) struct Epochs {
     pub(super) checkpoint: Checkpoint,
     role: Option<Role>,
+    /// The run has begun with the append-only file of the last run, or with a snapshot that has all of that file.
+    pub(super) had_log: bool,
     /// The replication id and the offset at the last look.
     last: Option<(String, u64)>,
     /// The replication id and the position after loading, until the server has led or replicated.
@@ -137,6 +175,23 @@ impl Epochs {
         });
     }
 
+    /// Notes that the running server is about to begin an append-only file.
+    pub(super) fn begin_log(&mut self, info: &Info) {
+        let position = self.observe(info);
+        self.checkpoint.log_epoch.get_or_insert(position.epoch);
+        self.checkpoint.log_origin = self.loaded.is_some().then_some(position);
+    }
+
+    /// Notes that the server is about to load an append-only file that is a copy of `snapshot`, or else empty.
+    pub(super) fn begin_log_from(&mut self, snapshot: Option<&Snapshot>) {
+        let checkpoint = &mut self.checkpoint;
+        checkpoint.log_origin = Some(snapshot.map_or(Position::EMPTY, |snapshot| {
+            let (id, offset) = snapshot.history.clone().unwrap_or_default();
+            let position = checkpoint.position_of_snapshot(&id, offset);
+            position.unwrap_or(Position::UNKNOWN)
+        }));
+    }
+
     /// Takes in the server's state, and returns the position of its data.
     pub(super) fn observe(&mut self, info: &Info) -> Position {
         let id = info.replication_id();
@@ -149,9 +204,13 @@ impl Epochs {
             if info.is_loading() {
                 return unknown;
             }
-            let position = self.checkpoint.position_at_start(info).unwrap_or(unknown);
+            let position = self.checkpoint.position_at_start(info, self.had_log);
+            let position = position.unwrap_or(unknown);
             self.loaded = Some((id.to_owned(), position));
             self.checkpoint.log_epoch = info.has_log().then_some(position.epoch);
+        }
+        if !info.is_copying() {
+            self.checkpoint.is_log_off = !info.has_log();
         }
         self.track_history(info);
         if self.is_copying && !info.has_data() {
@@ -201,6 +260,7 @@ impl Epochs {
             return;
         };
         self.loaded = None;
+        self.checkpoint.log_origin = None;
         self.checkpoint.was_primary = is_primary;
         if self
             .checkpoint

@@ -87,9 +87,30 @@ impl Info {
     pub(super) fn is_log_settled(&self) -> bool {
         self.has_log()
             && !self.is_copying()
-            && self.number("aof_rewrite_in_progress") == 0
+            && !self.is_rewriting()
             && self.number("aof_rewrite_scheduled") == 0
             && self.text("aof_last_bgrewrite_status") != "err"
+    }
+
+    pub(super) fn is_rewriting(&self) -> bool {
+        self.number("aof_rewrite_in_progress") > 0
+    }
+
+    pub(super) fn has_failed_log_write(&self) -> bool {
+        self.text("aof_last_write_status") == "err"
+    }
+
+    /// Whether its last write of any file has failed.
+    pub(super) fn has_failed_save(&self) -> bool {
+        self.disk_problem().is_some()
+    }
+
+    /// An upper estimate of the size of a snapshot.
+    pub(super) fn size_estimate(&self) -> u64 {
+        match self.number("aof_base_size") {
+            0 => self.number("used_memory"),
+            _ => self.number("aof_current_size"),
+        }
     }
 
     /// Whether it receives or loads a whole data set.
@@ -120,8 +141,12 @@ impl Info {
     }
 
     pub(super) fn disk_problem(&self) -> Option<String> {
+        // A rewrite keeps the status of the one before until it ends.
+        let rewrite =
+            (self.has_log() && !self.is_rewriting()).then_some("aof_last_bgrewrite_status");
         let failed = ["aof_last_write_status", "rdb_last_bgsave_status"]
             .into_iter()
+            .chain(rewrite)
             .find(|name| self.text(name) == "err")?;
         Some(format!(
             "Redis cannot write to its disk ({failed}:err); see its log"

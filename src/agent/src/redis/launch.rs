@@ -1,14 +1,19 @@
 //! How the server is started: with the user's `redis.conf`, followed by a file with what the agent has to set.
 
+mod files;
 mod log_file;
 mod rights;
 mod saving;
 mod trial;
 
+pub(super) use files::{Source, Start};
+
 use super::conf::{Conf, is_misencoded, quote};
+use super::persistence::LastRun;
 use super::{NOWHERE, STALE_READS, join_address, sentinel, split_address};
 use crate::config::{Config, FILE_BYTES_MAX, lenient};
 use crate::{process, records};
+use files::data_files;
 use log_file::LogFile;
 use serde::Deserialize;
 use std::fs::{self, File};
@@ -17,6 +22,7 @@ use std::net::IpAddr;
 use std::os::unix::fs::fchown;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::SystemTime;
 
 const OVERRIDES: &str = "placement-redis.conf";
 const SOCKET: &str = "redis.sock";
@@ -41,6 +47,8 @@ pub struct Options {
     #[serde(default, deserialize_with = "lenient::text")]
     user: Option<String>,
     password_file: Option<PathBuf>,
+    #[serde(default, deserialize_with = "lenient::switch")]
+    append_only: Option<bool>,
     #[serde(default)]
     pub sentinel: sentinel::Options,
 }
@@ -89,7 +97,7 @@ impl Launch {
 
     pub(super) async fn off_thread<T: Send + 'static>(
         self: &Arc<Self>,
-        work: fn(&Launch) -> Result<T, String>,
+        work: impl FnOnce(&Launch) -> Result<T, String> + Send + 'static,
     ) -> Result<T, String> {
         let launch = self.clone();
         tokio::task::spawn_blocking(move || work(&launch))
@@ -280,20 +288,29 @@ impl Launch {
 
     /// A server that restarts empty would answer that no key exists. Only `CONFIG SET` can end the refusal.
     fn holds_reads(&self, conf: &Conf) -> bool {
-        !conf.is(STALE_READS, "no") && self.may_set_config(conf)
+        !conf.is(STALE_READS, "no") && self.may_config(conf, "set")
     }
 
     /// Whether a `CONFIG REWRITE` has copied the refusal of reads into the user's file, with the other overrides.
     pub(super) fn has_copied_hold(&self) -> Result<bool, String> {
         let conf = self.conf()?;
-        let (host, _) = split_address(&self.address);
-        Ok(conf.is(STALE_READS, "no") && conf.is("replica-announce-ip", host))
+        Ok(conf.is(STALE_READS, "no") && self.is_rewritten(&conf))
     }
 
-    /// Returns whether the server will refuse reads until the driver allows them.
-    pub(super) fn prepare(&self) -> Result<bool, String> {
+    /// Whether a `CONFIG REWRITE` has copied the overrides into the user's file.
+    pub(super) fn is_rewritten(&self, conf: &Conf) -> bool {
+        conf.is("replica-announce-ip", split_address(&self.address).0)
+    }
+
+    /// Writes the overrides, and readies the data files. The arguments are from the checkpoint.
+    pub(super) fn prepare(
+        &self,
+        last_run: LastRun,
+        final_snapshot: Option<SystemTime>,
+    ) -> Result<Start, String> {
         let conf = self.conf()?;
         self.check(&conf)?;
+        let stored = self.stored(&conf, last_run, final_snapshot);
         self.log_file
             .begin_run(conf.get("logfile").map(|name| self.data.join(name)));
         let text = self.overrides(&conf)?;
@@ -305,18 +322,7 @@ impl Launch {
                 _ => Err(error),
             }
         })?;
-        // Redis would ignore the snapshot, start empty, and overwrite it. An append-only file may begin with one.
-        let [snapshot, log, logs] = data_files(&conf).map(|name| self.data.join(name));
-        let has_logs = fs::read_dir(logs).is_ok_and(|mut entries| entries.next().is_some());
-        if conf.is("appendonly", "yes") && snapshot.exists() && !log.exists() && !has_logs {
-            log::info!("starting the append-only file from {}", snapshot.display());
-            self.create(
-                &log,
-                records::open_plain(&snapshot)
-                    .map_err(|error| format!("{}: {error}", snapshot.display()))?,
-            )?;
-        }
-        Ok(self.holds_reads(&conf))
+        self.ready_files(&conf, stored)
     }
 
     /// Repeats the end of the server's log in the agent's, after it has exited during its start.
@@ -339,34 +345,6 @@ impl Launch {
         };
         records::replace(path, write).map_err(|error| format!("{}: {error}", path.display()))
     }
-
-    pub(super) fn delete_data(&self) -> Result<(), String> {
-        for path in data_files(&self.conf()?).map(|name| self.data.join(name)) {
-            let result = if path.is_dir() {
-                fs::remove_dir_all(&path)
-            } else {
-                fs::remove_file(&path)
-            };
-            if let Some(error) = result
-                .err()
-                .filter(|error| error.kind() != io::ErrorKind::NotFound)
-            {
-                return Err(format!("{}: {error}", path.display()));
-            }
-        }
-        Ok(())
-    }
-}
-
-/// The names of the snapshot, the single append-only file, and the directory of several.
-fn data_files(conf: &Conf) -> [&str; 3] {
-    let is_name = |name: &&str| !name.contains('/') && !name.trim_matches('.').is_empty();
-    [
-        ("dbfilename", "dump.rdb"),
-        ("appendfilename", "appendonly.aof"),
-        ("appenddirname", "appendonlydir"),
-    ]
-    .map(|(directive, default)| conf.get(directive).filter(is_name).unwrap_or(default))
 }
 
 pub(super) fn read_password(path: &Path) -> Result<String, String> {

@@ -151,7 +151,12 @@ impl Vacancy {
             let last = since.and_then(|since| position(witness.id, *since));
             // An old leader that its agent has frozen reports an end of 0, which says nothing about its log.
             let last = last.filter(|last| last.end > 0 || !self.is_old_leader(witness));
-            witness.id == successor || last.is_some() && last <= reached
+            // A server that has restarted from its append-only file knows no offset, and claims the next epoch if it
+            // has led. No wait could elect it in place of a complete successor.
+            let has_restarted = last.is_some_and(|last| last.end == 0)
+                && !shard.is_complete_on(witness.id)
+                && shard.is_complete_on(successor);
+            witness.id == successor || last.is_some() && last <= reached || has_restarted
         };
         let (covered, uncovered): (Vec<_>, Vec<_>) =
             witnesses(shard).filter_map(broker).partition(is_covered);

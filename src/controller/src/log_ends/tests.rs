@@ -261,3 +261,51 @@ fn empty_replicas_wait_for_an_eligible_asynchronous_one() {
     apply(&mut state, Command::MarkAsynchronous(away));
     assert_eq!(reported.decide(&state, 2 * WAIT, WAIT), []);
 }
+
+/// The broker that is elected by itself once all three have restarted and reported these epochs and ends.
+fn elected_after_restart(
+    unclean: Unclean,
+    is_asynchronous: bool,
+    logs: &[(u64, u64)],
+) -> Option<u32> {
+    let mut state = lost(unclean, 1);
+    start(&mut state, 3, 2);
+    let mut reported = LogEnds::default();
+    for (node, &(last_epoch, end)) in (1..).zip(logs) {
+        let session = session(&state, node);
+        if is_asynchronous {
+            apply(&mut state, Command::MarkAsynchronous(session));
+        }
+        let log = LogEnd {
+            last_epoch,
+            ..log(&state, end)
+        };
+        reported.record(&state, session, &[log], 0);
+    }
+    let due = reported.decide(&state, 2 * WAIT, WAIT).pop()?;
+    apply(&mut state, Command::ApproveUnclean(due));
+    Some(state.shard(SHARD)?.leader?.node.0)
+}
+
+#[test]
+fn asynchronous_replicas_need_no_approval_once_all_have_comparable_data() {
+    use Unclean::{Allow, Ask, Never};
+    for (unclean, is_asynchronous, logs, expected) in [
+        (Ask, true, &[(5, 0), (6, 0), (5, 0)][..], Some(2)),
+        (Ask, true, &[(5, 7), (5, 8), (5, 9)], Some(3)),
+        (Ask, false, &[(5, 7), (5, 8), (5, 9)], None),
+        (Never, true, &[(5, 7), (5, 8), (5, 9)], None),
+        (Ask, true, &[(5, 0), (5, 0)], None),
+        (Ask, true, &[(5, 0), (5, 0), (0, 0)], None),
+        (Ask, true, &[(5, 0), (5, 0), (0, 1)], None),
+        (Ask, true, &[(5, 7), (5, 0), (5, 0)], None),
+        (Allow, true, &[(5, 7), (5, 0), (5, 0)], None),
+        (Allow, true, &[(0, 0), (5, 0), (5, 0)], Some(2)),
+    ] {
+        let elected = elected_after_restart(unclean, is_asynchronous, logs);
+        assert_eq!(
+            elected, expected,
+            "{unclean:?}, {is_asynchronous}: {logs:?}"
+        );
+    }
+}

@@ -85,6 +85,8 @@ fn placement(cluster: &str, health: &Report) -> Vec<Finding> {
             findings.push(Finding::good(what, format!("{cluster}: {found}")));
         }
     }
+    let note = |note| Finding::new("groups", CheckResult::Warning, format!("{cluster}: {note}"));
+    findings.extend(health.notes.iter().map(note));
     findings
 }
 

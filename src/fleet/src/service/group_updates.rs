@@ -5,6 +5,8 @@ use super::groups::Groups;
 use super::ignored_settings;
 use super::lost_groups::check_not_lost;
 use super::names::ClusterName;
+use super::old_owners::keeping_wait;
+use super::redis_groups;
 use super::{Result, Versioned};
 use crate::controller::bookings::Booking;
 use broker_contract::compaction::{self, COMPACTION};
@@ -115,11 +117,12 @@ impl<'a> Groups<'a> {
             wording::value(&rules)
         );
         let changing = async {
-            let (group, _) = self.get(cluster, name, |_, group| group.id).await?;
+            let change = |_: &State, group: &Group| {
+                GroupChange::of_rules(group.id, keeping_wait(group, rules))
+            };
+            let (change, _) = self.get(cluster, name, change).await?;
             self.store.require(Feature::SCHEDULING).await?;
-            self.store
-                .change(Command::UpdateGroup(GroupChange::of_rules(group, rules)))
-                .await
+            self.store.change(Command::UpdateGroup(change)).await
         };
         audit_change(&what, changing).await
     }
@@ -199,14 +202,17 @@ fn change_of(state: &State, group: &Group, update: &Update, is_exact: bool) -> R
         && update.settings.is_empty()
         && let Some(rules) = &update.rules
     {
-        return Ok(GroupChange::of_rules(group.id, rules.clone()));
+        return Ok(GroupChange::of_rules(
+            group.id,
+            keeping_wait(group, rules.clone()),
+        ));
     }
     // Otherwise the precondition alone would raise the data format.
     let has_settings = group.settings.version > 0 || !update.settings.is_empty();
     let mut change = GroupChange {
         group: group.id,
         expected: Some(group.policy.clone()),
-        rules: update.rules.clone(),
+        rules: update.rules.clone().map(|rules| keeping_wait(group, rules)),
         assignment: None,
         policy,
         shards: update.shards,
@@ -218,6 +224,7 @@ fn change_of(state: &State, group: &Group, update: &Update, is_exact: bool) -> R
         completes_later: false,
     };
     scheduler::follow_replicas(group, &mut change, named_min_isr.is_some());
+    redis_groups::bind_again(state, &mut change, update.policy.as_ref());
     Ok(change)
 }
 

@@ -7,6 +7,7 @@ use super::leader::Leader;
 use super::load::Load;
 use super::lost_groups::{check_not_lost, check_recovered_id};
 use super::names::{ClusterName, find_group};
+use super::redis_groups;
 use super::shard_counts::count_shards;
 use super::store::Store;
 use super::{Page, Placement, Result, Versioned};
@@ -53,7 +54,8 @@ impl<'a> Groups<'a> {
             is_elastic: new.elastic,
             rules: new.rules.unwrap_or_default(),
         };
-        let policy = new.policy.unwrap_or_default().new_policy(options.mode);
+        let patch = new.policy.unwrap_or_default();
+        let mut policy = patch.new_policy(options.mode);
         let creating = async {
             scheduler::check_setting_names(new.settings.keys())?;
             let has_options = options.is_assignment() || options.rules != Rules::default();
@@ -91,6 +93,11 @@ impl<'a> Groups<'a> {
                 let target = (group.cluster, &group.options);
                 ignored_settings::check(state, target, group.settings.iter(), |_| is_recovered)
             })?;
+            let bind =
+                |state: &State| redis_groups::bind_new(state, &mut group, patch.min_isr.is_some());
+            self.store.local().read(bind);
+            policy = group.policy.clone();
+            self.await_old_owners(&mut group).await?;
             if has_options {
                 self.store.require(Feature::SCHEDULING).await?;
             }

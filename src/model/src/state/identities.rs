@@ -77,6 +77,11 @@ impl State {
         deleted.is_some_and(|groups| groups.contains(&group))
     }
 
+    /// Whether the cluster has a tombstone, or keeps none.
+    pub fn may_have_deleted_groups(&self, cluster: ClusterId) -> bool {
+        self.cluster_identity(cluster).is_none() || self.identities.deleted.contains_key(&cluster)
+    }
+
     /// Checks that a broker may register with its data as `node` of the cluster `kind:name`, which need not exist.
     ///
     /// # Errors

@@ -3,6 +3,7 @@
 //! randomness enter only through the log.
 
 mod codec;
+mod deletions;
 mod encoding;
 mod journal;
 pub mod messages;

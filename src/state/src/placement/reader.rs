@@ -1,6 +1,7 @@
 //! Read access to the placement state. Readers share the apply thread's instance behind a lock: a million shards are
 //! too many to copy, so readers hold the lock briefly and read in small pages.
 
+use super::deletions::Deletions;
 use super::journal::{Draft, Journal, Page};
 use super::recent::{ChangeHistory, Changed, Delta, Interest, Subject};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -28,6 +29,7 @@ struct Inner {
     state: State,
     recent: ChangeHistory,
     journal: Journal,
+    deletions: Deletions,
 }
 
 impl Inner {
@@ -35,6 +37,7 @@ impl Inner {
         Inner {
             recent: ChangeHistory::new(state.revision()),
             journal: Journal::new(state.revision()),
+            deletions: Deletions::new(state.revision()),
             state,
         }
     }
@@ -95,6 +98,13 @@ impl PlacementReader {
         inner.journal.after(after, newest, wanted)
     }
 
+    /// The last revision at which an assignment group of this name may have been deleted; `None` if none ever was.
+    pub fn latest_deletion(&self, cluster: ClusterId, name: &str) -> Option<u64> {
+        let inner = self.inner.read();
+        let revision = inner.deletions.latest(cluster, name);
+        (revision > 0 && inner.state.may_have_deleted_groups(cluster)).then_some(revision)
+    }
+
     /// The brokers of which a new process was refused since the last call, because the previous one is not fenced.
     pub fn take_restarted(&self) -> BTreeSet<NodeKey> {
         std::mem::take(&mut self.restarted.lock())
@@ -136,6 +146,13 @@ impl PlacementReader {
             Command::DeleteCluster { cluster, .. } => Some(*cluster),
             _ => None,
         };
+        let deleted_jobs = match &command {
+            Command::DeleteGroup { group } => inner.state.group(*group),
+            _ => None,
+        };
+        let deleted_jobs = deleted_jobs
+            .filter(|group| group.options.is_assignment())
+            .map(|group| (group.cluster, group.name.clone()));
         let registers = match &command {
             Command::RegisterNode(registration) => inner.state.key_for(registration).ok(),
             _ => None,
@@ -154,7 +171,11 @@ impl PlacementReader {
             state,
             recent,
             journal,
+            deletions,
         } = &mut *inner;
+        if let Some(group) = deleted_jobs {
+            deletions.add(group, state.revision());
+        }
         let changed = Changed {
             keys: &outcome.changes,
             removed_replicas: &outcome.removed_replicas,

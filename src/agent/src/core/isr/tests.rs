@@ -40,6 +40,7 @@ impl Leader {
                 ..Shard::default()
             },
             min_isr: 2,
+            enforced_min_isr: 0,
             replicas_wanted: 3,
             leads: true,
             peers: [2, 3].map(|node| (node, peer(node))).into(),

@@ -122,6 +122,7 @@ impl Step<'_> {
                     awaited: BTreeSet::new(),
                     in_sync: Vec::new(),
                     may_commit: true,
+                    min_followers: None,
                 };
             }
             let awaited = self.shard.isr.required(assignment);
@@ -133,6 +134,11 @@ impl Step<'_> {
                 awaited,
                 in_sync,
                 may_commit: assignment.may_commit() && is_complete,
+                min_followers: self
+                    .core
+                    .settings
+                    .has_driver
+                    .then(|| assignment.min_followers()),
             };
         }
         // The old leader may have acknowledged records that are still on their way.

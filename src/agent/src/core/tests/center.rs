@@ -190,6 +190,7 @@ impl Center {
             record: record(),
             shard: self.shard.clone(),
             min_isr: self.min_isr(),
+            enforced_min_isr: 0,
             replicas_wanted: self.brokers.len() as u32,
             leads: self.shard.leader == me,
             peers: peers.collect(),

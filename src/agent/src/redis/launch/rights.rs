@@ -7,23 +7,17 @@ use crate::redis::conf::Conf;
 use redis::{Client, ConnectionAddr, RedisResult, Value};
 use std::path::Path;
 
-/// The names by which an ACL rule covers `CONFIG SET`.
-const CONFIG_SET: [&str; 6] = [
-    "config|set",
-    "config",
-    "@admin",
-    "@dangerous",
-    "@slow",
-    "@all",
-];
+/// The names by which an ACL rule covers every subcommand of `CONFIG` that the driver uses.
+const CONFIG: [&str; 5] = ["config", "@admin", "@dangerous", "@slow", "@all"];
 /// Commands without which no role can be given. They change nothing on a server that has just started.
 const OF_AGENT: &[&[&str]] = &[&["INFO"], &["REPLICAOF", NOWHERE.0, NOWHERE.1]];
 /// Commands without which no replica is in sync.
 const OF_REPLICAS: &[&[&str]] = &[&["REPLCONF", "capa", "eof"], &["PSYNC", "?", "-1"]];
 
 impl Launch {
-    /// Reads the ACL rules, because the answer is needed before the server starts.
-    pub(super) fn may_set_config(&self, conf: &Conf) -> bool {
+    /// Whether the agent may run a `subcommand` of `CONFIG`. Reads the ACL rules, because the answer is needed before
+    /// the server starts.
+    pub(in crate::redis) fn may_config(&self, conf: &Conf, subcommand: &str) -> bool {
         let login = self.login(conf).unwrap_or_default();
         let name = login.map_or("default".to_owned(), |(user, _)| user);
         let Ok(file) = conf
@@ -39,7 +33,7 @@ impl Launch {
             .all("user")
             .find(|words| words.first() == Some(&name));
         !conf.command("CONFIG").is_empty()
-            && user.is_none_or(|words| allows_config_set(&words[1..]))
+            && user.is_none_or(|words| allows_config(&words[1..], subcommand))
     }
 
     /// Why the trial server at `socket` would refuse the agent or a replica.
@@ -73,16 +67,19 @@ impl Launch {
 }
 
 /// The last rule that covers the command decides.
-fn allows_config_set(rules: &[String]) -> bool {
+fn allows_config(rules: &[String], subcommand: &str) -> bool {
     let verdict = rules
         .iter()
         .rev()
         .find_map(|rule| match rule.to_lowercase().as_str() {
             "allcommands" => Some(true),
             "nocommands" | "reset" => Some(false),
-            rule => CONFIG_SET
-                .contains(&rule.strip_prefix(['+', '-'])?)
-                .then(|| rule.starts_with('+')),
+            rule => {
+                let name = rule.strip_prefix(['+', '-'])?;
+                let covers =
+                    CONFIG.contains(&name) || name.strip_prefix("config|") == Some(subcommand);
+                covers.then(|| rule.starts_with('+'))
+            }
         });
     verdict == Some(true)
 }

@@ -1,4 +1,5 @@
-//! Makes a server without persistence save its data on SIGTERM. Stopping all agents would otherwise delete it.
+//! Makes a server save its data on SIGTERM, unless `redis.conf` itself asks for an append-only file. The next run
+//! starts from that snapshot.
 
 use crate::redis::conf::Conf;
 
@@ -21,20 +22,24 @@ fn sigterm_flags(conf: &Conf) -> Vec<String> {
         .collect()
 }
 
-/// An explicit choice to lose the data, which the agent does not override.
+/// Whether the user has chosen not to save, which the agent does not override.
+pub(super) fn discards(conf: &Conf) -> bool {
+    sigterm_flags(conf).iter().any(|flag| flag == "nosave")
+}
+
+/// What that choice costs. The driver's own append-only file does not make up for it, since it may be given up.
 pub(super) fn mistake(conf: &Conf) -> Option<String> {
-    let discards = sigterm_flags(conf).iter().any(|flag| flag == "nosave");
-    (discards && !conf.is("appendonly", "yes")).then(|| {
+    (discards(conf) && !conf.is("appendonly", "yes")).then(|| {
         format!(
-            "with `{ON_SIGTERM} nosave`, stopping all agents loses data: remove it, or set \
-         `appendonly yes`"
+            "with `{ON_SIGTERM} nosave`, stopping all agents loses data unless Redis has an append-only file: remove \
+             it, or set `appendonly yes`"
         )
     })
 }
 
 /// The line to add to the configuration, if it needs one.
 pub(super) fn directive(conf: &Conf, version: impl FnOnce() -> Option<Version>) -> Option<String> {
-    if conf.is("appendonly", "yes") || mistake(conf).is_some() {
+    if conf.is("appendonly", "yes") || discards(conf) {
         return None;
     }
     let version = version();

@@ -20,7 +20,7 @@ pub struct Options {
     pub listen: Option<SocketAddr>,
     pub password_file: Option<PathBuf>,
     #[serde(deserialize_with = "lenient::switch")]
-    tls: bool,
+    pub tls: bool,
 }
 
 #[derive(Clone)]

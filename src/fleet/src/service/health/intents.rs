@@ -7,6 +7,7 @@ use crate::service::Result;
 use crate::service::leader::ExpiredLeases;
 use crate::service::load::Load;
 use crate::service::names::shard_name;
+use crate::service::redis_groups::removal_caveat;
 use crate::service::store::Store;
 use placement_model::Session;
 use placement_model::entity::{ClusterId, Liveness, Millis, NodeId, NodeKey, ShardId};
@@ -35,6 +36,7 @@ pub(super) async fn of(
                 (IntentKind::Drain, Some(node), _) => {
                     drain_caveat(state, NodeKey { cluster, node })
                 }
+                (IntentKind::Repair, Some(node), _) => removal_caveat(state, cluster, node),
                 (IntentKind::RollingRestart, _, Some((_, restart))) => {
                     left_out(state, cluster, restart)
                 }

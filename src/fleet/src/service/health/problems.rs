@@ -179,7 +179,9 @@ pub(super) fn of_capacity(state: &State, cluster: ClusterId) -> Option<Problem> 
         .filter_map(|shards| {
             let group = state.group(shards[0].group)?;
             let is_eligible = |broker: &Node| broker.may_own(&group.options.rules);
-            let cause = if state.nodes(cluster).any(is_eligible) {
+            let cause = if controller::old_owners::awaited_deletion(group).is_some() {
+                "until the workers have stopped the shards of the deleted group of that name"
+            } else if state.nodes(cluster).any(is_eligible) {
                 "for a worker below its cap"
             } else {
                 "because no serving worker is eligible"

@@ -3,6 +3,7 @@
 use super::problems::{NAMED_MAX, warning};
 use crate::service::ignored_settings;
 use crate::service::lost_groups::{self, LostGroups};
+use crate::service::redis_groups;
 use broker_contract::detail::{Direction, Warning};
 use placement_model::entity::{ClusterId, NodeId, NodeKey};
 use placement_model::unlogged::health::Readiness;
@@ -46,7 +47,7 @@ pub(super) fn problems(state: &State, cluster: ClusterId, readiness: &Readiness)
     lost.chain(outvoted).chain(warnings).collect()
 }
 
-/// Says that the brokers keep the data of lost groups that were created anew, and which stored settings they ignore.
+/// Says that the brokers keep the data of lost groups that were created anew, and what they ignore of their groups.
 pub(super) fn notes(state: &State, cluster: ClusterId, readiness: &Readiness) -> Vec<String> {
     let replaced = LostGroups::of(state, cluster, readiness).replaced;
     let notes = replaced.into_iter().take(NAMED_MAX).map(|lost| {
@@ -58,6 +59,8 @@ pub(super) fn notes(state: &State, cluster: ClusterId, readiness: &Readiness) ->
         let remedy = lost_groups::remedy(state, cluster, &lost);
         format!("{lost}. {successor}. To read the old data, or to delete it afterwards, {remedy}")
     });
+    let unbound = redis_groups::unbound(state, cluster);
+    let notes = notes.chain(unbound.into_iter().take(NAMED_MAX));
     let ignored = ignored_settings::findings(state, cluster);
     let more = ignored.len().saturating_sub(NAMED_MAX);
     let more = (more > 0).then(|| format!("{} without an effect", counted(more, "more setting")));
