@@ -364,9 +364,10 @@ async fn writes_are_fenced_in_a_cluster_of_any_name() -> Result<()> {
         let writer = worker.broker.shard_writer("任务", 0, shard.epoch());
         writer.put(KEY, "2").await?;
         let [(_, session), (_, led)] = fence(&worker, &shard);
-        // The agent of version 0.8.0 passes the name on as it is.
-        let plain = format!("worker/{name}/1/{}", worker.broker.member().epoch);
-        for session in [session, &plain] {
+        let encoded = format!("/{session}")
+            .replace('%', "%25")
+            .replace("订单", "%E8%AE%A2%E5%8D%95");
+        for session in [session, &encoded] {
             let mut put = server.ctl().command("kv put offset 3 --fenced")?;
             let output = put
                 .env("PLACEMENT_SESSION", session)

@@ -35,8 +35,10 @@ pub(super) struct Origin {
 impl Origin {
     pub(super) fn new(client: Client, session: &native_api::Session) -> Arc<Origin> {
         let cluster = session.cluster.clone().unwrap_or_default();
-        let cluster = header_name(&cluster.kind, &cluster.name);
-        let session = format!("{cluster}/{}/{}", session.node, session.epoch);
+        let session = format!(
+            "{}/{}/{}/{}",
+            cluster.kind, cluster.name, session.node, session.epoch
+        );
         Arc::new(Origin {
             client,
             session,
@@ -55,15 +57,6 @@ impl Origin {
             origin: Arc::clone(self),
             shard: format!("{group}/{number}/{leader_epoch}").into(),
         }
-    }
-}
-
-/// A cluster in `placement-session`: `KIND/NAME`, or a slash and that in percent-encoding if the name is not ASCII.
-fn header_name(kind: &str, name: &str) -> String {
-    if name.is_ascii() {
-        format!("{kind}/{name}")
-    } else {
-        format!("/{kind}/{}", utf8_percent_encode(name, ESCAPED))
     }
 }
 
@@ -142,7 +135,8 @@ pub async fn require_shard_fences(channel: Channel, metadata: MetadataMap) -> Re
         .await
 }
 
+/// From bytes, because a header that is made from text must be ASCII, which a cluster's name need not be.
 pub(super) fn metadata_value(text: &str) -> Result<AsciiMetadataValue, Error> {
-    text.parse()
+    AsciiMetadataValue::try_from(text.as_bytes())
         .map_err(|_| Error::Invalid(format!("{text:?} is not a valid metadata value")))
 }
