@@ -5,6 +5,7 @@ use std::sync::OnceLock;
 use std::thread;
 
 use protocol::etcdserverpb::StatusRequest;
+use rest::status::Addresses;
 use serde::Deserialize;
 use tokio::runtime::Builder;
 use ureq::http::Method;
@@ -28,6 +29,7 @@ pub struct Origin {
 #[derive(Deserialize)]
 struct Identity {
     cluster_id: String,
+    addresses: Addresses,
 }
 
 impl Origin {
@@ -36,6 +38,12 @@ impl Origin {
             grpc,
             cluster_id: OnceLock::new(),
         }
+    }
+
+    /// Whether the gRPC endpoint at `position` has the port of this address.
+    fn has_port(&self, position: usize, address: &str) -> bool {
+        let endpoint = self.grpc.endpoints.iter().nth(position);
+        endpoint.is_some_and(|own| own.address().rsplit(':').next() == address.rsplit(':').next())
     }
 
     fn cluster_id(&self) -> Result<&str, Error> {
@@ -68,13 +76,13 @@ impl Client {
             return Ok(());
         };
         let status = self.send(position, &Method::GET, STATUS_PATH, None)?;
-        let found = serde_json::from_str(status.body()).ok();
-        let problem = match origin.cluster_id() {
-            Ok(own) if found.is_some_and(|found: Identity| found.cluster_id == own) => {
-                return Ok(());
-            }
-            Ok(_) => "does not belong to the center of the gRPC endpoint".to_owned(),
-            Err(error) => format!("may belong to another center than the gRPC endpoint ({error})"),
+        let found: Option<Identity> = serde_json::from_str(status.body()).ok();
+        let problem = match (origin.cluster_id(), found) {
+            (Ok(own), Some(found)) if found.cluster_id == own => return Ok(()),
+            (Ok(_), _) => "does not belong to the center of the gRPC endpoint".to_owned(),
+            // A login over gRPC needs a leader, which some changes of one member do not.
+            (Err(_), Some(found)) if origin.has_port(position, &found.addresses.grpc) => return Ok(()),
+            (Err(error), _) => format!("may belong to another center than the gRPC endpoint ({error})"),
         };
         Err(Failure::Rejected(Error::Center(format!(
             "nothing was changed: the HTTP address {} is a guess, and {problem}; give --http-endpoint",
