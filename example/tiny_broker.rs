@@ -41,7 +41,7 @@ struct Arguments {
     #[arg(long, default_value = "if-new")]
     split_manifest: SplitManifest,
     /// On SIGTERM, go on serving for up to this time, such as 5m, while a shard needs this broker.
-    #[arg(long, value_name = "TIME", default_value = "0s", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "0s", value_parser = placement_broker::parse_duration)]
     safe_stop: Duration,
 }
 

@@ -15,6 +15,7 @@ const DIRECTION: &[(&str, &[&str])] = &[
         &[
             "broker-contract",
             "broker-log",
+            "input",
             "network",
             "placement-client",
         ],

@@ -103,6 +103,8 @@ pub use compaction::{Compactor, RecordKey};
 pub use error::Error;
 #[cfg(feature = "flags")]
 pub use flags::Flags;
+#[cfg(feature = "flags")]
+pub use input::duration::{DurationError, parse_duration};
 pub use placement_client as client;
 pub use placement_client::cluster::{IsrMember, ShardId};
 pub use producer::{Delivery, Producer, Written};

@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use chrono::{DateTime, Local, Offset};
+use input::duration::{DurationError, parse_duration};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -13,11 +14,11 @@ const MINUTES_BYTES: usize = "08:00".len();
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimeError {
     /// The text has no known form.
-    #[error("expected a time with its unit, such as 90s or 10m")]
+    #[error("{}", DurationError::Malformed)]
     Malformed,
-    /// The unit `M` is minutes to some programs, and months to others.
-    #[error("the unit M could be minutes or months: write `min` or `months`")]
-    CapitalM,
+    /// The text is a duration with two meanings.
+    #[error(transparent)]
+    Ambiguous(DurationError),
     /// A time has no zone, and would differ between UTC and this machine's zone, which has this offset.
     #[error(
         "this machine is not in UTC, so the time needs a zone: append {0} for local time, or Z for UTC"
@@ -37,12 +38,10 @@ impl TimeError {
 
 /// Parses a duration such as `90s`, `1h 30m` or `7D`.
 pub fn duration(text: &str) -> Result<Duration, TimeError> {
-    let duration =
-        humantime::parse_duration(&text.to_lowercase()).map_err(|_| TimeError::Malformed)?;
-    match humantime::parse_duration(text) {
-        Ok(with_months) if with_months != duration => Err(TimeError::CapitalM),
-        _ => Ok(duration),
-    }
+    parse_duration(text).map_err(|error| match error {
+        DurationError::Malformed => TimeError::Malformed,
+        DurationError::CapitalM => TimeError::Ambiguous(error),
+    })
 }
 
 /// Parses a time in RFC 3339, or one before `now` such as `-2h`. The seconds and the time of day may be left out, and
@@ -94,22 +93,6 @@ fn absolute(text: &str) -> Option<(SystemTime, bool)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn capital_m_is_refused_where_it_could_be_months() {
-        for (text, seconds) in [
-            ("30M", Err(TimeError::CapitalM)),
-            ("1h 30M", Err(TimeError::CapitalM)),
-            ("1HOUR30M", Ok(5_400)),
-            ("30m", Ok(1_800)),
-            ("30MIN", Ok(1_800)),
-            ("2months", Ok(2 * 2_630_016)),
-            ("7D", Ok(7 * 86_400)),
-            ("7 fortnights", Err(TimeError::Malformed)),
-        ] {
-            assert_eq!(duration(text), seconds.map(Duration::from_secs), "{text}");
-        }
-    }
 
     #[test]
     fn parts_of_a_time_may_be_left_out() {

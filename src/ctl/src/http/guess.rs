@@ -81,8 +81,12 @@ impl Client {
             (Ok(own), Some(found)) if found.cluster_id == own => return Ok(()),
             (Ok(_), _) => "does not belong to the center of the gRPC endpoint".to_owned(),
             // A login over gRPC needs a leader, which some changes of one member do not.
-            (Err(_), Some(found)) if origin.has_port(position, &found.addresses.grpc) => return Ok(()),
-            (Err(error), _) => format!("may belong to another center than the gRPC endpoint ({error})"),
+            (Err(_), Some(found)) if origin.has_port(position, &found.addresses.grpc) => {
+                return Ok(());
+            }
+            (Err(error), _) => {
+                format!("may belong to another center than the gRPC endpoint ({error})")
+            }
         };
         Err(Failure::Rejected(Error::Center(format!(
             "nothing was changed: the HTTP address {} is a guess, and {problem}; give --http-endpoint",
