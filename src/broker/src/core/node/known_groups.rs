@@ -9,17 +9,24 @@ use placement_client::cluster::Layout;
 use crate::Error;
 use crate::cause::{HiddenData, Unavailable};
 
-/// Each restore makes the center's revision jump by a multiple of two to this power.
+/// A restore takes the center's revision at least two to this power beyond that of the backup.
 const RESTORE_BITS: u32 = 40;
+/// Two restores of one backup differ only by their times: by more than this for each second between them. A center
+/// that has been restored counts each change as one. If a broker misses as many, it only asks whether its missing groups
+/// were deleted.
+const RESTORE_GAP: u64 = 1 << 16;
 
 /// The groups of the last layout, and the lost ones. The runtime stores this message, so its tags are never reused.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct KnownGroups {
     #[prost(btree_map = "uint32, message", tag = "1")]
     groups: BTreeMap<u32, KnownGroup>,
-    /// The high bits of the last layout's revision, which change with each restore.
+    /// The high bits of the last layout's revision, which are 0 until the first restore.
     #[prost(uint64, tag = "2")]
     era: u64,
+    /// After a restore, a revision within half of `RESTORE_GAP` of the last layout's. Otherwise 0.
+    #[prost(uint64, tag = "3")]
+    revision: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -52,8 +59,13 @@ impl KnownGroups {
     /// Takes the groups of a layout. Returns whether that has changed anything.
     pub(crate) fn update(&mut self, layout: &Layout) -> bool {
         let era = layout.revision >> RESTORE_BITS;
-        let is_restored = std::mem::replace(&mut self.era, era) != era;
-        let mut has_changed = is_restored;
+        let gap = layout.revision.abs_diff(self.revision);
+        let is_restored = self.era != era || (self.revision > 0 && gap >= RESTORE_GAP);
+        let mut has_changed = is_restored || (era > 0 && gap >= RESTORE_GAP / 2);
+        if has_changed {
+            self.era = era;
+            self.revision = if era > 0 { layout.revision } else { 0 };
+        }
         self.groups.retain(|id, known| {
             let listed = layout.groups.get(id);
             let is_whole = listed.is_some_and(|group| group.shards >= known.shards);
@@ -143,6 +155,10 @@ mod tests {
             (RESTORED, &[(1, 2)], &[(1, 4), (2, 2)]),
             (RESTORED + 1, &[(1, 3), (2, 2)], &[(1, 4)]),
             (RESTORED + 2, &[(1, 4)], &[]),
+            (RESTORED + 40_000, &[(1, 4), (5, 1), (6, 1)], &[]),
+            (RESTORED + 80_000, &[(1, 4), (5, 1)], &[]),
+            // The same backup is restored again, one second later than the first time.
+            (RESTORED + 424_000, &[(1, 2)], &[(1, 4), (5, 1)]),
         ] {
             let mut layout = Layout::default();
             layout.revision = revision;
