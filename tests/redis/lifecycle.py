@@ -245,10 +245,10 @@ def power_loss_keeps_the_data_of_the_last_in_sync_replicas(rig: AgentRig, writer
     for node in NODES:
         until("the end of its processes", lambda: not rig.pids(node))  # noqa: B023
         rig.start(node, f"rack{node}")
-    previews = until("all logs", lambda: [row for row in rig.request("recovery")["shards"] if len(row["logs"]) == 3])
-    assert not previews[0]["replicas_agree"] and previews[0]["chosen"] != stale, previews
+    count = len(writer.written)
+    until("writes without an administrator", lambda: len(writer.written) > count + 20)
+    assert rig.primary() != stale
     assert all(rig.request(f"nodes/{node}")["asynchronous"] for node in NODES)
-    rig.ctl("shard", "recover", "--all", "--accept-loss")
 
 
 def firewalled_primary_is_replaced(rig: AgentRig, _: Writer) -> None:
