@@ -12,8 +12,8 @@ use crate::cause::{HiddenData, Unavailable};
 /// A restore takes the center's revision at least two to this power beyond that of the backup.
 const RESTORE_BITS: u32 = 40;
 /// Two restores of one backup differ only by their times: by more than this for each second between them. A center
-/// that has been restored counts each change as one. If a broker misses as many, it only asks whether its missing groups
-/// were deleted.
+/// that has been restored counts each change as one. If a broker misses as many, it only asks whether its missing
+/// groups were deleted.
 const RESTORE_GAP: u64 = 1 << 16;
 
 /// The groups of the last layout, and the lost ones. The runtime stores this message, so its tags are never reused.

@@ -118,8 +118,8 @@ impl Options {
     }
 
     /// Goes on appending, reading, proposing and querying for up to 12 hours while the center is away. A shard does so
-    /// as long as all its replicas confirm its leader, and its answers stay linearizable. Reads too end while the center
-    /// and a replica are down.
+    /// as long as all its replicas confirm its leader, and its answers stay linearizable. Reads too end while the
+    /// center and a replica are down.
     ///
     /// An `Ok` then does not imply a lease, so use [`Broker::is_serving`](crate::Broker::is_serving) where you
     /// would check [`Broker::has_lease`](crate::Broker::has_lease). The broker also follows the
