@@ -325,3 +325,60 @@ async fn import_does_not_overwrite_existing_keys() -> Result<()> {
     ensure!(stderr.contains("the center itself"), "{stderr}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn import_after_the_switch_is_refused() -> Result<()> {
+    let etcd = Server::etcd()?;
+    let mut theirs = client::kv(&etcd.url()).await?;
+    for (change, is_source_changed) in [
+        ("kv put color new", true),
+        ("kv put other new", false),
+        ("kv del color", false),
+        ("kv del color", true),
+    ] {
+        let center = Server::center()?;
+        theirs.put(client::put("color", "old")).await?;
+        imported(&etcd, &center)?;
+        center.ctl().run(change)?;
+        if is_source_changed {
+            theirs.put(client::put("color", "late")).await?;
+        }
+        let mut ours = client::kv(&center.url()).await?;
+        let expected = contents(&mut ours).await?;
+        let output = import(&etcd, &center, true)?.output()?;
+        let is_explained = String::from_utf8_lossy(&output.stderr).contains("would undo");
+        ensure!(
+            output.status.code() == Some(1) && is_explained,
+            "{change}: {output:?}"
+        );
+        ensure!(contents(&mut ours).await? == expected);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn import_that_follows_ends_at_a_write_within_its_prefix() -> Result<()> {
+    let (etcd, center) = (Server::etcd()?, Server::center()?);
+    let mut theirs = client::kv(&etcd.url()).await?;
+    let mut command = import(&etcd, &center, false)?;
+    let mut follower = BackgroundImport(command.arg("--prefix=app/").spawn()?);
+    for value in ["first", "second", "third"] {
+        center.ctl().run("kv put outside 1")?;
+        theirs.put(client::put("app/color", value)).await?;
+        let arrived = || {
+            center
+                .ctl()
+                .run("kv get app/color")
+                .ok()
+                .filter(|text| text.contains(value))
+        };
+        wait::until("the import", DEADLINE, arrived)?;
+    }
+    center.ctl().run("kv put app/color mine")?;
+    theirs.put(client::put("app/color", "late")).await?;
+    let status = wait::until("the end of the import", DEADLINE, || {
+        follower.0.try_wait().ok()?
+    })?;
+    ensure!(status.code() == Some(1) && center.ctl().run("kv get app/color")?.contains("mine"));
+    Ok(())
+}

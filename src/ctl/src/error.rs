@@ -236,6 +236,13 @@ pub enum Error {
         counted(.0, "key")
     )]
     ImportOccupied(i64),
+    /// A client has changed an imported key.
+    #[error(
+        "a client has changed the key \"{0}\" in the center, and the import would undo such writes. If the clients \
+         have switched over, delete the key placement-center/import/etcd. To start again, also \
+         delete the imported keys"
+    )]
+    ImportSwitched(String),
     /// The center holds the checkpoint of another import.
     #[error(
         "the center holds an import of etcd cluster {cluster_id:016x} with the prefix {prefix:?}: resume that one, \

@@ -2,7 +2,8 @@
 //!
 //! Keys are copied in pages at one revision, and a watch continues from there. A checkpoint in the center, written in
 //! the same transaction as the data it covers, lets an interrupted import resume. A copy writes only differences, so it
-//! is simply repeated whenever something may be missing.
+//! is simply repeated whenever something may be missing. Once a client has changed an imported key, the import refuses
+//! to go on.
 
 pub mod arguments;
 mod batch;
@@ -10,6 +11,7 @@ mod checkpoint;
 mod copy;
 mod follow;
 mod leases;
+mod ownership;
 mod revision;
 
 use protocol::etcdserverpb::{RangeRequest, ResponseHeader};
@@ -85,6 +87,8 @@ struct Import {
     target: Session,
     key_range: KeyRange,
     checkpoint: Checkpoint,
+    /// The center's revision at the import's last write, if that is known.
+    last_write: Option<i64>,
     bump: Bump,
     leases: Leases,
     written: u64,
@@ -161,8 +165,12 @@ impl Import {
         }
         let stored = checkpoint::read(&target).await?;
         let is_resumed = stored.is_some();
+        let covered = stored
+            .as_ref()
+            .filter(|(checkpoint, _)| checkpoint.is_in_every_write || checkpoint.revision > 0);
+        let last_write = covered.map(|(_, revision)| *revision);
         let checkpoint = match stored {
-            Some(checkpoint) => checkpoint.verify_source(header.cluster_id, &prefix)?,
+            Some((checkpoint, _)) => checkpoint.verify_source(header.cluster_id, &prefix)?,
             None => {
                 let count = RangeRequest {
                     count_only: true,
@@ -176,19 +184,21 @@ impl Import {
             }
         };
         let leases = Leases::new(source.clone(), target.clone());
-        if checkpoint.revision > 0 {
-            leases.find().await?;
-        }
         let import = Import {
             source,
             target,
             key_range,
             checkpoint,
+            last_write,
             bump: arguments.bump.into(),
             leases,
             written: 0,
             deleted: 0,
         };
+        import.check_ownership().await?;
+        if import.checkpoint.revision > 0 {
+            import.leases.find().await?;
+        }
         if is_resumed {
             import.stay_ahead(header.revision).await?
         } else {
@@ -217,6 +227,7 @@ impl Import {
                 (StageResult::At(_), false) => LOST,
                 (StageResult::Recopy(reason), _) => reason,
             };
+            self.check_ownership().await?;
             report(&format!("{reason}; comparing everything again"));
             self.checkpoint.revision = 0;
         }

@@ -128,7 +128,8 @@ impl<'a> Writer<'a> {
             .filter(|change| matches!(change, Change::Put(_)));
         let puts = puts.count() as u64;
         let deletes = changes.len() as u64 - puts;
-        changes.extend(checkpoint.map(|checkpoint| Change::Put(checkpoint.put())));
+        let checkpoint = checkpoint.unwrap_or(&self.import.checkpoint);
+        changes.push(Change::Put(checkpoint.put()));
         match self.import.transact(&changes).await {
             // The changes may fit individually. The checkpoint stays last.
             Err(error) if is_too_large(&error) => {
@@ -145,7 +146,7 @@ impl<'a> Writer<'a> {
 }
 
 impl Import {
-    async fn transact_one(&self, change: &Change) -> Result<(), Error> {
+    async fn transact_one(&mut self, change: &Change) -> Result<(), Error> {
         match self.transact(std::slice::from_ref(change)).await {
             Err(error) if is_too_large(&error) => Err(Error::ImportTooLarge {
                 key: escaped(&change.key()[..change.key().len().min(KEY_BYTES_SHOWN)]),
@@ -155,7 +156,30 @@ impl Import {
         }
     }
 
-    async fn transact(&self, changes: &[Change]) -> Result<(), Error> {
+    /// Writes the changes, unless a client has written an imported key while the import follows etcd.
+    async fn transact(&mut self, changes: &[Change]) -> Result<(), Error> {
+        let Some(previous) = self.last_write.filter(|_| self.checkpoint.revision > 0) else {
+            self.last_write = Some(self.send_until_written(changes).await?);
+            return Ok(());
+        };
+        let checked = self.target_revision().await?;
+        if let Some(key) = self.written_between(previous, checked + 1).await? {
+            return Err(Error::ImportSwitched(escaped(&key)));
+        }
+        let revision = self.send_until_written(changes).await?;
+        self.last_write = Some(revision);
+        let Some(key) = self.written_between(checked, revision).await? else {
+            return Ok(());
+        };
+        // The checkpoint is newer than that key, so it must remember it.
+        self.checkpoint.changed_by_client = Some(escaped(&key));
+        self.send_until_written(&[Change::Put(self.checkpoint.put())])
+            .await?;
+        Err(Error::ImportSwitched(escaped(&key)))
+    }
+
+    /// Returns the center's revision after the changes.
+    async fn send_until_written(&self, changes: &[Change]) -> Result<i64, Error> {
         let request = TxnRequest {
             success: changes.iter().cloned().map(Change::operation).collect(),
             ..TxnRequest::default()
@@ -165,7 +189,7 @@ impl Import {
         loop {
             let writing = async || target.etcd().txn(target.request(request.clone())).await;
             match target.call(Effect::Write, writing).await {
-                Ok(_) => return Ok(()),
+                Ok(response) => return Ok(response.header.unwrap_or_default().revision),
                 Err(error) if attempt < ATTEMPTS_MAX && is_transient(&error) => {
                     attempt += 1;
                     tokio::time::sleep(RETRY_PAUSE).await;

@@ -19,6 +19,12 @@ pub struct Checkpoint {
     prefix: Vec<u8>,
     /// 0 until the full copy is complete.
     pub revision: i64,
+    /// Whether every transaction writes the checkpoint. Version 0.8.0 writes the pages of a full copy without it.
+    #[serde(default)]
+    pub is_in_every_write: bool,
+    /// A key that a client has changed while the import ran, escaped. It ends the import for good.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changed_by_client: Option<String>,
 }
 
 impl Checkpoint {
@@ -28,6 +34,8 @@ impl Checkpoint {
             cluster_id,
             prefix: prefix.to_vec(),
             revision: 0,
+            is_in_every_write: true,
+            changed_by_client: None,
         }
     }
 
@@ -44,7 +52,11 @@ impl Checkpoint {
 
     /// This checkpoint at another revision.
     pub fn at(self, revision: i64) -> Checkpoint {
-        Checkpoint { revision, ..self }
+        Checkpoint {
+            revision,
+            is_in_every_write: true,
+            ..self
+        }
     }
 
     /// The put that stores the checkpoint.
@@ -58,16 +70,15 @@ impl Checkpoint {
     }
 }
 
-/// Reads the checkpoint from the center.
-pub async fn read(target: &Session) -> Result<Option<Checkpoint>, Error> {
+/// Reads the checkpoint from the center, and the center's revision at which it was written.
+pub async fn read(target: &Session) -> Result<Option<(Checkpoint, i64)>, Error> {
     let request = RangeRequest {
         key: KEY.into(),
         ..RangeRequest::default()
     };
     let reply = super::range(target, request).await?;
-    let checkpoint = reply
-        .kvs
-        .first()
-        .map(|kv| serde_json::from_slice(&kv.value));
+    let checkpoint = reply.kvs.first().map(|kv| {
+        serde_json::from_slice(&kv.value).map(|checkpoint| (checkpoint, kv.mod_revision))
+    });
     checkpoint.transpose().map_err(|_| Error::ImportUnreadable)
 }

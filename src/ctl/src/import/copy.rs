@@ -140,6 +140,6 @@ fn page_keys(keys: usize, bytes: usize) -> i64 {
     i64::try_from(PAGE_BYTES / each).map_or(KEYS_MAX, |keys| keys.clamp(1, KEYS_MAX))
 }
 
-fn successor(key: &[u8]) -> Bytes {
+pub(super) fn successor(key: &[u8]) -> Bytes {
     [key, &[0]].concat().into()
 }

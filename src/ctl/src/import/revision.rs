@@ -26,7 +26,7 @@ impl Import {
         self.bump_from(own, source).await
     }
 
-    async fn target_revision(&self) -> Result<i64, Error> {
+    pub(super) async fn target_revision(&self) -> Result<i64, Error> {
         let request = RangeRequest {
             key: self.key_range.0.key.clone(),
             count_only: true,
