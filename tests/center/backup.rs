@@ -149,3 +149,137 @@ fn backup_of_a_new_center_has_a_format_that_version_0_6_saves() -> Result<()> {
     ensure!((1..=FORMAT_OF_0_6).contains(&format), "format {format}");
     Ok(())
 }
+
+/// Replaces the server's data with a backup, and returns its cluster id and the revision and token of new writes.
+fn restore_and_write(server: &mut Server, file: &Path) -> Result<(String, u64, u64)> {
+    server.kill()?;
+    fs::remove_dir_all(server.data())?;
+    let line = format!(
+        "-o json snapshot restore {} --data-path data --cluster-name test",
+        text(file)?
+    );
+    let restored: serde_json::Value = serde_json::from_str(&server.ctl().run(&line)?)?;
+    server.restart()?;
+    let send = |request: ureq::RequestBuilder<_>, body: &str| -> Result<serde_json::Value> {
+        let mut response = request.content_type("application/json").send(body)?;
+        Ok(serde_json::from_str(
+            &response.body_mut().read_to_string()?,
+        )?)
+    };
+    let url = server.http_url();
+    let written = send(ureq::put(format!("{url}/v1/kv/color")), "red")?;
+    let revision = written["revision"].as_u64().context("a revision")?;
+    let lease = send(
+        ureq::post(format!("{}/v3/lease/grant", server.url())),
+        r#"{"TTL": 600, "ID": 7}"#,
+    )?;
+    let owner = format!(r#"{{"owner": {{"lease": {}}}}}"#, lease["ID"]);
+    let lock = send(
+        ureq::put(format!("{url}/v1/clusters/log:main/locks/l")),
+        &owner,
+    )?;
+    let token = lock["claim"]["token"].as_u64().context("a token")?;
+    Ok((restored["cluster_id"].to_string(), revision, token))
+}
+
+#[test]
+fn second_restore_of_a_backup_repeats_no_revision_or_token() -> Result<()> {
+    let mut server = Server::center()?;
+    server.ctl().run("cluster create log:main")?;
+    server.ctl().run("snapshot save backup.snap")?;
+    let (file, copy) = (
+        server.dir().join("backup.snap"),
+        server.dir().join("copy.snap"),
+    );
+    fs::copy(&file, &copy)?;
+    let first = restore_and_write(&mut server, &file)?;
+    let second = restore_and_write(&mut server, &copy)?;
+    ensure!(
+        first.0 != second.0 && first.1 < second.1 && first.2 < second.2,
+        "{first:?}, then {second:?}"
+    );
+    Ok(())
+}
+
+#[test]
+fn second_recovery_from_a_copy_repeats_no_revision() -> Result<()> {
+    let mut server = Server::center()?;
+    server.ctl().run("kv put color blue")?;
+    server.stop()?;
+    let mut revisions = Vec::new();
+    for name in ["first", "second"] {
+        let copy = server.dir().join(name);
+        ensure_success(
+            &std::process::Command::new("cp")
+                .arg("-a")
+                .args([&server.data(), &copy])
+                .output()?,
+        )?;
+        let mut command = harness::server::center_command(&server.config_file())?;
+        command
+            .arg("--force-new-cluster")
+            .arg("--data-path")
+            .arg(&copy);
+        let _forced = harness::launch::serve(command, &server.dir().join("forced.txt"))?;
+        let written: serde_json::Value =
+            serde_json::from_str(&server.ctl().run("-o json kv put color red")?)?;
+        revisions.push(written["revision"].as_u64().context("a revision")?);
+    }
+    ensure!(revisions[0] < revisions[1], "{revisions:?}");
+    Ok(())
+}
+
+#[test]
+fn several_members_restore_with_one_fresh_stamp() -> Result<()> {
+    let server = Server::center()?;
+    server.ctl().run("snapshot save backup.snap")?;
+    let restore = |id: u64, flags: &str| {
+        let nodes = "--nodes 1=127.0.0.1:1,2=127.0.0.1:2";
+        let line = format!(
+            "-o json snapshot restore backup.snap --data-path d{id} --node-id {id} {nodes} {flags}"
+        );
+        server.ctl().outcome(&line)
+    };
+    let (code, printed) = restore(1, "")?;
+    ensure!(code != 0, "{printed}");
+    let (_, advice) = printed.split_once("add --stamp ").context("the remedy")?;
+    let stamp: u64 = advice.split(',').next().unwrap_or_default().parse()?;
+    ensure!(
+        restore(1, &format!("--stamp {}", stamp - 200_000))?
+            .1
+            .contains("more than a day")
+    );
+    let restored = |id| -> Result<_> {
+        let view: serde_json::Value =
+            serde_json::from_str(&restore(id, &format!("--stamp {stamp}"))?.1)?;
+        Ok((view["cluster_id"].clone(), view["new_revision"].clone()))
+    };
+    assert_eq!(restored(1)?, restored(2)?);
+    Ok(())
+}
+
+#[test]
+fn member_without_a_quorum_refuses_a_backup_unless_it_may_be_stale() -> Result<()> {
+    let mut cluster = harness::Cluster::three()?;
+    let leader = cluster.leader(harness::server::START_DEADLINE)?;
+    cluster
+        .others(leader)
+        .into_iter()
+        .try_for_each(|id| cluster.kill(id))?;
+    let server = cluster.member(leader)?;
+    let file = server.dir().join("stale.snap");
+    // The member still takes itself for the leader at the first attempt, and knows of none at the second.
+    for _attempt in 0..2 {
+        let output =
+            Etcdctl::new(&server.endpoint())?.run(&["snapshot", "save", text(&file)?], "")?;
+        let names_flag = String::from_utf8_lossy(&output.stderr).contains("--allow-stale");
+        ensure!(
+            !output.status.success() && names_flag && !file.exists(),
+            "{output:?}"
+        );
+    }
+    server
+        .ctl()
+        .run("snapshot save --allow-stale stale.snap")
+        .map(drop)
+}

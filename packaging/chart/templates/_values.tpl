@@ -24,6 +24,21 @@
 {{- if and .Values.backup.claimName .Values.backup.size -}}
 {{- fail "set backup.claimName for an existing claim or backup.size for a new one, not both" -}}
 {{- end -}}
+{{- if .Release.IsInstall -}}
+{{- $backup := .Values.backup -}}
+{{- if and $backup.className (not $backup.size) -}}
+{{- fail "backup.className has no effect without backup.size" -}}
+{{- end -}}
+{{- if and (not (or $backup.claimName $backup.size)) (or (ne $backup.schedule "17 * * * *") (ne (int $backup.keep) 48)) -}}
+{{- fail "backup.schedule and backup.keep have no effect: no backups are saved without backup.size or backup.claimName" -}}
+{{- end -}}
+{{- if and (not (.Values.dns).clusters) (or (.Values.dns).clusterIP (.Values.dns).staleSeconds) -}}
+{{- fail "dns.clusterIP and dns.staleSeconds have no effect without dns.clusters" -}}
+{{- end -}}
+{{- if and (not (.Values.auth).enableAtBootstrap) (ne ((.Values.auth).certificateUser | default "root") "root") -}}
+{{- fail "auth.certificateUser has no effect without auth.enableAtBootstrap: authentication would stay off" -}}
+{{- end -}}
+{{- end -}}
 {{- range $key, $value := include "placement-center.memberLabels" . | fromYaml -}}
 {{- if ne (dig $key $value ($.Values.podLabels | default dict) | toString) (toString $value) -}}
 {{- fail (printf "podLabels cannot change %s: the chart selects pods by it" $key) -}}
@@ -79,6 +94,10 @@
 {{- fail "replicas cannot go down to 1: the volumes of a larger cluster exist, and one member would have no quorum" -}}
 {{- end -}}
 {{- end -}}
+{{- $backups := print (include "placement-center.name" .) "-backups" -}}
+{{- if and .Release.IsInstall .Values.bootstrap (not (include "placement-center.lastVolume" .)) (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $backups) -}}
+{{- fail (printf "the claim %s has the backups of an earlier center, whose volumes are gone: install with bootstrap=false and restore one, or delete that claim to start an empty center" $backups) -}}
+{{- end -}}
 {{- if gt $ready 1 -}}
 {{- $env := dict -}}
 {{- range (first $running.spec.template.spec.containers).env -}}
@@ -110,7 +129,7 @@
 {{- end -}}
 {{- end -}}
 
-{{/* A section of `config` as a list of server flags. Unlike an unknown variable, an unknown flag is an error. */}}
+{{/* A section of `config` as a list of server flags. */}}
 {{- define "placement-center.flags" -}}
 {{- $managed := list "node_id" "node_alias" "cluster_name" "nodes" "join" "advertise_peer" "data_path" "addr" -}}
 {{- $managed = concat $managed (list "peer_addr" "metrics_addr" "grpc_port" "http_port" "peer_port" "metrics_port") -}}

@@ -143,6 +143,9 @@ fn serve(effective: &Effective, pod: Option<Pod>) -> u8 {
         effective.to_log().trim_end()
     );
     log_settings_warnings(effective);
+    if let Err(error) = effective.record_data_path() {
+        log::info!("cannot record where the relative data_path leads: {error}");
+    }
     let limit = memory::cgroup_limit();
     if let Some(sizes) = memory::apply_budget(&mut config, effective, limit) {
         log::info!("{sizes}");
@@ -288,10 +291,8 @@ async fn member(
     logging: Arc<Logging>,
     stop: Arc<Stop>,
 ) -> anyhow::Result<()> {
-    let encrypted = config.tls.client.is_set() || config.tls.peer.is_set();
-    // Handle SIGHUP only with TLS. Otherwise it should end the process, as when its terminal closes.
-    let hangups = encrypted.then(Hangups::watch).transpose();
-    let mut hangups = hangups.context("watch signals")?;
+    let is_encrypted = config.tls.client.is_set() || config.tls.peer.is_set();
+    let mut hangups = Hangups::watch(is_encrypted).context("watch signals")?;
     let Some(member) = SetMember::open(&config, pod)? else {
         return Box::pin(listed_member(config, listeners, logging, hangups, &stop)).await;
     };
@@ -326,8 +327,8 @@ async fn member(
     Ok(())
 }
 
-/// Runs a node that is not part of a set. While `nodes` lists a member of another center, it waits with its ports closed,
-/// so that clients try another address.
+/// Runs a node that is not part of a set. While `nodes` lists a member of another center, it waits with its ports
+/// closed, so that clients try another address.
 async fn listed_member(
     config: Config,
     mut listeners: Listeners,
@@ -415,7 +416,9 @@ async fn renew(hangups: Option<&mut Hangups>, renewal: Renewal) {
     };
     loop {
         hangups.next().await;
-        log::info!("SIGHUP received: reloading the [tls] files");
+        log::info!(
+            "SIGHUP received: reloading the [tls] files, if any; other settings need a restart"
+        );
         renewal.ask();
     }
 }
@@ -438,6 +441,7 @@ async fn announce(readiness: Readiness, serving: &str) {
             NotReady::NoLeader(_) => {
                 "a leader: a majority of the members must run and reach each other"
             }
+            NotReady::Forming(_) => "a majority of set.members to join the new cluster",
             NotReady::NoRead(_) | NotReady::Read(_) => "a response from the leader",
         };
         log::info!("not ready: {:#}", anyhow!(error));

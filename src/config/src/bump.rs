@@ -7,7 +7,8 @@ use state::bump::Bump;
 #[derive(Clone, Copy, Debug, Args)]
 pub struct BumpArguments {
     /// Move the key revision ahead by N, so that no client sees a revision twice; reads and watches at a skipped
-    /// revision fail as compacted. 0 keeps the numbering [default: 1000000000000]
+    /// revision fail as compacted. 0 keeps the numbering [default: 1000000000000, which in a recovery grows with the
+    /// clock]
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(..=Bump::MAX))]
     bump_revision: Option<u64>,
     /// Also compact all history before the new revision, forcing every watcher to resync

@@ -400,10 +400,14 @@ pub struct RestoreSnapshot {
     /// [default: this member only]
     #[arg(long, value_name = "N=HOST:PORT,...", value_delimiter = ',', value_parser = parse_member)]
     pub nodes: Vec<(u64, String)>,
-    /// 1 plus the number of earlier restores since this backup was saved; the same on all members. Multiplies the
-    /// default bump and issues greater tokens and epochs than those restores did
-    #[arg(long, value_name = "N", default_value = "1")]
-    pub attempt: NonZeroU8,
+    /// The time of this restore as `date +%s` prints it, which sets it apart from earlier ones. Several --nodes need
+    /// the same on all members [default: now]
+    #[arg(long, value_name = "SECONDS")]
+    pub stamp: Option<u64>,
+    /// Multiply the jumps of revisions, tokens and epochs: 1 plus the number of recoveries since this backup was
+    /// saved; the same on all members [default: 1]
+    #[arg(long, value_name = "N")]
+    pub attempt: Option<NonZeroU8>,
     #[command(flatten)]
     pub bump: BumpArguments,
 }

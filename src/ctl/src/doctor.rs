@@ -1,11 +1,14 @@
 //! `placement-ctl doctor`: diagnoses common problems and suggests remedies.
 
+mod backups;
 mod certificates;
 mod fleet;
+mod formation;
 mod here;
 mod members;
 mod peer_ports;
 mod rotation;
+mod space;
 
 use std::path::PathBuf;
 

@@ -21,7 +21,9 @@ mod read;
 mod state;
 
 pub use cursor::Cursor;
-pub use data_dir::{DataDir, FORMAT_MAX, FORMAT_MIN, Identity, OpenOptions, Stores, Watermark};
+pub use data_dir::{
+    DataDir, FORMAT_MAX, FORMAT_MIN, Identity, Marker, OpenOptions, Stores, Watermark,
+};
 pub use engine::{Crash, Fault, Loss, MemoryDisk, memory_stores};
 pub use error::{EngineError, Error, Result};
 pub use log_store::{LogStore, LogWrite, Record};

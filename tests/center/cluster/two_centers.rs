@@ -352,12 +352,11 @@ fn centers_with_one_cluster_id_are_told_from_two_names_of_one() -> Result<()> {
     Ctl::default().http(names).run("status --all").map(drop)
 }
 
-#[test]
-fn wiped_founder_of_a_grown_center_is_reported_through_the_others() -> Result<()> {
-    let mut site = Site::start(TOKEN)?;
+/// Lets two members join the first, and then takes its disk.
+fn grow_and_wipe(site: &mut Site, token: &str) -> Result<Vec<Server>> {
     let mut others = Vec::new();
     for id in [2, 3] {
-        let options = member(id, TOKEN, Origin::Joiner(vec![site.nodes[&1].clone()]));
+        let options = member(id, token, Origin::Joiner(vec![site.nodes[&1].clone()]));
         let mut server = Server::begin_on(Kind::Center, options, site.ports[&id])?;
         server.ready()?;
         others.push(server);
@@ -366,7 +365,66 @@ fn wiped_founder_of_a_grown_center_is_reported_through_the_others() -> Result<()
     wait::until("three voters", DEADLINE, is_settled)?;
     site.first.kill()?;
     fs::remove_dir_all(site.first.data())?;
+    Ok(others)
+}
+
+fn is_superseded(server: &mut Server) -> Result<()> {
+    let status = server
+        .process()
+        .wait(DEADLINE)
+        .context("an empty center serves")?;
+    let printed = server.process().printed();
+    ensure!(
+        status.code() == Some(3) && printed.contains("a center that still runs"),
+        "{status}: {printed}"
+    );
+    Ok(())
+}
+
+#[test]
+fn wiped_founder_of_a_grown_center_serves_no_empty_one() -> Result<()> {
+    let mut site = Site::start(TOKEN)?;
+    let mut others = grow_and_wipe(&mut site, TOKEN)?;
+    // Another address in `nodes` gives the empty center another cluster id.
+    let renamed = BTreeMap::from([(1, site.nodes[&1].replace("127.0.0.1", "localhost"))]);
+    let options = member(1, TOKEN, Origin::Initial(renamed));
+    let mut first = Server::begin_on(Kind::Center, options, site.ports[&1])?;
+    is_superseded(&mut first)?;
+    ensure!(!first.process().printed().contains("serving:"));
+    ensure!(others[0].ctl().until_ok("kv get color")?.contains("blue"));
+
+    others.iter_mut().try_for_each(Server::kill)?;
+    first.respawn()?;
+    is_superseded(&mut first)?;
+    fs::remove_file(first.data().join("SUPERSEDED"))?;
+    first.restart().map(drop)
+}
+
+#[test]
+fn wiped_founder_ignores_one_late_member_but_not_two() -> Result<()> {
+    let mut site = Site::start(TOKEN)?;
+    let mut others = grow_and_wipe(&mut site, TOKEN)?;
+    others.iter_mut().try_for_each(Server::kill)?;
     site.first.restart()?;
-    let reported = || finds_two_centers(&[&others[0]]);
-    wait::until("the report", DEADLINE, || reported().ok()).or_else(|_| reported())
+    wait::outlast(
+        "the time in which any caller counts",
+        std::time::Duration::from_secs(15),
+    );
+    others[0].respawn()?;
+    wait::outlast("the calls of one member", std::time::Duration::from_secs(5));
+    site.first.ctl().run("kv put color red")?;
+    others[1].respawn()?;
+    is_superseded(&mut site.first)
+}
+
+#[test]
+fn wiped_founder_stops_when_the_others_return_after_it() -> Result<()> {
+    let mut site = Site::start("")?;
+    let mut others = grow_and_wipe(&mut site, "")?;
+    others.iter_mut().try_for_each(Server::kill)?;
+    site.first.restart()?;
+    others.iter_mut().try_for_each(Server::respawn)?;
+    is_superseded(&mut site.first)?;
+    ensure!(others[0].ctl().until_ok("kv get color")?.contains("blue"));
+    Ok(())
 }

@@ -2,7 +2,10 @@
 
 use std::fs;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use harness::disk::Disk;
+use harness::launch;
+use harness::process::Process;
 use harness::server::START_DEADLINE;
 use harness::wait;
 
@@ -46,6 +49,9 @@ fn schedule_survives_a_restart_and_rotates_only_intact_backups_of_its_cluster() 
     let of_first_cluster = intact(&host)?;
     assert_eq!(of_first_cluster.len(), 1);
 
+    // A new center does not start beside backups of its name.
+    host.configure("node_id = 2\ndata_path = 'other'")?;
+    stop(host.serve()?)?;
     host.configure(
         "node_id = 2\ndata_path = 'other'\n[backup]\npath = 'backups'\ninterval_ms = \
          '1s'\nkeep = 2",
@@ -108,5 +114,137 @@ fn member_deletes_only_its_own_partial_backups() -> Result<()> {
     let _server = host.serve()?;
     await_age(&host, |age| age < 3600.0)?;
     assert_eq!((own.exists(), other.exists()), (false, true));
+    Ok(())
+}
+
+#[test]
+fn server_without_data_does_not_start_beside_its_backups() -> Result<()> {
+    let host = Host::new()?;
+    host.volume("backups", 0o2775)?;
+    host.configure("[backup]\npath = 'backups'")?;
+    let server = host.serve()?;
+    await_age(&host, f64::is_finite)?;
+    stop(server)?;
+    fs::remove_dir_all(host.path("data"))?;
+    let refusal = launch::serve(host.server(), &host.path("refused.txt")).err();
+    ensure!(
+        refusal.is_some_and(|error| error.to_string().contains("restore a backup")),
+        "an empty center serves"
+    );
+    let backup = intact(&host)?.concat();
+    let (file, _) = backup.split_once("  ").unwrap_or_default();
+    host.ctl()
+        .run(&format!("snapshot restore {file} --data-path data"))?;
+    host.serve().map(drop)
+}
+
+fn await_doctor(host: &Host, code: i32, text: &str) -> Result<()> {
+    wait::until(text, START_DEADLINE, || {
+        let outcome = host.ctl().outcome("doctor").ok()?;
+        (outcome.0 == code && outcome.1.contains(text)).then_some(())
+    })
+}
+
+#[test]
+fn doctor_fails_while_scheduled_backups_do() -> Result<()> {
+    let host = Host::new()?;
+    host.volume("backups", 0o2775)?;
+    host.configure("[backup]\npath = 'backups'\ninterval_ms = '1s'")?;
+    let _server = host.serve()?;
+    host.volume("backups", 0o2555)?;
+    await_doctor(&host, 1, "the last attempt has failed")?;
+    host.volume("backups", 0o2775)?;
+    await_doctor(&host, 0, "the newest is")
+}
+
+/// Writes about 480 kB for each number.
+fn put_noise(host: &Host, keys: std::ops::Range<u64>) -> Result<()> {
+    for key in keys {
+        let mut random = harness::random::Random::new(key);
+        let noise = String::from_iter((0..30_000).map(|_| format!("{:x}", random.bits())));
+        let output = host
+            .ctl()
+            .output_with(&format!("kv put key{key} -"), &noise)?;
+        ensure!(output.status.success(), "{output:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn killed_save_leaves_no_file() -> Result<()> {
+    let host = Host::new()?;
+    let directory = host.volume("backups", 0o2775)?;
+    let _server = host.serve()?;
+    put_noise(&host, 0..10)?;
+    let is_writing = |save: &Process| {
+        let descriptors = fs::read_dir(format!("/proc/{}/fd", save.pid()))
+            .into_iter()
+            .flatten();
+        let mut targets = descriptors.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok());
+        targets.any(|target| target.starts_with(&directory))
+    };
+    // A save that is quicker than the kill leaves its backup, and is repeated.
+    for _attempt in 0..50 {
+        let command = host.ctl().command("snapshot save backups/one.snap")?;
+        let mut save = Process::spawn("save", command, &host.path("save.txt"))?;
+        wait::until("the open file", START_DEADLINE, || {
+            (is_writing(&save) || save.ended().ok()?.is_some()).then_some(())
+        })?;
+        save.kill()?;
+        if fs::remove_file(directory.join("one.snap")).is_err() {
+            ensure!(save.printed().is_empty(), "{}", save.printed());
+            let left = Vec::from_iter(
+                fs::read_dir(&directory)?
+                    .flatten()
+                    .map(|entry| entry.file_name()),
+            );
+            ensure!(left.is_empty(), "{left:?}");
+            return Ok(());
+        }
+    }
+    anyhow::bail!("no save was interrupted")
+}
+
+#[test]
+#[ignore = "needs root and loop devices: make test"]
+fn lower_keep_ends_a_full_backup_disk_but_spares_the_newest_intact_backup() -> Result<()> {
+    let host = Host::new()?;
+    let disk = Disk::format_at(
+        host.path("image"),
+        host.volume("backups", 0o2775)?,
+        32 << 20,
+    )?;
+    host.volume("backups", 0o2775)?;
+    let server = host.serve()?;
+    // Two backups must take more than one and the blocks that the file system reserves for root.
+    put_noise(&host, 0..5)?;
+    let name = |year| format!("backups/placement-center-{year}0101T000000Z.snap");
+    for year in 2001..=2006 {
+        host.ctl().run(&format!("snapshot save {}", name(year)))?;
+    }
+    let exist = || Vec::from_iter((2001..=2006).filter(|year| host.path(&name(*year)).exists()));
+    disk.fill(0)?;
+    ensure!(
+        host.ctl()
+            .run("snapshot rotate backups placement-center 48")
+            .is_err()
+            && exist().len() == 6
+    );
+    host.ctl()
+        .run("snapshot rotate backups placement-center 5")?;
+    assert_eq!(exist(), [2003, 2004, 2005, 2006]);
+
+    // The schedule keeps the last intact backup, although the next one does not fit beside it.
+    stop(server)?;
+    let newest = intact(&host)?.pop().unwrap_or_default();
+    fs::remove_file(newest.split_once("  ").unwrap_or_default().0)?;
+    fs::write(host.path(&name(2006)), "corrupt")?;
+    let server = host.serve()?;
+    put_noise(&host, 5..32)?;
+    stop(server)?;
+    host.configure("[backup]\npath = 'backups'\ninterval_ms = '1s'\nkeep = 1")?;
+    let _server = host.serve()?;
+    await_doctor(&host, 1, "the last attempt has failed")?;
+    assert_eq!(exist(), [2005, 2006]);
     Ok(())
 }

@@ -81,7 +81,7 @@ impl Host {
         self.share(&self.path("node.toml"), 0o640)
     }
 
-    fn command(&self, program: &str) -> Command {
+    pub fn command(&self, program: &str) -> Command {
         let mut command = Command::new(self.path(program));
         command.current_dir(self.directory.path());
         command.env_clear().env("HOME", self.path("home"));

@@ -8,4 +8,5 @@ mod large_values;
 mod metrics_port;
 mod redis_conf;
 mod set;
+mod settings;
 mod volumes;

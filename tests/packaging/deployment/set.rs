@@ -3,10 +3,10 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use harness::launch;
 use harness::process::{Process, Signal};
 use harness::server::START_DEADLINE;
 use harness::wait;
+use harness::{Ctl, launch};
 use serde_json::Value;
 
 use super::host::{Host, printed, stop};
@@ -38,6 +38,51 @@ impl Machines {
 
     fn start_all(&self) -> Result<[Process; 3]> {
         Ok([self.start(1, "")?, self.start(2, "")?, self.start(3, "")?])
+    }
+
+    fn ctl(&self, machine: u8) -> Ctl {
+        let address = |port| format!("127.0.0.{machine}:{port}");
+        self.0
+            .ctl()
+            .grpc(address(self.0.grpc_port))
+            .http(address(self.0.http_port))
+    }
+
+    /// Restores a backup with the key `color` on the first machine.
+    fn restore(&self) -> Result<()> {
+        let source = Host::new()?;
+        let _server = source.serve()?;
+        source.ctl().run("kv put color blue")?;
+        source.ctl().run("snapshot save backup.snap")?;
+        self.0.volume("1", 0o2775)?;
+        let backup = source.path("backup.snap");
+        self.0
+            .ctl()
+            .run(&format!(
+                "snapshot restore {} --data-path 1/data",
+                backup.display()
+            ))
+            .map(drop)
+    }
+
+    /// Checks that a machine serves reads, but neither accepts a write nor is ready.
+    fn is_forming(&self, machine: u8) -> Result<()> {
+        self.ctl(machine).until_ok("kv get color")?;
+        let (code, printed) = self.ctl(machine).outcome("kv put color red")?;
+        ensure!(
+            code != 0 && printed.contains("majority of set.members"),
+            "{code}: {printed}"
+        );
+        let ready = ureq::get(format!(
+            "http://127.0.0.{machine}:{}/readyz",
+            self.0.http_port
+        ))
+        .call();
+        ensure!(
+            matches!(ready, Err(ureq::Error::StatusCode(503))),
+            "{ready:?}"
+        );
+        Ok(())
     }
 
     /// Waits until there are three voters and none has the id `former`. Returns their ids, ordered by machine.
@@ -231,4 +276,91 @@ fn only_an_address_that_may_still_arrive_is_worth_a_restart() -> Result<()> {
         ensure!(output.status.code() == Some(code), "{flag}: {output:?}");
     }
     Ok(())
+}
+
+#[test]
+fn first_write_to_a_new_set_outlasts_the_first_disk() -> Result<()> {
+    let machines = Machines::new("")?;
+    let [mut first, _second, _third] = machines.start_all()?;
+    machines.ctl(1).until_ok("kv put color blue")?;
+    first.kill()?;
+    fs::remove_dir_all(machines.0.path("1"))?;
+    let _first = machines.start(1, "")?;
+    assert_eq!(machines.ctl(2).until_ok("kv get color")?.trim(), "blue");
+    Ok(())
+}
+
+#[test]
+fn restored_set_of_five_accepts_writes_once_three_have_been_voters() -> Result<()> {
+    let machines = Machines::new("")?;
+    machines.restore()?;
+    let members =
+        [1, 2, 3, 4, 5].map(|machine| format!("127.0.0.{machine}:{}", machines.0.peer_port));
+    let five = format!("--set-members={}", members.join(","));
+    let mut first = machines.start(1, &five)?;
+    machines.is_forming(1)?;
+    let (code, printed) = machines.ctl(1).outcome("doctor")?;
+    ensure!(
+        code == 1 && printed.contains("majority of set.members"),
+        "{printed}"
+    );
+
+    first.kill()?;
+    let _first = machines.start(1, &five)?;
+    let _second = machines.start(2, &five)?;
+    wait::until("two voters", START_DEADLINE, || {
+        machines
+            .ctl(1)
+            .run("member list")
+            .ok()
+            .filter(|listed| listed.contains(" voter "))
+    })?;
+    machines.is_forming(2)?;
+    let _third = machines.start(3, &five)?;
+    for machine in 1..=3 {
+        machines.ctl(machine).until_ok("kv put color green")?;
+    }
+    Ok(())
+}
+
+#[test]
+fn neither_a_forced_nor_a_growing_set_waits_for_a_majority() -> Result<()> {
+    let machines = Machines::new("")?;
+    machines.restore()?;
+    let first = machines.start(1, "")?;
+    machines.ctl(1).until_ok("kv get color")?;
+    stop(first)?;
+    let first = machines.start(1, "--force-new-cluster")?;
+    machines.ctl(1).until_ok("kv put color red")?;
+    stop(first)?;
+
+    let members =
+        [1, 2, 3, 4, 5].map(|machine| format!("127.0.0.{machine}:{}", machines.0.peer_port));
+    let five = format!("--set-members={}", members.join(","));
+    let _servers = [machines.start(1, &five)?, machines.start(2, &five)?];
+    machines.ctl(1).until_ok("kv put color green")?;
+    machines.ctl(2).until_ok("kv put color white").map(drop)
+}
+
+#[test]
+fn set_without_data_waits_beside_a_backup_on_any_server() -> Result<()> {
+    let machines = Machines::new("")?;
+    machines.0.volume("backups", 0o2775)?;
+    let source = Host::new()?;
+    let _server = source.serve()?;
+    source.ctl().run(&format!(
+        "snapshot rotate {} placement-center 1",
+        machines.0.path("backups").display()
+    ))?;
+    let first = machines.start(1, "")?;
+    let _second = machines.start(2, "")?;
+    let third = machines.start(3, "--backup-path=backups")?;
+    let printed = wait::until("a wait or a start", START_DEADLINE, || {
+        Some(first.printed())
+            .filter(|text| text.contains("have backups") || text.contains("serving:"))
+    })?;
+    ensure!(!printed.contains("serving:"), "an empty center serves");
+    await_output(&third, "move the backups out of backup.path")?;
+    fs::rename(machines.0.path("backups"), machines.0.path("moved"))?;
+    machines.ctl(1).until_ok("kv put color blue").map(drop)
 }

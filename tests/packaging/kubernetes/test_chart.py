@@ -119,6 +119,10 @@ class Rendering(unittest.TestCase):
             "backup.size=1gb": "backup.size",
             "dns.clusters={main}": "clusters",
             "dns.clusters={redis:main},config.dns.port=53": "config.dns cannot set",
+            "backup.schedule=@daily": "no backups are saved without",
+            "backup.className=slow": "no effect without backup.size",
+            "dns.clusterIP=10.96.0.53": "no effect without dns.clusters",
+            "auth.certificateUser=ann": "authentication would stay off",
             "replicas=4": "replicas",
             "replica=3": "replica",
         }.items():
@@ -270,6 +274,15 @@ class Operations(unittest.TestCase):
         run("helm", "uninstall", NAME)
         with self.assertRaisesRegex(CommandError, "the volumes of a larger cluster exist"):
             self.install("--set=replicas=1")
+
+    def test_no_empty_center_is_installed_beside_its_backups(self) -> None:
+        self.install("--set=replicas=1,backup.size=1Gi")
+        until("the claim", lambda: run("kubectl", "get", f"pvc/data-{NAME}-0"))
+        run("helm", "uninstall", NAME, "--wait", "--cascade=foreground")
+        run("kubectl", "delete", f"pvc/data-{NAME}-0")
+        with self.assertRaisesRegex(CommandError, "install with bootstrap=false"):
+            self.install("--set=replicas=1,backup.size=1Gi")
+        self.install("--set=replicas=1,backup.size=1Gi,bootstrap=false", "--no-hooks")
 
     def test_upgrade_replaces_the_bind_job(self) -> None:
         self.install("--set=replicas=1,backup.size=1Gi")

@@ -391,7 +391,6 @@ fn mistyped_variables_are_rejected_and_others_ignored() {
         ("PLACEMENT_CENTER_SERVICE_HOST", "10.0.0.1"),
         ("PLACEMENT_CENTER_PORT", "tcp://10.0.0.1:8871"),
         ("PLACEMENT_CENTER_PORT_8871_TCP_ADDR", "10.0.0.1"),
-        ("PLACEMENT_CENTER_VERSION", "0.1.0"),
         ("PATH", "/bin"),
     ];
     load(&[], &orchestrator, None).expect("foreign variables are skipped");

@@ -1,7 +1,7 @@
 //! SIGINT and SIGTERM, which stop the server, and SIGHUP, which reloads its certificates.
 
 use std::fmt;
-use std::io;
+use std::io::{self, IsTerminal};
 
 use tokio::signal::unix::{self, SignalKind};
 
@@ -66,12 +66,16 @@ impl Signals {
 pub struct Hangups(unix::Signal);
 
 impl Hangups {
-    /// Installs the handler, replacing the default action.
+    /// Installs the handler, replacing the default action. A server without TLS in a terminal keeps the default, and so
+    /// ends with its terminal. A service manager would take that end for a clean one, and not restart it.
     ///
     /// # Errors
     /// The handler cannot be installed.
-    pub fn watch() -> io::Result<Hangups> {
-        Ok(Hangups(unix::signal(SignalKind::hangup())?))
+    pub fn watch(is_encrypted: bool) -> io::Result<Option<Hangups>> {
+        let has_terminal =
+            io::stdin().is_terminal() || io::stdout().is_terminal() || io::stderr().is_terminal();
+        let handler = (is_encrypted || !has_terminal).then(|| unix::signal(SignalKind::hangup()));
+        Ok(handler.transpose()?.map(Hangups))
     }
 
     /// Waits for the next SIGHUP. Cancel-safe.

@@ -1,7 +1,7 @@
 //! Reads `PLACEMENT_CENTER_*` variables.
 //!
-//! A variable that looks like a mistyped key is rejected. Other unknown ones are skipped, because Kubernetes sets
-//! PLACEMENT_CENTER_SERVICE_HOST, PLACEMENT_CENTER_PORT and more for a service named placement-center.
+//! An unknown one is rejected, apart from those that Kubernetes sets for a service whose name begins with
+//! placement-center, such as PLACEMENT_CENTER_SERVICE_HOST and PLACEMENT_CENTER_PORT.
 
 use std::ffi::OsString;
 
@@ -16,8 +16,8 @@ pub const PREFIX: &str = "PLACEMENT_CENTER_";
 /// named placement-center-http. No valid setting starts like that.
 const SERVICE_ADDRESSES: [&str; 3] = ["tcp://", "udp://", "sctp://"];
 
-/// Maximum edit distance at which an unknown name counts as a typo.
-const TYPING_ERRORS_MAX: usize = 2;
+/// An unknown name gets a suggestion if at most one in this many characters after the prefix differs.
+const SUGGESTION_EDITS_SHARE: usize = 2;
 
 /// Extracts the settings from the variables, in a stable order.
 pub fn read(variables: &[(OsString, OsString)]) -> Result<Vec<(&'static Key, Raw, Origin)>, Error> {
@@ -25,24 +25,42 @@ pub fn read(variables: &[(OsString, OsString)]) -> Result<Vec<(&'static Key, Raw
     let mut variables: Vec<_> = variables.iter().collect();
     variables.sort();
     for (name, value) in variables {
-        let Some(name) = name.to_str().filter(|name| name.starts_with(PREFIX)) else {
+        let Some(name) = name
+            .to_str()
+            .filter(|name| name.to_ascii_uppercase().starts_with(PREFIX))
+        else {
             continue;
         };
-        if is_service_port(name, value) {
+        if is_from_kubernetes(name, value) {
             continue;
         }
         let origin = Origin::Environment(name.to_owned());
         match SPELLINGS.iter().find(|key| key.variable() == name) {
             Some(key) => entries.push((key, raw(key, value, &origin)?, origin)),
-            None => reject_typo(name, origin)?,
+            None => return Err(unknown(name, origin)),
         }
     }
     Ok(entries)
 }
 
-fn is_service_port(name: &str, value: &OsString) -> bool {
+/// Whether the variable has one of the forms that Kubernetes gives to those of a service.
+fn is_from_kubernetes(name: &str, value: &OsString) -> bool {
     let begins = |scheme: &&str| value.as_encoded_bytes().starts_with(scheme.as_bytes());
-    name.ends_with("_PORT") && SERVICE_ADDRESSES.iter().any(begins)
+    let words: Vec<&str> = name.split('_').collect();
+    match words[..] {
+        [.., "PORT"] if SERVICE_ADDRESSES.iter().any(begins) => true,
+        [.., "SERVICE", "HOST"] => true,
+        [.., "PORT", port, "TCP" | "UDP" | "SCTP"]
+        | [
+            ..,
+            "PORT",
+            port,
+            "TCP" | "UDP" | "SCTP",
+            "PROTO" | "PORT" | "ADDR",
+        ] if port.parse::<u16>().is_ok() => true,
+        // The name of the port may follow.
+        _ => words.windows(2).any(|pair| pair == ["SERVICE", "PORT"]),
+    }
 }
 
 fn raw(key: &'static Key, value: &OsString, origin: &Origin) -> Result<Raw, Error> {
@@ -54,19 +72,17 @@ fn raw(key: &'static Key, value: &OsString, origin: &Origin) -> Result<Raw, Erro
     })
 }
 
-fn reject_typo(name: &str, origin: Origin) -> Result<(), Error> {
-    let near = SPELLINGS
+fn unknown(name: &str, origin: Origin) -> Error {
+    let capitals = name.to_ascii_uppercase();
+    let nearest = SPELLINGS
         .iter()
-        .map(|key| (strsim::damerau_levenshtein(name, &key.variable()), key))
-        .filter(|(edits, _)| *edits <= TYPING_ERRORS_MAX)
+        .map(|key| (strsim::damerau_levenshtein(&capitals, &key.variable()), key))
+        .filter(|(edits, _)| *edits <= (name.len() - PREFIX.len()) / SUGGESTION_EDITS_SHARE)
         .min_by_key(|(edits, _)| *edits);
-    match near {
-        None => Ok(()),
-        Some((_, key)) => Err(Error::Unknown {
-            what: "environment variable",
-            name: name.to_owned(),
-            nearest: Some(key.variable()),
-            origin,
-        }),
+    Error::Unknown {
+        what: "environment variable",
+        name: name.to_owned(),
+        nearest: nearest.map(|(_, key)| key.variable()),
+        origin,
     }
 }

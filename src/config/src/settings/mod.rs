@@ -8,6 +8,7 @@ mod environment;
 mod error;
 pub mod etcd;
 mod file;
+mod ineffective;
 pub mod keys;
 mod logs;
 mod paths;
@@ -15,6 +16,7 @@ mod raw;
 mod show;
 mod token;
 mod warnings;
+mod working_directory;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -102,6 +104,8 @@ pub struct Effective {
     etcd_variables: String,
     /// What each name of [`keys::RAISE_FORMAT`] is set to.
     raise_format: BTreeMap<&'static str, (bool, Origin)>,
+    /// The configuration file.
+    file: Option<PathBuf>,
 }
 
 impl Effective {
@@ -112,6 +116,7 @@ impl Effective {
             https_keys: BTreeSet::new(),
             etcd_variables: String::new(),
             raise_format: BTreeMap::new(),
+            file: None,
         }
     }
 
@@ -137,11 +142,9 @@ impl Effective {
         effective.settings.node.force_bump = layers.force_bump;
         effective.read_token_file()?;
         effective.derive();
-        if let Some(path) = &layers.file {
-            effective
-                .settings
-                .log
-                .look_beside(&spelling::expanded(path));
+        effective.file = layers.file.as_deref().map(spelling::expanded);
+        if let Some(path) = &effective.file {
+            effective.settings.log.look_beside(path);
         }
         effective.check_etcd_variables(layers)?;
         effective.check()?;

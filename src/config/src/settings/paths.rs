@@ -35,6 +35,7 @@ impl Effective {
                 })
             })?;
         }
+        self.check_working_directory()?;
         self.check_backups_apart()?;
         self.check_logs_apart()
     }

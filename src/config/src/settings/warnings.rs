@@ -12,21 +12,11 @@ impl Effective {
     pub fn warnings(&self) -> Vec<String> {
         let node = &self.settings.node;
         let mut warnings = node.address_warnings();
-        for key in &self.https_keys {
-            let (files, needed) = match *key {
-                "nodes" | "join" | "advertise_peer" | "peer_addr" => {
-                    (&node.tls.peer, "tls.peer_cert")
-                }
-                "addr" | "advertise_client" | "advertise_http" => (&node.tls.client, "tls.cert"),
-                _ => continue,
-            };
-            if !files.is_set() {
-                warnings.push(format!(
-                    "{key} has an https:// address, but that port is not encrypted: only \
-                     {needed} turns TLS on"
-                ));
-            }
-        }
+        warnings.extend(
+            self.ineffective()
+                .iter()
+                .map(|(key, reason)| format!("{key}: {reason}")),
+        );
         let directories = [
             ("data_path", &node.data_path),
             ("log.log_path", &self.settings.log.path),

@@ -130,9 +130,9 @@ impl Maintenance for Grpc<MaintenanceService> {
         request: Request<SnapshotRequest>,
     ) -> Result<Response<BackupStream>, Status> {
         // A member without a quorum must still be able to export its state.
-        let requires_leader = Call::requires_leader(&request);
+        let freshness = snapshot::Freshness::of(&request);
         let (call, SnapshotRequest {}) = Call::native(&self.frontend, Rpc::Snapshot, request)?;
-        snapshot::open(Arc::clone(&self.service), call, requires_leader).await
+        snapshot::open(Arc::clone(&self.service), call, freshness).await
     }
 
     async fn defragment(

@@ -31,7 +31,11 @@ async fn download(
     Query::parse(request.uri(), &[])?;
     // The length takes one pass over the state. Without it, a proxy could pass a truncated file on as complete.
     TimeoutExtension::of(&request).grant(Duration::MAX);
-    let starting = snapshot::start(Arc::clone(&shared.service), shared.deadline(), true);
+    let starting = snapshot::start(
+        Arc::clone(&shared.service),
+        shared.deadline(),
+        snapshot::Freshness::Current,
+    );
     let mut sender = audit_change(&"start a backup download", starting).await?;
     let first = sender.blob().await?.unwrap_or_default();
     let length = first.len() as u64 + sender.unsent_bytes();

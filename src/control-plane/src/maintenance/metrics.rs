@@ -5,6 +5,7 @@ use crate::clock::unix_seconds;
 use config::BackupConfig;
 use data_path::metrics::text::{Kind, Page};
 use data_path::raft::Raft;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Whether this member is corrupt or out of space, and how far its state was verified.
 pub fn alarms(page: &mut Page, raft: &Raft) {
@@ -43,6 +44,11 @@ pub fn backups(page: &mut Page, config: &BackupConfig, service: &MaintenanceServ
             "placement_backup_interval_seconds",
             "The age at which the next backup is due.",
             config.interval.as_secs_f64().to_string(),
+        ),
+        (
+            "placement_backup_failing",
+            "1 if the last attempt at a scheduled backup has failed.",
+            u8::from(service.is_backup_failing.load(Relaxed)).to_string(),
         ),
     ];
     for (name, help, value) in gauges {

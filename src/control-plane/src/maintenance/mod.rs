@@ -11,6 +11,8 @@ pub mod metrics;
 pub mod monitor;
 mod snapshot;
 
+pub use snapshot::ALLOW_STALE_METADATA;
+
 /// Maximum concurrent backups. Each reads the whole state and pins the data deleted meanwhile.
 pub const BACKUPS_MAX: usize = 2;
 
@@ -24,10 +26,13 @@ pub struct MaintenanceService {
     pub backups: Arc<Semaphore>,
     /// The Unix time of the newest backup in `backup.path`.
     pub newest_backup: Mutex<Option<u64>>,
+    /// Whether the last attempt at a scheduled backup has failed.
+    pub is_backup_failing: AtomicBool,
 }
 
 use crate::members::Admin;
 use data_path::raft::Raft;
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use tokio::sync::Semaphore;

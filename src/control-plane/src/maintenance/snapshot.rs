@@ -4,7 +4,7 @@
 use super::MaintenanceService;
 use super::backup::file::{self, Header};
 use bytes::Bytes;
-use consensus::ProposeError;
+use consensus::{ProposeError, ReadError};
 use data_path::error::{Outcome, ServiceError};
 use data_path::raft::{Caller, Deadline};
 use data_path::server::grpc::call::Call;
@@ -15,12 +15,43 @@ use std::pin::Pin;
 use std::sync::Arc;
 use storage::Snapshot;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use tonic::{Code, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 /// Bytes of the file in one message, as in etcd.
 const BLOB_BYTES: usize = 32 * 1024;
 /// Chunks read ahead of the client, about 256 KiB each.
 const CHUNKS_AHEAD: usize = 4;
+
+/// Metadata key of a `Snapshot` call that accepts the state of a member without a leader.
+pub const ALLOW_STALE_METADATA: &str = "placement-allow-stale";
+
+/// What a member does if it cannot confirm that it has every acknowledged write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Freshness {
+    /// It fails with the cause, on which the caller tries another member.
+    Current,
+    /// It fails with an error that ends the caller's attempts, and names the way to a stale backup.
+    CurrentByDefault,
+    /// It sends its own state.
+    Stale,
+}
+
+impl Freshness {
+    /// What a `Snapshot` call asks for.
+    pub(super) fn of<T>(request: &Request<T>) -> Freshness {
+        if Call::requires_leader(request) {
+            Freshness::Current
+        } else if request
+            .metadata()
+            .get(ALLOW_STALE_METADATA)
+            .is_some_and(|value| value == "true")
+        {
+            Freshness::Stale
+        } else {
+            Freshness::CurrentByDefault
+        }
+    }
+}
 
 /// The response stream of `Snapshot`.
 pub type BackupStream = Pin<Box<dyn Stream<Item = Result<SnapshotResponse, Status>> + Send>>;
@@ -49,9 +80,9 @@ pub(super) struct BackupSender {
 pub(super) async fn open(
     service: Arc<MaintenanceService>,
     call: Call,
-    requires_leader: bool,
+    freshness: Freshness,
 ) -> Result<Response<BackupStream>, Status> {
-    match start(service, call.deadline(), requires_leader).await {
+    match start(service, call.deadline(), freshness).await {
         Ok(sender) => Ok(Response::new(Box::pin(stream::unfold(
             Some((sender, call)),
             next,
@@ -60,14 +91,13 @@ pub(super) async fn open(
     }
 }
 
-/// Takes a snapshot that includes every acknowledged write. Without a leader that cannot be established, and the backup
-/// holds this member's local state, unless the client `requires_leader`.
+/// Takes a snapshot that includes every acknowledged write. Only a member with a leader can establish that.
 pub(super) async fn start(
     service: Arc<MaintenanceService>,
     deadline: Deadline,
-    requires_leader: bool,
+    freshness: Freshness,
 ) -> Result<BackupSender, ServiceError> {
-    let frozen = take_snapshot(&service, deadline, requires_leader).await?;
+    let frozen = take_snapshot(&service, deadline, freshness).await?;
     let (chunks_tx, chunks_rx) = mpsc::channel(CHUNKS_AHEAD);
     let cluster_id = service.raft.identity.cluster_id;
     // The reader stops at the latest when the stream drops the receiver.
@@ -90,20 +120,36 @@ pub(super) async fn start(
 async fn take_snapshot(
     service: &MaintenanceService,
     deadline: Deadline,
-    requires_leader: bool,
+    freshness: Freshness,
 ) -> Result<(Snapshot, OwnedSemaphorePermit), ServiceError> {
     let permit = Arc::clone(&service.backups).try_acquire_owned();
     let permit = permit.map_err(|_| ServiceError::Propose(ProposeError::Overloaded))?;
-    if service.raft.handle.status().leader.is_some() {
-        service.raft.read_barrier(deadline).await?;
-    } else if requires_leader {
-        return Err(ServiceError::NoLeader);
-    } else {
-        log::warn!(
+    let raft = &service.raft;
+    // etcd's clients do not try again, so they wait for an election. The response must reach the caller in time.
+    let confirmed = match freshness {
+        Freshness::Current | Freshness::Stale if raft.handle.status().leader.is_none() => {
+            Err(ServiceError::NoLeader)
+        }
+        Freshness::Current => raft.read_barrier(deadline).await,
+        _ => {
+            raft.read_barrier(deadline.no_later_than(raft.leader_wait))
+                .await
+        }
+    };
+    let is_cut_off = matches!(
+        confirmed,
+        Err(ServiceError::NoLeader
+            | ServiceError::TimedOut(_)
+            | ServiceError::Read(ReadError::NoLeader | ReadError::LeaderChanged))
+    );
+    match freshness {
+        Freshness::CurrentByDefault if is_cut_off => return Err(ServiceError::StaleBackup),
+        Freshness::Stale if is_cut_off => log::warn!(
             "sending a backup to {} without a leader: it lacks what the cluster has committed after revision {}",
             Caller::described(),
-            service.raft.published.kv.revision()
-        );
+            raft.published.kv.revision()
+        ),
+        _ => confirmed?,
     }
     let snapshot = service.raft.state.snapshot();
     Ok((snapshot.map_err(state::kv::ReadFailure::from)?, permit))

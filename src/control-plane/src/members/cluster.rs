@@ -68,6 +68,8 @@ pub struct Cluster {
     pub audit_log: Arc<dyn AuditLog>,
     /// Cancelled once this member knows that it was removed.
     pub removed: CancellationToken,
+    /// Cancelled once clients' writes need not wait for more voters.
+    pub formed: CancellationToken,
 }
 
 impl Cluster {
@@ -291,6 +293,10 @@ impl Cluster {
                 .negotiated(link.node_id)
                 .map(|link| link.protocol.name().to_owned()),
         });
+        let initial_format = self.state.is_directory_new().then_some(self.initial_format);
+        let mut features = super::features::capabilities(initial_format);
+        features
+            .extend((!self.formed.is_cancelled()).then(|| super::formation::FEATURE.to_owned()));
         NodeStatus {
             links: links.collect(),
             node_id: self.node_id,
@@ -308,9 +314,7 @@ impl Cluster {
             revision: self.published.kv.revision(),
             figures: Some(self.stats().await),
             integrity: Some(self.published.integrity.report(self.node_id).into()),
-            features: super::features::capabilities(
-                self.state.is_directory_new().then_some(self.initial_format),
-            ),
+            features,
             data_format: Some(self.state.directory_format()),
             orphaned_brokers: self.published.placement.has_orphaned_brokers(),
             stall: describe_stall(&self.handle, STALL_TIME + self.heartbeat),

@@ -4,6 +4,7 @@
 pub mod audit;
 mod changes;
 mod cluster;
+pub mod formation;
 pub mod grpc;
 pub mod http;
 pub mod metrics;

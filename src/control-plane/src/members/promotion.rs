@@ -1,4 +1,5 @@
-//! Automatic promotion: the leader promotes a learner that has kept up with the log for three seconds.
+//! Automatic promotion: the leader promotes a learner that has kept up with the log for three seconds. While
+//! clients' writes wait for a new set to form, there is no load to keep up with, and it checks more often.
 
 use consensus::{Handle, MemberChange, Role, Status};
 use prost::Message;
@@ -11,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 /// How often the learners are checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const FORMING_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Consecutive checks that a learner must pass.
 const CHECKS_REQUIRED: u32 = 6;
 /// Maximum lag of a learner that keeps up, in entries. The consensus group checks this again.
@@ -64,13 +66,19 @@ fn stays_learner(members: &Members, id: u64) -> bool {
 pub async fn promote<R: Send + 'static>(
     handle: Handle<R>,
     members: Arc<members::MembersReader>,
+    formed: CancellationToken,
     stop: CancellationToken,
 ) -> Result<(), !> {
     let mut tracker = PromotionTracker::default();
     loop {
+        let interval = if formed.is_cancelled() {
+            CHECK_INTERVAL
+        } else {
+            FORMING_CHECK_INTERVAL
+        };
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            () = tokio::time::sleep(CHECK_INTERVAL) => {}
+            () = tokio::time::sleep(interval) => {}
         }
         let known = members.members();
         let candidate = tracker.check(&handle.status(), |id| stays_learner(&known, id));

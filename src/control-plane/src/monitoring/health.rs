@@ -1,7 +1,8 @@
 //! `/health`, `/livez` and `/readyz`, in etcd's formats.
 //!
 //! Live means that this member can read its own state and is not stuck. Ready means that it would help to keep the
-//! quorum: it also needs a linearizable read, a vote, links to the other voters and no corruption.
+//! quorum: it also needs a linearizable read, a vote, links to the other voters and no corruption. A new cluster must
+//! also accept writes.
 
 use super::Shared;
 use crate::members::{MemberView, describe_stall};
@@ -47,6 +48,7 @@ const CHECK_READY: Parameter = Parameter::new(
         "non_learner",
         "progress",
         "peer_links",
+        "formed",
     ]),
     "The name of a check.",
 );
@@ -129,6 +131,8 @@ enum Check {
     NotStuck,
     /// This member could form a quorum without the leader, unless too few others are up.
     PeerLinks,
+    /// A new cluster has enough voters to accept writes.
+    Formed,
 }
 
 /// A restart costs more than a wait, so a member counts as stuck only after this many request timeouts.
@@ -142,6 +146,7 @@ const READY: &[Check] = &[
     Check::NonLearner,
     Check::Progress,
     Check::PeerLinks,
+    Check::Formed,
 ];
 
 impl Check {
@@ -154,6 +159,7 @@ impl Check {
             Check::Progress => "progress",
             Check::NotStuck => "not_stuck",
             Check::PeerLinks => "peer_links",
+            Check::Formed => "formed",
         }
     }
 
@@ -165,6 +171,10 @@ impl Check {
             Check::Progress => progress(shared, shared.limits.timeout),
             Check::NotStuck => progress(shared, STUCK_TIMEOUTS * shared.limits.timeout),
             Check::PeerLinks => peer_links(shared).await,
+            Check::Formed => shared
+                .raft
+                .check_formed()
+                .map_err(|error| error.to_string()),
             Check::NonLearner => {
                 let status = shared.raft.handle.status();
                 let voter = status.voters.contains(&status.node_id);
@@ -178,9 +188,10 @@ impl Check {
     }
 }
 
-/// Whether `/readyz` would succeed.
+/// Whether `/readyz?exclude=formed` would succeed. Other servers must be able to join a cluster that is forming.
 pub async fn is_ready(shared: &Shared) -> bool {
-    try_join_all(READY.iter().map(|check| check.run(shared)))
+    let checks = READY.iter().filter(|check| **check != Check::Formed);
+    try_join_all(checks.map(|check| check.run(shared)))
         .await
         .is_ok()
 }
@@ -274,6 +285,9 @@ async fn unhealthy(shared: &Shared, uri: &Uri) -> String {
     }
     if !serializable && shared.raft.handle.status().leader.is_none() {
         return "RAFT NO LEADER".to_owned();
+    }
+    if !serializable && let Err(error) = shared.raft.check_formed() {
+        return format!("FORMING:{error}");
     }
     let checks = [
         Check::SerializableRead,

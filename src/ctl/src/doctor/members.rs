@@ -6,10 +6,11 @@ use std::time::{Duration, SystemTime};
 use rest::Open;
 
 use rest::members::NodeStatus;
-use rest::status::{MemberStatus, Status, Store};
+use rest::status::{MemberStatus, Status};
 use tokio::time::sleep;
 
 use super::rotation::RevocationLists;
+use super::space::{compaction, quota};
 use super::{CheckResult, Finding};
 use crate::Error;
 use crate::http::Client;
@@ -29,12 +30,6 @@ const CLOCK_SECONDS_MAX: u64 = 2;
 
 /// A member that is down for longer than the log's age needs a full snapshot.
 const LOG_AGE_MS_MIN: u64 = 10 * 60 * 1000;
-
-/// Quota usage at which to warn.
-const QUOTA_PERCENT_MAX: u64 = 80;
-
-/// Quota usage at which to warn if history has never been compacted.
-const UNCOMPACTED_PERCENT_MAX: u64 = 10;
 
 /// Same threshold as for the local disk.
 const SYNC_SECONDS_MAX: f64 = 0.025;
@@ -68,6 +63,7 @@ pub async fn check(client: &Client) -> Vec<Finding> {
         leader(&cluster),
         voters(&cluster),
     ];
+    findings.extend(super::formation::check(statuses(&cluster)));
     findings.extend(cluster.members.iter().filter_map(stuck));
     findings.extend(
         [
@@ -353,53 +349,6 @@ fn versions(cluster: &Cluster) -> Finding {
     }
 }
 
-fn quota(store: &Store) -> Finding {
-    let quota = store.quota_bytes.max(1);
-    let percent = store.logical_bytes.saturating_mul(100) / quota;
-    let summary = format!("{percent} % of {} MiB", quota >> 20);
-    match percent {
-        0..QUOTA_PERCENT_MAX => Finding::good("space", summary),
-        _ => {
-            let outcome = if percent < 100 {
-                CheckResult::Warning
-            } else {
-                CheckResult::Bad
-            };
-            Finding::new("space", outcome, summary).advise(
-                "writes are rejected above the quota: compact, delete, or raise storage.quota_mib",
-            )
-        }
-    }
-}
-
-/// Nothing for a release that does not report the setting.
-fn compaction(store: &Store) -> Option<Finding> {
-    if store.auto_compaction? {
-        return Some(Finding::good("compaction", "automatic"));
-    }
-    let percent = store.logical_bytes.saturating_mul(100) / store.quota_bytes.max(1);
-    Some(match store.compacted_revision {
-        0 if percent < UNCOMPACTED_PERCENT_MAX => Finding::good(
-            "compaction",
-            "none yet; history grows unless a client compacts or \
-             storage.auto_compaction_period_ms is set",
-        ),
-        0 => Finding::new(
-            "compaction",
-            CheckResult::Warning,
-            "history has never been compacted",
-        )
-        .advise(
-            "it grows until writes stop at the quota: storage.auto_compaction_period_ms = \
-             3600000 keeps an hour of it",
-        ),
-        revision => Finding::good(
-            "compaction",
-            format!("by a client, up to revision {revision}"),
-        ),
-    })
-}
-
 /// Checks one member's clock, disk and certificates through its own HTTP address.
 fn check_member(
     client: &Client,
@@ -428,6 +377,7 @@ fn check_member(
                 .into_iter()
                 .chain(disk)
                 .chain(certificates)
+                .chain(super::backups::check(&member.alias, &metrics))
                 .chain(super::rotation::check(&member.alias, &metrics, leader))
                 .collect()
         }

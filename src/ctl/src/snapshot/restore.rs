@@ -1,14 +1,20 @@
 //! `snapshot restore`: creates the data directory of a new cluster from a backup.
 
 use std::io::BufReader;
+use std::num::NonZeroU8;
 
+use placement_center::clock::unix_millis;
 use placement_center::maintenance::backup::{self, Plan};
 use serde::Serialize;
+use state::bump::{Bump, Jump};
 
 use crate::Error;
 use crate::arguments::RestoreSnapshot;
 use crate::output::{Output, table};
 use crate::progress::Progress;
+
+/// A `--stamp` further from now than this was probably copied from an earlier restore.
+const STAMP_AGE_MS_MAX: u64 = 24 * 3600 * 1000;
 
 /// The printed result.
 #[derive(Debug, Serialize)]
@@ -23,6 +29,40 @@ struct View {
     keys: u64,
 }
 
+/// Decides how far the counters move. Several members must restore the same state, so none can use its own clock.
+fn jump(arguments: &RestoreSnapshot, now_ms: u64) -> Result<Jump, String> {
+    let revisions = Bump::from(arguments.bump).revisions;
+    let now = now_ms / 1000;
+    let time_ms = match arguments.stamp.map(|seconds| seconds.saturating_mul(1000)) {
+        Some(stamp) if stamp.abs_diff(now_ms) > STAMP_AGE_MS_MAX => {
+            return Err(format!(
+                "--stamp is more than a day from this machine's clock: pass --stamp {now} on every member"
+            ));
+        }
+        Some(stamp) => Some(stamp),
+        None if revisions == Some(0) => None,
+        None if arguments.nodes.len() <= 1 => Some(now_ms),
+        // The operator has chosen the distance.
+        None if arguments.attempt.is_some() || revisions.is_some() => None,
+        None => {
+            return Err(format!(
+                "an earlier restore of this backup would have issued the same revisions and tokens: add --stamp {now}, \
+                 the same number on every member, or restore one member and let the others join"
+            ));
+        }
+    };
+    if time_ms.is_some_and(|time_ms| time_ms < Jump::EPOCH_MS) {
+        return Err(
+            "this machine's clock is before 2025, so revisions and tokens could repeat: set it"
+                .to_owned(),
+        );
+    }
+    Ok(Jump {
+        attempt: arguments.attempt.unwrap_or(NonZeroU8::MIN),
+        time_ms,
+    })
+}
+
 /// Restores a backup.
 pub fn run(output: &Output, arguments: &RestoreSnapshot) -> Result<(), Error> {
     let (file, length) = super::open(&arguments.file)?;
@@ -31,7 +71,7 @@ pub fn run(output: &Output, arguments: &RestoreSnapshot) -> Result<(), Error> {
         node_id: arguments.node_id,
         cluster_name: arguments.cluster_name.clone(),
         nodes: arguments.initial_members(),
-        attempt: arguments.attempt,
+        jump: jump(arguments, unix_millis()).map_err(Error::Center)?,
         bump: arguments.bump.into(),
     };
     let mut progress = Progress::new("restoring", length);

@@ -4,11 +4,12 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use placement_center::maintenance::backup::PARTIAL_PREFIX;
+use placement_center::maintenance::ALLOW_STALE_METADATA;
+use placement_center::maintenance::backup::{PARTIAL_PREFIX, Partial};
 use protocol::etcdserverpb::SnapshotRequest;
-use tempfile::NamedTempFile;
 use tokio::time::timeout;
 use tonic::Code;
+use tonic::metadata::MetadataValue;
 
 use super::View;
 use crate::Error;
@@ -45,9 +46,8 @@ pub async fn run(
         _ => Path::new("."),
     };
     let download = async || {
-        let mut file =
-            NamedTempFile::with_prefix_in(PARTIAL_PREFIX, parent).map_err(failed("create"))?;
-        match receive(&session, &mut file, allows_stale).await {
+        let file = Partial::create(parent, PARTIAL_PREFIX).map_err(failed("create"))?;
+        match receive(&session, file.file(), allows_stale).await {
             Ok(()) => Ok(file),
             Err(Failed::Write(source)) => Err(failed("write")(source)),
             Err(Failed::Receive(error)) => Err(error),
@@ -68,10 +68,15 @@ pub async fn run(
             }
             error => error,
         })?;
-    file.as_file().sync_all().map_err(failed("write"))?;
-    let backup = super::verify(file.path(), "checking")?;
-    let placed = file.persist_noclobber(path);
-    placed.map_err(|error| failed("create")(error.error))?;
+    file.file().sync_all().map_err(failed("write"))?;
+    let backup = super::verify(&file.path(), "checking").map_err(|error| match error {
+        Error::Backup { source, .. } => Error::Backup {
+            path: path.to_owned(),
+            source,
+        },
+        error => error,
+    })?;
+    file.persist(path).map_err(failed("create"))?;
     let synced = std::fs::File::open(parent).and_then(|parent| parent.sync_all());
     synced.map_err(failed("sync"))?;
     Ok(output.print(&View::new(&backup), View::table)?)
@@ -84,12 +89,16 @@ enum Failed {
 
 async fn receive(
     session: &Session,
-    file: &mut NamedTempFile,
+    mut file: &std::fs::File,
     allows_stale: bool,
 ) -> Result<(), Failed> {
     let mut client = session.maintenance();
     let opening = client.snapshot(if allows_stale {
-        session.streaming_request(SnapshotRequest {})
+        let mut request = session.streaming_request(SnapshotRequest {});
+        request
+            .metadata_mut()
+            .insert(ALLOW_STALE_METADATA, MetadataValue::from_static("true"));
+        request
     } else {
         session.request_with_leader(SnapshotRequest {})
     });

@@ -3,16 +3,17 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use placement_center::maintenance::backup::Series;
+use placement_center::maintenance::backup::{Series, is_out_of_space};
+use protocol::etcdserverpb::StatusRequest;
 use serde::Serialize;
 
 use super::View;
 use crate::Error;
 use crate::arguments::RotateSnapshots;
 use crate::output::{Output, notify, printable};
-use crate::session::Session;
+use crate::session::{Effect, Session};
 
-/// Saves a backup, and deletes older ones only once that has succeeded.
+/// Saves a backup, and deletes older ones once that has succeeded, or earlier if the disk is full.
 pub async fn rotate(
     session: Session,
     output: &Output,
@@ -25,11 +26,37 @@ pub async fn rotate(
     };
     let series = Series::new(&arguments.directory, &arguments.name);
     let new = series.prepare().map_err(failed)?;
-    super::save(session, output, &new, false).await?;
-    for path in series.rotate(&new, arguments.keep.get()).map_err(failed)? {
+    let keep = arguments.keep.get();
+    let mut saved = super::save(session.clone(), output, &new, false).await;
+    if matches!(&saved, Err(Error::File { source, .. }) if is_out_of_space(source)) {
+        let ask = async || {
+            session
+                .maintenance()
+                .status(session.request(StatusRequest {}))
+                .await
+        };
+        let header = session
+            .call(Effect::Read, ask)
+            .await?
+            .header
+            .unwrap_or_default();
+        let removed = series
+            .make_room(header.cluster_id, header.revision, keep)
+            .map_err(failed)?;
+        report(&removed);
+        if !removed.is_empty() {
+            saved = super::save(session, output, &new, false).await;
+        }
+    }
+    saved?;
+    report(&series.rotate(&new, keep).map_err(failed)?);
+    Ok(())
+}
+
+fn report(removed: &[PathBuf]) {
+    for path in removed {
         notify(&format!("removed {}", path.display()));
     }
-    Ok(())
 }
 
 /// One file of the directory.

@@ -57,6 +57,24 @@ pub(super) fn not_leading() -> ErrorInfo {
     )
 }
 
+pub(super) fn forming() -> ErrorInfo {
+    let message = "the new cluster accepts writes once a majority of set.members are voters: start the other servers, \
+                   or restart this one with a shorter list";
+    unavailable(message, "forming", Outcome::NotApplied)
+}
+
+/// etcd's clients retry a snapshot for ever on UNAVAILABLE.
+pub(super) fn stale_backup() -> ErrorInfo {
+    row(
+        Code::FailedPrecondition,
+        "this member reaches no leader, so its backup could lack acknowledged writes: ask another member, or run \
+         `placement-ctl snapshot save --allow-stale` of version 0.9.0 or later",
+        StatusCode::SERVICE_UNAVAILABLE,
+        "stale_backup",
+        "save the backup at a member that has a leader",
+    )
+}
+
 pub(super) fn no_downgrade() -> ErrorInfo {
     row(
         Code::FailedPrecondition,

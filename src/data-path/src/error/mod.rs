@@ -14,6 +14,7 @@ pub mod admin;
 mod administration;
 mod limits;
 mod placement;
+mod raft;
 mod registry;
 mod store;
 
@@ -110,6 +111,10 @@ pub enum ServiceError {
     SlowClient,
     /// The client requires a leader, and this member has none.
     NoLeader,
+    /// A new cluster has too few voters to accept clients' writes.
+    Forming,
+    /// This member cannot tell whether a backup of its state would include every acknowledged write.
+    StaleBackup,
     /// This member did not reach the client's minimum revision in time.
     Behind {
         /// The leader, if known.
@@ -223,7 +228,9 @@ impl ServiceError {
             ServiceError::NoLeader => {
                 unavailable("no leader", "no_leader", NotApplied).with_hint(HINT_RETRY)
             }
-            ServiceError::Behind { leader } => behind(*leader),
+            ServiceError::Forming => administration::forming(),
+            ServiceError::StaleBackup => administration::stale_backup(),
+            ServiceError::Behind { leader } => raft::behind(*leader),
             ServiceError::Auth(refusal) => access::access(*refusal),
             ServiceError::Denied(reason) => ErrorInfo {
                 message: format!("permission denied: {reason}").into(),
@@ -232,8 +239,8 @@ impl ServiceError {
             ServiceError::Admin(error) => administration::administration(error),
             ServiceError::NoDowngrade => administration::no_downgrade(),
             ServiceError::NotLeading => administration::not_leading(),
-            ServiceError::Propose(error) => propose(error),
-            ServiceError::Read(error) => read(error),
+            ServiceError::Propose(error) => raft::propose(error),
+            ServiceError::Read(error) => raft::read(error),
             ServiceError::TimedOut(outcome) => {
                 unavailable("request timed out", "timed_out", *outcome)
                     .with_status(StatusCode::GATEWAY_TIMEOUT)
@@ -432,50 +439,6 @@ fn unavailable(message: &'static str, error_code: &'static str, outcome: Outcome
         hint,
     )
     .with_outcome(outcome)
-}
-
-fn behind(leader: Option<u64>) -> ErrorInfo {
-    let message = "this member has not reached the required revision";
-    unavailable(message, "behind", Outcome::NotApplied)
-        .with_hint(HINT_LEADER)
-        .with_leader(leader)
-}
-
-fn propose(error: &ProposeError) -> ErrorInfo {
-    match error {
-        ProposeError::Overloaded => limits::overloaded(),
-        ProposeError::TooLarge { .. } => ServiceError::TooLarge.info(),
-        ProposeError::NotLeader { leader: None } => ServiceError::NoLeader.info(),
-        ProposeError::NotLeader { leader } | ProposeError::Superseded { leader } => {
-            unavailable("leader changed", "leader_changed", Outcome::NotApplied)
-                .with_hint(HINT_LEADER)
-                .with_leader(*leader)
-        }
-        ProposeError::OutcomeUnknown { leader } => unavailable(
-            "request timed out, possibly due to previous leader failure",
-            "leader_lost",
-            Outcome::Unknown,
-        )
-        .with_leader(*leader),
-        ProposeError::Stopping {
-            outcome_unknown: true,
-        } => ServiceError::Stopping(Outcome::Unknown).info(),
-        ProposeError::Stopping {
-            outcome_unknown: false,
-        } => ServiceError::Stopping(Outcome::NotApplied).info(),
-    }
-}
-
-fn read(error: &ReadError) -> ErrorInfo {
-    match error {
-        ReadError::NoLeader => ServiceError::NoLeader.info(),
-        ReadError::Overloaded => limits::overloaded(),
-        ReadError::Stopping => ServiceError::Stopping(Outcome::NotApplied).info(),
-        ReadError::LeaderChanged => {
-            unavailable("leader changed", "leader_changed", Outcome::NotApplied)
-                .with_hint(HINT_RETRY)
-        }
-    }
 }
 
 fn metadata(row: &ErrorInfo) -> MetadataMap {

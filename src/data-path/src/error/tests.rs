@@ -59,6 +59,8 @@ fn table() -> Vec<Expected> {
         (ServiceError::SlowClient, DeadlineExceeded, "etcdserver: the client reads too slowly, and limits.client_memory_mib is used up", 504, "timed_out", Outcome::Unknown, None),
         (ServiceError::TooLarge, InvalidArgument, "etcdserver: request is too large", 413, "request_too_large", NotApplied, None),
         (ServiceError::NoLeader, Unavailable, "etcdserver: no leader", 503, "no_leader", NotApplied, None),
+        (ServiceError::Forming, Unavailable, "etcdserver: the new cluster accepts writes once a majority of set.members are voters: start the other servers, or restart this one with a shorter list", 503, "forming", NotApplied, None),
+        (ServiceError::StaleBackup, FailedPrecondition, "etcdserver: this member reaches no leader, so its backup could lack acknowledged writes: ask another member, or run `placement-ctl snapshot save --allow-stale` of version 0.9.0 or later", 503, "stale_backup", NotApplied, None),
         (ServiceError::Behind { leader: None }, Unavailable, "etcdserver: this member has not reached the required revision", 503, "behind", NotApplied, None),
         (ServiceError::Behind { leader: Some(3) }, Unavailable, "etcdserver: this member has not reached the required revision", 503, "behind", NotApplied, Some(3)),
         denied(Denial::NoRootUser, FailedPrecondition, "etcdserver: root user does not exist", 409, "no_root"),
@@ -159,6 +161,8 @@ fn kind(failure: &ServiceError) -> &'static str {
         ServiceError::TooManyConnections => "too many connections",
         ServiceError::SlowClient => "slow client",
         ServiceError::NoLeader => "no leader",
+        ServiceError::Forming => "forming",
+        ServiceError::StaleBackup => "stale backup",
         ServiceError::Behind { .. } => "behind",
         ServiceError::Auth(refusal) => {
             let names = Denial::ALL.map(|known| (known, known.to_string().leak() as &'static str));
@@ -206,7 +210,7 @@ fn kind(failure: &ServiceError) -> &'static str {
 }
 
 /// Number of cases in [`kind`]. A new one also needs a row in the table above.
-const KINDS: usize = 84;
+const KINDS: usize = 86;
 
 #[test]
 fn every_error_matches_the_table() {

@@ -77,6 +77,8 @@ pub struct Raft {
     pub long_reads: Arc<Semaphore>,
     /// The memory that clients may cause.
     pub memory: Arc<Budget>,
+    /// Cancelled once a new cluster has enough voters to accept clients' writes. Any other cluster has from its start.
+    pub formed: CancellationToken,
     /// Cancelled when the listener stops, to end open streams.
     pub draining: CancellationToken,
     /// Cancelled late in shutdown, to abort the requests still in flight.

@@ -9,7 +9,7 @@ use super::reply::{FromReply, typed};
 use crate::error::{Outcome, ServiceError};
 use bytes::Bytes;
 use consensus::ProposeError;
-use state::machine::Reply;
+use state::machine::{self, Reply};
 use std::time::Duration;
 
 /// Retry interval while there is no leader. A leader change ends it early.
@@ -25,12 +25,29 @@ impl Raft {
         }
     }
 
+    /// Fails while a new cluster would store clients' writes on too few disks.
+    pub fn check_formed(&self) -> Result<(), ServiceError> {
+        if self.formed.is_cancelled() {
+            Ok(())
+        } else {
+            Err(ServiceError::Forming)
+        }
+    }
+
+    fn must_wait(&self, command: &[u8]) -> bool {
+        self.check_formed().is_err() && machine::changes_client_data(command)
+    }
+
     /// Submits a command without waiting. The commands of one task enter the log in order while the leader stays the
     /// same. Unlike [`Raft::write`], it leaves the caller's fence to [`fence::on_keys`](super::fence::on_keys).
     ///
     /// # Errors
-    /// As for [`consensus::Handle::submit`]; the command was not applied.
+    /// As for [`consensus::Handle::submit`]; the command was not applied. A cluster that is still
+    /// [forming](Raft::check_formed) has no room for clients' writes, and so counts as overloaded.
     pub fn submit(&self, command: Bytes) -> Result<PendingWrite, ProposeError> {
+        if self.must_wait(&command) {
+            return Err(ProposeError::Overloaded);
+        }
         let command = self.signed(command);
         match self.handle.status().leader {
             Some(leader) if leader != self.identity.node_id => {
@@ -53,6 +70,11 @@ impl Raft {
     pub async fn write(&self, command: Bytes, deadline: Deadline) -> Result<Reply, ServiceError> {
         let command = self.fenced(command, deadline).await?;
         self.check_size(&command)?;
+        if self.must_wait(&command) {
+            let deadline = deadline.no_later_than(self.leader_wait);
+            let formed = deadline.within(&self.abort, self.formed.cancelled()).await;
+            formed.map_err(|_| ServiceError::Forming)?;
+        }
         let leader_deadline = deadline.no_later_than(self.leader_wait);
         loop {
             let refused = match self.attempt(command.clone(), deadline).await {

@@ -42,6 +42,9 @@ pub enum StartError {
         #[source]
         source: std::io::Error,
     },
+    /// The data directory is new, but the center has existed before.
+    #[error("data_path is empty, but {0}")]
+    HasBackups(String),
     /// The system's random number generator failed.
     #[error("generate a random number")]
     Random(#[source] std::io::Error),
@@ -123,6 +126,13 @@ pub enum NotAMember {
          acknowledged entries; remove the member and join with a new node_id on an empty data directory"
     )]
     OlderIncarnation(u64),
+    /// The server has bootstrapped a center at the address of a member of another one.
+    #[error(
+        "node {0} has started without data, but is a member of a center that still runs: remove the member there, and \
+         join with a new node_id on an empty data directory. If that center is obsolete, stop its members, and delete \
+         the file SUPERSEDED in this data directory"
+    )]
+    Superseded(u64),
     /// The announcement could not be decoded, possibly because the versions differ.
     #[error("the cluster cannot read the announcement of node {0}")]
     Malformed(u64),
@@ -150,6 +160,9 @@ pub enum NotReady {
     /// No leader was elected in time.
     #[error("no leader after {0:?}")]
     NoLeader(Duration),
+    /// A new set has too few voters.
+    #[error("no majority of set.members are voters after {0:?}")]
+    Forming(Duration),
     /// The first read timed out.
     #[error("the first read did not finish within {0:?}")]
     NoRead(Duration),

@@ -11,6 +11,7 @@ use control_plane::monitoring::Monitoring;
 use control_plane::monitoring::health::is_ready;
 use data_path::error::admin::AdminError;
 use parking_lot::Mutex;
+use replica::peer::{self, Settings};
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -34,7 +35,7 @@ pub(crate) struct Report {
     /// The peer address of the server that responds.
     pub(crate) from: String,
     pub(crate) state: ServerState,
-    /// Why the requested removal failed.
+    /// Why the requested removal failed, or why a server with an empty volume objects to a bootstrap.
     pub(crate) refusal: Option<String>,
 }
 
@@ -57,6 +58,23 @@ pub(crate) fn encode(message: &impl Serialize) -> Bytes {
     serde_json::to_vec(message)
         .expect("plain data serializes to JSON")
         .into()
+}
+
+/// Whether the member at this peer address says that it is a voter with a quorum.
+pub(super) async fn has_quorum(settings: &Settings, address: &str) -> bool {
+    let inquiry = encode(&Inquiry {
+        to: address.to_owned(),
+        replaces: None,
+    });
+    let asking = async {
+        let sockets = network::lookup(address).await.ok()?;
+        let response = Box::pin(peer::inquire(settings, &sockets, inquiry))
+            .await
+            .ok()?;
+        serde_json::from_slice::<Report>(&response).ok()
+    };
+    let report = timeout(2 * READINESS_TIME, asking).await.ok().flatten();
+    report.is_some_and(|report| matches!(report.state, ServerState::Ready | ServerState::Stopping))
 }
 
 /// Responds to inquiries for a running member.

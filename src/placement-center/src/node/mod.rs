@@ -3,6 +3,7 @@
 //! This module owns every task and the order of startup and shutdown. The embedding binary provides the configuration
 //! and handles signals.
 
+mod admission;
 mod announce;
 mod bootstrap;
 mod controllers;
@@ -13,6 +14,7 @@ mod open;
 mod other_center;
 pub(crate) mod peer_probes;
 mod peers;
+pub(crate) mod predecessor;
 pub mod preflight;
 mod probes;
 mod replay;
@@ -118,6 +120,7 @@ impl Node {
     pub fn readiness(&self) -> Readiness {
         Readiness {
             handle: self.handle.clone(),
+            formed: self.cluster.formed.clone(),
         }
     }
 
@@ -210,10 +213,12 @@ impl Node {
 #[derive(Clone)]
 pub struct Readiness {
     handle: Handle<Reply>,
+    formed: CancellationToken,
 }
 
 impl Readiness {
-    /// Waits until the server has a leader and has passed a read barrier, so that it can serve every kind of request.
+    /// Waits until the server has a leader, accepts writes and has passed a read barrier, so that it can serve every
+    /// kind of request.
     ///
     /// # Errors
     /// When that has not happened within `time`.
@@ -221,6 +226,8 @@ impl Readiness {
         let deadline = Instant::now() + time;
         let leader = timeout_at(deadline, self.handle.leader_known()).await;
         leader.map_err(|_| NotReady::NoLeader(time))?;
+        let formed = timeout_at(deadline, self.formed.cancelled()).await;
+        formed.map_err(|_| NotReady::Forming(time))?;
         match timeout_at(deadline, self.handle.read_barrier()).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(source)) => Err(NotReady::Read(source)),

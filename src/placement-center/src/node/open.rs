@@ -5,6 +5,8 @@ use super::error::StartError;
 use super::other_center::EvidenceFile;
 use config::{Config, PlacementConfig};
 use consensus::{Group, Handle, Priority};
+use control_plane::clock::unix_millis;
+use control_plane::members::formation::FORMING;
 use data_path::lease::controller::Leases;
 use data_path::server::http;
 use data_path::tls::Tls;
@@ -44,7 +46,7 @@ pub(super) async fn open(
                 &directory,
                 &stores,
                 &members::forced_context(),
-                machine::encode_bump(config.force_bump).as_deref(),
+                machine::encode_bump(config.force_bump.at(unix_millis())).as_deref(),
             )?;
         }
         Ok((directory, stores))
@@ -107,6 +109,11 @@ fn open_stores(config: &Config) -> Result<(DataDir, Stores), StartError> {
             // A restored directory has an identity.
             if directory.identity().is_none() {
                 stores.state.set_directory_new(true)?;
+            }
+            if config.set_size <= 1 || config.force_new_cluster {
+                FORMING.clear(&config.data_path)?;
+            } else if directory.identity().is_none() {
+                FORMING.set(&config.data_path)?;
             }
             Ok((directory, stores))
         })

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 /// start all servers at once. A member that is down delays the first start by this much.
 pub(super) const CONTACT_TIME: Duration = Duration::from_secs(3);
 /// The pause between two contacts with a member of another center.
-const CONTACT_PAUSE: Duration = Duration::from_millis(500);
+pub(super) const CONTACT_PAUSE: Duration = Duration::from_millis(500);
 /// The name of the [`EvidenceFile`] in the data directory.
 const FILE_NAME: &str = "OTHER_CENTER";
 /// The extension of that file while it is being written.

@@ -1,9 +1,11 @@
 //! Connects the peer transport to the server: forwards commands, handles requests from other members, and keeps the
 //! peer addresses current.
 
-use super::error::NotAMember;
+use super::error::{NotAMember, StartError};
 use super::inquiry::Responder;
+use super::open::Opened;
 use bytes::Bytes;
+use config::Config;
 use consensus::{Handle, Status};
 use control_plane::members::Cluster;
 use data_path::lease::controller::Leases;
@@ -11,12 +13,15 @@ use data_path::raft::peers::{
     ADMINISTRATION, BROKERS, CLOCK, COMMAND, LEASES, Requester, STRANDED_REPLY,
 };
 use data_path::raft::pending::{PendingWrite, respond_to_forwarded, respond_to_stranded};
+use data_path::tls::Tls;
 use fleet::controller::Controller;
-use replica::peer::{Answer, Dismissal, HandshakeRejection, Hello, Host};
+use replica::peer::{self, Answer, Dismissal, HandshakeRejection, Hello, Host, Visit};
 use state::machine::Reply;
 use state::members::{self, Admission, MemberRecord, Members};
 use std::collections::BTreeMap;
+use std::net::TcpListener;
 use std::sync::Arc;
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 /// Handles requests from other members.
@@ -27,6 +32,71 @@ pub(super) struct NodeHost {
     pub(super) responder: Arc<Responder>,
     pub(super) leases: Arc<Leases>,
     pub(super) brokers: Arc<Controller>,
+    pub(super) visits_tx: mpsc::Sender<Visit>,
+}
+
+impl NodeHost {
+    pub(super) fn new(
+        opened: &Opened,
+        cluster: &Arc<Cluster>,
+        responder: &Arc<Responder>,
+        visits_tx: mpsc::Sender<Visit>,
+    ) -> NodeHost {
+        NodeHost {
+            handle: opened.handle.clone(),
+            members: Arc::clone(&opened.published.members),
+            cluster: Arc::clone(cluster),
+            responder: Arc::clone(responder),
+            leases: Arc::clone(&opened.leases),
+            brokers: Arc::clone(&opened.brokers),
+            visits_tx,
+        }
+    }
+}
+
+/// Starts the peer transport. Returns the member record, completed with the data directory's identity, and the
+/// transport's settings.
+pub(super) fn connect(
+    config: &Config,
+    record: MemberRecord,
+    listener: TcpListener,
+    tls: &Tls,
+    opened: &Opened,
+    host: NodeHost,
+) -> Result<(MemberRecord, peer::Settings), StartError> {
+    let cluster = Arc::clone(&host.cluster);
+    let (instance, incarnation) = opened.group.instance();
+    let boot = peer::random().map_err(StartError::Random)?;
+    let settings = peer::Settings {
+        node_id: config.node_id,
+        cluster_id: cluster.cluster_id,
+        token: config.cluster_token.clone(),
+        tls: tls.peers(),
+        instance: instance.to_be_bytes(),
+        incarnation,
+        boot: u64::from_be_bytes(boot),
+        queue_bytes_max: config.raft.peer_queue_bytes,
+        snapshot_bytes_per_second: config.raft.snapshot_bytes_per_second,
+        dead_after: config.raft.election,
+    };
+    let record = MemberRecord {
+        instance: settings.instance.to_vec().into(),
+        incarnation,
+        boot: settings.boot,
+        ..record
+    };
+    let started = (opened.wire).connect(
+        settings.clone(),
+        listener,
+        Arc::new(host),
+        opened.state.clone(),
+    );
+    let transport = started.map_err(|source| StartError::Listener {
+        listener: "peer",
+        source,
+    })?;
+    cluster.requester.set(transport);
+    Ok((record, settings))
 }
 
 impl Host for NodeHost {
@@ -57,6 +127,11 @@ impl Host for NodeHost {
             reason,
             dismissal: Some(dismissal),
         })
+    }
+
+    fn visited(&self, visit: Visit) {
+        // Only a server that has just bootstrapped receives them, and callers repeat theirs.
+        let _ = self.visits_tx.try_send(visit);
     }
 
     fn request(&self, _from: u64, mut request: Bytes) -> Answer {

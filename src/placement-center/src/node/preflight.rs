@@ -11,9 +11,10 @@ use super::BindError;
 use config::settings::Effective;
 use control_plane::logging::{self, LogOptions};
 
-/// Checks the directories and files that the settings name. Binds and creates nothing.
+/// Checks that each setting has an effect, and the directories and files that they name. Binds and creates nothing.
 pub fn check_files(effective: &Effective) -> anyhow::Result<()> {
     let node = &effective.settings.node;
+    effective.check_effective()?;
     effective.check_paths()?;
     logging::check(&LogOptions::from_settings(effective))?;
     Tls::open(&node.tls, 1).context("cannot load the [tls] files")?;

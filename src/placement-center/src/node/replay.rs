@@ -13,20 +13,23 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// A member waits this long for one.
 const LEADER_WAIT: Duration = Duration::from_secs(2);
 
-/// Resolves once the committed entries that the log has now are applied, or the node stops.
+/// Resolves once the committed entries that the log has now are applied and `quiet_time` has passed, or the node
+/// stops.
 pub(super) fn finished(
     handle: Handle<Reply>,
+    quiet_time: Duration,
     stop: CancellationToken,
 ) -> impl Future<Output = ()> + Clone {
     let last_index = handle.status().last_index;
     let deadline = Instant::now() + LEADER_WAIT;
+    let quiet_until = Instant::now() + quiet_time;
     let is_replaying = move || {
         let status = handle.status();
         status.applied_index < last_index
             && (status.applied_index < status.committed_index || Instant::now() < deadline)
     };
     let replaying = async move {
-        while is_replaying() && !stop.is_cancelled() {
+        while (is_replaying() || Instant::now() < quiet_until) && !stop.is_cancelled() {
             sleep(POLL_INTERVAL).await;
         }
     };

@@ -109,6 +109,7 @@ impl Services {
                 reclaiming: Arc::new(Semaphore::new(1)),
                 backups: Arc::new(Semaphore::new(BACKUPS_MAX)),
                 newest_backup: Default::default(),
+                is_backup_failing: Default::default(),
             }),
             watch: Arc::new(WatchService {
                 raft: raft(),

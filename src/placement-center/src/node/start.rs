@@ -8,10 +8,11 @@ use super::inquiry::{Responder, ServerState};
 use super::listeners::into_tokio;
 use super::open::{Opened, blocking, open};
 use super::peer_probes::probe_peers;
-use super::peers::{NodeHost, follow_members, watch_transport};
+use super::peers::{NodeHost, connect, follow_members, watch_transport};
+use super::predecessor::{self, Lookout};
 use super::services::{Parts, Services};
 use super::tasks::Tasks;
-use super::{Listeners, Node, probes, replay};
+use super::{Listeners, Node, admission, probes, replay};
 use axum::routing::any;
 use config::Addresses;
 use config::{Config, TlsFiles};
@@ -37,7 +38,6 @@ use futures::FutureExt;
 use replica::peer;
 use state::members::MemberRecord;
 use state::watch;
-use std::net::TcpListener;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -66,7 +66,9 @@ pub(super) async fn start(
     })
     .await?;
     let jwt = blocking(config.auth.clone(), |auth| Ok(Jwt::open(&auth)?)).await?;
-    let sockets = Sockets {
+    predecessor::check(&config, &tls).await?;
+    let (visits_tx, lookout) = Lookout::new(&config);
+    let mut sockets = Sockets {
         grpc: into_tokio("gRPC", listeners.grpc)?,
         http: into_tokio("HTTP", listeners.http)?,
         metrics: listeners
@@ -89,6 +91,7 @@ pub(super) async fn start(
         log_level,
         tls: tls.clone(),
         jwt,
+        lookout: None,
     };
     let record = record(&config, addresses);
     let (origin, opened) = open(&config, &record, &tls, &listeners.peer).await?;
@@ -106,15 +109,9 @@ pub(super) async fn start(
         monitoring: OnceLock::new(),
         state_if_ready: ServerState::Ready.into(),
     });
-    let record = connect(
-        &config,
-        record,
-        listeners.peer,
-        &tls,
-        &opened,
-        &cluster,
-        &responder,
-    )?;
+    let host = NodeHost::new(&opened, &cluster, &responder, visits_tx);
+    let (record, settings) = connect(&config, record, listeners.peer, &tls, &opened, host)?;
+    sockets.lookout = lookout.map(|lookout| (lookout, settings));
     Ok(serve(
         config, sockets, origin, opened, cluster, record, responder,
     ))
@@ -131,6 +128,8 @@ struct Sockets {
     log_level: Arc<dyn LogLevel>,
     tls: Tls,
     jwt: Option<Jwt>,
+    /// What clients wait for, with the settings of the peer port.
+    lookout: Option<(Lookout, peer::Settings)>,
 }
 
 /// Starts everything that serves on top of the group. Nothing here can fail.
@@ -178,7 +177,12 @@ fn serve(
     let listener = (config.advertise.peer.is_none()).then_some(sockets.addresses.peer);
     let announcing = announce(raft, record, listener, stop.clone());
     tasks.spawn("announcement", announcing);
-    let promoting = promote(opened.handle.clone(), members, stop.clone());
+    let promoting = promote(
+        opened.handle.clone(),
+        members,
+        cluster.formed.clone(),
+        stop.clone(),
+    );
     tasks.spawn("promotion", promoting);
     tasks.spawn(
         "feature gate",
@@ -196,7 +200,10 @@ fn serve(
     }
     let addresses = sockets.addresses;
     let tls = sockets.tls.clone();
-    listen(config, sockets, &services, &responder, &mut tasks, &stop);
+    let quiet_time = admission::start(&config, &cluster, sockets.lookout.take(), &mut tasks, &stop);
+    listen(
+        config, sockets, quiet_time, &services, &responder, &mut tasks, &stop,
+    );
     Node {
         addresses,
         tls,
@@ -218,12 +225,17 @@ fn serve(
 fn listen(
     config: Config,
     sockets: Sockets,
+    quiet_time: std::time::Duration,
     services: &Services,
     responder: &Responder,
     tasks: &mut Tasks,
     stop: &CancellationToken,
 ) {
-    let replayed = replay::finished(services.frontend.raft.handle.clone(), stop.clone());
+    let replayed = replay::finished(
+        services.frontend.raft.handle.clone(),
+        quiet_time,
+        stop.clone(),
+    );
     if let Some(listener) = sockets.dns {
         let server = dns::Server::new(&config.dns, Arc::clone(&services.placement));
         let serving = listener.serve(server, stop.clone());
@@ -318,6 +330,7 @@ fn raft(
             config.limits.client_memory_bytes,
             Some(config.storage.memory_bytes).filter(|bytes| *bytes > 0),
         ),
+        formed: cluster.formed.clone(),
         draining: CancellationToken::new(),
         abort: abort.clone(),
     }
@@ -416,53 +429,7 @@ fn cluster(
         watches: OnceLock::new(),
         initial_format: data_path::members::features::initial_format(config),
         removed: CancellationToken::new(),
+        formed: CancellationToken::new(),
         audit_log,
     }
-}
-
-/// Starts the peer transport. Returns the member record, completed with the data directory's identity.
-fn connect(
-    config: &Config,
-    record: MemberRecord,
-    listener: TcpListener,
-    tls: &Tls,
-    opened: &Opened,
-    cluster: &Arc<Cluster>,
-    responder: &Arc<Responder>,
-) -> Result<MemberRecord, StartError> {
-    let (instance, incarnation) = opened.group.instance();
-    let boot = peer::random().map_err(StartError::Random)?;
-    let settings = peer::Settings {
-        node_id: config.node_id,
-        cluster_id: cluster.cluster_id,
-        token: config.cluster_token.clone(),
-        tls: tls.peers(),
-        instance: instance.to_be_bytes(),
-        incarnation,
-        boot: u64::from_be_bytes(boot),
-        queue_bytes_max: config.raft.peer_queue_bytes,
-        snapshot_bytes_per_second: config.raft.snapshot_bytes_per_second,
-        dead_after: config.raft.election,
-    };
-    let record = MemberRecord {
-        instance: settings.instance.to_vec().into(),
-        incarnation,
-        boot: settings.boot,
-        ..record
-    };
-    let host = Arc::new(NodeHost {
-        handle: opened.handle.clone(),
-        members: Arc::clone(&opened.published.members),
-        cluster: Arc::clone(cluster),
-        responder: Arc::clone(responder),
-        leases: Arc::clone(&opened.leases),
-        brokers: Arc::clone(&opened.brokers),
-    });
-    let started = (opened.wire).connect(settings, listener, host, opened.state.clone());
-    let transport = started.map_err(|source| StartError::Listener {
-        listener: "peer",
-        source,
-    })?;
-    cluster.requester.set(transport);
-    Ok(record)
 }

@@ -62,6 +62,8 @@ pub(super) async fn bootstrap(
     };
     let listeners = Listeners::bind(&config)?;
     let node = Node::start(config, listeners, logging).await?;
+    // No client can reach this server. The one that follows it waits for the set again.
+    node.cluster.formed.cancel();
     node.ready(STEP_TIME).await?;
     let enabled = enable(&node.auth, user, password).await;
     node.shutdown(STEP_TIME).await?;

@@ -7,6 +7,7 @@ use super::{SURVEY_INTERVAL, SetMember, WaitLog, administrator, new_id, notices,
 use crate::node::StartError;
 use crate::node::inquiry::{Report, ServerState, encode};
 use crate::node::peer_settings;
+use crate::node::predecessor::objection_to_bootstrap;
 use anyhow::{Context, Result, bail};
 use config::{Config, SetConfig, short_name};
 use control_plane::monitoring::log_level::LogLevel;
@@ -179,7 +180,7 @@ impl SetMember {
         Report {
             from: self.address.clone(),
             state,
-            refusal: None,
+            refusal: objection_to_bootstrap(&self.config),
         }
     }
 
@@ -195,6 +196,7 @@ impl SetMember {
             }
             let own = Newcomer {
                 is_empty: self.volume.is_empty(),
+                has_backups: objection_to_bootstrap(&self.config).is_some(),
                 is_first: self.address == set.members[0],
                 may_bootstrap: set.bootstrap,
             };
@@ -259,6 +261,18 @@ impl SetMember {
                     "every volume is empty, and {} bootstraps the cluster",
                     short_name(&self.config.set.members[0])
                 )
+            }
+            WaitReason::Backups => {
+                let holders = observations
+                    .iter()
+                    .filter(|observation| observation.peer == Peer::BackedUp);
+                let names =
+                    Vec::from_iter(holders.map(|observation| short_name(observation.address)))
+                        .join(", ");
+                let objection = objection_to_bootstrap(&self.config).unwrap_or_else(|| {
+                    format!("these have backups of this center, see their logs: {names}")
+                });
+                format!("every volume is empty, but {objection}")
             }
             WaitReason::BootstrapIsOff => {
                 "every volume is empty, and bootstrapping is turned off".to_owned()

@@ -12,6 +12,8 @@ pub(super) const ELECTION_TIME: Duration = Duration::from_secs(10);
 pub(super) enum Peer {
     /// It has proved the token, has an empty volume, and agrees on which server bootstraps.
     Empty,
+    /// Like `Empty`, but it has backups of the cluster.
+    BackedUp,
     /// It is a voter with a quorum.
     Ready,
     /// It is a voter with a quorum, and has been sent SIGTERM.
@@ -24,6 +26,7 @@ pub(super) enum Peer {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Newcomer {
     pub(super) is_empty: bool,
+    pub(super) has_backups: bool,
     pub(super) is_first: bool,
     pub(super) may_bootstrap: bool,
 }
@@ -43,10 +46,12 @@ pub(super) enum WaitReason {
     OwnData,
     FirstBootstraps,
     BootstrapIsOff,
+    Backups,
 }
 
 /// A missing response is never taken for an empty volume: a cluster is created only if every server says that it has
-/// none. A majority would not do, because the one survivor of a cluster may hold its last copy.
+/// none. A majority would not do, because the one survivor of a cluster may hold its last copy. A backup on any
+/// server shows that the set has lost its data, and is not new.
 pub(super) fn start(own: Newcomer, peers: &[Peer]) -> Start {
     let find = |wanted| peers.iter().position(|peer| *peer == wanted);
     if let Some(index) = find(Peer::Ready).or(find(Peer::Stopping)) {
@@ -57,6 +62,8 @@ pub(super) fn start(own: Newcomer, peers: &[Peer]) -> Start {
         Start::Wait(WaitReason::OwnData)
     } else if !own.may_bootstrap {
         Start::Wait(WaitReason::BootstrapIsOff)
+    } else if own.has_backups || peers.contains(&Peer::BackedUp) {
+        Start::Wait(WaitReason::Backups)
     } else if !own.is_first {
         Start::Wait(WaitReason::FirstBootstraps)
     } else {

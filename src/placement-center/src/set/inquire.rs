@@ -49,7 +49,9 @@ impl SetMember {
             return Ok(notices::state_of(address).await);
         };
         Ok(match report.state {
-            ServerState::Empty { first } if first == self.config.set.members[0] => Peer::Empty,
+            ServerState::Empty { first } if first == self.config.set.members[0] => {
+                report.refusal.map_or(Peer::Empty, |_| Peer::BackedUp)
+            }
             ServerState::Empty { first } => {
                 bail!("its set.members differs, and begins with {first}")
             }

@@ -4,13 +4,14 @@
 //! access to the Kubernetes API.
 
 use super::decide::{self, Intent};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use config::{SET_MEMBERS_MAX, host_of};
 use dns_lookup::{AddrInfoHints, getaddrinfo};
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 use std::time::Duration;
+use storage::DataDir;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -35,7 +36,7 @@ impl Pod {
     /// Reads the `MEMBER_*` variables, and adds the server's variables that follow from them to `environment`.
     ///
     /// # Errors
-    /// The first variable that is missing or invalid.
+    /// The first variable that is missing or invalid, or that contradicts them.
     pub fn configure(environment: &mut BTreeMap<OsString, OsString>) -> Result<Pod> {
         let get = |name: &str| {
             let value = environment
@@ -102,11 +103,19 @@ impl Pod {
             ("SET_ADMIN", get("MEMBER_ADMIN").unwrap_or_default()),
             (
                 "SET_ADMIN_PASSWORD_FILE",
-                get("MEMBER_ADMIN")
-                    .and(get("MEMBER_ADMIN_PASSWORD_FILE"))
-                    .unwrap_or_default(),
+                get("MEMBER_ADMIN_PASSWORD_FILE").unwrap_or_default(),
             ),
         ];
+        // A member that has data goes on as before. Kubernetes sets a URL for a service whose name ends in `-metrics`.
+        let is_new = !DataDir::is_founded(&pod.data_path);
+        for (key, value) in settings.iter().filter(|_| is_new) {
+            let name = format!("PLACEMENT_CENTER_{key}");
+            ensure!(
+                get(&name).is_none_or(|given| given == *value || given.starts_with("tcp://")),
+                "{name} would be ignored, because the MEMBER_* variables make it {value:?}: unset it, and see \
+                 docs/guides/kubernetes.md"
+            );
+        }
         environment.extend(
             settings.map(|(key, value)| (format!("PLACEMENT_CENTER_{key}").into(), value.into())),
         );

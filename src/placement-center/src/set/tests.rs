@@ -11,6 +11,7 @@ fn states() -> impl Strategy<Value = Vec<Peer>> {
     let kinds = vec(
         select(vec![
             Peer::Empty,
+            Peer::BackedUp,
             Peer::Ready,
             Peer::Stopping,
             Peer::Unknown,
@@ -60,7 +61,9 @@ proptest! {
     ) {
         for own in 0..states.len() {
             let peers: Vec<Peer> = view(own, &states, &losses).into_iter().map(|(_, peer)| peer).collect();
-            let newcomer = Newcomer { is_empty: states[own] == Peer::Empty, is_first: own == 0, may_bootstrap };
+            let has_backups = states[own] == Peer::BackedUp;
+            let is_empty = has_backups || states[own] == Peer::Empty;
+            let newcomer = Newcomer { is_empty, has_backups, is_first: own == 0, may_bootstrap };
             let decision = start(newcomer, &peers);
             let is_new = count(&states, Peer::Empty) == states.len() && !peers.contains(&Peer::Unknown);
             prop_assert_eq!(decision == Start::Bootstrap, is_new && own == 0 && may_bootstrap);

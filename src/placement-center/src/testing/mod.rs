@@ -132,16 +132,12 @@ impl Fixture {
         let (machine, published) = Machine::open(&state).unwrap();
         let config = group_config(&options.limits);
         let election = config.election;
-        let (handle, group) = data_path::raft::start_group(
-            config,
-            data_dir,
-            stores,
-            machine,
-            consensus::Links::none(),
-        )
-        .unwrap();
+        let links = consensus::Links::none();
+        let started = data_path::raft::start_group(config, data_dir, stores, machine, links);
+        let (handle, group) = started.unwrap();
         bounded(handle.leader_known()).await;
         let cluster = Cluster {
+            formed: cancelled(),
             node_id: NODE_ID,
             cluster_id: CLUSTER_ID,
             cluster_name: "test".to_owned(),
@@ -185,6 +181,7 @@ impl Fixture {
             leader_wait: TEST_TIMEOUT,
             long_reads: Arc::new(Semaphore::new(LONG_READS_MAX)),
             memory: Arc::clone(&memory),
+            formed: cancelled(),
             draining: CancellationToken::new(),
             abort: CancellationToken::new(),
         });
@@ -312,6 +309,12 @@ impl Fixture {
         bounded(self.group.shutdown(TEST_TIMEOUT)).await.unwrap();
         (self.services, self.server)
     }
+}
+
+fn cancelled() -> CancellationToken {
+    let token = CancellationToken::new();
+    token.cancel();
+    token
 }
 
 fn identity() -> Identity {

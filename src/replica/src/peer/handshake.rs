@@ -178,6 +178,36 @@ fn dismissal(
     holds.then_some(dismissal)
 }
 
+/// An attempt of a running member, of any cluster, to reach a fellow member at this server's address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Visit {
+    /// The caller's cluster.
+    pub cluster_id: u64,
+    /// The caller's id.
+    pub from: u64,
+    /// The id that it expects here.
+    pub to: u64,
+    /// The caller's advertised address.
+    pub address: String,
+}
+
+impl Visit {
+    /// Returns `None` unless the hello opens a link for Raft messages.
+    pub(super) fn of(proven: &PeerProvenHello) -> Option<Visit> {
+        let hello = PeerHello::decode(proven.hello.clone()).ok()?;
+        let address = PeerHelloAddress::decode(proven.hello.clone())
+            .ok()?
+            .peer_address;
+        (hello.purpose() == Purpose::Messages && !address.is_empty()).then_some(Visit {
+            cluster_id: hello.cluster_id,
+            from: hello.from,
+            to: hello.to,
+            address,
+        })
+    }
+}
+
 /// A hello that was accepted.
 pub(super) struct Accepted {
     pub(super) hello: Hello,
@@ -194,6 +224,8 @@ pub(super) struct Accepted {
 pub(super) struct Rejected {
     pub(super) from: u64,
     pub(super) cluster: u64,
+    /// Whether it has proved the cluster token.
+    pub(super) is_proven: bool,
     /// The response to send.
     pub(super) refusal: PeerRefused,
 }
@@ -255,6 +287,7 @@ pub(super) fn accept(
             Err(Box::new(Rejected {
                 from: message.from,
                 cluster: message.cluster_id,
+                is_proven: proven_token.is_some(),
                 refusal,
             }))
         }

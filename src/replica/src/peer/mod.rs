@@ -39,7 +39,7 @@ mod v1;
 pub use batch::FRAME_BYTES_MAX;
 pub use connection::{Negotiated, Protocol};
 pub use dismissal::Dismissal;
-pub use handshake::{Hello, OTHER_CLUSTER, Refused};
+pub use handshake::{Hello, OTHER_CLUSTER, Refused, Visit};
 pub use introduction::{Reaction, contact, introduce, introduce_to_all};
 pub use join::{JoinError, inquire, join};
 pub use links::{LinkState, LinkStatus, Sender};
@@ -98,6 +98,9 @@ pub trait Host: Send + Sync + 'static {
     /// # Errors
     /// The reason for rejecting it.
     fn admit(&self, hello: &Hello) -> Result<(), HandshakeRejection>;
+
+    /// Notes a caller that has proved the cluster token, whether or not it is accepted.
+    fn visited(&self, _visit: Visit) {}
 
     /// Handles a request from member `from`. Called in arrival order; work that depends on that order must be done
     /// before returning.

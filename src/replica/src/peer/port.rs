@@ -1,7 +1,7 @@
 //! What the connections to the peer port share: authentication, admission and the log of refusals.
 
 use super::connection::{Local, Protocol};
-use super::handshake::{self, Hello};
+use super::handshake::{self, Hello, Visit};
 use super::incoming::{Incoming, Member};
 use super::links::Links;
 use super::reception::NO_MEMBER;
@@ -148,6 +148,14 @@ impl Port {
             }
         };
         let accepted = handshake::accept(settings, protocol, challenge, proven, admit);
+        if accepted
+            .as_ref()
+            .err()
+            .is_none_or(|rejected| rejected.is_proven)
+            && let Some(visit) = Visit::of(proven)
+        {
+            self.host.visited(visit);
+        }
         let accepted = accepted.map_err(|rejected| {
             let caller = Caller {
                 address: origin.address,

@@ -2,7 +2,7 @@
 //! with a version byte that older versions reject, so that they stop instead of diverging.
 
 use super::{COMMAND_V1, Machine, Reply, decode, encode_compact, with_first_byte};
-use crate::bump::{Bump, raise_epochs};
+use crate::bump::{Bump, Jump, raise_epochs};
 use crate::versioned;
 use crate::{auth, kv};
 use bytes::Bytes;
@@ -85,9 +85,10 @@ impl Machine {
             revisions: Some(revisions),
             mark_compacted,
         };
-        bump.apply(bump.implied_attempt(), batch)?;
+        let jump = Jump::fixed(bump.implied_attempt());
+        bump.apply(jump, batch)?;
         if revisions > 0 {
-            raise_epochs(batch, index, bump.implied_attempt())?;
+            raise_epochs(batch, index, jump)?;
         }
         // Watchers read the changes gathered earlier in this batch from the store instead.
         self.kv = kv::Store::open(batch)?;

@@ -13,7 +13,7 @@ mod reply;
 
 pub use bump::{encode_bump, encode_skip};
 pub use format::{encode_raise_format, with_format};
-pub use priority::{is_trusted_unsigned, priority};
+pub use priority::{changes_client_data, is_trusted_unsigned, priority};
 pub use reply::{NotUnderstood, decode_reply, encode_reply};
 
 use crate::watch::{RevisionBuffer, Tuning};

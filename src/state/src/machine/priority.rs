@@ -12,6 +12,9 @@ const LOGIN: u32 = 11;
 /// `Command.placement` and `Command.registry`, which members also propose themselves.
 const CLUSTER_COMMANDS: [u32; 2] = [PLACEMENT, 31];
 const PLACEMENT: u32 = 30;
+/// The `Command` fields with which members maintain their cluster: announcements, the checkpoint that raises the data
+/// format, addresses, alarms and state hashes.
+const MAINTENANCE: [u32; 5] = [5, 9, 20, 101, 102];
 
 /// The priority of an encoded command. A malformed one is ordinary; it is not rejected here.
 pub fn priority(command: &[u8]) -> Priority {
@@ -32,6 +35,14 @@ pub fn priority(command: &[u8]) -> Priority {
 /// is enabled.
 pub fn is_trusted_unsigned(command: &[u8]) -> bool {
     kind(command).is_some_and(|(kind, _)| CLUSTER_COMMANDS.contains(&kind))
+}
+
+/// Whether a command changes what clients store, unlike a login or the members' own maintenance.
+pub fn changes_client_data(command: &[u8]) -> bool {
+    let field = decode_key(&mut command.get(1..).unwrap_or_default());
+    let is_maintenance = field.is_ok_and(|(field, _)| MAINTENANCE.contains(&field));
+    super::bump::moves_revisions(command)
+        || !(is_maintenance || kind(command) == Some((AUTH, Some(LOGIN))))
 }
 
 /// The number of the first field, which is the command kind, and of the first field nested in it.

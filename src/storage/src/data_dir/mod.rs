@@ -12,12 +12,14 @@
 pub(crate) mod files;
 mod format;
 mod identity;
+mod marker;
 
 pub(crate) use format::FormatFile;
 pub use format::{FORMAT_MAX, FORMAT_MIN};
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use identity::fuzz_identity;
 pub use identity::{Identity, Watermark};
+pub use marker::Marker;
 
 use crate::engine::{Engine, IdentityDevice, MemoryStateDir, Profile, block_cache};
 use crate::log_store::{LOG_FAMILIES, Stamper};

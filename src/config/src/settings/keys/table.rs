@@ -168,7 +168,7 @@ pub const KEYS: &[Key] = keys! {
     "storage.memory_mib" => mib!(node.storage.memory_bytes, 0..=16_777_216),
     /// Size of the block cache in MiB. A memory budget replaces the default.
     "storage.block_cache_mib" => mib!(node.storage.block_cache_bytes, 1..=1_048_576),
-    /// Write buffer of each column family in MiB. Values above 64 act as 64, because the state is flushed at that size.
+    /// Write buffer of each column family in MiB. A first start refuses more than 64, at which the state is flushed.
     /// A memory budget can lower the default.
     "storage.write_buffer_mib" => mib!(node.storage.write_buffer_bytes, 1..=65_536),
     /// The data format in which a new cluster starts; an older one keeps a downgrade possible. The lowest value among

@@ -5,6 +5,7 @@
 mod check;
 mod destination;
 pub mod file;
+mod partial;
 mod renewal;
 mod restore;
 mod schedule;
@@ -12,9 +13,10 @@ mod series;
 
 pub use check::{Intact, check};
 pub use file::fuzz_file;
+pub use partial::{PARTIAL_PREFIX, Partial, is_out_of_space};
 pub use restore::{Plan, RestoreError, Restored, restore};
 pub use schedule::Schedule;
-pub use series::{PARTIAL_PREFIX, Series};
+pub use series::Series;
 
 #[cfg(test)]
 mod tests;

@@ -9,8 +9,8 @@ use storage::{ApplyBatch, Order, Read, Result};
 pub(super) fn renew(batch: &mut ApplyBatch<'_>, index: u64, plan: &Plan) -> Result<i64> {
     clear_members(batch)?;
     state::integrity::clear_alarms(batch);
-    raise_epochs(batch, index, plan.attempt)?;
-    plan.bump.apply(plan.attempt, batch)
+    raise_epochs(batch, index, plan.jump)?;
+    plan.bump.apply(plan.jump, batch)
 }
 
 /// Removes the old members. Ids that the old cluster retired become available again.

@@ -3,13 +3,13 @@
 use super::destination::{Destination, io_error};
 use super::file::{FileError, Reader, Verified};
 use super::renewal::renew;
+use crate::members::formation::FORMING;
 use config::{Config, Invalid, StorageConfig};
 use consensus::{BootstrapError, NewGroup};
-use state::bump::Bump;
+use state::bump::{Bump, Jump};
 use state::machine;
 use std::collections::BTreeMap;
 use std::io::{self, Read};
-use std::num::NonZeroU8;
 use std::path::{Path, PathBuf};
 use storage::{DataDir, OpenOptions};
 use xxhash_rust::xxh3::xxh3_64;
@@ -29,8 +29,8 @@ pub struct Plan {
     pub cluster_name: String,
     /// The initial members, id to `host:peer_port`. Each must restore the same backup with the same list.
     pub nodes: BTreeMap<u64, String>,
-    /// Which restore of this backup it is. Each attempt starts its counters beyond what earlier ones can have reached.
-    pub attempt: NonZeroU8,
+    /// How far the counters move beyond what the old cluster and earlier restores can have reached.
+    pub jump: Jump,
     /// How far the key revision moves.
     pub bump: Bump,
 }
@@ -115,6 +115,7 @@ pub fn restore(
         revision = renew(batch, index, plan)?;
         Ok(())
     })?;
+    FORMING.set(building.path())?;
     building.finish()?;
     Ok(Restored {
         backup,
@@ -142,15 +143,19 @@ fn instance(path: &Path) -> Result<u128, RestoreError> {
 fn cluster_id(backup: &Verified, plan: &Plan) -> u64 {
     let mut input = DOMAIN.to_vec();
     input.extend_from_slice(&backup.digest);
-    input.push(plan.attempt.get());
+    input.push(plan.jump.attempt.get());
     let founding = replica::cluster_id(&plan.cluster_name, &plan.nodes);
     input.extend_from_slice(&founding.to_le_bytes());
     // Members that bump differently have different states, and must not form one cluster. Without a bump, state and id
     // match those of version 0.1.0.
-    let bump = (plan.bump.revisions(plan.attempt), plan.bump.mark_compacted);
+    let bump = (
+        plan.bump.revisions(plan.jump.attempt),
+        plan.bump.mark_compacted,
+    );
     if bump != (0, false) {
         input.extend_from_slice(&bump.0.to_le_bytes());
         input.push(bump.1.into());
     }
+    input.extend(plan.jump.time_ms.into_iter().flat_map(u64::to_le_bytes));
     xxh3_64(&input).max(1)
 }

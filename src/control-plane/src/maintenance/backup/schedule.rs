@@ -1,8 +1,10 @@
 //! Saves a backup whenever the newest one in `backup.path` is too old. The directory is the only state, so a restart
 //! neither skips nor repeats a backup, and members may share the directory.
 
-use super::series::{PARTIAL_PREFIX, Series};
+use super::partial::{PARTIAL_PREFIX, Partial, is_out_of_space};
+use super::series::Series;
 use crate::clock::unix_seconds;
+use crate::maintenance::snapshot::Freshness;
 use crate::maintenance::{MaintenanceService, snapshot};
 use anyhow::{Context, Result};
 use config::Config;
@@ -10,8 +12,8 @@ use data_path::raft::Deadline;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tempfile::NamedTempFile;
 use tokio::io::AsyncWriteExt;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -37,11 +39,15 @@ impl Schedule {
         })
     }
 
-    /// A failure is logged and shows in the age of the newest backup. It never stops the member.
+    /// A failure is logged and shows in the metrics. It never stops the member.
     pub async fn run(self, stop: CancellationToken) -> Result<(), !> {
         let checking = async {
             loop {
-                let pause = self.check().await.unwrap_or_else(|error| {
+                let checked = self.check().await;
+                self.service
+                    .is_backup_failing
+                    .store(checked.is_err(), Relaxed);
+                let pause = checked.unwrap_or_else(|error| {
                     log::warn!(
                         "the scheduled backup to {} failed: {error:#}",
                         self.series.directory.display()
@@ -58,7 +64,15 @@ impl Schedule {
     /// Saves a backup if one is due, and returns the time until the next one.
     async fn check(&self) -> Result<Duration> {
         if self.time_left().await?.is_none() {
-            self.save().await?;
+            match self.save().await {
+                Err(error)
+                    if error.downcast_ref().is_some_and(is_out_of_space)
+                        && self.make_room().await? =>
+                {
+                    self.save().await?
+                }
+                saved => saved?,
+            }
         }
         Ok(self.time_left().await?.unwrap_or(self.interval))
     }
@@ -80,6 +94,26 @@ impl Schedule {
         Ok(left.filter(|left| !left.is_zero()))
     }
 
+    /// Returns whether a backup was deleted.
+    async fn make_room(&self) -> Result<bool> {
+        let raft = &self.service.raft;
+        let (cluster_id, revision, keep) = (
+            raft.identity.cluster_id,
+            raft.published.kv.revision(),
+            self.keep,
+        );
+        let deleted = self
+            .on_disk(move |series| series.make_room(cluster_id, revision, keep))
+            .await?;
+        for path in &deleted {
+            log::info!(
+                "deleted the backup {} to make room for the next",
+                path.display()
+            );
+        }
+        Ok(!deleted.is_empty())
+    }
+
     async fn save(&self) -> Result<()> {
         let raft = &self.service.raft;
         raft.handle.leader_known().await;
@@ -91,12 +125,13 @@ impl Schedule {
         let partial = self.on_disk(move |series| {
             // A member that keeps being killed while it saves would otherwise fill the volume.
             series.remove_partials(&prefix)?;
-            NamedTempFile::with_prefix_in(prefix, &series.directory)
+            Partial::create(&series.directory, &prefix)
         });
         let partial = partial.await?;
         let deadline = Deadline::after(raft.limits.request_timeout);
-        let mut backup = snapshot::start(Arc::clone(&self.service), deadline, true).await?;
-        let mut file = tokio::fs::File::from_std(partial.as_file().try_clone()?);
+        let mut backup =
+            snapshot::start(Arc::clone(&self.service), deadline, Freshness::Current).await?;
+        let mut file = tokio::fs::File::from_std(partial.file().try_clone()?);
         while let Some(blob) = backup.blob().await? {
             file.write_all(&blob).await?;
         }
@@ -104,9 +139,9 @@ impl Schedule {
         file.sync_all().await?;
         let keep = self.keep;
         let finishing = self.on_disk(move |series| {
-            match partial.persist_noclobber(&path) {
+            match partial.persist(&path) {
                 // A member that shares the directory has saved one in the same second.
-                Err(failure) if failure.error.kind() == ErrorKind::AlreadyExists => return Ok(()),
+                Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(()),
                 result => result?,
             };
             File::open(&series.directory)?.sync_all()?;

@@ -4,16 +4,16 @@
 //! may be an empty successor of the one that had the data. The same holds for files that fail verification.
 
 use super::check::check;
+use super::file::{AnyHeader, HEADER_BYTES};
+use super::partial::PARTIAL_PREFIX;
 use crate::clock::{seconds_since_epoch, unix_seconds};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
-use std::io::{self, BufReader, ErrorKind};
+use std::io::{self, BufReader, ErrorKind, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-/// The prefix of a backup that is still being written.
-pub const PARTIAL_PREFIX: &str = ".saving-";
 /// A partial backup of this age was left behind by a killed process.
 const ABANDONED_SECONDS: u64 = 24 * 3600;
 
@@ -91,11 +91,53 @@ impl Series {
         };
         let others = self.list()?.map(|(_, path)| path).filter(precedes);
         let surplus: Vec<PathBuf> = others.skip(keep.saturating_sub(1)).collect();
-        for path in &surplus {
-            remove(path)?;
-            remove(&summary_path(path))?;
+        remove_backups(surplus)
+    }
+
+    /// Deletes ahead of time what the rotation after the next backup would, for a disk that has no room for that
+    /// backup. The newest intact backup always stays. `revision` is the cluster's current one. Returns the deleted
+    /// backups.
+    ///
+    /// # Errors
+    /// The directory cannot be read or changed.
+    pub fn make_room(
+        &self,
+        cluster_id: u64,
+        revision: i64,
+        keep: usize,
+    ) -> io::Result<Vec<PathBuf>> {
+        let (cluster_id, now) = (format!("{cluster_id:016x}"), unix_seconds());
+        let is_own =
+            |backup: Summary| backup.cluster_id == cluster_id && backup.revision <= revision;
+        let own = self
+            .list()?
+            .filter(|(time, path)| *time <= now && summary(path).is_ok_and(is_own));
+        // The others go only for a backup that is intact now, whatever its cached summary says.
+        let from_newest = own
+            .map(|(_, path)| path)
+            .skip_while(|path| verify(path).is_err());
+        let deleted = remove_backups(from_newest.skip(keep.saturating_sub(1).max(1)).collect())?;
+        // A journaling file system reuses the space only after a sync.
+        File::open(&self.directory)?.sync_all()?;
+        Ok(deleted)
+    }
+
+    /// The newest file of the series that begins like a backup, or that this user may not read.
+    ///
+    /// # Errors
+    /// The directory exists, but cannot be read.
+    pub fn any_backup(&self) -> io::Result<Option<PathBuf>> {
+        let may_be_backup = |path: &PathBuf| {
+            let mut head = [0; HEADER_BYTES];
+            match File::open(path).and_then(|mut file| file.read_exact(&mut head)) {
+                Ok(()) => AnyHeader::decode(&head).is_ok(),
+                Err(error) => error.kind() == ErrorKind::PermissionDenied,
+            }
+        };
+        match self.list() {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            listed => Ok(listed?.map(|(_, path)| path).find(may_be_backup)),
         }
-        Ok(surplus)
     }
 
     /// The Unix time of a cluster's newest intact backup. One from the future must not suspend a schedule, so it is
@@ -151,9 +193,11 @@ fn summary_path(backup: &Path) -> PathBuf {
 
 /// Fails unless the backup is intact.
 fn summary(backup: &Path) -> io::Result<Summary> {
-    if let Some(summary) = cached_summary(backup) {
-        return Ok(summary);
-    }
+    cached_summary(backup).map_or_else(|| verify(backup), Ok)
+}
+
+/// Reads the whole backup, and caches the result.
+fn verify(backup: &Path) -> io::Result<Summary> {
     let file = File::open(backup)?;
     let length = file.metadata()?.len();
     let checked = check(BufReader::new(file), length, |_| {});
@@ -178,6 +222,14 @@ fn cached_summary(backup: &Path) -> Option<Summary> {
     serde_json::from_slice(&fs::read(&path).ok()?)
         .ok()
         .filter(|_| is_current)
+}
+
+fn remove_backups(backups: Vec<PathBuf>) -> io::Result<Vec<PathBuf>> {
+    for path in &backups {
+        remove(path)?;
+        remove(&summary_path(path))?;
+    }
+    Ok(backups)
 }
 
 /// Another member that shares the directory may have been faster.

@@ -80,7 +80,10 @@ fn plan(path: &std::path::Path) -> Plan {
         node_id: 2,
         cluster_name: "again".to_owned(),
         nodes: BTreeMap::from([(2, "127.0.0.1:1".to_owned()), (3, "127.0.0.1:2".to_owned())]),
-        attempt: NonZeroU8::MIN,
+        jump: state::bump::Jump {
+            attempt: NonZeroU8::MIN,
+            time_ms: None,
+        },
         bump: Bump {
             revisions: Some(0),
             mark_compacted: false,

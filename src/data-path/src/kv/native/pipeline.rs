@@ -212,7 +212,8 @@ impl Pipeline {
             None => {}
             Some(Waiting::Read(kind)) => self.admit(kind),
             Some(Waiting::QueueFull(..)) if self.timer.has_passed(self.deadline) => {
-                self.reject(consensus::ProposeError::Overloaded.into())
+                let forming = self.raft.check_formed().err();
+                self.reject(forming.unwrap_or(consensus::ProposeError::Overloaded.into()))
             }
             Some(Waiting::QueueFull(command, kind)) => self.submit(command, kind),
         }

@@ -1,5 +1,5 @@
-//! `grpc.health.v1`. A service is SERVING while this member has a leader, is not shutting down and is not corrupt.
-//! Without a leader it could serve only serializable reads.
+//! `grpc.health.v1`. A service is SERVING while this member has a leader, accepts writes, is not shutting down and is
+//! not corrupt. Without a leader it could serve only serializable reads.
 
 use super::rpc::Rpc;
 use crate::raft::Raft;
@@ -34,7 +34,8 @@ impl HealthService {
 
 fn serving_status(raft: &Raft) -> ServingStatus {
     let has_leader = raft.handle.status().leader.is_some();
-    if has_leader && !raft.draining.is_cancelled() && raft.corruption().is_none() {
+    let is_writable = has_leader && raft.check_formed().is_ok();
+    if is_writable && !raft.draining.is_cancelled() && raft.corruption().is_none() {
         ServingStatus::Serving
     } else {
         ServingStatus::NotServing

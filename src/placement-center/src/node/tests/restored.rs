@@ -52,7 +52,10 @@ async fn three_members_restore_from_single_member_backup() {
             node_id: config.node_id,
             cluster_name: config.cluster_name.clone(),
             nodes: config.nodes.clone(),
-            attempt: std::num::NonZeroU8::MIN,
+            jump: state::bump::Jump {
+                attempt: std::num::NonZeroU8::MIN,
+                time_ms: None,
+            },
             bump: Bump {
                 revisions: Some(0),
                 mark_compacted: false,

@@ -51,7 +51,7 @@ async fn healthy_member_passes_all_probes() {
         .get("/readyz?verbose&exclude=linearizable_read")
         .await
         .text();
-    let expected = "[+]data_corruption ok\n[+]serializable_read ok\n[+]linearizable_read excluded: ok\n[+]non_learner ok\n[+]progress ok\n[+]peer_links ok\nreadyz check passed\n";
+    let expected = "[+]data_corruption ok\n[+]serializable_read ok\n[+]linearizable_read excluded: ok\n[+]non_learner ok\n[+]progress ok\n[+]peer_links ok\n[+]formed ok\nreadyz check passed\n";
     assert_eq!(excluded, expected);
     let unknown = node.get("/readyz/nothing").await;
     assert_eq!(

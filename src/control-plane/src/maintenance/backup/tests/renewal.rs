@@ -95,7 +95,10 @@ fn restore_never_reissues_tokens_or_epochs() {
         let place = parent.path().join(format!("{node_id}-{attempt}"));
         let plan = Plan {
             node_id,
-            attempt: NonZeroU8::new(attempt).expect("it counts from one"),
+            jump: state::bump::Jump {
+                attempt: NonZeroU8::new(attempt).expect("it counts from one"),
+                time_ms: None,
+            },
             ..plan(&place)
         };
         let restored = restore(Cursor::new(&bytes), &plan, |_| {}).expect("restored");

@@ -1,0 +1,17 @@
+//! Finds a new set that does not accept writes yet.
+
+use placement_center::members::formation::is_forming;
+use rest::members::NodeStatus;
+
+use super::{CheckResult, Finding};
+
+/// Only the leader counts, because the others follow its verdict within moments.
+pub(super) fn check<'a>(mut statuses: impl Iterator<Item = &'a NodeStatus>) -> Option<Finding> {
+    statuses.find(|status| status.leader == Some(status.node_id) && is_forming(status))?;
+    let found = "they wait until a majority of set.members are voters";
+    Some(
+        Finding::new("writes", CheckResult::Bad, found).advise(
+            "start the other servers of the set, or restart the members with a shorter list",
+        ),
+    )
+}

@@ -1,0 +1,49 @@
+//! Decides when a new cluster admits clients' writes.
+
+use super::predecessor::Lookout;
+use super::tasks::Tasks;
+use config::Config;
+use control_plane::members::Cluster;
+use control_plane::members::formation::{self, FORMING};
+use replica::peer::Settings;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+
+/// Starts the tasks that end the wait of a new cluster. Returns how long clients must not be served at all.
+pub(super) fn start(
+    config: &Config,
+    cluster: &Arc<Cluster>,
+    lookout: Option<(Lookout, Settings)>,
+    tasks: &mut Tasks,
+    stop: &CancellationToken,
+) -> Duration {
+    let mut quiet_time = Duration::ZERO;
+    if let Some((lookout, settings)) = lookout {
+        quiet_time = lookout.quiet_time;
+        let members = Arc::clone(&cluster.published.members);
+        tasks.spawn(
+            "earlier center",
+            lookout.run(settings, members, stop.clone()),
+        );
+    }
+    if quiet_time.is_zero() && !FORMING.is_set(&config.data_path) {
+        cluster.formed.cancel();
+        return quiet_time;
+    }
+    let forming = formation::finish(
+        Arc::clone(cluster),
+        config.set_size,
+        config.data_path.clone(),
+    );
+    let (formed, stop) = (cluster.formed.clone(), stop.clone());
+    tasks.spawn("formation", async move {
+        let waiting = futures::future::join(forming, tokio::time::sleep(quiet_time));
+        if stop.run_until_cancelled(waiting).await.is_some() {
+            formed.cancel();
+        }
+        stop.cancelled().await;
+        Ok::<(), !>(())
+    });
+    quiet_time
+}
