@@ -21,10 +21,10 @@ pub(super) fn start(
     let mut quiet_time = Duration::ZERO;
     if let Some((lookout, settings)) = lookout {
         quiet_time = lookout.quiet_time;
-        let members = Arc::clone(&cluster.published.members);
+        let handle = cluster.handle.clone();
         tasks.spawn(
             "earlier center",
-            lookout.run(settings, members, stop.clone()),
+            lookout.run(settings, handle, stop.clone()),
         );
     }
     if quiet_time.is_zero() && !FORMING.is_set(&config.data_path) {

@@ -9,14 +9,14 @@ use super::inquiry::has_quorum;
 use super::open::blocking;
 use super::other_center::{CONTACT_PAUSE, CONTACT_TIME};
 use config::Config;
+use consensus::Handle;
 use control_plane::maintenance::backup::Series;
 use data_path::tls::Tls;
 use futures::future::join_all;
 use replica::peer::{self, Dismissal, Reaction, Settings, Visit};
-use state::members::MembersReader;
+use state::machine::Reply;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 use storage::Marker;
 use tokio::sync::mpsc;
@@ -112,10 +112,10 @@ impl Lookout {
     pub(super) async fn run(
         mut self,
         settings: Settings,
-        members: Arc<MembersReader>,
+        handle: Handle<Reply>,
         stop: CancellationToken,
     ) -> Result<(), NotAMember> {
-        let finding = self.find(&settings, &members);
+        let finding = self.find(&settings, &handle);
         let Some(visit) = stop.run_until_cancelled(finding).await else {
             return Ok(());
         };
@@ -133,16 +133,14 @@ impl Lookout {
         Err(NotAMember::Superseded(settings.node_id))
     }
 
-    async fn find(&mut self, settings: &Settings, members: &MembersReader) -> Visit {
+    async fn find(&mut self, settings: &Settings, handle: &Handle<Reply>) -> Visit {
         let started = Instant::now();
         let mut witnesses = BTreeSet::new();
         while let Some(visit) = self.visits_rx.recv().await {
-            // A center that has grown was chosen by an operator.
-            if members
-                .members()
-                .ids_used()
-                .any(|id| id != settings.node_id)
-            {
+            // A center that has grown was chosen by an operator. The member records do not show that, because a
+            // caller with the same cluster id may announce itself here.
+            let status = handle.status();
+            if status.voters.len() + status.learners.len() > 1 {
                 break;
             }
             let caller = (visit.cluster_id, visit.from);
