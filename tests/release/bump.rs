@@ -94,18 +94,19 @@ fn a_running_watcher_is_told_of_a_restore() -> Result<()> {
     let has_all = || watcher.printed().contains("lost-7").then_some(());
     wait::until("the last event", DEADLINE, has_all)?;
 
-    replace_data(&mut server, &file, "")?;
+    let restored = replace_data(&mut server, &file, "")?;
+    let next = restored["new_revision"].as_i64().context("a revision")?;
     server.restart()?;
-    ensure!(put(&server, "k", "new")? == 3 + DEFAULT_BUMP);
+    ensure!(next > DEFAULT_BUMP && put(&server, "k", "new")? == next + 1);
     let status = watcher.wait(DEADLINE)?;
     let printed = watcher.printed();
     ensure!(
         !status.success() && printed.contains(COMPACTED),
         "{printed}"
     );
-    check_skipped(&server, 2, 2 + DEFAULT_BUMP)?;
-    let first_new = format!("event at {}", 3 + DEFAULT_BUMP);
-    ensure!(watch_from(&server, 2 + DEFAULT_BUMP)? == first_new);
+    check_skipped(&server, 2, next)?;
+    let first_new = format!("event at {}", next + 1);
+    ensure!(watch_from(&server, next)? == first_new);
 
     // A transaction fails only if the branch that it takes reads a skipped revision, and then changes nothing.
     let read =
@@ -185,7 +186,7 @@ fn founders_and_a_member_that_joins_by_snapshot_agree() -> Result<()> {
         ));
     }
     for id in cluster.ids() {
-        let flags = format!("--node-id {id} --nodes {}", nodes.join(","));
+        let flags = format!("--node-id {id} --attempt 1 --nodes {}", nodes.join(","));
         replace_data(cluster.member_mut(id)?, &file, &flags)?;
     }
     cluster
@@ -250,6 +251,8 @@ fn a_forced_recovery_skips_what_the_lost_members_gave_out() -> Result<()> {
     cluster.kill(3)?;
 
     force(cluster.member_mut(1)?, "")?;
+    let next = revision(cluster.member(1)?)?;
+    ensure!(next > DEFAULT_BUMP);
     ensure!(
         cluster.raft_status(1)?.term > term + 10,
         "the term did not skip"
@@ -259,7 +262,7 @@ fn a_forced_recovery_skips_what_the_lost_members_gave_out() -> Result<()> {
     cluster.join(4, 1)?;
     let mut clusters = BTreeSet::new();
     for id in [1, 4] {
-        check_skipped(cluster.member(id)?, 2, 2 + DEFAULT_BUMP)?;
+        check_skipped(cluster.member(id)?, 2, next)?;
         let status = cluster.get_json(id, "/v1/status")?;
         let voters = status["voters"].as_array().context("voters")?;
         ensure!(voters.iter().all(|it| it == 1 || it == 4), "{status}");
