@@ -84,9 +84,9 @@ impl Effective {
             key: "data_path",
             value: format!("{:?}", node.data_path.display().to_string()),
             allowed: format!(
-                "it is relative to the working directory, where it would start an empty center, but this file's \
-                 data is in {0}: set data_path = {existing:?}. For another center here, pass \
-                 --data-path {1}",
+                "it is relative to the working directory, where it would start an empty \
+                 center, but this file's data is in {0}: set data_path = {existing:?}. For \
+                 another center here, pass --data-path {1}",
                 existing.display(),
                 node.data_path.display()
             ),

@@ -31,5 +31,8 @@ pub(super) fn check(alias: &str, metrics: &str) -> Option<Finding> {
         return Some(Finding::good("backups", format!("{alias}: {newest}")));
     };
     let finding = Finding::new("backups", outcome, format!("{alias}: {state}{newest}"));
-    Some(finding.advise("its log says why: check the space and the permissions of backup.path, or lower backup.keep"))
+    Some(finding.advise(
+        "its log says why: check the space and the permissions of backup.path, or lower \
+         backup.keep",
+    ))
 }

@@ -244,8 +244,8 @@ fn check_remapping(group: &Group, update: &Update) -> Result<()> {
         return Ok(());
     };
     Err(Rejection::Waiting(format!(
-        "group {} {harm}; copy the data to a larger group, or add the shards anyway with --remap-keys (remap_keys in \
-         the API)",
+        "group {} {harm}; copy the data to a larger group, or add the shards anyway with \
+         --remap-keys (remap_keys in the API)",
         group.name
     ))
     .into())

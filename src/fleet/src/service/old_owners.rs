@@ -37,8 +37,9 @@ impl Groups<'_> {
         // `apply` gives the shards of such a group their owners at once, or refuses it.
         if group.assignment.is_some() || group.policy.strictness == Strictness::Strict {
             return Err(Rejection::Waiting(format!(
-                "broker {broker} may still run shards of a deleted group of this name: repeat the request once it has \
-                 stopped them, or without an assignment and a strict spread"
+                "broker {broker} may still run shards of a deleted group of this name: repeat \
+                 the request once it has stopped them, or without an assignment and a strict \
+                 spread"
             ))
             .into());
         }

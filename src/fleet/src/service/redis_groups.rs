@@ -61,20 +61,31 @@ pub(super) fn unbound(state: &State, cluster: ClusterId) -> Vec<String> {
         return Vec::new();
     }
     let groups = state.groups_by_name(cluster, "");
-    let notes = groups.filter(|group| group.policy.min_isr > 1).filter_map(|group| {
-        let (name, min_isr) = (&group.name, group.policy.min_isr);
-        servers(state, group).next()?;
-        let remedy = if reached(group).is_none() {
-            let wanted = if group.policy.replicas == 2 { 1 } else { min_isr };
-            format!("run `placement-ctl group update {name} --min-isr {wanted}`")
-        } else {
-            let server = servers(state, group).find(|server| !server.has_label(ENFORCES_MIN_ISR))?;
-            format!("upgrade the agent of broker {}, and allow it CONFIG SET", server.id)
-        };
-        Some(format!(
-            "the Redis servers of group {name} take writes below its min ISR of {min_isr}: {remedy}"
-        ))
-    });
+    let notes = groups
+        .filter(|group| group.policy.min_isr > 1)
+        .filter_map(|group| {
+            let (name, min_isr) = (&group.name, group.policy.min_isr);
+            servers(state, group).next()?;
+            let remedy = if reached(group).is_none() {
+                let wanted = if group.policy.replicas == 2 {
+                    1
+                } else {
+                    min_isr
+                };
+                format!("run `placement-ctl group update {name} --min-isr {wanted}`")
+            } else {
+                let server =
+                    servers(state, group).find(|server| !server.has_label(ENFORCES_MIN_ISR))?;
+                format!(
+                    "upgrade the agent of broker {}, and allow it CONFIG SET",
+                    server.id
+                )
+            };
+            Some(format!(
+                "the Redis servers of group {name} take writes below its min ISR of \
+             {min_isr}: {remedy}"
+            ))
+        });
     notes.collect()
 }
 
@@ -89,12 +100,17 @@ pub(super) fn removal_caveat(state: &State, cluster: ClusterId, node: NodeId) ->
         .filter(|_| is_removed(node));
     groups.find_map(|group| {
         let min_isr = reached(group)?.min(group.policy.min_isr);
-        let shards = state.shards(group.id).iter().filter(|shard| shard.slot(node).is_some());
+        let shards = state
+            .shards(group.id)
+            .iter()
+            .filter(|shard| shard.slot(node).is_some());
         let left = shards.map(|shard| shard.replicas().filter(|node| !is_removed(*node)).count());
-        let left = left.min().filter(|left| (1..min_isr.into()).contains(left))?;
+        let left = left
+            .min()
+            .filter(|left| (1..min_isr.into()).contains(left))?;
         Some(format!(
-            "group {name} refuses writes until {min_isr} replicas are in sync: start another agent, or run \
-             `placement-ctl group update {name} --min-isr {left}`",
+            "group {name} refuses writes until {min_isr} replicas are in sync: start another \
+             agent, or run `placement-ctl group update {name} --min-isr {left}`",
             name = group.name
         ))
     })

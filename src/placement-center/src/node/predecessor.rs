@@ -43,8 +43,9 @@ pub(crate) fn objection_to_bootstrap(config: &Config) -> Option<String> {
     match Series::new(directory, &config.cluster_name).any_backup() {
         Ok(backup) => backup.map(|path| {
             format!(
-                "{} is a backup of this center, and a new one would be empty: correct data_path, or restore a backup \
-                 (docs/guides/backup.md). To start an empty center, move the backups out of backup.path",
+                "{} is a backup of this center, and a new one would be empty: correct \
+                 data_path, or restore a backup (docs/guides/backup.md). To start an empty \
+                 center, move the backups out of backup.path",
                 path.display()
             )
         }),

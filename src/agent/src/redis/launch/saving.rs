@@ -31,8 +31,8 @@ pub(super) fn discards(conf: &Conf) -> bool {
 pub(super) fn mistake(conf: &Conf) -> Option<String> {
     (discards(conf) && !conf.is("appendonly", "yes")).then(|| {
         format!(
-            "with `{ON_SIGTERM} nosave`, stopping all agents loses data unless Redis has an append-only file: remove \
-             it, or set `appendonly yes`"
+            "with `{ON_SIGTERM} nosave`, stopping all agents loses data unless Redis has an \
+             append-only file: remove it, or set `appendonly yes`"
         )
     })
 }

@@ -194,14 +194,17 @@ fn parse_target(text: &str) -> Result<ResetTarget, String> {
             "write `--skip {offset}` to step forward, or `--to {offset}` for that offset"
         )),
         (_, Ok(offset), _) => Ok(ResetTarget::Offset(offset)),
-        (.., Ok(time)) if time > now() + Duration::from_secs(1) => Err("that is in the future".to_owned()),
+        (.., Ok(time)) if time > now() + Duration::from_secs(1) => {
+            Err("that is in the future".to_owned())
+        }
         (.., Ok(time)) => Ok(ResetTarget::TimeMs(
             time.duration_since(UNIX_EPOCH)
                 .unwrap_or_default()
                 .as_millis() as u64,
         )),
         (.., Err(error)) => Err(error.or_expected(
-            "write earliest, latest, an offset, a time such as 2027-01-31T08:00:00Z, or one such as -2h; --skip N skips records",
+            "write earliest, latest, an offset, a time such as 2027-01-31T08:00:00Z, or one such \
+             as -2h; --skip N skips records",
         )),
     }
 }
