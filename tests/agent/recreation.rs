@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
 use harness::process::Signal;
+use harness::{Kind, Options, Server};
 
 use super::fleet::{Fleet, WORKER, outlast};
 
@@ -13,8 +14,16 @@ const SLOW_STOP: &str = "trap '' TERM; work & trap 'await may-stop; kill -9 $!; 
 
 /// Deletes `jobs`, which broker 1 runs, and creates it again for broker 2.
 fn recreated() -> Result<Fleet> {
-    let mut fleet =
-        Fleet::with_script(1, &format!("{WORKER}timing.stop_ms = \"2m\"\n"), SLOW_STOP)?;
+    // The end of a lease would kill the old jobs, so it must outlast a restart of the center on a busy machine.
+    let options = Options {
+        config: "[placement]\nlease_ms = 20000".to_owned(),
+        ..Options::default()
+    };
+    let mut fleet = Fleet::under(Server::start(Kind::Center, options)?)?;
+    fleet.write_script(SLOW_STOP)?;
+    fleet.configure(&format!("{WORKER}timing.stop_ms = \"2m\"\n"))?;
+    fleet.start_agent(1, &[])?;
+    fleet.wait_serving(1)?;
     fleet.create_jobs(1, SHARDS)?;
     fleet.wait_for_work(SHARDS, &[])?;
     fleet.ctl().run("cluster balance manual")?;

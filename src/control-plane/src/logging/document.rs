@@ -116,8 +116,8 @@ impl Document {
 
     fn parse(name: &str, text: &str) -> Result<Document, Error> {
         // Only an untyped mapping rejects a name that appears twice. A map keeps the last entry.
-        let parsed = yaml_serde::from_str::<yaml_serde::Value>(text);
-        let parsed = parsed.and_then(|_| yaml_serde::from_str(text));
+        let parsed = yaml_serde::from_str(text)
+            .and_then(|yaml| yaml_serde::from_str::<yaml_serde::Value>(text).map(|_| yaml));
         let yaml: Yaml = parsed.map_err(|error| Error::Invalid {
             name: name.to_owned(),
             reason: error.to_string() + &encoding::lookalike_hint(text),

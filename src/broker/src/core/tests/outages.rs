@@ -58,8 +58,8 @@ impl LeasedTip {
     }
 }
 
-/// The answers of one process that wait for their round, by ticket.
-pub(super) type HeldAnswers = BTreeMap<u64, EndOfLog>;
+/// The answers of one process that wait for their round, by ticket. `None` is one that has records.
+pub(super) type HeldAnswers = BTreeMap<u64, Option<EndOfLog>>;
 
 /// An answer that says where a shard's log ends.
 pub(super) struct EndOfLog {
@@ -210,6 +210,8 @@ impl World {
                 Ok(batch) if !batch.records.is_empty() => {
                     let records = batch.unpack(offset, 100).map(|batch| batch.records);
                     let values = records.into_iter().flatten().map(|record| record.value);
+                    let held = answer.ticket.map(|ticket| (ticket, None));
+                    process.answers.extend(held);
                     return self.history.note(shard, offset, values);
                 }
                 Ok(batch) => Ok(batch.committed.end),
@@ -231,7 +233,7 @@ impl World {
             }
         };
         match ticket {
-            Some(ticket) => drop(process.answers.insert(ticket, answer)),
+            Some(ticket) => drop(process.answers.insert(ticket, Some(answer))),
             None => self.check_end(process, answer)?,
         }
         Ok(())
@@ -248,7 +250,8 @@ impl World {
             .remove(&ticket)
             .expect("one event for each answer");
         self.outages.refused += u64::from(result.is_err());
-        result.map_or(Ok(()), |()| self.check_end(process, answer))
+        let answer = answer.filter(|_| result.is_ok());
+        answer.map_or(Ok(()), |answer| self.check_end(process, answer))
     }
 
     fn check_end(&mut self, process: &Process, answer: EndOfLog) -> Checked {

@@ -165,7 +165,7 @@ impl World {
         )
     }
 
-    /// Pauses a follower while the center is down. Appends are soon refused, and go on when the follower does.
+    /// Pauses a follower while the center is down. Appends and reads are soon refused, and go on when the follower does.
     fn lose_center_and_replica(&mut self) -> Checked {
         self.settle()?;
         let nodes = self.leader_and_followers();
@@ -187,19 +187,17 @@ impl World {
             group: GROUP.0,
             number: 0,
         };
-        let core = &mut self
-            .machine(nodes[0])
-            .process
-            .as_mut()
-            .expect("it runs")
-            .core;
+        let process = self.machine(nodes[0]).process.as_mut().expect("it runs");
+        let core = &mut process.core;
         let start = core.replicas[&(GROUP.0, 0)].log.start();
         let old = core.answer(id, |core, authority| {
             core.read_stored(id, start, 1, authority)
         });
+        let held = old.ticket.map(|ticket| (ticket, None));
+        process.answers.extend(held);
         ensure(
-            old.result.is_ok() && old.ticket.is_none(),
-            "old records cannot be read",
+            old.result.is_err() || old.ticket.is_some(),
+            "records are read although a replica may know that the topic is deleted",
         )?;
         let seen_end = self.history.end(0);
         self.machine(nodes[1]).resumes_ms = 0;
