@@ -88,6 +88,11 @@ fn compacted_topic_grows_only_with_a_flag() -> Result<()> {
     ctl.run("group update orders --shards 5")?;
     ctl.run("group settings orders compaction=1d")?;
     is_refused(&ctl, "group update orders --shards 6 --yes", "--remap-keys")?;
+    is_refused(
+        &ctl,
+        "group update orders --shards 6",
+        "correct the request",
+    )?;
     ctl.run("group update orders --shards 5 --priority 1")?;
     ctl.run("group update orders --shards 6 --remap-keys")?;
     assert_eq!(group(&ctl, "orders")?["shards"], 6);
@@ -140,5 +145,7 @@ async fn min_isr_rises_to_a_majority_once_the_added_replicas_are_in_sync() -> Re
     );
     ctl.run("group update pair --replicas 4 --wait")?;
     assert_eq!(min_isr("pair")?, 3);
+    let (code, text) = ctl.outcome("group update rest --replicas 2")?;
+    ensure!(code == 0 && text.contains("rest --min-isr 1"), "{text}");
     Ok(())
 }

@@ -84,13 +84,20 @@ pub(super) fn check_growth(group: &GroupView, shards: u32) {
     }
 }
 
-/// Says which min ISR a `group` gets once its added replicas are in sync.
+/// Says what the min ISR of a `group` means for its new number of replicas.
 pub(super) fn explain_min_isr(group: &GroupView) {
+    let (name, min_isr) = (&group.name, group.policy.min_isr);
     if let Some(pending) = group.settings.get(PENDING_MIN_ISR) {
         notify(&printable(&format!(
-            "the min ISR rises from {} to {pending} once all replicas are in sync",
-            group.policy.min_isr
+            "the min ISR rises from {min_isr} to {pending} once all replicas are in sync"
         )));
+    } else if min_isr > 1 && min_isr == group.policy.replicas {
+        let problem = format!(
+            "the min ISR stays {min_isr}, so writes stop while any replica is down; to allow \
+             them, run `placement-ctl group update {name} --min-isr {}`",
+            min_isr - 1
+        );
+        warn(&problem, None);
     }
 }
 

@@ -85,6 +85,8 @@ pub enum ServiceError {
         /// How to settle it.
         hint: String,
     },
+    /// The request would do harm that it has not accepted. The text names the option that accepts it.
+    Harmful(String),
     /// An unsupported action or combination of options.
     Unsupported(&'static str),
     /// The request grows a store that is over its quota.
@@ -198,6 +200,13 @@ impl ServiceError {
                 *message,
                 StatusCode::BAD_REQUEST,
                 "invalid_argument",
+                HINT_FIX,
+            ),
+            ServiceError::Harmful(message) => row(
+                Code::FailedPrecondition,
+                message.clone(),
+                StatusCode::CONFLICT,
+                "refused",
                 HINT_FIX,
             ),
             ServiceError::Unclear { message, .. } => row(

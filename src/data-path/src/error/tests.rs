@@ -45,6 +45,7 @@ fn table() -> Vec<Expected> {
         (placement_model::Rejection::Ended.into(), FailedPrecondition, "etcdserver: it has ended already", 409, "refused", NotApplied, None),
         (ServiceError::NotFound("no".to_owned()), NotFound, "etcdserver: no", 404, "not_found", NotApplied, None),
         (ServiceError::Invalid("no"), InvalidArgument, "etcdserver: no", 400, "invalid_argument", NotApplied, None),
+        (ServiceError::Harmful("no".to_owned()), FailedPrecondition, "etcdserver: no", 409, "refused", NotApplied, None),
         (ServiceError::Unclear { message: "which?".to_owned(), hint: "name it".to_owned() }, InvalidArgument, "etcdserver: which?", 400, "bad_request", NotApplied, None),
         (ServiceError::Unsupported("no"), Unimplemented, "etcdserver: no", 501, "not_supported", NotApplied, None),
         (ServiceError::Corrupt, DataLoss, "etcdserver: corrupt cluster", 503, "corrupt", NotApplied, None),
@@ -148,6 +149,7 @@ fn kind(failure: &ServiceError) -> &'static str {
         ServiceError::NotFound(_) => "not found",
         ServiceError::Invalid(_) => "invalid",
         ServiceError::Unclear { .. } => "unclear",
+        ServiceError::Harmful(_) => "harmful",
         ServiceError::Unsupported(_) => "unsupported",
         ServiceError::NoSpace => "no space",
         ServiceError::Corrupt => "corrupt",
@@ -210,7 +212,7 @@ fn kind(failure: &ServiceError) -> &'static str {
 }
 
 /// Number of cases in [`kind`]. A new one also needs a row in the table above.
-const KINDS: usize = 86;
+const KINDS: usize = 87;
 
 #[test]
 fn every_error_matches_the_table() {

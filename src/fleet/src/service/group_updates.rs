@@ -243,10 +243,9 @@ fn check_remapping(group: &Group, update: &Update) -> Result<()> {
     } else {
         return Ok(());
     };
-    Err(Rejection::Waiting(format!(
+    Err(ServiceError::Harmful(format!(
         "group {} {harm}; copy the data to a larger group, or add the shards anyway with \
          --remap-keys (remap_keys in the API)",
         group.name
-    ))
-    .into())
+    )))
 }
