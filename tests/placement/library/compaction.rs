@@ -299,6 +299,9 @@ async fn compactor_that_panics_stops_only_its_shard_and_shows_in_health() -> Res
     fleet
         .await_health(|health| !health.is_empty() && !health.contains("compaction"))
         .await?;
+    // The center refuses such a value, but 0.8.0 may have stored one.
+    let ctl = fleet.center.ctl();
+    ctl.run("broker config placement.own_settings=compaction")?;
     fleet.create("misspelled", "compaction=true").await?;
     fleet
         .await_health(|health| health.contains("such as compaction=1d"))
