@@ -165,7 +165,7 @@ impl World {
         )
     }
 
-    /// Pauses a follower while the center is down. Appends and reads are soon refused, and go on when the follower does.
+    /// Pauses a follower while the center is down. Appends and reads are refused until the follower goes on.
     fn lose_center_and_replica(&mut self) -> Checked {
         self.settle()?;
         let nodes = self.leader_and_followers();
