@@ -91,7 +91,8 @@ impl Core {
             Ok(observation) => observation.shows_end(),
             Err(error) => matches!(error, Error::OutOfRange(_)),
         };
-        let is_unleased = result.is_ok() && authority == Authority::AllReplicas;
+        let is_unleased =
+            result.is_ok() && authority == Authority::AllReplicas && !mutant!(ReadsEndWithoutRound);
         let needs_round = shows_end && authority.needs_rounds() || is_unleased;
         let leading = leading(&mut self.replicas, &mut self.context, id);
         let Some(mut leading) = leading.filter(|_| needs_round) else {
