@@ -15,7 +15,7 @@ pub(super) enum RejectReason {
     Cordoned,
     /// Its rack is at the per-rack limit for the shard.
     Rack,
-    /// Its host has more replicas of the shard than the one where the replica may stay.
+    /// The node's host has more replicas of the shard than the one where the replica may stay.
     Host,
     /// It is at its replica cap.
     Full,

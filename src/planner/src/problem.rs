@@ -19,7 +19,7 @@ pub struct NodeInput {
     pub weight: u32,
     /// Its rack, zone or other failure domain. Any number below the number of nodes.
     pub rack: u32,
-    /// Its machine, on which a plan keeps as few replicas of one shard as the racks allow. `None` if it shares none.
+    /// The node's machine, if it shares one. A plan keeps as few replicas of a shard there as the racks allow.
     pub host: Option<u32>,
     /// Its replica cap, or [`UNLIMITED`].
     pub replicas_max: u32,

@@ -44,7 +44,7 @@ pub(super) struct Snapshot {
     pub(super) begun: SystemTime,
     pub(super) finished: SystemTime,
     pub(super) bytes: u64,
-    /// Its replication id and offset, unless a primary without a backlog has written it.
+    /// The snapshot's replication id and offset, unless a primary without a backlog has written it.
     pub(super) history: Option<(String, u64)>,
 }
 

@@ -28,11 +28,11 @@ pub const ALLOW_STALE_METADATA: &str = "placement-allow-stale";
 /// What a member does if it cannot confirm that it has every acknowledged write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Freshness {
-    /// It fails with the cause, on which the caller tries another member.
+    /// The member fails with the cause, on which the caller tries another member.
     Current,
-    /// It fails with an error that ends the caller's attempts, and names the way to a stale backup.
+    /// The member fails with an error that ends the caller's attempts, and names the way to a stale backup.
     CurrentByDefault,
-    /// It sends its own state.
+    /// The member sends its own state.
     Stale,
 }
 
