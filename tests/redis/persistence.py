@@ -66,6 +66,25 @@ def check_leaderless(rig: UnderDriver, reports: int) -> None:
     assert rig.shard()["leader"] is None
 
 
+@with_each_server
+def replica_leads_if_the_primarys_file_has_lost_its_end(server: str, directory: Path) -> None:
+    rig = filled(directory, Setup(server=server))
+    for outage, pause in enumerate((0.1, 2.5)):
+        primary = roles(rig)[0]
+        keys = write_everywhere(rig, f"synced{outage}")
+        # The agents note the size of their files once a second.
+        time.sleep(2.5)
+        (file,) = directory.glob(f"host{primary}/appendonlydir/*.incr.aof")
+        synced_bytes = file.stat().st_size
+        keys += write_everywhere(rig, f"unsynced{outage}")
+        time.sleep(pause)
+        cut_power(rig)
+        os.truncate(file, synced_bytes)
+        boot(rig, NODES)
+        rig.wait_healthy()
+        check_keys(rig, KEYS + keys)
+
+
 def is_refused(rig: UnderDriver, node: int) -> bool:
     try:
         rig.local(node).set("probe", "x")

@@ -8,6 +8,7 @@ mod epochs;
 mod info;
 mod launch;
 pub mod legacy;
+mod marks;
 mod min_replicas;
 mod persistence;
 pub mod sentinel;
@@ -19,6 +20,7 @@ use crate::config::Config;
 use crate::hook::{Cause, Kind};
 use crate::values::Values;
 use append_only::Upkeep;
+use broker_contract::bound::Bound;
 use connection::{Connection, Refusal};
 use epochs::{Epochs, Position};
 use info::Info;
@@ -85,7 +87,7 @@ impl Driver {
         let start = self.launch.off_thread(preparing).await?;
         let mut epochs = Epochs::new(checkpoint);
         match start.source {
-            Source::Log => epochs.had_log = true,
+            Source::Log => epochs.load_log(start.last_part.clone()),
             Source::NewLog => epochs.begin_log_from(start.stored.snapshot.as_ref()),
             Source::Snapshot => {
                 epochs.had_log =
@@ -242,6 +244,7 @@ impl Driver {
         }
         let log_problem = self.tend_log(&mut info).await?;
         let position = self.observe(&info).await;
+        self.mark_log(&info).await?;
         let lacks_data = !names.is_empty() && info.awaits_data();
         if self.holds_reads.get() && !lacks_data {
             self.allow_stale_reads().await;
@@ -257,6 +260,11 @@ impl Driver {
         }
         shard["epoch"] = position.epoch.into();
         shard["position"] = position.offset.into();
+        match self.epochs.borrow().bound(position) {
+            Some(Bound::AtLeast(offset)) => shard["position_at_least"] = offset.into(),
+            Some(Bound::AtMost(offset)) => shard["position_at_most"] = offset.into(),
+            None => {}
+        }
         Ok(json!({
             "load": {
                 "cpu_percent": 100.0 * millicores / CPU_MILLICORES as f64,

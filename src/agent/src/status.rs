@@ -8,6 +8,7 @@ use crate::core::Event;
 use crate::hook::{Call, Cause, Excerpt, HookError, Kind};
 use crate::load::{Amounts, BrokerLoad, Figures};
 use crate::session::Session;
+use broker_contract::bound::Bound;
 use serde::Deserialize;
 use std::collections::HashMap;
 use std::time::Duration;
@@ -47,6 +48,10 @@ pub struct ShardStatus {
     pub has_data: Option<bool>,
     /// The end of its log.
     pub position: Option<u64>,
+    /// With a `position` of 0: [`Bound::AtLeast`].
+    pub position_at_least: Option<u64>,
+    /// With a `position` of 0: [`Bound::AtMost`].
+    pub position_at_most: Option<u64>,
     /// The leader epoch of its last record.
     pub epoch: u64,
     /// On a leader: the position that each connected follower has acknowledged, by address.
@@ -65,6 +70,14 @@ pub struct Sample {
 }
 
 impl ShardStatus {
+    /// The end of its log as the center takes it.
+    pub fn reported_end(&self) -> Option<u64> {
+        let bound = (self.position_at_least.map(Bound::AtLeast))
+            .or(self.position_at_most.map(Bound::AtMost));
+        let end = self.position?;
+        Some(bound.filter(|_| end == 0).map_or(end, Bound::to_end))
+    }
+
     /// `None` if it says nothing about data.
     pub fn claims_data(&self) -> Option<bool> {
         self.has_data.or(self.position.map(|position| position > 0))

@@ -1,6 +1,8 @@
-//! The texts whose meaning brokers and the center share: labels, the details of a replica's status, and the syntax of
-//! a group's settings. One side writes them and the other reads them, across versions, so their forms never change.
+//! The values whose meaning brokers and the center share: labels, the details of a replica's status, bounds of a log's
+//! end, and the syntax of a group's settings. One side writes them and the other reads them, across versions, so their
+//! forms never change.
 
+pub mod bound;
 pub mod compaction;
 pub mod detail;
 pub mod labels;

@@ -3,6 +3,7 @@
 //!
 //! A log does not shrink without a leader, so a report stays valid until the leader epoch changes.
 
+use broker_contract::bound::Bound;
 use placement_model::entity::{Node, NodeId, NodeKey, ShardId, Unclean};
 use placement_model::unlogged::offsets::LogEnd;
 use placement_model::{LogReport, Recovery, Session, State};
@@ -39,6 +40,42 @@ struct ReportedEnds {
     reports: Vec<LogReport>,
     /// When each broker's report arrived.
     received: BTreeMap<NodeId, u64>,
+    /// What brokers know in place of an end, which is 0 in their reports.
+    bounds: BTreeMap<NodeId, Bound>,
+}
+
+impl ReportedEnds {
+    /// The reports of the replicas that could lead now.
+    ///
+    /// A leader that has forgotten its end claims the next epoch, so that it wins against its followers. That claim
+    /// passes to the follower with the highest bound if the leader is known to have lost records, or has not reported.
+    fn valid(&self, state: &State, id: ShardId) -> Vec<LogReport> {
+        let mut reports = state.valid_reports(id, &self.reports);
+        let bound = |report: &LogReport| self.bounds.get(&report.node).copied();
+        let newest = reports.iter().map(|report| report.last_epoch).max();
+        let newest = newest.unwrap_or_default();
+        let claims = || reports.iter().filter(|report| report.last_epoch == newest);
+        let (epoch, to_beat) = match Vec::from_iter(claims().map(bound))[..] {
+            [Some(Bound::AtMost(end))] => (newest.saturating_sub(1), end),
+            [_, _, ..] if claims().all(|report| bound(report).is_some()) => (newest, 0),
+            _ => return reports,
+        };
+        let ahead = reports.iter().filter_map(|report| match bound(report) {
+            Some(Bound::AtLeast(end)) if report.last_epoch == epoch && end > to_beat => {
+                Some((end, report.node))
+            }
+            _ => None,
+        });
+        if let Some((_, best)) = ahead.max() {
+            for report in reports
+                .iter_mut()
+                .filter(|report| report.last_epoch >= epoch)
+            {
+                report.last_epoch = epoch + u64::from(report.node == best);
+            }
+        }
+        reports
+    }
 }
 
 impl LogEnds {
@@ -65,11 +102,16 @@ impl LogEnds {
             }
             reported.received.insert(node.node, now);
             reported.reports.retain(|report| report.node != node.node);
+            let bound = Bound::of_end(log.end);
+            reported.bounds.remove(&node.node);
+            reported
+                .bounds
+                .extend(bound.map(|bound| (node.node, bound)));
             reported.reports.push(LogReport {
                 node: node.node,
                 node_epoch: epoch,
                 last_epoch: log.last_epoch,
-                end: log.end,
+                end: bound.map_or(log.end, |_| 0),
             });
         }
     }
@@ -99,9 +141,7 @@ impl LogEnds {
             .shards
             .get(&shard)
             .filter(|reported| is_leaderless_in_epoch(state, shard, reported.leader_epoch));
-        reported.map_or(Vec::new(), |reported| {
-            state.valid_reports(shard, &reported.reports)
-        })
+        reported.map_or(Vec::new(), |reported| reported.valid(state, shard))
     }
 
     /// Returns the unclean elections that are due and allowed by group policy: every live or last in-sync replica has
@@ -131,7 +171,7 @@ impl LogEnds {
             if is_empty && awaits_asynchronous(state, *shard) {
                 return None;
             }
-            let reports = state.valid_reports(*shard, &reported.reports);
+            let reports = reported.valid(state, *shard);
             if !are_comparable(state, *shard, &reports) {
                 return None;
             }

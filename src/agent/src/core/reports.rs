@@ -253,7 +253,7 @@ impl Core {
                 .status
                 .shard(&shard.name)
                 .filter(|_| !(is_frozen && is_compared));
-            let position = status.and_then(|status| Some((status.epoch, status.position?)));
+            let position = status.and_then(|status| Some((status.epoch, status.reported_end()?)));
             // An old leader without a position says so, or its successor would wait for one.
             let position = position.or((is_compared && is_stopped).then_some((0, 0)));
             if let Some((last_epoch, end)) =

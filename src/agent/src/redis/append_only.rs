@@ -1,5 +1,5 @@
-//! Turns a running server's append-only file on, and gives it up while the disk has no room for it. [`persistence`]
-//! has the decisions.
+//! Turns a running server's append-only file on, measures it, and gives it up while the disk has no room for it.
+//! [`persistence`] has the decisions.
 
 use super::Driver;
 use super::connection::Refusal;
@@ -8,13 +8,17 @@ use super::launch::{Launch, Source, Start};
 use super::persistence::{self, Mode};
 use crate::clock::{self, Time};
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// A server that has just started gets this long to write the file before it takes a role.
 const FIRST_REWRITE_TIME: Duration = Duration::from_secs(1);
 const REWRITE_POLL: Duration = Duration::from_millis(10);
 /// The pause before another attempt, since each forks the server.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// The time between two [marks](super::marks). Each is synced, which Redis by default does as often.
+const MARK_INTERVAL: Duration = Duration::from_secs(1);
+/// A slow disk costs a mark, and delays no status.
+const MEASURING_TIME_MAX: Duration = Duration::from_millis(50);
 
 /// What the driver has to do about the file in one run of the server.
 #[derive(Clone, Copy, Debug, Default)]
@@ -31,6 +35,7 @@ pub(super) struct Upkeep {
     /// The free space that a new file needs.
     room: u64,
     retry_at: Time,
+    mark_at: Time,
 }
 
 impl Upkeep {
@@ -44,6 +49,7 @@ impl Upkeep {
             has_old_file: lacks_file,
             room: start.stored.room_for_log(),
             retry_at: Time::ZERO,
+            mark_at: Time::ZERO,
         }
     }
 }
@@ -76,6 +82,33 @@ impl Driver {
             ))),
             Ok(()) => Ok(None),
         }
+    }
+
+    /// Adds a mark to the checkpoint if one is due. `info` must have been observed.
+    pub(super) async fn mark_log(&self, info: &Info) -> Result<(), Refusal> {
+        let now = clock::now();
+        if now < self.upkeep.get().mark_at || self.epochs.borrow().marked_epoch(info).is_none() {
+            return Ok(());
+        }
+        self.upkeep.update(|upkeep| Upkeep {
+            mark_at: now + MARK_INTERVAL,
+            ..upkeep
+        });
+        let measuring = timeout(MEASURING_TIME_MAX, self.on_disk(Launch::last_part));
+        let Ok(Ok(Some((part, bytes)))) = measuring.await else {
+            return Ok(());
+        };
+        // A primary reads its offset after the size, and a replica before.
+        if info.source().is_some() {
+            let buffered = info.number("aof_buffer_length");
+            self.epochs.borrow_mut().mark(info, part, bytes + buffered);
+        } else if let later = self.info().await?
+            && later.source().is_none()
+        {
+            self.epochs.borrow_mut().mark(&later, part, bytes);
+        }
+        self.save_checkpoint().await;
+        Ok(())
     }
 
     async fn switch_log(&self, value: &str, info: &mut Info) -> Result<(), Refusal> {

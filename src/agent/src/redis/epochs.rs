@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | loaded a snapshot | exact, but maybe of a history that was abandoned | in the epoch of the snapshot's id |
 //! | loaded one that a primary wrote without a backlog | 0 | just after the backlog ended |
-//! | loaded an append-only file | 0, or since Redis 8 estimated from file sizes | the file's epoch, and unknown in it |
+//! | loaded an append-only file | 0, or since Redis 8 estimated from file sizes | the file's epoch, with a [bound](super::marks) in it |
 //! | loaded a snapshot in place of that file | exact | that of the file, to compare with servers that have crashed |
 //! | had no role since it began that file | 0 | that of the snapshot from which it began |
 //! | no backlog, as a primary without replicas | frozen, or counts commands | at least 1, in its own epoch |
@@ -20,9 +20,11 @@ mod file;
 pub(super) use file::File;
 
 use super::info::Info;
+use super::marks::{History, Marks, Part};
 use super::min_replicas::Raised;
 use super::persistence::{LastRun, Snapshot};
 use super::{NOWHERE, join_address};
+use broker_contract::bound::Bound;
 use serde::{Deserialize, Serialize};
 use std::time::SystemTime;
 
@@ -66,6 +68,7 @@ pub(super) struct Checkpoint {
     /// When the snapshot of the last clean stop was finished.
     pub(super) final_snapshot: Option<SystemTime>,
     pub(super) raised: Option<Raised>,
+    marks: Marks,
 }
 
 impl Checkpoint {
@@ -154,6 +157,8 @@ pub(super) struct Epochs {
     is_copying: bool,
     /// The append-only file keeps the data from before a full copy until it has been rewritten.
     is_log_outdated: bool,
+    /// What the marks say about the append-only file that the run has begun with.
+    loaded_bound: Option<(u64, Bound)>,
 }
 
 impl Epochs {
@@ -190,6 +195,45 @@ impl Epochs {
             let position = checkpoint.position_of_snapshot(&id, offset);
             position.unwrap_or(Position::UNKNOWN)
         }));
+    }
+
+    /// Notes that the server is about to load its append-only file, whose last part has this size.
+    pub(super) fn load_log(&mut self, last: Option<(Part, u64)>) {
+        self.had_log = true;
+        self.loaded_bound =
+            last.and_then(|(part, bytes)| self.checkpoint.marks.bound(&part, bytes));
+    }
+
+    /// The bound of the offset, while the server has just what it has loaded from its append-only file.
+    pub(super) fn bound(&self, position: Position) -> Option<Bound> {
+        let (epoch, bound) = self.loaded_bound?;
+        (self.loaded.is_some() && position == Position::new(epoch, 0)).then_some(bound)
+    }
+
+    /// The epoch in which the server's append-only file and its offset grow together, if they do.
+    pub(super) fn marked_epoch(&self, info: &Info) -> Option<u64> {
+        let is_counting = info.has_backlog() && (info.source().is_none() || info.is_linked());
+        let is_logged = info.has_log() && !self.is_log_outdated && !info.is_copying();
+        let (epoch, _) = self
+            .checkpoint
+            .starts_of(info.replication_id())
+            .next_back()?;
+        let is_current = self.role.as_ref()?.epoch == epoch && self.loaded.is_none();
+        (is_counting && is_logged && is_current).then_some(epoch)
+    }
+
+    /// Notes the size of the append-only file's last part at the offset in `info`. See [`Marks::add`].
+    pub(super) fn mark(&mut self, info: &Info, part: Part, bytes: u64) {
+        let Some(epoch) = self.marked_epoch(info) else {
+            return;
+        };
+        let history = History {
+            part,
+            replication_id: info.replication_id().to_owned(),
+            epoch,
+            is_primary: info.source().is_none(),
+        };
+        self.checkpoint.marks.add(history, bytes, info.offset());
     }
 
     /// Takes in the server's state, and returns the position of its data.

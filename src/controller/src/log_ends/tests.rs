@@ -309,3 +309,44 @@ fn asynchronous_replicas_need_no_approval_once_all_have_comparable_data() {
         );
     }
 }
+
+#[test]
+fn follower_beats_a_leader_that_is_known_to_have_lost_records() {
+    let least = |end| Bound::AtLeast(end).to_end();
+    let most = |end| Bound::AtMost(end).to_end();
+    for (case, logs, expected) in [
+        (
+            "a lost tail",
+            [(6, most(7)), (5, least(9)), (5, least(8))],
+            Some(2),
+        ),
+        (
+            "no proof",
+            [(5, least(7)), (6, most(7)), (5, least(6))],
+            Some(2),
+        ),
+        ("no bound", [(5, least(9)), (6, 0), (5, least(8))], Some(2)),
+        (
+            "an abandoned history",
+            [(4, least(9)), (6, most(7)), (5, 0)],
+            Some(2),
+        ),
+        (
+            "a later follower",
+            [(5, least(9)), (6, least(7)), (5, 0)],
+            Some(2),
+        ),
+        (
+            "only followers",
+            [(5, least(7)), (5, least(9)), (5, least(8))],
+            Some(2),
+        ),
+        ("a snapshot", [(5, 7), (5, least(9)), (5, least(8))], None),
+    ] {
+        assert_eq!(
+            elected_after_restart(Unclean::Ask, true, &logs),
+            expected,
+            "{case}"
+        );
+    }
+}

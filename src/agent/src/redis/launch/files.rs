@@ -3,6 +3,7 @@
 use super::{Launch, OVERRIDES, saving};
 use crate::records;
 use crate::redis::conf::Conf;
+use crate::redis::marks::Part;
 use crate::redis::persistence::{LastRun, Mode, Snapshot, Stored};
 use std::collections::BTreeMap;
 use std::fs;
@@ -26,6 +27,8 @@ pub(in crate::redis) struct Start {
     /// The files as they were before the start.
     pub(in crate::redis) stored: Stored,
     pub(in crate::redis) source: Source,
+    /// The last part of the append-only file, and its size.
+    pub(in crate::redis) last_part: Option<(Part, u64)>,
     /// Whether the driver may use `CONFIG SET`.
     pub(in crate::redis) is_switchable: bool,
     /// Whether the server will refuse reads until the driver allows them.
@@ -95,6 +98,27 @@ impl Launch {
         paths.filter_map(|path| modified(&path)).max()
     }
 
+    /// The part of the append-only file that receives writes, and its size.
+    pub(in crate::redis) fn last_part(&self) -> Result<Option<(Part, u64)>, String> {
+        Ok(self.last_part_in(&self.conf()?))
+    }
+
+    fn last_part_in(&self, conf: &Conf) -> Option<(Part, u64)> {
+        let ([_, _, directory], name) = (self.paths(conf), data_files(conf)[1]);
+        let manifest = records::open_plain(&directory.join(format!("{name}.manifest")));
+        let manifest = manifest.and_then(io::read_to_string).ok()?;
+        // A line is `file NAME seq NUMBER type i` for a part that is appended to, and the newest comes last.
+        let line = manifest
+            .lines()
+            .rev()
+            .find_map(|line| line.rsplit_once(" type i"));
+        let sequence = line?.0.rsplit_once(" seq ")?.1.parse().ok()?;
+        let file = directory.join(format!("{name}.{sequence}.incr.aof"));
+        let metadata = file.metadata().ok()?;
+        let created = metadata.created().ok();
+        Some((Part { sequence, created }, metadata.len()))
+    }
+
     /// Chooses what the server loads, and creates its append-only file if it cannot do that while it runs.
     pub(super) fn ready_files(&self, conf: &Conf, stored: Stored) -> Result<Start, String> {
         let (mode, is_switchable) = (self.mode(conf), self.may_config(conf, "set"));
@@ -120,6 +144,7 @@ impl Launch {
             mode,
             stored,
             source,
+            last_part: self.last_part_in(conf),
             is_switchable,
             holds_reads: self.holds_reads(conf),
             arguments: arguments.into_iter().flat_map(words).collect(),
