@@ -382,3 +382,35 @@ async fn import_that_follows_ends_at_a_write_within_its_prefix() -> Result<()> {
     ensure!(status.code() == Some(1) && center.ctl().run("kv get app/color")?.contains("mine"));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn write_during_the_full_comparison_ends_the_import() -> Result<()> {
+    let etcd = Server::etcd()?;
+    let mut theirs = client::kv(&etcd.url()).await?;
+    let mut leases = LeaseClient::new(client::connect(&etcd.url()).await?);
+    leases
+        .lease_grant(LeaseGrantRequest { ttl: 600, id: 1 })
+        .await?;
+    // Keys with a lease are copied one by one, in the order of their creation.
+    for number in 0..1_000 {
+        theirs.put(leased(&format!("key/{number}"), 1)).await?;
+    }
+    for changed in ["key/999", "key/0"] {
+        let center = Server::center()?;
+        let mut ours = client::kv(&center.url()).await?;
+        let mut copy = BackgroundImport(import(&etcd, &center, true)?.spawn()?);
+        let deadline = Instant::now() + DEADLINE;
+        while ours.range(client::get("key/0")).await?.into_inner().count == 0 {
+            ensure!(Instant::now() < deadline, "the import has not begun");
+        }
+        ours.put(client::put(changed, "mine")).await?;
+        let status = wait::until("the end of the import", DEADLINE, || {
+            copy.0.try_wait().ok()?
+        })?;
+        ensure!(status.code() == Some(1), "{changed}: {status}");
+        ensure!(!import(&etcd, &center, true)?.output()?.status.success());
+        let stored = ours.range(client::get(changed)).await?.into_inner().kvs;
+        ensure!(stored[0].value == "mine", "{stored:?}");
+    }
+    Ok(())
+}

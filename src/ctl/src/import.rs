@@ -30,6 +30,7 @@ use arguments::ImportEtcd;
 use batch::Writer;
 use checkpoint::Checkpoint;
 use leases::Leases;
+use ownership::Comparison;
 
 /// Maximum number of full copies after a compaction or an expired lease. Each is faster than the last, as it writes
 /// only differences; if that is still too slow, the import fails.
@@ -89,6 +90,8 @@ struct Import {
     checkpoint: Checkpoint,
     /// The center's revision at the import's last write, if that is known.
     last_write: Option<i64>,
+    /// The full comparison that is under way.
+    comparison: Option<Comparison>,
     bump: Bump,
     leases: Leases,
     written: u64,
@@ -131,6 +134,7 @@ pub async fn run(target: Session, output: &Output, arguments: &ImportEtcd) -> Re
         _ = terminated.recv() => Ok(()),
     };
     result?;
+    import.end_comparison().await?;
     import.stay_ahead(import.checkpoint.revision).await?;
     let summary = Summary {
         revision: import.checkpoint.revision,
@@ -190,6 +194,7 @@ impl Import {
             key_range,
             checkpoint,
             last_write,
+            comparison: None,
             bump: arguments.bump.into(),
             leases,
             written: 0,
@@ -237,7 +242,9 @@ impl Import {
     /// Does the full copy if it is still needed, then follows changes.
     async fn pass(&mut self, once: bool) -> Result<StageResult, Error> {
         if self.checkpoint.revision == 0 {
-            match self.copy().await? {
+            let copied = self.copy().await;
+            self.end_comparison().await?;
+            match copied? {
                 StageResult::At(revision) => report(&format!("copied as of revision {revision}")),
                 again => return Ok(again),
             }

@@ -4,12 +4,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use protocol::etcdserverpb::request_op::Request;
-use protocol::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
+use protocol::etcdserverpb::{
+    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse,
+};
 use tonic::Code;
 
-use super::Import;
 use super::checkpoint::{self, Checkpoint};
+use super::{Import, range};
 use crate::Error;
 use crate::output::escaped;
 use crate::session::Effect;
@@ -156,9 +159,12 @@ impl Import {
         }
     }
 
-    /// Writes the changes, unless a client has written an imported key while the import follows etcd.
+    /// Writes the changes, unless a client has written an imported key.
     async fn transact(&mut self, changes: &[Change]) -> Result<(), Error> {
-        let Some(previous) = self.last_write.filter(|_| self.checkpoint.revision > 0) else {
+        if let Some(start) = self.comparison.as_ref().map(|comparison| comparison.start) {
+            return self.transact_unless_newer(start, changes).await;
+        }
+        let Some(previous) = self.last_write else {
             self.last_write = Some(self.send_until_written(changes).await?);
             return Ok(());
         };
@@ -168,19 +174,77 @@ impl Import {
         }
         let revision = self.send_until_written(changes).await?;
         self.last_write = Some(revision);
-        let Some(key) = self.written_between(checked, revision).await? else {
-            return Ok(());
+        match self.written_between(checked, revision).await? {
+            Some(key) => self.give_up(&key).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Writes the changes, unless a client has written one of their keys after the revision `start`.
+    async fn transact_unless_newer(&mut self, start: i64, changes: &[Change]) -> Result<(), Error> {
+        let imported = || changes.iter().filter(|change| !is_checkpoint(change.key()));
+        let is_older = |change: &Change| Compare {
+            key: change.key().clone(),
+            target: CompareTarget::Mod.into(),
+            result: CompareResult::Less.into(),
+            target_union: Some(TargetUnion::ModRevision(start + 1)),
+            ..Compare::default()
         };
-        // The checkpoint is newer than that key, so it must remember it.
-        self.checkpoint.changed_by_client = Some(escaped(&key));
-        self.send_until_written(&[Change::Put(self.checkpoint.put())])
+        let response = self
+            .send_if(imported().map(is_older).collect(), changes)
             .await?;
-        Err(Error::ImportSwitched(escaped(&key)))
+        let mut revision = response.header.unwrap_or_default().revision;
+        // The condition also fails for a transaction that is repeated after it was applied.
+        for change in imported().filter(|_| !response.succeeded) {
+            let request = RangeRequest {
+                key: change.key().clone(),
+                ..RangeRequest::default()
+            };
+            let stored = range(&self.target, request).await?.kvs.pop();
+            let Some(stored) = stored.filter(|stored| stored.mod_revision > start) else {
+                continue;
+            };
+            let is_as_wanted = matches!(change, Change::Put(put) if put.value == stored.value);
+            let checkpoint = checkpoint::read(&self.target).await?;
+            let is_with_checkpoint = checkpoint.is_some_and(|(_, own)| own == stored.mod_revision);
+            if !(is_with_checkpoint || is_as_wanted && changes.len() == 1) {
+                return self.give_up(&stored.key).await;
+            }
+            self.note_write(stored.mod_revision);
+            return Ok(());
+        }
+        if !response.succeeded {
+            // The client has deleted its key again.
+            revision = self.send_until_written(changes).await?;
+        }
+        self.note_write(revision);
+        Ok(())
+    }
+
+    fn note_write(&mut self, revision: i64) {
+        self.last_write = Some(revision);
+        if let Some(comparison) = &mut self.comparison {
+            comparison.own.insert(revision);
+        }
     }
 
     /// Returns the center's revision after the changes.
-    async fn send_until_written(&self, changes: &[Change]) -> Result<i64, Error> {
+    pub(super) async fn send_until_written(&self, changes: &[Change]) -> Result<i64, Error> {
+        Ok(self
+            .send_if(Vec::new(), changes)
+            .await?
+            .header
+            .unwrap_or_default()
+            .revision)
+    }
+
+    async fn send_if(
+        &self,
+        compare: Vec<Compare>,
+        changes: &[Change],
+    ) -> Result<TxnResponse, Error> {
         let request = TxnRequest {
+            compare,
             success: changes.iter().cloned().map(Change::operation).collect(),
             ..TxnRequest::default()
         };
@@ -189,7 +253,7 @@ impl Import {
         loop {
             let writing = async || target.etcd().txn(target.request(request.clone())).await;
             match target.call(Effect::Write, writing).await {
-                Ok(response) => return Ok(response.header.unwrap_or_default().revision),
+                Ok(response) => return Ok(response),
                 Err(error) if attempt < ATTEMPTS_MAX && is_transient(&error) => {
                     attempt += 1;
                     tokio::time::sleep(RETRY_PAUSE).await;

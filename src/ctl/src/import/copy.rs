@@ -10,6 +10,7 @@ use protocol::etcdserverpb::{PutRequest, RangeRequest};
 use protocol::mvccpb::KeyValue;
 
 use super::batch::{Change, is_checkpoint};
+use super::ownership::Comparison;
 use super::{Import, StageResult, range};
 use crate::Error;
 use crate::progress::Progress;
@@ -28,6 +29,7 @@ impl Import {
     /// Copies everything as of the newest revision.
     pub(super) async fn copy(&mut self) -> Result<StageResult, Error> {
         self.writer().reached(0).await?;
+        self.comparison = self.last_write.map(Comparison::after);
         self.leases.take_over().await?;
         let mut next = RangeRequest {
             limit: FIRST_KEYS,
@@ -70,6 +72,7 @@ impl Import {
             }
         }
         self.copy_leased(leased).await?;
+        self.end_comparison().await?;
         self.writer().reached(next.revision).await?;
         Ok(StageResult::At(next.revision))
     }

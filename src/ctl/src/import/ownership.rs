@@ -4,6 +4,9 @@
 //! Every transaction of the import also writes the checkpoint, so a key that is newer than the checkpoint is a
 //! client's. A deletion leaves no such trace, and the center's history may be compacted, so deletions are found by
 //! comparing the keys with etcd's.
+//!
+//! A full comparison has too many transactions to search all keys before each. Its transactions compare the revisions of
+//! their own keys, and the other keys are searched once at its end.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +15,7 @@ use protocol::etcdserverpb::{LeaseTimeToLiveRequest, RangeRequest};
 use protocol::mvccpb::KeyValue;
 use tonic::Code;
 
-use super::batch::is_checkpoint;
+use super::batch::{Change, is_checkpoint};
 use super::copy::successor;
 use super::{Import, range};
 use crate::Error;
@@ -22,7 +25,63 @@ use crate::session::Effect;
 /// Keys per page, without their values.
 const PAGE_KEYS: i64 = 2000;
 
+/// The center's revisions during a full comparison, which writes each key at most once.
+pub(super) struct Comparison {
+    /// A key that is newer than this revision before the comparison has written it is a client's.
+    pub(super) start: i64,
+    /// The revisions of the comparison's transactions.
+    pub(super) own: BTreeSet<i64>,
+}
+
+impl Comparison {
+    pub(super) fn after(start: i64) -> Comparison {
+        let own = BTreeSet::new();
+        Comparison { start, own }
+    }
+}
+
 impl Import {
+    /// Ends the import for good because a client has written `key`. The checkpoint is newer than that key, so it must
+    /// remember it.
+    pub(super) async fn give_up(&mut self, key: &[u8]) -> Result<(), Error> {
+        self.comparison = None;
+        self.checkpoint.changed_by_client = Some(escaped(key));
+        self.send_until_written(&[Change::Put(self.checkpoint.put())])
+            .await?;
+        Err(Error::ImportSwitched(escaped(key)))
+    }
+
+    /// Fails if a client has written an imported key during the full comparison.
+    pub(super) async fn end_comparison(&mut self) -> Result<(), Error> {
+        let Some(Comparison { start, own }) = self.comparison.take() else {
+            return Ok(());
+        };
+        let last = own.last().copied().unwrap_or(start);
+        if usize::try_from(last - start) == Ok(own.len()) {
+            return Ok(());
+        }
+        let is_foreign = |kv: &&KeyValue| {
+            (start + 1..last).contains(&kv.mod_revision)
+                && !own.contains(&kv.mod_revision)
+                && !is_checkpoint(&kv.key)
+        };
+        let mut next = RangeRequest {
+            keys_only: true,
+            limit: PAGE_KEYS,
+            ..self.key_range.0.clone()
+        };
+        loop {
+            let page = range(&self.target, next.clone()).await?;
+            if let Some(kv) = page.kvs.iter().find(is_foreign) {
+                return self.give_up(&kv.key).await;
+            }
+            match page.kvs.last().filter(|_| page.more) {
+                Some(last) => next.key = successor(&last.key),
+                None => return Ok(()),
+            }
+        }
+    }
+
     /// Fails if a client has written or deleted an imported key since the import's last write.
     pub(super) async fn check_ownership(&self) -> Result<(), Error> {
         if let Some(key) = &self.checkpoint.changed_by_client {
