@@ -133,6 +133,14 @@ fn server_without_data_does_not_start_beside_its_backups() -> Result<()> {
     );
     let backup = intact(&host)?.concat();
     let (file, _) = backup.split_once("  ").unwrap_or_default();
+    let (plain, packed) = (host.path(file), host.path(&format!("{file}.gz")));
+    fs::rename(&plain, &packed)?;
+    let refusal = launch::serve(host.server(), &host.path("refused.txt")).err();
+    ensure!(
+        refusal.is_some_and(|error| error.to_string().contains(".snap.gz is a backup")),
+        "an empty center serves beside a compressed backup"
+    );
+    fs::rename(&packed, &plain)?;
     host.ctl()
         .run(&format!("snapshot restore {file} --data-path data"))?;
     host.serve().map(drop)

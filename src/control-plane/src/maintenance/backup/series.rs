@@ -122,7 +122,8 @@ impl Series {
         Ok(deleted)
     }
 
-    /// The newest file of the series that begins like a backup, or that this user may not read.
+    /// The newest file of the series that begins like a backup, or that this user may not read. Failing that, one with a
+    /// further extension, as after compression or encryption.
     ///
     /// # Errors
     /// The directory exists, but cannot be read.
@@ -134,10 +135,19 @@ impl Series {
                 Err(error) => error.kind() == ErrorKind::PermissionDenied,
             }
         };
-        match self.list() {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            listed => Ok(listed?.map(|(_, path)| path).find(may_be_backup)),
-        }
+        let is_packed = |path: &PathBuf| {
+            let shorter = |path: &PathBuf| path.extension().map(|_| path.with_extension(""));
+            let mut stems = std::iter::successors(shorter(path), shorter);
+            stems.any(|stem| self.time_of(&stem).is_some())
+        };
+        let plain = match self.list() {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            listed => listed?.map(|(_, path)| path).find(may_be_backup),
+        };
+        let paths = fs::read_dir(&self.directory)?
+            .flatten()
+            .map(|entry| entry.path());
+        Ok(plain.or_else(|| paths.filter(is_packed).max()))
     }
 
     /// The Unix time of a cluster's newest intact backup. One from the future must not suspend a schedule, so it is
