@@ -160,18 +160,29 @@ impl World {
         };
         // The records of the last step under the lease count too.
         if [lease, process.core.context.leases.own].contains(&Lease::Held) {
-            for (&(_, number), replica) in &process.core.replicas {
-                if replica.leader().is_some() {
-                    let tip = self.outages.leased_tips.entry(number).or_default();
-                    *tip = (*tip).max(LeasedTip {
-                        leader_epoch: replica.assignment.shard.leader_epoch,
-                        last_epoch: replica.log.tip().epoch,
-                        end: replica.log.end(),
-                    });
-                }
-            }
+            self.note_leased_tips(process);
         }
         process.core.set_lease(lease);
+    }
+
+    /// Notes what a step has added under the lease, since the process may crash before its next step.
+    pub(super) fn finish_leased_step(&mut self, process: &Process) {
+        if self.outages.is_active && process.core.context.leases.own == Lease::Held {
+            self.note_leased_tips(process);
+        }
+    }
+
+    fn note_leased_tips(&mut self, process: &Process) {
+        for (&(_, number), replica) in &process.core.replicas {
+            if replica.leader().is_some() {
+                let tip = self.outages.leased_tips.entry(number).or_default();
+                *tip = (*tip).max(LeasedTip {
+                    leader_epoch: replica.assignment.shard.leader_epoch,
+                    last_epoch: replica.log.tip().epoch,
+                    end: replica.log.end(),
+                });
+            }
+        }
     }
 
     /// A broker that takes itself for the leader of a shard although the center does not, for a client with an old

@@ -433,6 +433,7 @@ impl World {
                 job,
             ));
         }
+        self.finish_leased_step(process);
         self.send_all(process);
         self.send_beats(process);
         for read in process.core.take_reads() {
