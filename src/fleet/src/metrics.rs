@@ -126,7 +126,7 @@ fn availability(
         let expired = ExpiredLeases::new(controller, cluster.id, expired);
         let down = placement.read(|state| expired.down(state));
         let readiness = controller.core.readiness(cluster.id).unwrap_or_default();
-        let down = down.with(readiness.unready_leaders());
+        let down = down.with(controller::health::unready_shards(&readiness));
         let counts = count_shards(placement, Scan::new(cluster.id, None, None), &down);
         unavailable += counts.unavailable;
         under_min_isr += counts.under_min_isr;

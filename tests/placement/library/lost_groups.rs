@@ -120,6 +120,11 @@ fn topic_that_has_lost_shards_takes_no_record_until_they_are_recovered() -> Resu
         })?;
         ensure!(status == 503, "{path}: {status} {text}");
     }
+    let listed = fleet.center.ctl().run("shard list --only unavailable")?;
+    ensure!(
+        listed.contains("grown/0") && listed.contains("grown/1"),
+        "{listed}"
+    );
     fleet.center.ctl().retry(RECOVER_GROWN, DEADLINE)?;
     wait::until("a write", DEADLINE, || {
         let mut responses =

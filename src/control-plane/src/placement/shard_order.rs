@@ -55,7 +55,7 @@ impl Conditions {
             .published
             .placement
             .read(down)
-            .with(readiness.unready_leaders());
+            .with(controller::health::unready_shards(&readiness));
         Ok(Conditions { down, readiness })
     }
 

@@ -56,6 +56,16 @@ pub fn lost_groups(readiness: &Readiness) -> Vec<LostGroup> {
     groups.into_values().collect()
 }
 
+/// The shards whose leader refuses writes although it is live: it is starting or failing, or its group has lost shards,
+/// so that a key would go to the wrong one. The lost shards are among them.
+pub fn unready_shards(readiness: &Readiness) -> impl Iterator<Item = ShardId> {
+    let incomplete = lost_groups(readiness).into_iter().flat_map(|lost| {
+        let group = GroupId(lost.id);
+        (0..lost.shards).map(move |number| ShardId { group, number })
+    });
+    readiness.unready_leaders().chain(incomplete)
+}
+
 impl<H: Host> Core<H> {
     /// Like [`Core::readiness`], but with only the reporting brokers and the [`lost_groups`],
     /// which needs no scan of the shards.

@@ -24,7 +24,7 @@ mod summary;
 mod tests;
 pub(super) mod timing;
 
-pub use lost::lost_groups;
+pub use lost::{lost_groups, unready_shards};
 pub use summary::{OutageSummary, has_rebuilding, unready_after_restart, warning};
 
 pub(super) use broker::{Event, ProbeResult};

@@ -328,7 +328,7 @@ impl<'a> Groups<'a> {
         let readiness = self.leader.readiness(cluster, true).await?;
         let down = local
             .read(|state| expired.down(state))
-            .with(readiness.unready_leaders());
+            .with(controller::health::unready_shards(&readiness));
         Ok(move |group| count_shards(local, Scan::new(cluster, Some(group), None), &down))
     }
 

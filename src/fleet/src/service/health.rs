@@ -177,7 +177,9 @@ impl<'a> Health<'a> {
             let outages = Outages::of(state.nodes(cluster), &expired, &contacts);
             (
                 LossForecast::new(state, cluster),
-                expired.down(state).with(readiness.unready_leaders()),
+                expired
+                    .down(state)
+                    .with(controller::health::unready_shards(&readiness)),
                 outages,
             )
         });

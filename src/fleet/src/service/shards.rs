@@ -111,7 +111,7 @@ impl Shards<'_> {
             .store
             .local()
             .read(|state| expired.down(state))
-            .with(readiness.unready_leaders());
+            .with(controller::health::unready_shards(&readiness));
         let (mut scan, mut shards) = (Scan::new(cluster, group, after), Vec::new());
         let mut step = |state: &State| {
             let mut checker = ProblemChecker::new(state, &down, &readiness);

@@ -32,7 +32,9 @@ pub(super) fn find(
     let shards = |count: u64, what: &str| {
         (count > 0).then(|| format!("{count} of {} shards {what}", counts.total()))
     };
-    let unready = readiness.unready.iter().filter(|it| it.leads).count() as u64;
+    let unready =
+        controller::health::unready_shards(readiness).filter(|id| state.shard(*id).is_some());
+    let unready = BTreeSet::from_iter(unready).len() as u64;
     let waiting = waiting(state, cluster).count() as u64;
     let has_unreachable = scheduler::suspects(state, cluster)
         .any(|(_, suspicion)| suspicion.symptom == placement_model::entity::Symptom::Unreachable);
@@ -86,7 +88,7 @@ pub(super) fn find(
             if has_failing_follower {
                 REPAIR_FOLLOWERS
             } else if outages.not_serving.is_empty() {
-                "every broker runs, so followers lag or cannot reach their leader: fix any suspect broker, and see \
+                "no broker is known to be down, so followers lag or cannot reach their leader: fix any suspect broker, and see \
                  `placement-ctl shard list --only under-min-isr`"
             } else {
                 "start the brokers that are down, drain those that will not return, or lower the group's --min-isr"
