@@ -340,7 +340,7 @@ groups:
           severity: ticket
         annotations:
           summary: "The lag of consumer group {{ $labels.consumer }} of {{ $labels.group }} grows"
-          description: "`placement-ctl consumer show` has each member's lag and last poll."
+          description: "`placement-ctl doctor` names the group, and `consumer show` has each member's lag."
 
       - alert: PlacementConsumerLosesRecords
         expr: |
@@ -353,7 +353,7 @@ groups:
           severity: ticket
         annotations:
           summary: "Records of {{ $labels.group }} were deleted before consumer group {{ $labels.consumer }} read them"
-          description: "Add consumers, or raise the retention. If it stands still, run `placement-ctl consumer reset`."
+          description: "`placement-ctl doctor` names the group. Add consumers, raise the retention, or reset it."
 
       - alert: PlacementConsumerStuck
         expr: |
@@ -365,7 +365,7 @@ groups:
           severity: ticket
         annotations:
           summary: "Consumer group {{ $labels.consumer }} of {{ $labels.group }} makes no progress"
-          description: "`placement-ctl doctor` names the cause and the remedy."
+          description: "`placement-ctl doctor` names the group, the cause and the remedy."
 
       - alert: PlacementConsumerGroupAbandoned
         expr: |
@@ -377,4 +377,4 @@ groups:
           severity: ticket
         annotations:
           summary: "Consumer group {{ $labels.consumer }} of {{ $labels.group }} has lag and no member"
-          description: "Start a consumer, or run `placement-ctl consumer delete`."
+          description: "`placement-ctl doctor` names the group. Start a consumer, or delete the group."

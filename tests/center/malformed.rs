@@ -201,3 +201,59 @@ impl SlowClients {
         self.0.abort_all();
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refused_streams_stay_within_half_of_the_budget() -> Result<()> {
+    const BUDGET_MIB: u64 = 96;
+    const STREAMS: u32 = 25_000;
+    const BATCH: u32 = 100;
+    let options = harness::Options {
+        config: format!("[limits]\nclient_memory_mib = {BUDGET_MIB}"),
+        ..Default::default()
+    };
+    let server = Server::start(harness::Kind::Center, options)?;
+    let mut kv = client::kv(&server.url()).await?;
+    kv.put(client::put("color", "blue")).await?;
+    let before = Usage::of(server.pid())?.resident_bytes;
+    let (mut connections, mut growth) = (Vec::new(), 0);
+    for _ in 0..10 {
+        let mut connection = TcpStream::connect(server.endpoint()).await?;
+        connection.set_nodelay(true)?;
+        connection.write_all(&frames::preface()).await?;
+        for first in (0..STREAMS).step_by(BATCH as usize) {
+            let requests = frames::unfinished_requests(first..first + BATCH);
+            // The server may close the connection.
+            if connection.write_all(&requests).await.is_err()
+                || skip_resets(&mut connection, BATCH).await.is_err()
+            {
+                break;
+            }
+        }
+        connections.push(connection);
+        growth = growth.max(
+            Usage::of(server.pid())?
+                .resident_bytes
+                .saturating_sub(before),
+        );
+    }
+    ensure!(
+        growth >> 20 <= BUDGET_MIB / 2,
+        "the member has grown by {} MiB",
+        growth >> 20
+    );
+    kv.put(client::put("color", "green")).await?;
+    Ok(())
+}
+
+/// Reads frames until `count` streams have been reset.
+async fn skip_resets(connection: &mut TcpStream, mut count: u32) -> Result<()> {
+    let mut reader = tokio::io::BufReader::new(connection);
+    while count > 0 {
+        let mut header = [0; 9];
+        tokio::time::timeout(CLOSE_DEADLINE, reader.read_exact(&mut header)).await??;
+        let length = u32::from_be_bytes([0, header[0], header[1], header[2]]);
+        reader.read_exact(&mut vec![0; length as usize]).await?;
+        count -= u32::from(header[3] == frames::RST_STREAM);
+    }
+    Ok(())
+}

@@ -1,5 +1,6 @@
 //! The center itself: its processes, clusters, disks, network and security.
 
+pub(crate) mod access;
 mod api;
 mod backup;
 pub(crate) mod cluster;

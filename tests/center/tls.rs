@@ -178,6 +178,29 @@ fn invalid_certificates_are_rejected_on_both_ports() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn list_that_is_appended_to_an_older_one_counts() -> Result<()> {
+    let certificates = Certificates::new()?;
+    certificates.cert(&["issue", "client", "mallory"])?;
+    let file = certificates.path("client-ca.crl");
+    let old = fs::read(&file)?;
+    certificates.cert(&["revoke", &certificates.text("client-mallory.crt")])?;
+    fs::write(&file, [old, fs::read(&file)?].concat())?;
+    let server = start(certificates.client_ports())?;
+    let put = |client| {
+        server
+            .ctl()
+            .flags(certificates.flags(Some(client)))
+            .run("kv put color blue")
+    };
+    put("client-alice")?;
+    ensure!(
+        put("client-mallory").is_err(),
+        "the revoked client has written"
+    );
+    Ok(())
+}
+
 /// Opens a watch that lasts as long as its connection.
 async fn watch(channel: &Channel) -> Result<Streaming<WatchResponse>> {
     let create = WatchCreateRequest {

@@ -97,7 +97,7 @@ fn commands_send_expected_requests_and_print_responses() {
                    1       member  yes      2         1        leads\n\
                    limit reached: 4 moves to node 1\n";
     let plan = "plan 4: 9 moves, 8 of them copy a replica (lower bound: 8)\n\
-                to run it: placement-ctl plan approve 4\n\
+                to run it: placement-ctl --cluster log:main plan approve 4\n\
                 2 shards cannot be repaired, such as a/0: no room\n";
     let simulated = "6 replicas would be created (lower bound: 6); 1 shard would be without a leader\n\
                     BROKER  REPLICAS  LEADERS\n\
@@ -136,7 +136,7 @@ fn commands_send_expected_requests_and_print_responses() {
         ("plan make", "POST", r#"/plans {"spread":"rack"}"#, plan),
         ("plan approve 4", "POST", "/plans/4/approve", "plan 4 approved\ndone\n"),
         ("plan revert 4", "POST", "/plans/4/revert",
-            "plan 5 reverts it; to run it: placement-ctl plan approve 5\n"),
+            "plan 5 reverts it; to run it: placement-ctl --cluster log:main plan approve 5\n"),
         ("simulate --fail rack=b --fail node=3 --add rack=a", "POST",
             concat!(r#"/simulate {"events":[{"lose_domain":"b"},{"lose_node":3},"#,
                 r#"{"add_node":{"label":"a","weight":100}}],"spread":"rack"}"#), simulated),

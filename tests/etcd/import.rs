@@ -414,3 +414,34 @@ async fn write_during_the_full_comparison_ends_the_import() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn keys_behind_a_login_reach_an_open_center_only_with_a_flag() -> Result<()> {
+    let (etcd, center) = (Server::etcd()?, Server::center()?);
+    let etcdctl = harness::etcdctl::Etcdctl::new(&etcd.endpoint())?;
+    for line in [
+        "put color blue",
+        "user add root:secret",
+        "user grant-role root root",
+        "auth enable",
+    ] {
+        let output = etcdctl.run(&Vec::from_iter(line.split(' ')), "")?;
+        ensure!(output.status.success(), "{output:?}");
+    }
+    let run = |flags: &[&str]| {
+        anyhow::Ok(
+            import(&etcd, &center, true)?
+                .arg("--etcd-user=root:secret")
+                .args(flags)
+                .output()?,
+        )
+    };
+    let refused = run(&[])?;
+    ensure!(
+        String::from_utf8_lossy(&refused.stderr).contains("--allow-open"),
+        "{refused:?}"
+    );
+    ensure!(center.ctl().run("kv get color").is_err());
+    ensure!(run(&["--allow-open"])?.status.success());
+    center.ctl().run("kv get color").map(drop)
+}

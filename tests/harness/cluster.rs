@@ -17,7 +17,7 @@ use crate::server::{Kind, Options, Server};
 use crate::settings::{Member, Origin};
 use crate::{binary, ports, wait};
 
-/// The cluster token of all test clusters.
+/// The default cluster token of test clusters.
 pub const TOKEN: &str = "a-token-for-tests-only";
 
 /// Timeout for an HTTP request to a member: well above the server's own, so that a test sees the server's answer.
@@ -42,6 +42,8 @@ pub struct Plan {
     pub with_clocks: bool,
     /// A different server binary to start the members with.
     pub program: Option<PathBuf>,
+    /// The cluster token, which may be empty.
+    pub token: &'static str,
 }
 
 impl Default for Plan {
@@ -54,6 +56,7 @@ impl Default for Plan {
             disks: BTreeMap::new(),
             with_clocks: false,
             program: None,
+            token: TOKEN,
         }
     }
 }
@@ -165,7 +168,7 @@ impl Cluster {
             config: self.plan.config.replace("{id}", &id.to_string()),
             member: Some(Member {
                 node_id: id,
-                token: TOKEN.to_owned(),
+                token: self.plan.token.to_owned(),
                 peer_address,
                 origin,
             }),

@@ -183,6 +183,11 @@ impl Server {
         }
     }
 
+    /// Replaces [`Options::config`] for the server's next start.
+    pub fn set_config(&mut self, config: String) {
+        self.options.config = config;
+    }
+
     /// Selects the build of the placement center for its next start; `None` is this workspace's.
     pub fn set_program(&mut self, program: Option<PathBuf>) {
         self.options.program = program;

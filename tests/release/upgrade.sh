@@ -44,10 +44,11 @@ selects_only_the_library() {
 
 server=$(released_program)
 "$server" --version
-OLD=$server cargo_test --test release -- --ignored --nocapture --test-threads 1 "${selection[@]:-upgrade::}"
+broker=$(EXAMPLE=tiny_broker released_program)
+OLD=$server OLD_BROKER=$broker cargo_test --test release -- --ignored --nocapture --test-threads 1 \
+  "${selection[@]:-upgrade::}"
 
 if selects_only_the_library; then
-  broker=$(EXAMPLE=tiny_broker released_program)
   store=$(EXAMPLE=tiny_store released_program)
   OLD=$server OLD_BROKER=$broker OLD_STORE=$store cargo_test --test system -- --ignored --nocapture \
     "${selection[@]:-library::upgrade::}"

@@ -22,10 +22,16 @@ RULES = ["blackhole dport 9311", "blackhole sport 9311"]
 SLOW_RETURN = "[Service]\n" + "".join(f"ExecStartPre=+ip rule add {rule}\n" for rule in RULES)
 
 
-class BrokerGuide(unittest.TestCase):
+class Brokers(unittest.TestCase):
+    """The guide's brokers under a load."""
+
+    def prepare(self) -> None:
+        """Runs before anything is installed."""
+
     def setUp(self) -> None:
         self.machines = [Machine(self, number) for number in (1, 2, 3)]
         self.first, self.second, _ = self.machines
+        self.prepare()
         follow(section("guides/production", "Production set-up"), self.machines)
         self.first.copy(Path(os.environ["PROGRAMS"]) / "examples/tiny_broker", "/root/release")
         self.first.copy(DOCS.parent / "example/deploy/tiny-broker.service", "/root/release")
@@ -58,6 +64,32 @@ class BrokerGuide(unittest.TestCase):
         self.assertEqual(self.load.wrong_shards(), [])
         print(f"\n{self.load.summary()}", file=sys.stderr)
 
+
+class CenterUpgrade(Brokers):
+    def prepare(self) -> None:
+        for machine in self.machines:
+            machine.run("mv new.deb next.deb && cp old.deb new.deb")
+
+    def test_center_of_the_last_release_is_upgraded_under_load(self) -> None:
+        writes = "while [[ ! -e stop ]]; do placement-ctl kv put color blue 2>&1 >/dev/null | tee -a failures; done"
+        self.first.run(f"touch failures; ({writes}; touch stopped) >/dev/null 2>&1 &")
+        failures = self.load.failures.copy()
+        for machine in self.machines:
+            machine.install("next")
+        for machine in self.machines:
+            self.first.until(f"placement-ctl member check {machine.number}")
+            machine.run("systemctl restart placement-center")
+            self.first.run("placement-ctl status --all --watch")
+            self.await_writes()
+        self.first.run("touch stop")
+        self.first.until("test -e stopped")
+        self.assertEqual(self.first.run("cat failures"), "")
+        self.assertEqual(self.load.failures, failures)
+        self.first.run("placement-ctl cluster health worker:shop --check")
+        self.assert_nothing_lost()
+
+
+class BrokerGuide(Brokers):
     def test_broker_upgrade_waits_for_one_that_is_slow_to_return(self) -> None:
         self.first.write("/etc/systemd/system/tiny-broker.service.d/slow.conf", SLOW_RETURN)
         self.first.run("systemctl daemon-reload")

@@ -97,7 +97,11 @@ impl Log for Stderr {
         }
         #[expect(clippy::disallowed_methods, reason = "only for the timestamp")]
         let time = humantime::format_rfc3339_millis(SystemTime::now());
-        print(format!("{time} {:<5} {}", record.level(), record.args()));
+        print(format!(
+            "{time} {:<5} {}",
+            record.level(),
+            input::log_text::OneEntry(record.args())
+        ));
     }
 
     fn flush(&self) {

@@ -12,6 +12,7 @@ pub mod conformance;
 mod file_log;
 pub mod mutation;
 pub mod pool;
+pub mod private;
 pub mod producer_table;
 pub mod storage;
 

@@ -394,7 +394,7 @@ impl Directory {
             .ancestors()
             .take_while(|ancestor| !ancestor.exists())
             .count();
-        fs::create_dir_all(&path)?;
+        crate::private::create_directory(&path)?;
         path.ancestors()
             .skip(1)
             .take(missing)
@@ -433,11 +433,7 @@ impl Directory {
     #[doc(hidden)]
     pub fn set_clean_shutdown(&self, epoch: u64) -> io::Result<()> {
         let write = || {
-            let mut file = File::options()
-                .write(true)
-                .create(true)
-                .truncate(false)
-                .open(self.path.join(CLEAN_SHUTDOWN_FILE))?;
+            let mut file = crate::private::options().open(self.path.join(CLEAN_SHUTDOWN_FILE))?;
             file.write_all(format!("{epoch:<EPOCH_DIGITS_MAX$}").as_bytes())?;
             file.sync_all()?;
             sync_path(&self.path)

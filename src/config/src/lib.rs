@@ -119,6 +119,8 @@ pub struct Config {
     pub set: SetConfig,
     /// The number of servers in the set that has started this member, or 0. Not a key.
     pub set_size: usize,
+    /// Whether that set has a `set.admin`. Not a key.
+    pub wants_logins: bool,
     /// Scheduled backups.
     pub backup: BackupConfig,
 }
@@ -274,6 +276,7 @@ impl Default for Config {
             dns: DnsConfig::default(),
             set: SetConfig::default(),
             set_size: 0,
+            wants_logins: false,
             backup: BackupConfig::default(),
         }
     }

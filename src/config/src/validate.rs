@@ -191,7 +191,7 @@ impl Config {
 
     /// Without a token, any client of the peer port could join, vote and read everything.
     pub(super) fn check_token(&self) -> Result<(), Invalid> {
-        if self.cluster_token.is_set() {
+        if self.cluster_token.is_required() {
             return Ok(());
         }
         let reason = |subject: String| {

@@ -68,7 +68,11 @@ impl LostGroup {
     pub fn remedy(&self, namesake: Option<u32>) -> String {
         let LostGroup { id, name, shards } = self;
         let command = |name: &str| {
-            format!("`placement-ctl group create {name} --shards {shards} --recover-id {id}`")
+            crate::remedy::command(
+                "group create",
+                &[name],
+                &format!("--shards {shards} --recover-id {id}"),
+            )
         };
         let (own, other) = (command(name), command("NAME"));
         match namesake {

@@ -6,4 +6,5 @@ pub mod bound;
 pub mod compaction;
 pub mod detail;
 pub mod labels;
+pub mod remedy;
 pub mod retention;

@@ -1,4 +1,4 @@
-//! `placement-ctl access`: shows, enables and disables authentication, and warns before brokers are locked out.
+//! `placement-ctl access`: shows, enables and disables authentication, and warns before it locks anyone out.
 
 use placement_model::entity::NodeState;
 use rest::auth::{Access, AccessView, ClusterAccessChange, UserView, Users};
@@ -74,9 +74,10 @@ pub fn set_closed(
 /// a failed request is no error.
 pub fn warn_unless_closed(client: &Client, cluster: &str) {
     let view = client.get::<ClusterView>(&cluster_path(cluster));
-    if view.is_ok_and(|view| !view.closed) {
+    if view.is_ok_and(|view| !view.closed && !view.needs_grant) {
         notify(&format!(
-            "warning: this limits nothing until `placement-ctl cluster close {cluster}` closes the cluster"
+            "warning: this limits nothing until {} closes the cluster",
+            broker_contract::remedy::command("cluster close", &[cluster], "")
         ));
     }
     if client
@@ -147,7 +148,7 @@ fn warning(client: &Client) -> Result<Option<String>, Error> {
     if client.get::<AccessView>(PATH)?.restricted {
         return Ok(None);
     }
-    Ok(match brokers_at_risk(client) {
+    let of_brokers = match brokers_at_risk(client) {
         Ok(rows) if rows.is_empty() => None,
         Ok(rows) => Some(format!(
             "warning: these running brokers may be locked out, and then stop serving when their lease expires:\n{}\n\
@@ -159,7 +160,40 @@ fn warning(client: &Client) -> Result<Option<String>, Error> {
             "warning: cannot check whether brokers would be locked out: {}",
             error.printable()
         )),
-    })
+    };
+    // The same requests have just been made for the brokers, whose warning reports a failure.
+    let excluded = users_without_access(client).unwrap_or_default();
+    let of_users = (!excluded.is_empty()).then(|| {
+        format!(
+            "warning: these users will lose access to these clusters:\n{}\n\
+             Give those that need it a role with `placement-ctl role grant-cluster` first.",
+            table(&["CLUSTER", "USERS"], excluded)
+        )
+    });
+    Ok(of_brokers
+        .into_iter()
+        .chain(of_users)
+        .reduce(|one, other| format!("{one}\n{other}")))
+}
+
+/// A table row for each cluster that some users cannot use once authentication is enabled.
+fn users_without_access(client: &Client) -> Result<Vec<Vec<String>>, Error> {
+    let Users { users } = client.get("/v1/users")?;
+    let Clusters { clusters, .. } = client.get("/v1/clusters")?;
+    let row = |cluster: &ClusterView| {
+        let consumers = format!("{}/consumers/", cluster.cluster);
+        let is_granted = |name: &String| *name == cluster.cluster || name.starts_with(&consumers);
+        let is_admitted = |role: &String| role == "root" || role == "broker" && !cluster.closed;
+        let excluded = users.iter().filter(|user| {
+            !user.roles.iter().any(is_admitted) && !user.clusters.keys().any(is_granted)
+        });
+        let names = Vec::from_iter(excluded.map(|user| user.name.as_str())).join(", ");
+        (!names.is_empty()).then(|| vec![cluster.cluster.clone(), names])
+    };
+    let guarded = clusters
+        .iter()
+        .filter(|cluster| cluster.closed || cluster.needs_grant);
+    Ok(guarded.filter_map(row).collect())
 }
 
 /// A table row for each running broker, in any cluster, that is not known to keep its access.

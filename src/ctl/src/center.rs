@@ -227,6 +227,11 @@ pub struct Center {
 }
 
 impl Center {
+    /// The value of `--cluster`.
+    pub fn cluster(&self) -> Option<String> {
+        self.arguments.cluster.clone()
+    }
+
     /// Stores the flags without resolving them.
     pub fn new(arguments: CenterArguments) -> Center {
         Center {

@@ -203,9 +203,6 @@ fn revoke(options: &CertOptions, certificates: &[PathBuf]) -> Result<Vec<PathBuf
         crate::output::notify(
             "copy the list to every member: one with the old list still accepts the certificate",
         );
-        if lists.contains(&options.dir.join(format!("{CLIENTS}.crl"))) {
-            crate::output::notify(crate::access::LOCK_OUT_BROKER);
-        }
         Ok(lists)
     }
 }

@@ -1,5 +1,6 @@
 //! `placement-ctl doctor`: diagnoses common problems and suggests remedies.
 
+mod access;
 mod backups;
 mod certificates;
 mod fleet;

@@ -272,6 +272,12 @@ pub enum Error {
         "cannot read etcd: {0}; pass --etcd-user and --etcd-password-file of a user with the role root"
     )]
     ImportLogin(String),
+    /// etcd requires a login, and the center does not.
+    #[error(
+        "etcd requires a login, but anyone could read its keys in the center: create the users there and run \
+         `placement-ctl access restrict` first, or pass --allow-open"
+    )]
+    ImportOpen,
     /// The center cannot skip revisions.
     #[error(
         "cannot move the center's revision past etcd's: {0}; correct that, or keep the center's numbering with \
@@ -420,7 +426,11 @@ impl Error {
     pub fn print(&self) {
         let _ = match self {
             Error::Usage(error) => error.print(),
-            error => writeln!(io::stderr(), "placement-ctl: {}", error.printable()),
+            error => writeln!(
+                io::stderr(),
+                "placement-ctl: {}",
+                crate::selection::in_message(&error.printable())
+            ),
         };
     }
 }

@@ -14,7 +14,7 @@ mod leases;
 mod ownership;
 mod revision;
 
-use protocol::etcdserverpb::{RangeRequest, ResponseHeader};
+use protocol::etcdserverpb::{AuthStatusRequest, RangeRequest, ResponseHeader};
 use serde::Serialize;
 use state::bump::Bump;
 use tokio::signal::unix::{SignalKind, signal};
@@ -167,6 +167,13 @@ impl Import {
         if has_checkpoint {
             return Err(Error::ImportMarked);
         }
+        let has_user = arguments.etcd_user.is_some();
+        if !arguments.allow_open
+            && requires_login(&source).await?.unwrap_or(has_user)
+            && requires_login(&target).await? == Some(false)
+        {
+            return Err(Error::ImportOpen);
+        }
         let stored = checkpoint::read(&target).await?;
         let is_resumed = stored.is_some();
         let covered = stored
@@ -267,6 +274,28 @@ fn explain_denial(error: Error) -> Error {
             ..
         } => Error::ImportLogin(message),
         error => error,
+    }
+}
+
+/// Whether authentication is enabled; `None` for an etcd before 3.5, which cannot say.
+async fn requires_login(session: &Session) -> Result<Option<bool>, Error> {
+    let send = async || {
+        session
+            .auth()
+            .auth_status(session.request(AuthStatusRequest {}))
+            .await
+    };
+    match session.call(Effect::Read, send).await {
+        Ok(status) => Ok(Some(status.enabled)),
+        Err(Error::Refused {
+            code: Code::Unimplemented,
+            ..
+        }) => Ok(None),
+        Err(Error::Refused {
+            code: Code::PermissionDenied,
+            ..
+        }) => Ok(Some(true)),
+        Err(error) => Err(error),
     }
 }
 

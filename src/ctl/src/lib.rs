@@ -29,6 +29,7 @@ mod placement;
 mod profile;
 mod progress;
 mod prompt;
+mod selection;
 mod session;
 mod shell;
 mod signs;
@@ -132,6 +133,7 @@ fn leaf_command_name(matches: &ArgMatches) -> String {
 /// Runs one command.
 async fn dispatch(center: &Center, output: &Output, command: &Command) -> Result<(), Error> {
     output.select_headers();
+    selection::set(center.cluster());
     confirm::destruction(center, output, command).await?;
     match command {
         Command::Local { command } => local::run(center, output, command).await,

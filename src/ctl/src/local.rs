@@ -4,6 +4,7 @@
 pub mod arguments;
 mod flags;
 mod member;
+mod token;
 
 use placement_model::counted;
 use std::env;
@@ -86,6 +87,7 @@ pub async fn run(center: &Center, output: &Output, command: &LocalCommand) -> Re
             let members = member::found(&place.folder)?;
             stop_all(&members).await?;
             members.iter().try_for_each(Member::delete)?;
+            token::delete(&place.folder);
             Ok(output.message(
                 &rows(&members),
                 &format!("deleted: {}", counted(members.len(), "member")),
@@ -119,6 +121,15 @@ pub async fn control(
                 .iter()
                 .map(|id| Ok(format!("{id}={}", Ports::of(*id)?.peer())));
             let nodes = nodes.collect::<Result<Vec<_>, Error>>()?.join(",");
+            let folder = &start.launch.place.folder;
+            let is_stopped = member::found(folder)?
+                .iter()
+                .all(|member| member.pid().is_none());
+            // Without the first member, the folder has only joined a center that was started otherwise.
+            if is_stopped && ids.contains(&1) {
+                token::create(folder)
+                    .map_err(|source| member::file_error("write to", folder, source))?;
+            }
             let ids = start.member.map_or(ids, |id| vec![id]);
             start_members(output, &ids, ("--nodes", &nodes), &start.launch).await
         }
@@ -217,6 +228,9 @@ async fn start_members(
         // Otherwise the next start would take them for members of the center.
         for member in new.into_iter().filter(|it| is_new_center || !it.has_data()) {
             let _ = member.delete();
+        }
+        if is_new_center {
+            token::delete(folder);
         }
         return started;
     }

@@ -116,7 +116,9 @@ impl Output {
 
     /// Prints a result as JSON, or as a message escaped onto one line.
     pub fn message<T: Serialize>(&self, result: &T, message: &str) -> io::Result<()> {
-        self.print(result, |_| printable(message))
+        self.print(result, |_| {
+            printable(&crate::selection::in_message(message))
+        })
     }
 
     /// Prints a response body. JSON stays equivalent JSON; other text is escaped only on a terminal.
@@ -297,7 +299,11 @@ pub fn printable_json(json: &str) -> String {
 /// Prints a message to stderr; line feeds are kept.
 pub fn notify(text: &str) {
     // A closed stderr is no reason to fail the command.
-    let _ = writeln!(io::stderr(), "{}", printable_lines(text));
+    let _ = writeln!(
+        io::stderr(),
+        "{}",
+        printable_lines(&crate::selection::in_message(text))
+    );
 }
 
 /// Escapes bytes onto one line. Printable text other than the backslash is kept.

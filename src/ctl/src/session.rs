@@ -26,6 +26,9 @@ use super::endpoint::{Endpoint, Endpoints};
 use super::error::innermost;
 use failover::Health;
 
+/// Has the center audit the changes of keys that a request makes.
+const AUDIT_METADATA: &str = "placement-audit";
+
 /// Maximum response size: a full page of the largest values.
 const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
@@ -77,7 +80,7 @@ pub struct Session {
     time: Duration,
     login: Option<Arc<Login>>,
     /// Sent with every request.
-    fence: MetadataMap,
+    metadata: MetadataMap,
 }
 
 #[derive(Clone, Debug)]
@@ -136,12 +139,14 @@ impl Session {
             channel: connect(&members[member].1).await?,
             failovers: Vec::new(),
         };
+        let mut metadata = MetadataMap::new();
+        metadata.insert(AUDIT_METADATA, MetadataValue::from_static("true"));
         Ok(Session {
             members: Arc::clone(members),
             current: Arc::new(Mutex::new(current)),
             time,
             login: login.cloned(),
-            fence: MetadataMap::new(),
+            metadata,
         })
     }
 
@@ -167,7 +172,7 @@ impl Session {
     }
 
     async fn authenticate(&self, login: &Login) -> Result<(), Error> {
-        let mut client = AuthClient::new(self.channel());
+        let mut client = self.auth();
         // Without the old token: etcd rejects a login that carries an expired one.
         let mut request = Request::new(login.request());
         request.set_timeout(self.time);
@@ -203,7 +208,7 @@ impl Session {
                     "--fenced needs {variable}, as placement-agent sets it"
                 ))
             };
-            self.fence.insert(name, value.ok_or_else(missing)?);
+            self.metadata.insert(name, value.ok_or_else(missing)?);
         }
         let asking = connection::require_shard_fences(self.channel(), login);
         self.wait(Effect::Read, async { asking.await.map(Response::new) })
@@ -250,6 +255,11 @@ impl Session {
         MaintenanceClient::new(self.channel())
     }
 
+    /// The service of users and roles.
+    pub fn auth(&self) -> AuthClient<Channel> {
+        AuthClient::new(self.channel())
+    }
+
     /// The cluster service.
     pub fn cluster(&self) -> ClusterClient<Channel> {
         ClusterClient::new(self.channel())
@@ -262,9 +272,16 @@ impl Session {
         request
     }
 
+    /// Like [`Session::request`], for a load that would fill the audit log.
+    pub fn unaudited_request<T>(&self, message: T) -> Request<T> {
+        let mut request = self.request(message);
+        request.metadata_mut().remove(AUDIT_METADATA);
+        request
+    }
+
     /// Builds a request with the token and no deadline, for streams.
     pub fn streaming_request<T>(&self, message: T) -> Request<T> {
-        let mut request = Request::from_parts(self.fence.clone(), Default::default(), message);
+        let mut request = Request::from_parts(self.metadata.clone(), Default::default(), message);
         if let Some(login) = &self.login {
             login.authorize(request.metadata_mut());
         }

@@ -13,7 +13,7 @@ use rest::auth::{NameAndPassword, NewRole, Roles, Users};
 pub const EXAMPLE: &str =
     "Example:\n  placement-ctl team add shop redis:shop --new-password-file shop.txt";
 /// Roles that have rights in other clusters.
-const RESERVED: [&str; 2] = ["root", "broker"];
+const RESERVED: [&str; 3] = ["root", "broker", "create-groups"];
 
 /// Subcommands of `team`.
 #[derive(Debug, Subcommand)]

@@ -30,8 +30,14 @@ const SYMPTOMS: [(Symptom, &str); 6] = [
     (Symptom::Unreachable, "unreachable"),
 ];
 
-/// Writes the broker counts of each cluster, shard availability and the controller's counters.
-pub fn brokers(page: &mut Page, placement: &PlacementReader, controller: &Controller) {
+/// Writes the broker counts of each cluster, shard availability and the controller's counters. `shows_names` says
+/// whether the page may name a cluster's topics and consumer groups.
+pub fn brokers(
+    page: &mut Page,
+    placement: &PlacementReader,
+    controller: &Controller,
+    shows_names: &dyn Fn(&Cluster) -> bool,
+) {
     let clusters = placement.read(|state| {
         let clusters = state.clusters().map(|cluster| {
             let nodes: Vec<_> = state.nodes(cluster.id).map(|node| node.state()).collect();
@@ -54,7 +60,7 @@ pub fn brokers(page: &mut Page, placement: &PlacementReader, controller: &Contro
     troubled(page, placement, controller, &clusters);
     availability(page, placement, controller, &clusters);
     load::write(page, placement, controller, &clusters);
-    consumers::write(page, placement, controller, &clusters);
+    consumers::write(page, placement, controller, &clusters, shows_names);
     pool::write(page, placement, controller, &clusters);
     counters(page, placement, controller);
 }

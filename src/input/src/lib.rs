@@ -3,5 +3,6 @@
 pub mod cgroup;
 pub mod duration;
 pub mod encoding;
+pub mod log_text;
 pub mod quantity;
 pub mod spelling;

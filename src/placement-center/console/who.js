@@ -19,6 +19,20 @@ export function learn(isRestricted, isIdentified) {
     hasCertificate = isRestricted && isIdentified && !api.user();
 }
 
+/** Ends the token at the center and in this tab, and says so if the center's part fails. */
+async function leave() {
+    let caveat = '';
+    try {
+        const { ended } = await api.post('/v1/logout');
+        if (!ended) caveat = 'The center issues signed tokens. A copy of yours stays valid until it expires.';
+    } catch (error) {
+        if (!error.asksWho) caveat = `Your token could not be ended, and is valid until it expires. ${error.message}`;
+    }
+    api.signOut();
+    if (caveat) await ask({ title: 'Signed out of this tab', text: caveat, confirm: 'Close', run: () => true });
+    location.reload();
+}
+
 /** What the menu says of it. `wish` is called when somebody wants to sign in. */
 export function badge(wish) {
     if (restricted === undefined) return null;
@@ -26,10 +40,6 @@ export function badge(wish) {
     if (hasCertificate) return h('p', { class: 'dim' }, 'Signed in by certificate.');
     const name = api.user();
     if (!name) return button('Sign in', wish);
-    const leave = () => {
-        api.signOut();
-        location.reload();
-    };
     return h('p', null, h('b', null, name), ' ', button('Sign out', leave, { kind: 'quiet' }));
 }
 

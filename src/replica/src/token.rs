@@ -53,6 +53,11 @@ impl ClusterToken {
         !self.secret.is_empty()
     }
 
+    /// Whether every caller must prove a secret.
+    pub fn is_required(&self) -> bool {
+        self.accepted().all(ClusterToken::is_set)
+    }
+
     /// The secret itself, for proving and checking it; empty when there is none.
     pub fn expose(&self) -> &str {
         &self.secret

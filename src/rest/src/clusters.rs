@@ -29,6 +29,9 @@ pub struct ClusterView {
     /// Whether only users with a grant can use it.
     #[serde(default)]
     pub closed: bool,
+    /// Whether a user needs a grant or the role `broker`, even if the cluster is not closed.
+    #[serde(default)]
+    pub needs_grant: bool,
     /// The access of the user who asks: `read`, `registry`, `broker` or `admin`.
     pub access: Option<String>,
 }

@@ -124,6 +124,7 @@ class Consumers(unittest.TestCase):
         center = Center(self, tls=True)
         for command in (
             "cluster create worker:main",
+            "cluster open worker:main",
             "group create orders --mode assignment --shards 1",
             "user add root --no-password",
             "user grant root root",

@@ -54,6 +54,7 @@ class Security(unittest.TestCase):
             "access restrict",
             "team add ann log:own --no-password",
             "cluster create log:open",
+            "cluster open log:open",
             "cluster create log:closed",
             "cluster close log:closed",
             # Neither a revoked grant nor that of a deleted role comes back.

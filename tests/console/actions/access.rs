@@ -53,8 +53,14 @@ pub fn check_access(browser: &Browser, fixture: &Fixture) -> Result<()> {
     browser.sees(&["permission denied"])?;
     browser.go("keys?prefix=app%2F")?;
     browser.sees(&["app/color"])?;
+    let token = browser
+        .read("return Object.entries(sessionStorage).find(([key]) => key.includes('token'))[1]")?;
     browser.click("Sign out")?;
     browser.sees(&["Sign in"])?;
+    let script = format!(
+        "return fetch('/v1/status', {{headers: {{token: '{token}'}}}}).then(({{status}}) => `${{status}}`)"
+    );
+    assert_eq!(browser.read(&script)?, "401");
     browser.fill("name", "root")?;
     browser.fill("password", "first secret")?;
     browser.click("Sign in")?;

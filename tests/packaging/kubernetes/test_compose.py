@@ -1,5 +1,6 @@
 """The Compose file's services, as Compose resolves them, and the image's default command."""
 
+import http.client
 import json
 import os
 import shutil
@@ -69,6 +70,16 @@ class Compose(unittest.TestCase):
         self.assertEqual(len(writer.cluster_ids), 1)
         members = json.loads(containers["center-0"].execute("placement-ctl", "--output=json", "member", "list"))
         self.assertEqual(sorted(member["alias"] for member in members["members"]), sorted(services))
+
+    def test_page_of_another_site_is_refused(self) -> None:
+        service = resolved_services()["center-0"]
+        service["environment"]["MEMBER_COUNT"] = "1"
+        self.await_health(self.start("center-0", service))
+        for agent, status in ("Mozilla/5.0", 403), ("curl/8", 200):
+            connection = http.client.HTTPConnection(self.addresses["center-0"], 8971, timeout=30)
+            self.addCleanup(connection.close)
+            connection.request("GET", "/v1/kv?prefix=", headers={"Host": "rebound.example:8971", "User-Agent": agent})
+            self.assertEqual(connection.getresponse().status, status, agent)
 
     def test_member_replaces_itself_without_a_login(self) -> None:
         services = resolved_services()

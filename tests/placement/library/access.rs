@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use harness::process::Signal;
 use harness::{Ctl, Kind, Server, binary, ports, wait};
 use placement_broker::{Broker, Bytes, Error, FileLog, Options, Running, ShardId};
 use placement_client::Tls;
@@ -32,12 +33,17 @@ struct Rig {
     /// Logged in as `root`.
     ctl: Ctl,
     has_endless_call: Arc<Notify>,
-    _server: Server,
-    _directory: TempDir,
+    server: Server,
+    directory: TempDir,
 }
 
 /// A center with TLS, whose users `fleet` and `ann` may run brokers in the closed cluster `log:main`.
 pub(super) fn start_center(directory: &TempDir) -> Result<(Server, Ctl)> {
+    start_center_with(directory, false)
+}
+
+/// With `has_certificates`, each user has a certificate, and needs it.
+fn start_center_with(directory: &TempDir, has_certificates: bool) -> Result<(Server, Ctl)> {
     let file = |name| directory.path().join(name);
     for line in ["cert init", "cert issue member 1"] {
         Ctl::default().in_directory(directory).run(line)?;
@@ -45,13 +51,28 @@ pub(super) fn start_center(directory: &TempDir) -> Result<(Server, Ctl)> {
     std::fs::write(file("password"), PASSWORD)?;
     std::fs::write(file("other-password"), "other")?;
     let (cert, key) = (file("certs/node-1.crt"), file("certs/node-1.key"));
+    let mut config = format!("[tls]\ncert = {cert:?}\nkey = {key:?}");
+    let mut flags = vec!["--cacert", "certs/client-ca.crt"];
+    if has_certificates {
+        for user in ["root", "fleet", "ann"] {
+            Ctl::default()
+                .in_directory(directory)
+                .run(&format!("cert issue client {user}"))?;
+        }
+        let (authority, list) = (file("certs/client-ca.crt"), file("certs/client-ca.crl"));
+        config += &format!("\nclient_ca = {authority:?}\nclient_crl = {list:?}");
+        flags.extend([
+            "--cert=certs/client-root.crt",
+            "--key=certs/client-root.key",
+        ]);
+    }
     let options = harness::Options {
-        config: format!("[tls]\ncert = {cert:?}\nkey = {key:?}"),
+        config,
         ..Default::default()
     };
     let server = Server::start(Kind::Center, options)?;
     let ctl = server.ctl().in_directory(directory);
-    let ctl = ctl.flags(["--cacert", "certs/client-ca.crt"]);
+    let ctl = ctl.flags(flags);
     for user in ["root", "fleet", "ann"] {
         ctl.until_ok(&format!("user add {user} --new-password-file password"))?;
     }
@@ -72,15 +93,21 @@ pub(super) fn start_center(directory: &TempDir) -> Result<(Server, Ctl)> {
 
 impl Rig {
     async fn start() -> Result<Rig> {
+        Rig::start_with(false).await
+    }
+
+    async fn start_with(has_certificates: bool) -> Result<Rig> {
         let directory = TempDir::new_in(binary::scratch()?)?;
-        let (server, ctl) = start_center(&directory)?;
-        let tls = Tls::from_files(&directory.path().join("certs/client-ca.crt"), None)?;
+        let (server, ctl) = start_center_with(&directory, has_certificates)?;
+        let file = |name: &str| directory.path().join(format!("certs/client-{name}"));
         let has_endless_call = Arc::new(Notify::new());
         let (mut brokers, mut running) = (BTreeMap::new(), Vec::new());
         for (node, port) in (1..).zip(ports::several::<3>()?) {
             let user = if node == ANNS { "ann" } else { "fleet" };
             let center = placement_client::Options::new([server.endpoint()]);
-            let center = center.tls(tls.clone()).user(user, PASSWORD).client()?;
+            let (cert, key) = (file(&format!("{user}.crt")), file(&format!("{user}.key")));
+            let tls = Tls::from_files(&file("ca.crt"), has_certificates.then_some((&cert, &key)))?;
+            let center = center.tls(tls).user(user, PASSWORD).client()?;
             let address = format!("127.0.0.1:{port}");
             let registration = Registration::new(cluster("log", "main"), node)?.address(&address);
             let arrived = Arc::clone(&has_endless_call);
@@ -120,8 +147,8 @@ impl Rig {
             brokers,
             ctl,
             has_endless_call,
-            _server: server,
-            _directory: directory,
+            server,
+            directory,
         };
         rig.expect_access().await?;
         Ok(rig)
@@ -226,11 +253,59 @@ async fn forced_removal_ends_the_streams_of_a_broker_that_does_not_hear_of_it() 
     let call = rig.open_call().await?;
     rig.ctl.run("broker remove 3 --force --yes")?;
     rig.expect_lockout(call).await?;
+    ensure!(
+        after_password.contains("broker remove ID --force"),
+        after_password
+    );
+    Ok(())
+}
 
+#[tokio::test(flavor = "multi_thread")]
+async fn broker_with_a_revoked_certificate_is_refused_until_it_has_a_new_one() -> Result<()> {
+    let mut rig = Rig::start_with(true).await?;
+    let call = rig.open_call().await?;
+    rig.ctl.run("cert revoke certs/client-ann.crt")?;
+    rig.server.process().signal(Signal::Hangup)?;
+    rig.expect_lockout(call).await?;
+    for file in ["client-ann.crt", "client-ann.key"] {
+        std::fs::remove_file(rig.directory.path().join("certs").join(file))?;
+    }
     rig.ctl.run("cert issue client ann")?;
-    let after_revocation = rig.ctl.run("cert revoke certs/client-ann.crt")?;
-    for printed in [after_password, after_revocation] {
-        ensure!(printed.contains("broker remove ID --force"), printed);
+    rig.expect_access().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_local_users_and_mere_readers_cannot_get_at_the_records() -> Result<()> {
+    let rig = Rig::start().await?;
+    let mut find = std::process::Command::new("find");
+    let found = find
+        .arg(rig.directory.path().join("1"))
+        .args(["-type", "f", "-size", "+0", "-perm", "/o=rwx"])
+        .output()?;
+    ensure!(
+        found.status.success() && found.stdout.is_empty(),
+        "{found:?}"
+    );
+
+    for line in [
+        "user add reader --new-password-file password",
+        "role add readers",
+        "role grant-cluster readers read log:main",
+        "user grant reader readers",
+    ] {
+        rig.ctl.run(line)?;
+    }
+    let tls = Tls::from_files(&rig.directory.path().join("certs/client-ca.crt"), None)?;
+    for (user, sees) in [("fleet", true), ("reader", false)] {
+        let options = placement_client::Options::new([rig.server.endpoint()]);
+        let client = options.tls(tls.clone()).user(user, PASSWORD).client()?;
+        let mut view = client.follow(cluster("log", "main"));
+        drop(timeout(DEADLINE, view.changed()).await??);
+        assert_eq!(
+            !view.layout().nodes[&LEADER].incarnation.is_empty(),
+            sees,
+            "{user}"
+        );
     }
     Ok(())
 }

@@ -8,6 +8,7 @@ use tokio::time::{Duration, Instant};
 
 use super::DEADLINE;
 use super::subscriptions::{Rig, subscription};
+use crate::center::access::{ask, basic, restrict};
 
 impl Rig {
     fn doctor(&self) -> Result<String> {
@@ -169,5 +170,27 @@ fn consumer_that_falls_behind_a_periodic_job_is_growing() -> Result<()> {
             wait::rest(Duration::from_secs(1)).await;
         }
         bail!("no lasting warning: {}", rig.show_consumers("slow")?)
+    })
+}
+
+#[test]
+fn metrics_name_consumer_groups_only_to_those_who_may_read_them() -> Result<()> {
+    Rig::run("--shards 1", async |rig| {
+        rig.join().await?.poll().await?[0].commit(0).await?;
+        let center = &rig.fleet.center;
+        restrict(&center.ctl())?.run("cluster close tiny:main --force")?;
+        for (login, names) in [
+            (String::new(), false),
+            (basic("ann"), false),
+            (basic("root"), true),
+        ] {
+            let (_, page) = ask(center, &login, "GET /metrics", "")?;
+            ensure!(page.contains("\nplacement_consumer_members{"), "{page}");
+            assert_eq!(
+                ["billing", "orders"].map(|name| page.contains(name)),
+                [names; 2]
+            );
+        }
+        Ok(())
     })
 }

@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | loaded a snapshot | exact, but maybe of a history that was abandoned | in the epoch of the snapshot's id |
 //! | loaded one that a primary wrote without a backlog | 0 | just after the backlog ended |
-//! | loaded an append-only file | 0, or since Redis 8 estimated from file sizes | the file's epoch, with a [bound](super::marks) in it |
+//! | loaded an append-only file | 0, or since Redis 8 an estimate | [bounded](super::marks), in its epoch |
 //! | loaded a snapshot in place of that file | exact | that of the file, to compare with servers that have crashed |
 //! | had no role since it began that file | 0 | that of the snapshot from which it began |
 //! | no backlog, as a primary without replicas | frozen, or counts commands | at least 1, in its own epoch |

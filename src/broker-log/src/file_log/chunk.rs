@@ -59,9 +59,9 @@ impl Chunk {
     /// Opens the segment's file, which must still have its first `kept_bytes`. Behind a hole, no record could be found.
     pub(super) fn open(&self, directory: &Path, kept_bytes: u64) -> io::Result<File> {
         let path = self.path(directory);
-        let mut options = File::options();
-        options.write(true).create(kept_bytes == 0).truncate(false);
-        let file = options.open(&path)?;
+        let file = crate::private::options()
+            .create(kept_bytes == 0)
+            .open(&path)?;
         if file.metadata()?.len() < kept_bytes {
             return Err(changed_by_others(&path));
         }

@@ -142,7 +142,7 @@ impl Manifest {
         let mut copy = self.encode_to_vec();
         copy.extend(crc32c(&copy).to_be_bytes());
         let temporary = directory.join(FILE).with_extension("new");
-        fs::write(&temporary, copy.repeat(COPIES))?;
+        crate::private::write(&temporary, &copy.repeat(COPIES))?;
         sync_path(&temporary)?;
         sync_path(directory)?;
         fs::rename(temporary, directory.join(name))

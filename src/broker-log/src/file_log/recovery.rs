@@ -86,7 +86,7 @@ impl Recovery {
             }
             directory.report_loss()?;
         }
-        fs::create_dir_all(&path)?;
+        crate::private::create_directory(&path)?;
         sync_path(directory.path())?;
         let is_new = stored.is_none();
         let mut manifest = stored.map_or_else(Manifest::create, Ok)?;

@@ -4,7 +4,7 @@ use crate::{Error, random};
 use protocol::placement::v1 as wire;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -198,7 +198,12 @@ impl DataDirectory {
 
     fn replace(&self, text: &str) -> io::Result<()> {
         let temporary = self.0.path.join(format!("{FILE}.new"));
-        let mut file = File::create(&temporary)?;
+        let mut file = File::options()
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o660)
+            .open(&temporary)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
         fs::rename(temporary, self.0.path.join(FILE))?;

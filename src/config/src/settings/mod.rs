@@ -211,7 +211,7 @@ impl Effective {
         }
         if peer_addr {
             // Without a token, peers are unauthenticated, so keep the peer port on loopback.
-            let open = node.addr.is_loopback() || node.cluster_token.is_set();
+            let open = node.addr.is_loopback() || node.cluster_token.is_required();
             node.peer_addr = if open {
                 node.addr
             } else {

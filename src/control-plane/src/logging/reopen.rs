@@ -2,7 +2,10 @@
 //! file that is about to disappear, or has.
 
 use std::fmt;
-use std::os::unix::fs::MetadataExt;
+use std::fs::{self, OpenOptions};
+use std::io::ErrorKind;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Context;
@@ -28,6 +31,7 @@ pub struct Reopening {
 impl Reopening {
     /// Opens the file, and truncates it unless `append`.
     pub fn open(path: String, append: bool, open: Box<Open>) -> anyhow::Result<Box<dyn Append>> {
+        create_private(Path::new(&path));
         let appender = open(&path, append).with_context(|| format!("cannot open {path}"))?;
         Ok(Box::new(Reopening {
             current: Mutex::new((file_id(&path), appender)),
@@ -37,8 +41,23 @@ impl Reopening {
     }
 }
 
+/// Creates a missing log file for its owner and group alone, which log4rs cannot. A failure shows when log4rs opens it.
+fn create_private(path: &Path) {
+    let create = || {
+        OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(0o660)
+            .open(path)
+    };
+    if create().is_err_and(|error| error.kind() == ErrorKind::NotFound) {
+        let _ = path.parent().map(fs::create_dir_all);
+        let _ = create();
+    }
+}
+
 fn file_id(path: &str) -> FileId {
-    let metadata = std::fs::metadata(path).ok()?;
+    let metadata = fs::metadata(path).ok()?;
     Some((metadata.dev(), metadata.ino()))
 }
 
@@ -46,6 +65,7 @@ impl Append for Reopening {
     fn append(&self, record: &Record<'_>) -> anyhow::Result<()> {
         let (path, mut current) = (&self.path, self.current.lock());
         if current.0.is_none() || current.0 != file_id(path) {
+            create_private(Path::new(path));
             let appender =
                 (self.open)(path, true).with_context(|| format!("cannot open {path}"))?;
             *current = (file_id(path), appender);
@@ -68,7 +88,9 @@ pub struct SharedPolicy(pub Arc<dyn Policy>);
 
 impl Policy for SharedPolicy {
     fn process(&self, log: &mut LogFile<'_>) -> anyhow::Result<()> {
-        self.0.process(log)
+        self.0.process(log)?;
+        create_private(log.path());
+        Ok(())
     }
 
     fn is_pre_process(&self) -> bool {

@@ -1,5 +1,7 @@
 //! Users' logging configurations name the server's modules below `placement_center`, whichever crate holds them.
+//! Every message passes here, and is also kept from forging a line.
 
+use input::log_text::OneEntry;
 use log::{Log, Metadata, Record};
 
 pub(super) struct Renaming<L>(pub(super) L);
@@ -18,14 +20,18 @@ impl<L: Log> Log for Renaming<L> {
     }
 
     fn log(&self, record: &Record<'_>) {
-        let Some(target) = renamed(record.target()) else {
-            return self.0.log(record);
-        };
+        let renamed = renamed(record.target());
         let mut copy = Record::builder();
-        copy.target(&target).module_path(Some(&target));
-        copy.file(record.file()).line(record.line());
-        self.0
-            .log(&copy.level(record.level()).args(*record.args()).build());
+        copy.target(renamed.as_deref().unwrap_or(record.target()));
+        copy.module_path(renamed.as_deref().or(record.module_path()));
+        copy.file(record.file())
+            .line(record.line())
+            .level(record.level());
+        self.0.log(
+            &copy
+                .args(format_args!("{}", OneEntry(record.args())))
+                .build(),
+        );
     }
 
     fn flush(&self) {

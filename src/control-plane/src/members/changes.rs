@@ -87,6 +87,7 @@ impl Cluster {
         member: AddMember,
         deadline: Instant,
     ) -> Result<Response, AdminError> {
+        self.check_admission()?;
         let refused = |text: String| Err(AdminError::Refused(text));
         let members = self.members();
         if let Err(reason) = config::check_reachable(&member.peer_address) {

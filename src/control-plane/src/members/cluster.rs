@@ -8,8 +8,7 @@ use super::{
 };
 use bytes::Bytes;
 use consensus::{Handle, Role, Status};
-use data_path::audit::AuditEntry;
-use data_path::audit::{self, AuditLog};
+use data_path::audit::AuditLog;
 use data_path::error::admin::AdminError;
 use data_path::raft::peers::{ADMINISTRATION, Requester};
 use prost::Message;
@@ -28,13 +27,11 @@ use tokio_util::sync::CancellationToken;
 /// Delay before retrying a request that found no leader.
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Timeout for another member's status, so that one that is down does not delay the response.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// A member that has had work for this long without finishing any reports that in its status.
 const STALL_TIME: Duration = Duration::from_secs(3);
 /// The time for a removed member to reconnect, and so learn of its removal.
 const DISMISSAL_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum audit entries per response: a few hundred kilobytes.
-const AUDIT_MAX: usize = 1_000;
 /// Timeout for the watch lag survey; the watch hub may be busy.
 const SURVEY_TIMEOUT: Duration = Duration::from_millis(200);
 
@@ -70,6 +67,10 @@ pub struct Cluster {
     pub removed: CancellationToken,
     /// Cancelled once clients' writes need not wait for more voters.
     pub formed: CancellationToken,
+    /// Whether the peer port admits callers that have neither a cluster token nor a certificate.
+    pub is_peer_port_open: bool,
+    /// Whether this member is configured to bootstrap a center with authentication.
+    pub wants_logins: bool,
 }
 
 impl Cluster {
@@ -101,7 +102,7 @@ impl Cluster {
     }
 
     /// Sends a request to one member.
-    async fn call(
+    pub(super) async fn call(
         &self,
         to: u64,
         request: &Request,
@@ -155,7 +156,10 @@ impl Cluster {
                     peer_address: member.peer_address,
                     stays_learner: false,
                 };
-                let adding = retry_while_busy(|| self.add(add.clone()));
+                let adding = async {
+                    self.check_admission()?;
+                    retry_while_busy(|| self.add(add.clone())).await
+                };
                 timeout(self.request_timeout, adding)
                     .await
                     .unwrap_or(Err(AdminError::Busy))
@@ -297,6 +301,7 @@ impl Cluster {
         let mut features = super::features::capabilities(initial_format);
         features
             .extend((!self.formed.is_cancelled()).then(|| super::formation::FEATURE.to_owned()));
+        features.extend(self.access_features());
         NodeStatus {
             links: links.collect(),
             node_id: self.node_id,
@@ -336,26 +341,6 @@ impl Cluster {
             sync_micros: counters.sync_micros_total.load(Relaxed),
             watchers: surveyed.as_ref().map_or(0, |survey| survey.count as u64),
             watch_lag: surveyed.map(|survey| survey.lag_max.unsigned_abs()),
-        }
-    }
-
-    /// The newest entries of the local audit log, oldest first.
-    async fn own_audit(&self, count: usize) -> Result<Vec<AuditEntry>, String> {
-        let (log, count) = (Arc::clone(&self.audit_log), count.min(AUDIT_MAX));
-        let read = tokio::task::spawn_blocking(move || log.newest(count));
-        let lines = read.await.map_err(|error| error.to_string())??;
-        Ok(lines.iter().map(|line| audit::entry(line)).collect())
-    }
-
-    async fn audit_of(&self, id: u64, count: usize) -> Result<Vec<AuditEntry>, String> {
-        if id == self.node_id {
-            return self.own_audit(count).await;
-        }
-        let deadline = Instant::now() + STATUS_TIMEOUT;
-        match self.call(id, &Request::Audit(count), deadline).await {
-            Ok(Response::Audit(entries)) => entries,
-            Ok(_) => Err("it cannot be reached".to_owned()),
-            Err(error) => Err(error.to_string()),
         }
     }
 

@@ -2,6 +2,7 @@
 //! the leader if needed.
 
 pub mod audit;
+mod audit_logs;
 mod changes;
 mod cluster;
 pub mod formation;
@@ -10,6 +11,7 @@ pub mod http;
 pub mod metrics;
 mod progress;
 pub mod promotion;
+pub mod secret;
 pub mod service;
 mod wire;
 

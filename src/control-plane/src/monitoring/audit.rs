@@ -41,6 +41,9 @@ struct Audit {
 struct Line {
     #[serde(flatten)]
     entry: AuditEntry,
+    /// Whether the change may have been applied although it has not succeeded. If this and `done` are both false, it
+    /// was refused.
+    unknown: bool,
     /// The member that received the request.
     member: u64,
 }
@@ -58,7 +61,11 @@ async fn list(State(shared): State<Shared>, uri: Uri) -> Result<Json<Audit>, Api
     let (mut entries, mut missing) = (Vec::new(), Vec::new());
     for (member, log) in shared.service.admin.audit_all(limit).await? {
         match log {
-            Ok(log) => entries.extend(log.into_iter().map(|entry| Line { entry, member })),
+            Ok(log) => entries.extend(log.into_iter().map(|entry| Line {
+                unknown: entry.is_unknown(),
+                entry,
+                member,
+            })),
             Err(reason) => missing.push(Missing { member, reason }),
         }
     }

@@ -186,6 +186,7 @@ fn cluster_view(users: &state::auth::State, summary: clusters::Summary) -> Clust
     let cluster = full_name(&summary.cluster);
     ClusterView {
         closed: users.is_closed(&cluster),
+        needs_grant: users.needs_grant(&cluster),
         access: Caller::current_access(&cluster)
             .ok()
             .map(|access| state::auth::access_name(access).to_owned()),

@@ -276,7 +276,7 @@ async fn write(session: &Session, key: Bytes, value: Bytes) -> Result<(), Error>
         ..PutRequest::default()
     };
     let mut client = session.etcd();
-    let writing = client.put(session.request(request));
+    let writing = client.put(session.unaudited_request(request));
     session.wait(Effect::Write, writing).await.map(drop)
 }
 
@@ -287,7 +287,7 @@ async fn read(session: &Session, key: Bytes, serializable: bool) -> Result<(), E
         ..RangeRequest::default()
     };
     let mut client = session.etcd();
-    let reading = client.range(session.request(request));
+    let reading = client.range(session.unaudited_request(request));
     session.wait(Effect::Read, reading).await.map(drop)
 }
 

@@ -1,5 +1,6 @@
 //! Checks of each cluster's brokers, shards, consumer groups and services.
 
+use broker_contract::remedy;
 use rest::Entries;
 use rest::consumers::{ConsumerGroupView, ConsumerGroups, LagWarning};
 use rest::health::{Report, Severity};
@@ -48,10 +49,16 @@ pub fn check(client: &Client) -> Vec<Finding> {
             let found = format!("cannot be checked: {}", Error::NoReadableCluster);
             return vec![Finding::new("brokers", CheckResult::Unknown, found)];
         }
-        let findings = names
-            .iter()
-            .map(|name| of_cluster(name).unwrap_or_else(failed));
-        findings.flatten().collect()
+        let is_ambiguous = names.len() > 1 || client.cluster.is_some();
+        let findings = names.iter().flat_map(|name| {
+            let mut findings = of_cluster(name).unwrap_or_else(failed);
+            for finding in findings.iter_mut().filter(|_| is_ambiguous) {
+                finding.todo = remedy::in_cluster(&finding.todo, name);
+                finding.found = remedy::in_cluster(&finding.found, name);
+            }
+            findings
+        });
+        findings.collect()
     })
 }
 
@@ -165,8 +172,10 @@ fn services(cluster: &str, services: &[ServiceView]) -> Vec<Finding> {
         };
         let name = &service.name;
         let found = format!("{cluster}: {healthy} of {all} instances of {name} are healthy");
-        let todo =
-            format!("`placement-ctl service instances {name}` shows the health check results");
+        let todo = format!(
+            "{} shows the health check results",
+            remedy::command("service instances", &[name], "")
+        );
         (healthy < all).then(|| Finding::new("services", outcome, found).advise(todo))
     });
     let mut findings: Vec<Finding> = unhealthy.collect();

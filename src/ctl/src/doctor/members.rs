@@ -88,6 +88,14 @@ pub async fn check(client: &Client) -> Vec<Finding> {
         findings.extend(check_member(client, entry, cluster.leader(), &mut lists));
     }
     findings.extend(lists.differences());
+    if cluster.leader().is_some() {
+        let statuses = Vec::from_iter(statuses(&cluster));
+        findings.extend(super::access::check(
+            client,
+            &statuses,
+            cluster.members.len(),
+        ));
+    }
     findings
 }
 

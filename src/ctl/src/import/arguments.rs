@@ -41,6 +41,9 @@ pub struct ImportEtcd {
     /// Exit once caught up instead of following changes
     #[arg(long)]
     pub once: bool,
+    /// Import although etcd requires a login and the center does not, so that anyone can read the keys
+    #[arg(long)]
+    pub allow_open: bool,
     #[command(flatten)]
     pub bump: BumpArguments,
 }

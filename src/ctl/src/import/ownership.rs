@@ -5,8 +5,8 @@
 //! client's. A deletion leaves no such trace, and the center's history may be compacted, so deletions are found by
 //! comparing the keys with etcd's.
 //!
-//! A full comparison has too many transactions to search all keys before each. Its transactions compare the revisions of
-//! their own keys, and the other keys are searched once at its end.
+//! A full comparison has too many transactions to search all keys before each. Its transactions compare the revisions
+//! of their own keys, and the other keys are searched once at its end.
 
 use std::collections::BTreeSet;
 

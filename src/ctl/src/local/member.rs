@@ -276,6 +276,11 @@ impl Member {
         };
         let child = Command::new(&program)
             .args(self.flags(membership, &flags.words))
+            .envs(
+                self.directory
+                    .parent()
+                    .and_then(|folder| super::token::variable(folder, &flags.words)),
+            )
             .current_dir(&flags.directory)
             .stdin(Stdio::null())
             .stdout(output.0)
@@ -337,7 +342,7 @@ fn program() -> PathBuf {
     }
 }
 
-fn file_error(operation: &'static str, path: &Path, source: io::Error) -> Error {
+pub(super) fn file_error(operation: &'static str, path: &Path, source: io::Error) -> Error {
     Error::File {
         operation,
         path: path.to_owned(),

@@ -125,7 +125,7 @@ pub enum ClusterCommand {
         #[arg(long)]
         force: bool,
     },
-    /// Open a closed cluster to every user
+    /// Open a cluster to every user, also without a grant
     #[command(after_help = "Example:\n  placement-ctl cluster open redis:shop")]
     Open {
         /// The cluster

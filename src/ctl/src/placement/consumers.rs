@@ -264,8 +264,9 @@ fn warn_of_unchecked(topic: &str, name: &str, moved: &MovedOffsets) {
     };
     notify(&format!(
         "warning: the offset could not be checked, because no leader has reported the end of shard {topic}/{}{others}; \
-         an offset beyond the end skips the next records, so see `placement-ctl consumer show {topic} {name}` later",
-        first.shard
+         an offset beyond the end skips the next records, so see {} later",
+        first.shard,
+        broker_contract::remedy::command("consumer show", &[topic, name], "")
     ));
 }
 

@@ -76,7 +76,8 @@ pub(super) fn run(
         }
     };
     Err(Error::Unfinished(format!(
-        "{problem}; see `placement-ctl shard show {shard}`"
+        "{problem}; see {}",
+        broker_contract::remedy::command("shard show", &[&shard.to_string()], "")
     )))
 }
 

@@ -185,7 +185,7 @@ fn plan_summary(created: &CreatedPlan) -> String {
                     "plan {id}: {all}, {copies} of them {verb} a replica (lower bound: {bound})"
                 )
             },
-            format!("to run it: placement-ctl plan approve {id}"),
+            crate::selection::in_message(&format!("to run it: placement-ctl plan approve {id}")),
         ],
         None => vec!["nothing has to be moved".to_owned()],
     };

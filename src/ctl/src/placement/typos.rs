@@ -94,8 +94,12 @@ pub(super) fn explain_min_isr(group: &GroupView) {
     } else if min_isr > 1 && min_isr == group.policy.replicas {
         let problem = format!(
             "the min ISR stays {min_isr}, so writes stop while any replica is down; to allow \
-             them, run `placement-ctl group update {name} --min-isr {}`",
-            min_isr - 1
+             them, run {}",
+            broker_contract::remedy::command(
+                "group update",
+                &[name],
+                &format!("--min-isr {}", min_isr - 1)
+            )
         );
         warn(&problem, None);
     }

@@ -1,12 +1,22 @@
 //! Writes and parses the audit log. Each change requested through any API gets one line: user, address, change and
 //! outcome.
 
+mod denials;
 pub mod wording;
 
+use crate::error::{Outcome, ServiceError};
 use crate::raft::Caller;
+use denials::Denials;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use state::auth::Rejection;
 use std::fmt::Display;
+use std::sync::LazyLock;
+use tokio::time::Instant;
 use utoipa::ToSchema;
+
+/// With this metadata, a request's changes of keys are audited. The REST API and `placement-ctl` set it.
+pub const AUDIT_METADATA: &str = "placement-audit";
 
 /// Log target of the audit log.
 const AUDIT: &str = "audit";
@@ -19,7 +29,64 @@ const TEXT_BYTES_MAX: usize = 1024;
 const DONE: &str = ": done";
 
 /// Suffix of the line when the client disconnected before the outcome was known.
-const UNKNOWN: &str = "the outcome is unknown: the request was cancelled";
+const CANCELLED: &str = ": the outcome is unknown: the request was cancelled";
+
+/// Suffix of the line of a failed change that may have been applied, or that was applied in part.
+const UNKNOWN: &str = ": the outcome is unknown";
+
+static DENIALS: LazyLock<Mutex<Denials>> = LazyLock::new(Mutex::default);
+
+/// The error of an audited change.
+pub trait Failure: Display {
+    /// Whether the change has taken effect.
+    fn outcome(&self) -> Outcome;
+
+    /// As [`is_denial`].
+    fn is_denial(&self) -> bool;
+}
+
+impl<E: Display + Clone + Into<ServiceError>> Failure for E {
+    fn outcome(&self) -> Outcome {
+        self.clone().into().info().outcome
+    }
+
+    fn is_denial(&self) -> bool {
+        is_denial(&self.clone().into())
+    }
+}
+
+/// Whether a request was refused for its user, or for lack of one. A token that has ended is only a reason to log in.
+pub fn is_denial(failure: &ServiceError) -> bool {
+    use Rejection::{AuthenticationFailed, PermissionDenied, UserEmpty};
+    matches!(
+        failure,
+        ServiceError::Denied(_)
+            | ServiceError::Auth(PermissionDenied | UserEmpty | AuthenticationFailed)
+    )
+}
+
+/// Audits a denied change, unless its user has had too many.
+pub(crate) fn audit_denial(what: &impl Display, reason: &impl Display) {
+    let Some(omitted) = DENIALS.lock().admit(Caller::user(), Instant::now()) else {
+        return;
+    };
+    let (who, what, reason) = (Caller::described(), sanitize(what), reason_of(reason));
+    match omitted {
+        0 => log::warn!(target: AUDIT, "{who}: {what}: {reason}"),
+        _ => {
+            log::warn!(target: AUDIT, "{who}: {what}: {reason} (and {omitted} earlier denials without a line)")
+        }
+    }
+}
+
+/// An error as the end of a line. It may end in a name, which must not pass for an outcome.
+fn reason_of(error: &impl Display) -> String {
+    let reason = sanitize(error);
+    let has_outcome = [DONE, UNKNOWN, CANCELLED]
+        .iter()
+        .any(|suffix| reason.ends_with(suffix));
+    reason + if has_outcome { "." } else { "" }
+}
 
 /// Read access to the audit log, provided by the binary that embeds the server.
 pub trait AuditLog: Send + Sync {
@@ -28,7 +95,7 @@ pub trait AuditLog: Send + Sync {
 }
 
 /// Runs `change` and audits its outcome. `what` must not contain secrets.
-pub async fn audit_change<T, E: Display>(
+pub async fn audit_change<T, E: Failure>(
     what: &impl Display,
     change: impl Future<Output = Result<T, E>>,
 ) -> Result<T, E> {
@@ -39,7 +106,7 @@ pub async fn audit_change<T, E: Display>(
 }
 
 /// Audits the outcome of a finished change. `what` must not contain secrets.
-pub(crate) fn audit_result<T, E: Display>(what: &impl Display, result: Result<T, E>) {
+pub(crate) fn audit_result<T, E: Failure>(what: &impl Display, result: Result<T, &E>) {
     Line::begin(what).end(result);
 }
 
@@ -67,12 +134,18 @@ impl Line {
     }
 
     /// Writes the line.
-    pub fn end<T, E: Display>(mut self, result: Result<T, E>) {
+    pub fn end<T, E: Failure>(mut self, result: Result<T, &E>) {
         self.is_written = true;
         let Line { who, what, .. } = &self;
-        match result {
-            Ok(_) => log::info!(target: AUDIT, "{who}: {what}{DONE}"),
-            Err(error) => log::warn!(target: AUDIT, "{who}: {what}: {}", sanitize(&error)),
+        let Err(error) = result else {
+            return log::info!(target: AUDIT, "{who}: {what}{DONE}");
+        };
+        if error.is_denial() {
+            audit_denial(what, error);
+        } else if error.outcome() == Outcome::NotApplied {
+            log::warn!(target: AUDIT, "{who}: {what}: {}", reason_of(error));
+        } else {
+            log::warn!(target: AUDIT, "{who}: {what}: {}{UNKNOWN}", sanitize(error));
         }
     }
 
@@ -86,7 +159,7 @@ impl Drop for Line {
     fn drop(&mut self) {
         if !self.is_written {
             let Line { who, what, .. } = self;
-            log::warn!(target: AUDIT, "{who}: {what}: {UNKNOWN}");
+            log::warn!(target: AUDIT, "{who}: {what}{CANCELLED}");
         }
     }
 }
@@ -160,9 +233,30 @@ pub struct AuditEntry {
     pub done: bool,
 }
 
+impl AuditEntry {
+    /// Whether the change may have been applied although it has not succeeded.
+    pub fn is_unknown(&self) -> bool {
+        !self.done
+            && [UNKNOWN, CANCELLED]
+                .iter()
+                .any(|suffix| self.what.ends_with(suffix))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn name_in_an_error_is_no_outcome() {
+        for suffix in [DONE, UNKNOWN] {
+            let parsed = entry(&format!(
+                "ann: add: {}",
+                reason_of(&format!("taken: x{suffix}"))
+            ));
+            assert!(!parsed.done && !parsed.is_unknown(), "{parsed:?}");
+        }
+    }
 
     #[test]
     fn long_names_are_truncated() {

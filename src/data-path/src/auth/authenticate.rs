@@ -3,7 +3,7 @@
 use super::jwt::Jwt;
 use super::password::Password;
 use super::service::AuthService;
-use crate::audit::audit_result;
+use crate::audit::{AUDIT_METADATA, audit_change, audit_denial, is_denial};
 use crate::error::ServiceError;
 use crate::members::features::Feature;
 use crate::raft::Deadline;
@@ -15,12 +15,18 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, header};
-use state::auth::{Author, ClusterAccess, Rejection, Rule};
+use protocol::placement::internal::v1::Login;
+use protocol::placement::internal::v1::auth_change::Change;
+use state::auth::{Author, ClusterAccess, Rejection, Rule, SIGNED_OUT, Token};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// The metadata key in which etcd clients send their token. HTTP clients use `Authorization`.
 pub(crate) const TOKEN: &str = "token";
+
+/// How long a request waits for this member to apply the latest changes of users, if it could be served without that.
+const CATCH_UP_TIME: Duration = Duration::from_secs(1);
 
 /// The credentials in a request's headers.
 #[derive(Debug, PartialEq, Eq)]
@@ -76,33 +82,116 @@ impl AuthService {
         headers: &HeaderMap,
         client: &Client,
     ) -> Result<Arc<Caller>, ServiceError> {
+        let deadline = || Deadline::of_headers(headers, self.raft.limits.request_timeout);
+        if self.needs_current_users(rule, what.is_some())
+            && self.raft.handle.status().leader.is_some()
+        {
+            // A member that cannot catch up must still serve its operator.
+            let _ = self
+                .raft
+                .read_barrier(deadline().no_later_than(CATCH_UP_TIME))
+                .await;
+        }
+        let known = self.raft.auth().state();
+        let (mut caller, mut verdict) = self.judge(rule, headers, client, deadline).await;
+        if matches!(verdict, Err(ServiceError::Auth(refusal)) if refusal != Rejection::Loading) {
+            // Another member may have acknowledged a change or a login that this one has yet to apply.
+            self.raft.read_barrier(deadline()).await?;
+            let is_changed = known.is_none_or(|known| {
+                self.raft
+                    .users()
+                    .is_ok_and(|now| !Arc::ptr_eq(&known, &now))
+            });
+            if is_changed || verdict == Err(Rejection::InvalidToken.into()) {
+                (caller, verdict) = self.judge(rule, headers, client, deadline).await;
+            }
+        }
+        let caller = Arc::new(caller);
+        if let (Some(what), Err(failure)) = (what, &verdict)
+            && is_denial(failure)
+        {
+            caller.serve_now(|| audit_denial(&what, failure));
+        }
+        verdict.map(|()| caller)
+    }
+
+    /// Whether a request may take effect without a read barrier or an authorization by the state machine. Brokers must
+    /// not wait.
+    fn needs_current_users(&self, rule: Rule, is_change: bool) -> bool {
+        match rule {
+            Rule::Root => is_change,
+            Rule::Cluster(ClusterAccess::Consume | ClusterAccess::Registry) => {
+                self.raft.auth().is_enforced()
+            }
+            _ => false,
+        }
+    }
+
+    /// Identifies the caller, and checks the rule against this member's state.
+    async fn judge(
+        &self,
+        rule: Rule,
+        headers: &HeaderMap,
+        client: &Client,
+        deadline: impl Fn() -> Deadline,
+    ) -> (Caller, Result<(), ServiceError>) {
         let mut caller =
             Caller::anonymous(Arc::clone(&self.raft.published.auth), rule, client.clone());
         if rule != Rule::Public {
             caller.fence = fence::fence(headers);
+            caller.audits_keys = headers.contains_key(AUDIT_METADATA);
         }
         if rule == Rule::Public || !self.raft.auth().is_enforced() {
-            return Ok(Arc::new(caller));
+            return (caller, Ok(()));
         }
-        let deadline = Deadline::of_headers(headers, self.raft.limits.request_timeout);
-        let known = deadline.within(&self.raft.abort, self.raft.auth().known());
-        if !known.await.map_err(not_applied)?.is_enabled() {
-            self.confirm_auth_disabled(rule, deadline).await?;
-            if !self.raft.users()?.is_enabled() {
-                return Ok(Arc::new(caller));
+        let deadline = deadline();
+        let judging = async {
+            let known = deadline.within(&self.raft.abort, self.raft.auth().known());
+            if !known.await.map_err(not_applied)?.is_enabled() {
+                self.confirm_auth_disabled(rule, deadline).await?;
+                if !self.raft.users()?.is_enabled() {
+                    return Ok(());
+                }
             }
+            caller.author = self.identify(headers, client).await?;
+            // Use the latest auth state: the user may be newer than the state read above.
+            let is_admitted = self.raft.satisfies_rule(Some(&caller))?;
+            is_admitted
+                .then_some(())
+                .ok_or(Rejection::PermissionDenied.into())
+        };
+        let verdict = judging.await;
+        (caller, verdict)
+    }
+
+    /// Ends the token in these headers on all members. Returns `false` if there is none, or if it is signed: the
+    /// members keep no record of such a token.
+    ///
+    /// # Errors
+    /// As for [`Raft::write`](crate::raft::Raft::write).
+    pub async fn log_out(
+        &self,
+        headers: &HeaderMap,
+        deadline: Deadline,
+    ) -> Result<bool, ServiceError> {
+        let (Some(Credentials::Token(token)), Some(user)) = (credentials(headers)?, Caller::user())
+        else {
+            return Ok(false);
+        };
+        if Jwt::is_signed(&token) {
+            return Ok(false);
         }
-        caller.author = self.identify(headers, client, deadline).await?;
-        // Use the latest auth state: the user may be newer than the state read above.
-        let caller = Arc::new(caller);
-        if self.raft.satisfies_rule(Some(&caller))? {
-            return Ok(caller);
-        }
-        let refusal = Rejection::PermissionDenied;
-        if let Some(what) = what {
-            caller.serve_now(|| audit_result(&what, Err::<(), _>(refusal)));
-        }
-        Err(refusal.into())
+        let login = Login {
+            author: Some(Author {
+                user,
+                auth_revision: SIGNED_OUT,
+            }),
+            token_hash: Token::from_text(token).hash().into(),
+            time_ms: self.raft.handle.wall_ms(),
+        };
+        let command = state::machine::encode_auth(Change::Login(login));
+        audit_change(&"log out", self.propose_everywhere(command, deadline)).await?;
+        Ok(true)
     }
 
     /// Confirms that authentication is really disabled: this member may be new, or may have been down when it was
@@ -157,7 +246,6 @@ impl AuthService {
         &self,
         headers: &HeaderMap,
         client: &Client,
-        deadline: Deadline,
     ) -> Result<Option<Author>, ServiceError> {
         match credentials(headers)? {
             Some(Credentials::Token(token)) => {
@@ -165,13 +253,7 @@ impl AuthService {
                 if let Some(jwt) = self.jwt.as_ref().filter(|_| Jwt::is_signed(&token)) {
                     return Ok(Some(jwt.author(&token).ok_or(Rejection::InvalidToken)?));
                 }
-                let tokens = self.raft.auth().tokens();
-                if let Some(author) = tokens.find(&token) {
-                    return Ok(Some(author));
-                }
-                // Another member may have just issued the token. After a read barrier its log entry is applied here.
-                self.raft.read_barrier(deadline).await?;
-                let author = tokens.find(&token);
+                let author = self.raft.auth().tokens().find(&token);
                 Ok(Some(author.ok_or(Rejection::InvalidToken)?))
             }
             Some(Credentials::Password(name, password)) => {

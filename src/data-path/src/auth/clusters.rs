@@ -9,7 +9,9 @@ use crate::server::cluster_name::check_full_name;
 use placement_model::entity::{Liveness, NodeKey};
 use protocol::placement::internal::v1::ClusterGrant;
 use protocol::placement::internal::v1::cluster_auth_change::Change;
-use state::auth::{CONSUMER_SCOPE, ClusterAccess, NAME_BYTES_MAX, Rejection, State, access_name};
+use state::auth::{
+    CONSUMER_SCOPE, ClusterAccess, NAME_BYTES_MAX, Rejection, State, access_name, marks,
+};
 
 impl AuthService {
     /// Replaces a role's grant on a cluster, or on what follows [`CONSUMER_SCOPE`].
@@ -68,7 +70,8 @@ impl AuthService {
         audit_change(&what, granting).await
     }
 
-    /// Closes or opens a cluster. Closing is refused if it locks out running brokers, unless it `is_forced`.
+    /// Closes a cluster, or opens it to every user. Closing is refused if it locks out running brokers, unless it
+    /// `is_forced`.
     pub async fn set_closed(
         &self,
         cluster: String,
@@ -83,6 +86,16 @@ impl AuthService {
         let changing = async {
             check_full_name(&cluster)?;
             let users = self.read_users(deadline).await?;
+            if !is_closed && users.needs_grant(&cluster) {
+                let mark = marks::needs_grant(&cluster);
+                self.change_cluster(Change::OpenCluster(mark), deadline)
+                    .await?;
+            }
+            if !is_closed && !self.exists(&cluster) {
+                let mark = marks::starts_open(&cluster);
+                self.change_cluster(Change::CloseCluster(mark), deadline)
+                    .await?;
+            }
             if users.is_closed(&cluster) == is_closed {
                 return Ok(());
             }
@@ -106,10 +119,17 @@ impl AuthService {
         audit_change(&what, changing).await
     }
 
+    fn exists(&self, cluster: &str) -> bool {
+        let (kind, name) = cluster.split_once(':').unwrap_or_default();
+        self.raft
+            .published
+            .placement
+            .read(|state| state.cluster_named(kind, name).is_some())
+    }
+
     async fn change_cluster(&self, change: Change, deadline: Deadline) -> Result<(), ServiceError> {
         self.gate.require(Feature::CLUSTER_ACCESS, deadline).await?;
-        self.raft
-            .propose(state::machine::encode_cluster_change(change), deadline)
+        self.propose_everywhere(state::machine::encode_cluster_change(change), deadline)
             .await
     }
 }

@@ -95,7 +95,7 @@ impl Jwt {
         signed
             .inspect_err(|error| log::error!("sign a token: {error}"))
             .ok()
-            .map(Token::signed)
+            .map(Token::from_text)
     }
 
     /// The token's user; `None` if the signature is invalid or the token has expired.

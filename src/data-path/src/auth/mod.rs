@@ -4,6 +4,7 @@ pub mod authenticate;
 mod clusters;
 pub mod jwt;
 mod lockout;
+pub mod marks;
 pub mod password;
 pub mod presented;
 pub mod service;

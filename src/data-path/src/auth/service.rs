@@ -4,19 +4,24 @@ use super::jwt::Jwt;
 use super::lockout;
 use super::password::Passwords;
 use super::password::{Password, PasswordsError};
-use crate::audit::{audit_change, audit_result};
+use crate::audit::{audit_change, audit_denial, audit_result};
 use crate::error::ServiceError;
 use crate::members::features::Gate;
 use crate::raft::Raft;
 use crate::raft::{Caller, Deadline};
+use bytes::Bytes;
 use protocol::placement::internal::v1::auth_change::Change;
 use protocol::placement::internal::v1::{Login, UserRecord};
 use state::auth::{Author, NAME_BYTES_MAX, Rejection, State, Token};
 use state::machine;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Placeholder log index of a login that is not applied locally yet; newer than any real one.
 const NEWEST_INDEX: u64 = u64::MAX;
+/// How long the response to a change of users waits for the other members.
+const SPREAD_TIME: Duration = Duration::from_millis(500);
+const SPREAD_POLL: Duration = Duration::from_millis(2);
 
 /// Logs users in, and changes users and roles.
 pub struct AuthService {
@@ -47,7 +52,7 @@ impl AuthService {
         if name.len() > NAME_BYTES_MAX {
             // No user has such a name, and it is too long for the audit log.
             let refusal = Rejection::AuthenticationFailed;
-            audit_result(&"log in by a name that is too long", Err::<(), _>(refusal));
+            audit_denial(&"log in by a name that is too long", &refusal);
             return Err(refusal.into());
         }
         let what = format!("log in as {name:?}");
@@ -69,7 +74,8 @@ impl AuthService {
             token_hash: token.hash().into(),
             time_ms,
         };
-        self.write_change(Change::Login(login), deadline).await?;
+        let command = machine::encode_auth(Change::Login(login));
+        self.raft.propose::<()>(command, deadline).await?;
         // On a follower, the log entry may arrive after the client's next request.
         let login_at = (NEWEST_INDEX, time_ms);
         self.raft
@@ -173,7 +179,8 @@ impl AuthService {
     ) -> Result<(), ServiceError> {
         let changing = async {
             self.refuse_lockout(&change, deadline).await?;
-            self.write_change(change, deadline).await
+            self.propose_everywhere(machine::encode_auth(change), deadline)
+                .await
         };
         audit_change(&what, changing).await
     }
@@ -199,10 +206,28 @@ impl AuthService {
         Ok(())
     }
 
-    async fn write_change(&self, change: Change, deadline: Deadline) -> Result<(), ServiceError> {
-        self.raft
-            .propose(machine::encode_auth(change), deadline)
-            .await
+    /// Makes a change, and gives every member that responds the time to apply it. A client's next request may go to any
+    /// of them, and some requests, such as the creation of a watcher, are judged without a read barrier.
+    pub(super) async fn propose_everywhere(
+        &self,
+        command: Bytes,
+        deadline: Deadline,
+    ) -> Result<(), ServiceError> {
+        self.raft.propose::<()>(command, deadline).await?;
+        let spreading = async {
+            self.raft.handle.read_barrier().await.ok()?;
+            let index = self.raft.state.applied().index;
+            while self.gate.lowest_applied().await? < index {
+                tokio::time::sleep(SPREAD_POLL).await;
+            }
+            Some(())
+        };
+        // The change is made, whatever the other members do.
+        let _ = deadline
+            .no_later_than(SPREAD_TIME)
+            .within(&self.raft.abort, spreading)
+            .await;
+        Ok(())
     }
 }
 

@@ -1,6 +1,7 @@
 //! The key-value store's APIs: etcd's KV service, the native service and REST. The semantics are in `state::kv`.
 
 mod admission;
+mod audit;
 pub mod compaction;
 pub mod grpc;
 pub mod http;

@@ -1,6 +1,7 @@
 //! Key-value operations shared by all APIs: validate, then propose or read within a deadline. They use etcd's messages,
 //! which cover everything the store can do. Response headers hold only the revision.
 
+use super::audit::{Entry, KeyChange};
 use crate::error::ServiceError;
 use crate::lease::service::LeaseService;
 use crate::members::features::Gate;
@@ -39,17 +40,21 @@ impl KvService {
         request: PutRequest,
         deadline: Deadline,
     ) -> Result<PutResponse, ServiceError> {
-        self.raft.check_quota()?;
-        kv::check_put(&request)?;
-        if !request.prev_kv && !request.ignore_value {
-            self.check_lease_room(request.lease, &request.key)?;
-            return self
-                .raft
-                .propose(machine::encode_put(request), deadline)
-                .await;
-        }
-        let touched = Touched::default().with(&Request::RequestPut(request.clone()));
-        Box::pin(self.write(machine::encode_put(request), touched, deadline)).await
+        let entry = Entry::begin(&self.raft, || KeyChange::put(&request.key));
+        let writing = async {
+            self.raft.check_quota()?;
+            kv::check_put(&request)?;
+            if !request.prev_kv && !request.ignore_value {
+                self.check_lease_room(request.lease, &request.key)?;
+                return self
+                    .raft
+                    .propose(machine::encode_put(request), deadline)
+                    .await;
+            }
+            let touched = Touched::default().with(&Request::RequestPut(request.clone()));
+            Box::pin(self.write(machine::encode_put(request), touched, deadline)).await
+        };
+        entry.end(writing.await, |_| true)
     }
 
     /// Deletes one key or a range of keys.
@@ -63,8 +68,9 @@ impl KvService {
     ) -> Result<DeleteRangeResponse, ServiceError> {
         kv::check_delete_range(&request)?;
         let touched = Touched::default().with(&Request::RequestDeleteRange(request.clone()));
+        let entry = Entry::begin(&self.raft, || KeyChange::delete(&request));
         let command = machine::encode_delete_range(request);
-        self.write(command, touched, deadline).await
+        entry.end(self.write(command, touched, deadline).await, |_| true)
     }
 
     /// Runs a transaction. One without writes is served as a read.
@@ -81,9 +87,10 @@ impl KvService {
         }
         kv::check_txn(&request, self.raft.limits.txn_ops_max)?;
         if kv::is_read_only(&request) {
-            if !kv::is_serializable(&request) {
-                self.raft.read_barrier(deadline).await?;
-            }
+            let read = AccessRequest::Txn(&request);
+            self.raft
+                .prepare_read(kv::is_serializable(&request), read, deadline)
+                .await?;
             self.raft.published.kv.skipped().mark_reads(&mut request);
             let claim = self.raft.claim(AccessRequest::Txn(&request));
             let is_long = may_be_long_txn(&request);
@@ -93,8 +100,13 @@ impl KvService {
         }
         self.raft.published.kv.skipped().mark_reads(&mut request);
         let touched = Touched::default().with_txn(&request);
+        let branches = || [&request.success, &request.failure].map(|branch| KeyChange::all(branch));
+        let entry = Entry::of_branches(&self.raft, branches);
         let command = machine::encode_txn(request);
-        self.write(command, touched, deadline).await
+        entry.end(
+            self.write(command, touched, deadline).await,
+            |reply: &TxnResponse| reply.succeeded,
+        )
     }
 
     /// Compacts history. With `physical`, waits until the old versions are removed from the store.
@@ -106,8 +118,10 @@ impl KvService {
         request: CompactionRequest,
         deadline: Deadline,
     ) -> Result<CompactionResponse, ServiceError> {
+        let entry = Entry::begin(&self.raft, || KeyChange::Compact(request.revision));
         let command = machine::encode_compact(request);
-        let reply: CompactionResponse = self.raft.propose(command, deadline).await?;
+        let reply: CompactionResponse =
+            entry.end(self.raft.propose(command, deadline).await, |_| true)?;
         if request.physical {
             // The compaction is applied, so no error from here on may say otherwise.
             let swept = deadline
@@ -132,12 +146,11 @@ impl KvService {
     ) -> Result<RangeResponse, ServiceError> {
         self.raft.check_integrity()?;
         kv::check_range(&request)?;
-        if !request.serializable {
-            self.raft.read_barrier(deadline).await?;
-        }
-        let claim = self
-            .raft
-            .claim(AccessRequest::Range(&request.key, &request.range_end));
+        let read = || AccessRequest::Range(&request.key, &request.range_end);
+        self.raft
+            .prepare_read(request.serializable, read(), deadline)
+            .await?;
+        let claim = self.raft.claim(read());
         let is_long = may_be_long(&request);
         let reader = Arc::clone(&self.raft.published.kv);
         let read = move |view: &View, bytes_max| reader.range(view, &request, bytes_max);

@@ -82,6 +82,14 @@ impl Gate {
         Ok(format)
     }
 
+    /// The lowest applied index among the members that respond.
+    pub async fn lowest_applied(&self) -> Option<u64> {
+        let statuses = self.admin.status_all().await.ok()?.into_iter();
+        statuses
+            .filter_map(|(_, status)| Some(status.ok()?.applied_index))
+            .min()
+    }
+
     /// Whether the state already shuts out the versions that lack a feature.
     pub fn is_enabled(&self, feature: Feature) -> bool {
         match feature.needs {

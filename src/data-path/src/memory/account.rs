@@ -31,7 +31,8 @@ struct Scope {
 /// A client connection.
 #[derive(Debug)]
 pub struct Connection {
-    budget: Arc<Budget>,
+    pub(super) budget: Arc<Budget>,
+    pub(super) resets: Mutex<super::resets::Resets>,
     /// Cancelled when the connection must be closed to free its buffers.
     pub(crate) evicted: CancellationToken,
 }
@@ -40,8 +41,15 @@ impl Connection {
     pub fn new(budget: &Arc<Budget>) -> Arc<Connection> {
         Arc::new(Connection {
             budget: Arc::clone(budget),
+            resets: Mutex::default(),
             evicted: CancellationToken::new(),
         })
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.resets.get_mut().release(&self.budget);
     }
 }
 

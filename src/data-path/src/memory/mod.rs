@@ -11,11 +11,13 @@
 mod account;
 mod eviction;
 mod request;
+mod resets;
 mod response;
 
 pub use account::{Account, Charge, Connection, UNIT_BYTES};
 pub use eviction::evict_slow_clients;
 pub(crate) use request::RequestBody;
+pub(crate) use resets::TrackedBody;
 pub(crate) use response::{Delivery, Responding, ResponseBody};
 
 use parking_lot::Mutex;
@@ -69,6 +71,8 @@ pub struct Budget {
     was_exhausted: AtomicBool,
     /// The accounts that have drawn on the budget.
     accounts: Mutex<HashMap<usize, Weak<Account>>>,
+    /// The reset streams for which the connections have room in their tables; see [`resets`].
+    reset_streams: AtomicUsize,
     /// Requests refused for lack of memory.
     pub refusals: AtomicU64,
     /// Requests and streams ended because their client was too slow.
@@ -94,6 +98,7 @@ impl Budget {
             released: Notify::new(),
             was_exhausted: AtomicBool::new(false),
             accounts: Mutex::default(),
+            reset_streams: AtomicUsize::new(0),
             refusals: AtomicU64::new(0),
             evictions: AtomicU64::new(0),
         })

@@ -1,9 +1,10 @@
 //! Charges a request body as it arrives.
 
+use super::TrackedBody;
 use super::account::{Account, Pool};
 use crate::error::ServiceError;
 use bytes::Bytes;
-use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::body::{Body, Frame, SizeHint};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -18,13 +19,13 @@ const SMALL_BYTES_MAX: usize = 64 * 1024;
 /// A request body that is charged until its response begins. A large one is refused when the budget is nearly used up:
 /// it cannot wait, because the connection would buffer it meanwhile.
 pub struct RequestBody {
-    body: Incoming,
+    body: TrackedBody,
     account: Arc<Account>,
     received: usize,
 }
 
 impl RequestBody {
-    pub fn new(body: Incoming, account: &Arc<Account>) -> RequestBody {
+    pub fn new(body: TrackedBody, account: &Arc<Account>) -> RequestBody {
         RequestBody {
             body,
             account: Arc::clone(account),

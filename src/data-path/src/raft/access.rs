@@ -32,6 +32,11 @@ impl Raft {
         &self.published.auth
     }
 
+    /// Whether authentication is enabled, as far as this member knows.
+    pub fn needs_login(&self) -> bool {
+        self.auth().state().is_none_or(|state| state.is_enabled())
+    }
+
     /// Users and roles as this member knows them.
     ///
     /// # Errors

@@ -20,6 +20,8 @@ pub struct Client {
     /// Common name of the verified client certificate, if any. Used as the user name unless the request carries a token
     /// or a password.
     pub certificate_name: Option<ClientName>,
+    /// What a revocation list knows that certificate by.
+    pub certificate_id: Option<Arc<str>>,
 }
 
 /// The identity and origin of a request.
@@ -32,6 +34,8 @@ pub struct Caller {
     pub client: Client,
     /// What its writes are conditional on. A malformed fence fails only the writes that it would cover.
     pub fence: Result<Option<Fence>, ServiceError>,
+    /// Whether its changes of keys go into the audit log.
+    pub audits_keys: bool,
     auth: Arc<AuthReader>,
     /// The cluster that the request was admitted to. A stream ends when its user loses access to it.
     pub(super) cluster: Mutex<Option<String>>,
@@ -49,6 +53,7 @@ impl Caller {
         Caller {
             author: None,
             fence: Ok(None),
+            audits_keys: false,
             rule,
             client,
             auth,
@@ -77,6 +82,16 @@ impl Caller {
     /// Whether a list may show a cluster to the current caller.
     pub fn may_read(cluster: &str) -> bool {
         Caller::current_access(cluster).is_ok_and(|access| access >= ClusterAccess::Read)
+    }
+
+    /// Whether the current caller may run brokers in the cluster that it was admitted to.
+    pub fn may_run_brokers() -> bool {
+        Caller::current().is_none_or(|caller| {
+            let cluster = caller.cluster.lock().clone().unwrap_or_default();
+            caller
+                .access(&cluster)
+                .is_ok_and(|access| access >= ClusterAccess::Broker)
+        })
     }
 
     /// The authenticated user of the running task.

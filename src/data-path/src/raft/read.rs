@@ -1,9 +1,10 @@
 //! Linearizable and authorized reads of the stored state.
 
 use super::access::Claim;
-use super::{Deadline, Interrupted, Raft};
+use super::{Caller, Deadline, Interrupted, Raft};
 use crate::error::{Outcome, ServiceError};
 use crate::memory::{Account, Charge, RANGE_COPIES};
+use state::auth::AccessRequest;
 use state::kv;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -19,13 +20,30 @@ impl Raft {
     /// Returns once a local read sees everything acknowledged before the call, and there is memory for its response.
     ///
     /// # Errors
-    /// There is no leader, or the barrier does not complete in time.
+    /// There is no leader, the barrier does not complete in time, or the caller has lost its access by then.
     pub async fn read_barrier(&self, deadline: Deadline) -> Result<(), ServiceError> {
         if !super::last_known::is_accepted() {
             let passed = deadline.within(&self.abort, self.handle.read_barrier());
             passed.await.map_err(not_applied)??;
+            if self.auth().is_enforced() && Caller::current().is_some() {
+                self.reauthorize()?;
+            }
         }
         self.wait_for_memory(deadline).await
+    }
+
+    /// Passes a read barrier, unless the read `is_serializable` and this member's state allows it. A refusal must rest
+    /// on the current users.
+    pub(crate) async fn prepare_read(
+        &self,
+        is_serializable: bool,
+        read: AccessRequest<'_>,
+        deadline: Deadline,
+    ) -> Result<(), ServiceError> {
+        if is_serializable && self.authorize(read).is_ok() {
+            return Ok(());
+        }
+        self.read_barrier(deadline).await
     }
 
     /// Waits until the current request may produce a response.

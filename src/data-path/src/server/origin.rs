@@ -17,8 +17,10 @@ const PREFLIGHT_MAX_AGE: HeaderValue = HeaderValue::from_static("600");
 pub struct Origins {
     /// In the form of the `Origin` header.
     allowed: Vec<String>,
-    /// Whether only host names that cannot be rebound are accepted; see [`Origins::is_trusted_host`].
+    /// Whether every client must use a [trusted host](Origins::is_trusted_host), as on loopback without TLS.
     is_local: bool,
+    /// Whether the ports lack TLS, with which the certificate would prove the name.
+    is_plain: bool,
 }
 
 /// The CORS classification of a request.
@@ -63,23 +65,25 @@ impl Origins {
     pub fn of(config: &Config) -> Origins {
         Origins {
             allowed: config.allowed_origins.clone(),
-            // With TLS the certificate proves the name. On a non-loopback address any name may be legitimate.
             is_local: config.addr.is_loopback() && !config.tls.client.is_set(),
+            is_plain: !config.tls.client.is_set(),
         }
     }
 
-    /// Checks a request's method and headers.
+    /// Checks a request's method and headers. A page that has rebound its name has no login.
     pub(crate) fn check_request(
         &self,
         method: &Method,
         uri: &Uri,
         headers: &HeaderMap,
+        needs_login: bool,
     ) -> Result<Cors, OriginError> {
         let host = headers
             .get(header::HOST)
             .and_then(|host| host.to_str().ok());
         let host = host.or_else(|| uri.authority().map(Authority::as_str));
-        if let Some(host) = host.filter(|host| !self.is_trusted_host(host)) {
+        let is_guarded = self.is_local || self.is_plain && !needs_login && is_browser(headers);
+        if let Some(host) = host.filter(|host| is_guarded && !self.is_trusted_host(host)) {
             return Err(OriginError::Name(host.to_owned()));
         }
         let origin = headers.get(header::ORIGIN);
@@ -109,9 +113,6 @@ impl Origins {
     /// Whether a host name is safe from DNS rebinding. A site can point its own names at this machine, making its pages
     /// same-origin with ours. It cannot do that with an IP address or a name without a domain.
     fn is_trusted_host(&self, host: &str) -> bool {
-        if !self.is_local {
-            return true;
-        }
         let Ok(authority) = host.parse::<Authority>() else {
             return false;
         };
@@ -123,6 +124,20 @@ impl Origins {
         };
         network::cannot_be_rebound(name) || self.allowed.iter().any(is_allowed)
     }
+}
+
+/// Whether a browser has sent the request. A page can suppress or replace most of these headers, but cannot remove
+/// `Accept-Language`. Node.js sends that too, but with `Sec-Fetch-Mode`, which browsers never send to a name without
+/// TLS.
+fn is_browser(headers: &HeaderMap) -> bool {
+    let agent = headers
+        .get(header::USER_AGENT)
+        .and_then(|agent| agent.to_str().ok());
+    agent.is_some_and(|agent| agent.starts_with("Mozilla/") && !agent.contains("PowerShell"))
+        || [SITE, "origin", "referer"]
+            .iter()
+            .any(|name| headers.contains_key(*name))
+        || headers.contains_key(header::ACCEPT_LANGUAGE) && !headers.contains_key("sec-fetch-mode")
 }
 
 /// Whether the request is same-origin or not from a page. Browsers send `Sec-Fetch-Site` over trusted connections, and

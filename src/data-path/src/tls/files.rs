@@ -10,6 +10,7 @@ use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::SingleCertAndKey;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
@@ -140,30 +141,30 @@ fn check_authorities(path: &Path, authorities: &[CertificateDer<'static>]) -> Re
 }
 
 /// Requires a revocation list for every CA. Certificates of a CA without one are rejected, and that is better reported
-/// at startup. Returns the earliest `nextUpdate`.
+/// at startup. Returns the earliest `nextUpdate` among the issuers' newest lists.
 fn check_lists(
     path: &Path,
     lists: &[CertificateRevocationListDer<'static>],
     authorities: &[CertificateDer<'static>],
 ) -> Result<i64, Error> {
-    let mut issuers: Vec<Vec<u8>> = Vec::new();
-    let mut until = i64::MAX;
+    let mut issuers = BTreeMap::<Vec<u8>, i64>::new();
     for list in lists {
         let parsed = CertificateRevocationList::from_der(list);
         let (_, list) = parsed.map_err(|error| Error::content(path, error))?;
-        issuers.push(list.issuer().as_raw().to_vec());
-        if let Some(next) = list.next_update() {
-            until = until.min(next.timestamp());
-        }
+        let next = list.next_update().map_or(i64::MAX, |next| next.timestamp());
+        let latest = issuers
+            .entry(list.issuer().as_raw().to_vec())
+            .or_insert(next);
+        *latest = next.max(*latest);
     }
     for authority in authorities {
         let parsed = X509Certificate::from_der(authority);
         let (_, authority) = parsed.map_err(|error| Error::content(path, error))?;
         let subject = authority.subject();
-        if !issuers.iter().any(|issuer| issuer == subject.as_raw()) {
+        if !issuers.contains_key(subject.as_raw()) {
             let reason = format!("contains no revocation list of {subject}");
             return Err(Error::content(path, reason));
         }
     }
-    Ok(until)
+    Ok(issuers.into_values().min().unwrap_or(i64::MAX))
 }

@@ -120,6 +120,15 @@ impl Tls {
         Some(Arc::new(peers))
     }
 
+    /// Whether the lists of the client ports revoke the certificate with this id.
+    pub fn revokes_client(&self, id: &str) -> bool {
+        let verifier = self
+            .clients
+            .as_ref()
+            .and_then(|clients| clients.verifier().borrow().clone());
+        verifier.is_some_and(|verifier| verifier.revocations().contains_id(id))
+    }
+
     /// A handle that triggers an immediate reload.
     pub fn renewal(&self) -> Renewal {
         self.renewal.clone()

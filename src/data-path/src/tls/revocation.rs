@@ -1,5 +1,6 @@
 //! Revocation checks for open connections: revoking a certificate also closes the connections that use it.
 
+use network::tls::{Verifier, certificate_id};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{CertificateError, Error};
@@ -7,7 +8,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 /// The current client certificate verifier; `None` if client certificates are not required.
-pub(super) type ClientVerifier = Option<Arc<dyn ClientCertVerifier>>;
+pub(super) type ClientVerifier = Option<Arc<Verifier<dyn ClientCertVerifier>>>;
 
 /// Watches a connection's peer certificate for revocation.
 #[derive(Debug, Default)]
@@ -32,6 +33,11 @@ impl RevocationWatch {
             at: UnixTime::now(),
             verifier,
         }))
+    }
+
+    /// The id of the watched certificate, if there is one.
+    pub fn certificate_id(&self) -> Option<Arc<str>> {
+        certificate_id(self.0.as_ref()?.chain.first()?).map(Arc::from)
     }
 
     /// Resolves when the certificate is revoked; never if there is none. Cancel-safe.

@@ -24,6 +24,10 @@ pub(super) async fn register_node(
             ));
         }
     };
+    request
+        .addresses
+        .iter()
+        .try_for_each(|address| crate::service::plain_text::check_address(address))?;
     let incarnation = translate::incarnation_from(&request.incarnation)?;
     let cluster = translate::cluster_parts(request.cluster)?;
     let describe = |node| Registration {

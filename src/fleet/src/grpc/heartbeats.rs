@@ -27,6 +27,7 @@ struct HeartbeatStream {
     requests: Streaming<HeartbeatRequest>,
     /// The broker's session, once a heartbeat has named it.
     session: Option<Session>,
+    is_certificate_noted: bool,
 }
 
 /// Returns a stream with one response for each heartbeat in `requests`.
@@ -40,6 +41,7 @@ pub fn serve(
         call,
         requests,
         session: None,
+        is_certificate_noted: false,
     };
     Box::pin(stream::unfold(Some(heartbeats), next))
 }
@@ -124,6 +126,10 @@ impl HeartbeatStream {
             load: translate::load_from(request.load),
         };
         let ack = services.leader().renew_lease(heartbeat).await?;
+        // A broker can reconnect with a renewed certificate.
+        if !std::mem::replace(&mut self.is_certificate_noted, true) {
+            services.store().note_certificate(session).await;
+        }
         Ok(HeartbeatResponse {
             sequence: request.sequence,
             lease_ms: u32::try_from(ack.lease_ms).unwrap_or(u32::MAX),

@@ -4,6 +4,7 @@ use crate::service::Result;
 use crate::service::names::{ClusterName, SessionName, ShardName, broker_id};
 use bytes::Bytes;
 use data_path::error::ServiceError;
+use data_path::raft::Caller;
 use native_api::Unclean as WireUnclean;
 use placement_model::State;
 use placement_model::entity::*;
@@ -160,7 +161,11 @@ pub(super) fn node(node: &Node) -> native_api::Node {
         draining: node.draining,
         stopping: node.stopping,
         maintenance_until_ms: node.maintenance.unwrap_or_default(),
-        incarnation: incarnation_digest(node.incarnation),
+        incarnation: if Caller::may_run_brokers() {
+            incarnation_digest(node.incarnation)
+        } else {
+            Bytes::new()
+        },
         process_id: node.run.process_id,
         started_ms: node.run.started,
         hidden: node.run.hidden,
@@ -168,8 +173,8 @@ pub(super) fn node(node: &Node) -> native_api::Node {
     }
 }
 
-/// A public id for a broker's incarnation. It is hashed because the incarnation itself would let a client impersonate
-/// the process.
+/// An id for a broker's incarnation. It is hashed because the incarnation itself would let a client impersonate the
+/// process. Brokers without TLS prove themselves to each other with it, so only those who may run brokers see it.
 fn incarnation_digest(incarnation: Incarnation) -> Bytes {
     let digest = Sha256::digest(incarnation.to_be_bytes());
     Bytes::copy_from_slice(&digest[..size_of::<Incarnation>()])

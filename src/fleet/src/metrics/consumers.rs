@@ -13,6 +13,7 @@ pub(super) fn write(
     placement: &PlacementReader,
     controller: &Controller,
     clusters: &[Cluster],
+    shows_names: &dyn Fn(&Cluster) -> bool,
 ) {
     let (topics, groups): (_, Vec<_>) = placement.read(|state| {
         state
@@ -27,7 +28,7 @@ pub(super) fn write(
         lag_statuses: core.lag_statuses(&groups).unwrap_or_default(),
         setbacks: core.setbacks(&groups).unwrap_or_default(),
     };
-    let all = placement.read(|state| {
+    let mut all = placement.read(|state| {
         let homes = state.consumer_groups().map(|group| {
             clusters
                 .iter()
@@ -35,6 +36,11 @@ pub(super) fn write(
         });
         Vec::from_iter(homes.zip(views(state, state.consumer_groups(), &extents, &observed)))
     });
+    for (cluster, view) in &mut all {
+        if !cluster.is_some_and(shows_names) {
+            (view.group, view.name) = ("(hidden)".to_owned(), format!("#{}", view.id.0));
+        }
+    }
     let mut gauge = |name, help, value: fn(&ConsumerGroupView) -> Option<u64>| {
         page.family(Kind::Gauge, name, help);
         for (cluster, view) in &all {

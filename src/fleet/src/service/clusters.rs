@@ -15,6 +15,7 @@ use placement_model::unlogged::edit::{LimitsChange, PartialUpdate};
 use placement_model::unlogged::health::ShardCounts;
 use placement_model::{Command, ConfigChange, Rejection, State};
 use rest::clusters::ChangedSettings;
+use state::auth::{self, marks};
 use state::placement::Scan;
 use std::collections::BTreeMap;
 
@@ -49,11 +50,7 @@ impl Clusters<'_> {
     pub(super) async fn find_or_create(self, kind: String, name: String) -> Result<ClusterId> {
         let full_name = ClusterName::full(kind.clone(), name.clone())?;
         Caller::admit_to(&kind, &name)?;
-        match self
-            .store
-            .propose(Command::CreateCluster { name, kind })
-            .await
-        {
+        match self.propose_creation(kind, name).await {
             Err(ServiceError::Placement(Rejection::NameTaken(_))) => {
                 self.store.cluster(&full_name).await
             }
@@ -61,15 +58,45 @@ impl Clusters<'_> {
         }
     }
 
+    /// A cluster needs a grant from its first moment, so its mark precedes it. The caller has just read the state.
+    async fn propose_creation(self, kind: String, name: String) -> Result<Versioned<ClusterId>> {
+        let store = self.store;
+        let is_valid = name.len() <= auth::NAME_BYTES_MAX && !name.contains(char::is_control);
+        let is_new = is_valid
+            && store
+                .local()
+                .read(|state| state.cluster_named(&kind, &name).is_none());
+        let (cluster, users) = (format!("{kind}:{name}"), store.raft.users()?);
+        let opened = Some(marks::starts_open(&cluster)).filter(|mark| users.has_mark(mark));
+        if is_new && opened.is_none() {
+            // Without authentication, the mark is no reason to raise the data format.
+            if users.is_enabled() {
+                store.require(Feature::CLUSTER_ACCESS).await?;
+            }
+            if users.is_enabled() || store.gate.is_soon_enabled(Feature::CLUSTER_ACCESS).await {
+                store
+                    .raft
+                    .set_mark(marks::needs_grant(&cluster), true, store.deadline)
+                    .await?;
+            }
+        }
+        let created = store.propose(Command::CreateCluster { name, kind }).await?;
+        if let Some(mark) = opened
+            && let Err(error) = store.raft.set_mark(mark, false, store.deadline).await
+        {
+            log::warn!(
+                "cluster {cluster} will be open also if it is deleted and created again: {error}"
+            );
+        }
+        Ok(created)
+    }
+
     pub async fn create(self, kind: String, name: String) -> Result<Versioned<ClusterId>> {
         let what = format!("create cluster {:?}", format!("{kind}:{name}"));
         let creating = async {
             check_cluster(&kind, &name)?;
             self.store.read(|_| Caller::admit_to(&kind, &name)).await?;
-            let (id, revision) = self
-                .store
-                .propose(Command::CreateCluster { name, kind })
-                .await?;
+            let (id, revision) = self.propose_creation(kind, name).await?;
             // The cluster exists either way. Without a UUID it gets one when a broker registers.
             if let Err(failure) = self.ensure_uuid(id).await {
                 log::warn!("cluster {} has no UUID yet: {failure}", id.0);

@@ -10,7 +10,7 @@ use super::redis_groups;
 use super::{Result, Versioned};
 use crate::controller::bookings::Booking;
 use broker_contract::compaction::{self, COMPACTION};
-use data_path::audit::{audit_change, wording};
+use data_path::audit::{Failure, audit_change, wording};
 use data_path::error::ServiceError;
 use data_path::members::features::Feature;
 use placement_model::entity::*;
@@ -19,7 +19,6 @@ use placement_model::{
 };
 use rest::groups::{PolicyPatch, Update};
 use scheduler::Hosts;
-use std::fmt::Display;
 
 /// Maximum attempts of a change that conflicts with concurrent changes.
 const ATTEMPTS_MAX: usize = 16;
@@ -27,7 +26,7 @@ const ATTEMPTS_MAX: usize = 16;
 impl<'a> Groups<'a> {
     /// Changes the given fields and preserves concurrent changes to the others. A `precondition` must accept the group
     /// as it is when the change is applied. Returns the group afterwards.
-    pub async fn update<T, E: From<ServiceError> + Display>(
+    pub async fn update<T, E: From<ServiceError> + Failure>(
         self,
         cluster: &ClusterName,
         name: &str,

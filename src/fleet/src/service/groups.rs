@@ -58,6 +58,9 @@ impl<'a> Groups<'a> {
         let mut policy = patch.new_policy(options.mode);
         let creating = async {
             scheduler::check_setting_names(new.settings.keys())?;
+            if new.recover_id.is_none() {
+                super::plain_text::check_group_name(&new.name)?;
+            }
             let has_options = options.is_assignment() || options.rules != Rules::default();
             let origin = match (new.adopt_from, new.recover_id) {
                 (None, None) => Origin::Empty,

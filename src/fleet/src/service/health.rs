@@ -5,6 +5,7 @@ mod domains;
 mod intents;
 mod load;
 mod problems;
+mod remedies;
 mod reported;
 
 use super::Result;
@@ -143,7 +144,11 @@ impl<'a> Health<'a> {
         require_leader()?;
         let cluster = self.store.cluster(cluster).await?;
         let expired = self.leader.expired_leases(cluster).await?;
-        intents::of(self.load, cluster, &expired).await
+        let mut intents = intents::of(self.load, cluster, &expired).await?;
+        self.store
+            .local()
+            .read(|state| remedies::of_intents(state, cluster, &mut intents));
+        Ok(intents)
     }
 
     /// Names the fenced brokers that a rolling restart leaves out, if it is the cluster's newest.
@@ -245,7 +250,7 @@ impl<'a> Health<'a> {
         one_more_lost.node = worst.map(|(node, _)| node).or(one_more_lost.node);
         one_more_lost.leaderless = loss.leaderless.try_into().unwrap_or(u32::MAX);
         one_more_lost.unwritable = Some(loss.unwritable);
-        Ok(Report {
+        let mut report = Report {
             healthy: Some(problems.is_empty()),
             problems: Some(problems),
             notes: placement.read(|state| reported::notes(state, cluster, &readiness)),
@@ -264,7 +269,9 @@ impl<'a> Health<'a> {
             intents: intents.into_iter().map(Into::into).collect(),
             one_more_lost,
             one_domain_lost: domains.worst(),
-        })
+        };
+        placement.read(|state| remedies::of_report(state, cluster, &mut report));
+        Ok(report)
     }
 }
 

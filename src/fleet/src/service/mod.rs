@@ -24,6 +24,7 @@ pub mod moves;
 pub mod names;
 mod old_owners;
 pub(crate) mod ownership;
+pub(crate) mod plain_text;
 pub mod planning;
 pub mod plans;
 pub mod readiness;

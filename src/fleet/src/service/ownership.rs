@@ -1,5 +1,5 @@
 //! A broker belongs to the user that registered it. Only that user and the cluster's administrators act in its name,
-//! and the other brokers trust it only while that user may run brokers.
+//! and the other brokers trust it only while that user may run brokers and its certificate is not revoked.
 
 use super::Result;
 use super::names::full_name;
@@ -22,14 +22,17 @@ pub fn has_revocable_key(broker: &Node) -> bool {
     !broker.peer_key.is_empty() && broker.liveness != Liveness::Serving
 }
 
-/// Whether the other brokers are to refuse a broker's peer key, because its user has lost the access to the cluster.
+/// Whether the other brokers are to refuse a broker's peer key, because it has lost the access to the cluster.
 pub fn is_key_revoked(state: &State, users: &auth::State, key: NodeKey) -> bool {
+    let cluster = state.cluster(key.cluster);
+    let Some(cluster) = cluster.filter(|_| state.node(key).is_some_and(has_revocable_key)) else {
+        return false;
+    };
+    let cluster = full_name(cluster);
     let owner = state.node_identity(key).map(|identity| &identity.user);
     let owner = owner.filter(|name| users.is_enabled() && !name.is_empty());
-    state.node(key).is_some_and(has_revocable_key)
-        && owner
-            .zip(state.cluster(key.cluster))
-            .is_some_and(|(name, cluster)| !may_run_brokers(users, name, &full_name(cluster)))
+    owner.is_some_and(|name| !may_run_brokers(users, name, &cluster))
+        || users.is_certificate_revoked(&cluster, key.node.0)
 }
 
 impl Store<'_> {
@@ -50,6 +53,34 @@ impl Store<'_> {
                 .await?;
         }
         Ok(())
+    }
+
+    /// Records the caller's certificate as that of a broker with a peer key, so that its revocation locks the broker
+    /// out. A failure is repeated with the broker's next heartbeat stream.
+    pub async fn note_certificate(self, session: Session) {
+        let key = session.node;
+        let cluster = self.local().read(|state| {
+            let broker = state
+                .node(key)
+                .filter(|broker| broker.epoch == session.epoch)?;
+            state
+                .cluster(key.cluster)
+                .filter(|_| !broker.peer_key.is_empty())
+                .map(full_name)
+        });
+        let Some((cluster, caller)) = cluster.zip(Caller::current()) else {
+            return;
+        };
+        let id = caller.client.certificate_id.as_deref();
+        let noting =
+            self.raft
+                .note_certificate((&cluster, key.node.0), id, self.briefly().deadline);
+        if let Err(error) = Box::pin(noting).await {
+            log::warn!(
+                "cannot record the certificate of broker {} of {cluster}: {error}",
+                key.node
+            );
+        }
     }
 
     /// Checks that the caller may register a broker. A broker that is down can come back under another user if it

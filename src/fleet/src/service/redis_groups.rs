@@ -72,7 +72,7 @@ pub(super) fn unbound(state: &State, cluster: ClusterId) -> Vec<String> {
                 } else {
                     min_isr
                 };
-                format!("run `placement-ctl group update {name} --min-isr {wanted}`")
+                format!("run {}", setting_min_isr(name, wanted.into()))
             } else {
                 let server =
                     servers(state, group).find(|server| !server.has_label(ENFORCES_MIN_ISR))?;
@@ -87,6 +87,10 @@ pub(super) fn unbound(state: &State, cluster: ClusterId) -> Vec<String> {
             ))
         });
     notes.collect()
+}
+
+fn setting_min_isr(group: &str, min_isr: usize) -> String {
+    broker_contract::remedy::command("group update", &[group], &format!("--min-isr {min_isr}"))
 }
 
 /// What to do if a forced removal leaves a shard with too few servers to take writes.
@@ -110,7 +114,8 @@ pub(super) fn removal_caveat(state: &State, cluster: ClusterId, node: NodeId) ->
             .filter(|left| (1..min_isr.into()).contains(left))?;
         Some(format!(
             "group {name} refuses writes until {min_isr} replicas are in sync: start another \
-             agent, or run `placement-ctl group update {name} --min-isr {left}`",
+             agent, or run {}",
+            setting_min_isr(&group.name, left),
             name = group.name
         ))
     })

@@ -127,6 +127,10 @@ impl Registration<'_> {
             .ok_or_else(|| {
                 Rejection::Waiting("the broker was removed while it registered".to_owned())
             })?;
+        let key = NodeKey { cluster, node };
+        self.store
+            .note_certificate(Session { node: key, epoch })
+            .await;
         if caps != Caps::default() {
             self.store.enforce_caps(cluster, 0).await;
         }

@@ -3,11 +3,13 @@
 mod ecdsa;
 mod explain;
 mod identity;
+mod revocations;
 mod verifier;
 mod version1;
 
 pub use explain::{REQUIRED, advice, cause, describe, explain_handshake, is_alert};
 pub use identity::{client_config, identity, server_name};
+pub use revocations::{Revocations, certificate_id};
 pub use verifier::Verifier;
 
 use rustls::crypto::CryptoProvider;

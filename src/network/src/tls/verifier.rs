@@ -1,8 +1,8 @@
 //! Certificate validation. A certificate is trusted if it chains to a CA in the CA file or, as in etcd, is itself in
 //! that file.
 
-use super::provider;
 use super::version1::upgrade;
+use super::{Revocations, provider};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{VerifierBuilderError, WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
@@ -14,15 +14,16 @@ use rustls::{
     SignatureScheme,
 };
 use std::sync::Arc;
-use x509_parser::prelude::{CertificateRevocationList, ExtendedKeyUsage, FromDer, X509Certificate};
+use x509_parser::prelude::{ExtendedKeyUsage, FromDer, X509Certificate};
 
 /// Verifies the certificates of clients or of servers, depending on `V`.
 #[derive(Debug)]
 pub struct Verifier<V: ?Sized> {
     /// Verifies chains; `None` if the file holds no CA.
     chains: Option<Arc<V>>,
-    /// The certificates in the file, each with whether it is revoked.
-    listed: Vec<(CertificateDer<'static>, bool)>,
+    /// The certificates in the file.
+    listed: Vec<CertificateDer<'static>>,
+    revocations: Revocations,
     /// Issuer hints sent to clients for choosing a certificate.
     issuers: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
@@ -66,16 +67,12 @@ impl<V: ?Sized> Verifier<V> {
         lists: &[CertificateRevocationListDer<'static>],
         chains: impl FnOnce(Arc<RootCertStore>) -> Result<Arc<V>, VerifierBuilderError>,
     ) -> Result<Self, VerifierBuilderError> {
-        let lists = lists.iter();
-        let lists =
-            lists.filter_map(|list| Some(CertificateRevocationList::from_der(list).ok()?.1));
-        let lists: Vec<_> = lists.collect();
         let (mut roots, mut listed, mut issuers) = (RootCertStore::empty(), Vec::new(), Vec::new());
         for der in trusted {
             let Ok((_, certificate)) = X509Certificate::from_der(der) else {
                 continue;
             };
-            listed.push((der.clone(), is_revoked(&certificate, &lists)));
+            listed.push(der.clone());
             // webpki lets every trust anchor sign, so a client that is listed as CA:FALSE could name itself root.
             if matches!(certificate.basic_constraints(), Ok(Some(found)) if !found.value.ca) {
                 issuers.push(certificate.issuer().as_raw().to_vec().into());
@@ -88,6 +85,7 @@ impl<V: ?Sized> Verifier<V> {
         Ok(Verifier {
             chains: chains.transpose()?,
             listed,
+            revocations: Revocations::of(lists),
             issuers,
             algorithms: provider().signature_verification_algorithms,
         })
@@ -100,10 +98,9 @@ impl<V: ?Sized> Verifier<V> {
         now: UnixTime,
         has_purpose: fn(&ExtendedKeyUsage<'_>) -> bool,
     ) -> Result<bool, Error> {
-        let found = self.listed.iter().find(|(listed, _)| listed == certificate);
-        let Some((_, is_revoked)) = found else {
+        if !self.listed.contains(certificate) {
             return Ok(false);
-        };
+        }
         // Rejects unknown critical extensions.
         ParsedCertificate::try_from(&upgrade(certificate))?;
         let parsed = X509Certificate::from_der(certificate);
@@ -111,9 +108,7 @@ impl<V: ?Sized> Verifier<V> {
         let usage = parsed.extended_key_usage();
         let usage = usage.map_err(|_| CertificateError::BadEncoding)?;
         let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-        let fault = if *is_revoked {
-            CertificateError::Revoked
-        } else if now < parsed.validity().not_before.timestamp() {
+        let fault = if now < parsed.validity().not_before.timestamp() {
             CertificateError::NotValidYet
         } else if now > parsed.validity().not_after.timestamp() {
             CertificateError::Expired
@@ -125,18 +120,27 @@ impl<V: ?Sized> Verifier<V> {
         Err(fault.into())
     }
 
+    /// The certificates that the lists revoke.
+    pub fn revocations(&self) -> &Revocations {
+        &self.revocations
+    }
+
+    fn check_revocations<'a>(
+        &self,
+        certificate: &'a CertificateDer<'a>,
+        intermediates: &'a [CertificateDer<'a>],
+    ) -> Result<(), CertificateError> {
+        let mut chain = std::iter::once(certificate).chain(intermediates);
+        if chain.any(|link| self.revocations.contains(link)) {
+            return Err(CertificateError::Revoked);
+        }
+        Ok(())
+    }
+
     fn chains(&self) -> Result<&V, CertificateError> {
         let chains = self.chains.as_deref();
         chains.ok_or(CertificateError::UnknownIssuer)
     }
-}
-
-fn is_revoked(certificate: &X509Certificate<'_>, lists: &[CertificateRevocationList<'_>]) -> bool {
-    lists
-        .iter()
-        .filter(|list| list.issuer().as_raw() == certificate.issuer().as_raw())
-        .flat_map(CertificateRevocationList::iter_revoked_certificates)
-        .any(|revoked| revoked.raw_serial() == certificate.raw_serial())
 }
 
 /// The methods that both traits have: the proof that the other side holds the certificate's private key.
@@ -177,6 +181,7 @@ impl ClientCertVerifier for Verifier<dyn ClientCertVerifier> {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
+        self.check_revocations(certificate, intermediates)?;
         if self.is_listed(certificate, now, |usage| usage.client_auth)? {
             return Ok(ClientCertVerified::assertion());
         }
@@ -196,6 +201,7 @@ impl ServerCertVerifier for Verifier<WebPkiServerVerifier> {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        self.check_revocations(certificate, intermediates)?;
         let upgraded = upgrade(certificate);
         if self.is_listed(certificate, now, |usage| usage.server_auth)? {
             verify_server_name(&ParsedCertificate::try_from(&upgraded)?, name)?;

@@ -10,6 +10,20 @@ import { clock, count } from '../words.js';
 /** Entries that are looked through; the center tells of no more. */
 const KNOWN = 1_000;
 
+/** What the log does not have, which an empty list would otherwise deny. */
+const LEFT_OUT =
+    'Left out: reads, values, and the changes of keys that programs make through gRPC or the JSON gateway, ' +
+    'unless they are denied. Of many denials for one user, one a second is shown.';
+
+/**
+ * The mark of an entry's outcome.
+ * @param {{done: boolean, unknown: boolean}} entry
+ */
+function result({ done, unknown }) {
+    if (unknown) return mark('unknown', 'warn');
+    return done ? mark('done', 'good') : mark('refused', 'bad');
+}
+
 export default {
     title: 'Audit log',
     every: 5_000,
@@ -39,11 +53,12 @@ export default {
                     { name: 'User', cell: ({ who }) => h('b', null, who) },
                     { name: 'Address', cell: ({ address }) => h('small', null, address) },
                     { name: 'Action', cell: ({ what }) => what },
-                    { name: 'Result', cell: ({ done }) => (done ? mark('done', 'good') : mark('refused', 'bad')) },
+                    { name: 'Result', cell: result },
                     { name: 'Member', align: 'number', cell: ({ member }) => member },
                 ],
             }),
             pager(visit, next),
+            h('p', { class: 'dim' }, LEFT_OUT),
             entries.length >= KNOWN &&
                 h('p', { class: 'more' }, `For entries before the last ${count(KNOWN)}, see each member’s audit.log.`),
         ];

@@ -34,15 +34,30 @@ function risk({ user: name }, users, { cluster, closed }) {
     return user.roles.includes('broker') ? null : `its user ${name} lacks the role broker`;
 }
 
-/** A line for each running broker that restricted access may lock out, and for each list that cannot be read. */
+/**
+ * Whether a user cannot use a cluster that needs a grant.
+ * @param {{roles: string[], clusters?: Record<string, string>}} user
+ * @param {string} cluster
+ * @param {boolean} closed
+ */
+function isExcluded({ roles, clusters = {} }, cluster, closed) {
+    const isGranted = Object.keys(clusters).some((name) => name.split('/consumers/')[0] === cluster);
+    return !(isGranted || roles.includes(ROOT) || (roles.includes('broker') && !closed));
+}
+
+/** A line for each broker and user that restricted access may lock out, and for each list that cannot be read. */
 async function lockouts(visit, users) {
     const { clusters = [], error } = await visit.look('/v1/clusters');
     if (error) return [`The brokers cannot be checked: ${error.message}`];
-    const ofCluster = async ({ cluster, closed }) => {
+    const ofCluster = async ({ cluster, closed, needs_grant: needsGrant }) => {
         const { nodes, error: failure } = await visit.look(path`/v1/clusters/${cluster}/nodes`);
         if (failure) return [`The brokers of ${cluster} cannot be checked: ${failure.message}`];
         const atRisk = nodes.filter((node) => RUNNING.includes(node.state) && risk(node, users, { cluster, closed }));
-        return atRisk.map((node) => `${called(node)} of ${cluster}: ${risk(node, users, { cluster, closed })}`);
+        const excluded = closed || needsGrant ? users.filter((user) => isExcluded(user, cluster, closed)) : [];
+        return [
+            ...atRisk.map((node) => `${called(node)} of ${cluster}: ${risk(node, users, { cluster, closed })}`),
+            ...excluded.map(({ name }) => `user ${name}: it has no grant on ${cluster}`),
+        ];
     };
     return (await Promise.all(clusters.map(ofCluster))).flat();
 }
@@ -50,10 +65,10 @@ async function lockouts(visit, users) {
 function lockoutWarning(lines) {
     const rest = lines.length - NAMED_MAX;
     const text = [
-        'These running brokers may be locked out, and then stop serving when their lease expires:',
+        'These brokers and users may be locked out. A running broker then stops serving when its lease expires:',
         ...lines.slice(0, NAMED_MAX),
         ...(rest > 0 ? [`and ${rest} more`] : []),
-        'Give them a user with the role broker and restart them one at a time first.',
+        'First give the brokers a user with the role broker and restart them one at a time, and grant users access.',
     ];
     const paragraphs = text.map((line) => h('p', null, line));
     return notice('bad', h('div', null, paragraphs));

@@ -1,10 +1,11 @@
-//! Decides when a new cluster admits clients' writes.
+//! Decides when a new cluster admits clients' writes, and warns if it lacks the logins that were asked for.
 
 use super::predecessor::Lookout;
 use super::tasks::Tasks;
 use config::Config;
 use control_plane::members::Cluster;
 use control_plane::members::formation::{self, FORMING};
+use data_path::raft::Raft;
 use replica::peer::Settings;
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,4 +47,22 @@ pub(super) fn start(
         Ok::<(), !>(())
     });
     quiet_time
+}
+
+/// Logs once that authentication is disabled, if the center's current state says so.
+pub(super) async fn warn_if_open(raft: Arc<Raft>, stop: CancellationToken) -> Result<(), !> {
+    let checking = async {
+        while raft.handle.read_barrier().await.is_err() {
+            tokio::time::sleep(raft.leader_wait).await;
+        }
+        if !raft.auth().known().await.is_enabled() {
+            log::warn!(
+                "set.admin is set, but authentication is disabled: only a new center starts with it. \
+                 `placement-ctl access restrict` enables it"
+            );
+        }
+    };
+    stop.run_until_cancelled(checking).await;
+    stop.cancelled().await;
+    Ok(())
 }

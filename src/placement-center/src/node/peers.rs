@@ -2,7 +2,7 @@
 //! peer addresses current.
 
 use super::error::{NotAMember, StartError};
-use super::inquiry::Responder;
+use super::inquiry::{Inquiry, Responder};
 use super::open::Opened;
 use bytes::Bytes;
 use config::Config;
@@ -105,7 +105,21 @@ impl Host for NodeHost {
         let admission = members.admit(id, &hello.instance, hello.incarnation, hello.boot);
         let removed = || format!("node {id} was removed from the cluster; join with a new node_id");
         let (dismissal, reason) = match admission {
-            Admission::Admitted => return Ok(()),
+            Admission::Admitted => {
+                let status = self.handle.status();
+                let mut known = status
+                    .voters
+                    .iter()
+                    .chain(&status.learners)
+                    .chain(&status.outgoing);
+                if members.get(id).is_some() || known.any(|known| *known == id) {
+                    return Ok(());
+                }
+                return self
+                    .cluster
+                    .check_admission()
+                    .map_err(|refusal| refusal.to_string().into());
+            }
             Admission::Removed => (Dismissal::Removed, removed()),
             Admission::FormerId => (Dismissal::OtherInstance, removed()),
             Admission::OtherInstance => (
@@ -174,7 +188,11 @@ impl Host for NodeHost {
     }
 
     fn join(&self, request: Bytes) -> Answer {
-        if let Ok(inquiry) = serde_json::from_slice(&request) {
+        if let Ok(mut inquiry) = serde_json::from_slice::<Inquiry>(&request) {
+            // The join that follows is refused, with the reason.
+            inquiry
+                .replaces
+                .take_if(|_| self.cluster.check_admission().is_err());
             let responder = Arc::clone(&self.responder);
             return Box::pin(async move { responder.respond(inquiry).await });
         }

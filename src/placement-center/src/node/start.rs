@@ -27,6 +27,7 @@ use control_plane::monitoring::log_level::LogLevel;
 use control_plane::monitoring::{self, DISK_READS_MAX, Monitoring};
 use data_path::audit::AuditLog;
 use data_path::auth::jwt::Jwt;
+use data_path::auth::marks::mark_revocations;
 use data_path::kv::compaction::compact;
 use data_path::kv::http::no_key;
 use data_path::memory::{Budget, evict_slow_clients};
@@ -175,6 +176,16 @@ fn serve(
     let probing = probe_peers(Arc::clone(&services.frontend), stop.clone());
     tasks.spawn("peer probes", probing);
     let listener = (config.advertise.peer.is_none()).then_some(sockets.addresses.peer);
+    if config.tls.client.crl.is_some() {
+        let marking = mark_revocations(Arc::clone(&raft), sockets.tls.clone(), stop.clone());
+        tasks.spawn("revocations", marking);
+    }
+    if config.wants_logins {
+        tasks.spawn(
+            "logins",
+            admission::warn_if_open(Arc::clone(&raft), stop.clone()),
+        );
+    }
     let announcing = announce(raft, record, listener, stop.clone());
     tasks.spawn("announcement", announcing);
     let promoting = promote(
@@ -430,6 +441,8 @@ fn cluster(
         initial_format: data_path::members::features::initial_format(config),
         removed: CancellationToken::new(),
         formed: CancellationToken::new(),
+        is_peer_port_open: !config.cluster_token.is_required() && !config.tls.peer.is_set(),
+        wants_logins: config.wants_logins,
         audit_log,
     }
 }

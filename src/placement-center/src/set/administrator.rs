@@ -19,6 +19,16 @@ const PASSWORD_BYTES_MAX: u64 = 4096;
 /// The time for each step. It is generous, because nothing else waits.
 const STEP_TIME: Duration = Duration::from_secs(60);
 
+/// Checks that a server with an empty volume can start with `set.admin`.
+pub(super) fn check(config: &Config) -> Result<()> {
+    let has_secret = config.cluster_token.is_required() || config.tls.peer.is_set();
+    ensure!(
+        config.set.admin.is_empty() || has_secret || config.set.members.len() == 1,
+        "with set.admin, a server joins only with a secret: give all servers the same cluster_token_file"
+    );
+    password(config).map(drop)
+}
+
 /// The password of `set.admin`. It is empty if that user has only a certificate.
 pub(super) fn password(config: &Config) -> Result<String> {
     let Some(path) = &config.set.admin_password_file else {
@@ -58,6 +68,7 @@ pub(super) async fn bootstrap(
         metrics_port: None,
         dns: DnsConfig::default(),
         backup: BackupConfig::default(),
+        wants_logins: false,
         ..config
     };
     let listeners = Listeners::bind(&config)?;

@@ -141,6 +141,7 @@ impl SetMember {
             force_new_cluster: false,
             set: SetConfig::default(),
             set_size: self.config.set.members.len(),
+            wants_logins: !self.config.set.admin.is_empty(),
             ..self.config.clone()
         }
     }

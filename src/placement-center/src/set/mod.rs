@@ -69,7 +69,7 @@ impl SetMember {
             volume.root.display()
         );
         if volume.is_empty() {
-            administrator::password(config)?;
+            administrator::check(config)?;
         }
         Ok(Some(SetMember {
             config: config.clone(),

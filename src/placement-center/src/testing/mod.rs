@@ -138,6 +138,8 @@ impl Fixture {
         bounded(handle.leader_known()).await;
         let cluster = Cluster {
             formed: cancelled(),
+            is_peer_port_open: false,
+            wants_logins: false,
             node_id: NODE_ID,
             cluster_id: CLUSTER_ID,
             cluster_name: "test".to_owned(),

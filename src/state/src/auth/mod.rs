@@ -8,6 +8,7 @@
 //! Two rules make this sound. An auth change is published before its batch commits, so a reader that sees a key written
 //! after the change is also subject to the change. And all requests are held back while a snapshot replaces the state.
 
+pub mod marks;
 mod needs;
 mod ranges;
 mod reader;
@@ -24,7 +25,7 @@ pub use rejection::Rejection;
 pub use rule::{ACCESS_NAMES, CONSUMER_SCOPE, Rule, access_name};
 pub use state::{LeaseKeys, State, User};
 pub use store::Store;
-pub use tokens::{SKEW_SECONDS, TOKEN_TTL_DEFAULT, Token, Tokens};
+pub use tokens::{SIGNED_OUT, SKEW_SECONDS, TOKEN_TTL_DEFAULT, Token, Tokens};
 
 pub use protocol::authpb::Permission;
 pub use protocol::placement::internal::v1::Author;

@@ -3,7 +3,7 @@
 use super::{State, User};
 use protocol::placement::internal::v1::{ClusterAccess as Stored, ClusterGrant};
 
-/// The role that may run brokers in every open cluster.
+/// The role that may run brokers in every cluster that is not closed.
 const BROKER: &str = "broker";
 /// The role that may create groups wherever its user may run brokers.
 const CREATE_GROUPS: &str = "create-groups";
@@ -140,7 +140,8 @@ impl State {
 
     /// A user's access to a cluster, given as `kind:name`.
     pub fn access(&self, user: &User, cluster: &str) -> ClusterAccess {
-        user.access_to(Some(cluster), self.is_closed(cluster))
+        let is_excluded = !user.has_role(BROKER) && self.needs_grant(cluster);
+        user.access_to(Some(cluster), is_excluded || self.is_closed(cluster))
     }
 
     /// The grants of a role, by cluster.

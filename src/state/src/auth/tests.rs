@@ -431,7 +431,10 @@ fn deleting_role_revokes_it_from_users() {
 
 fn login(token: u8) -> Bytes {
     machine::encode_auth(Change::Login(Login {
-        author: Some(Author::default()),
+        author: Some(Author {
+            auth_revision: 1,
+            ..Author::default()
+        }),
         token_hash: vec![token; 32].into(),
         time_ms: 0,
     }))

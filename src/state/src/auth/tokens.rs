@@ -14,6 +14,8 @@ use tokio::time::Instant;
 pub const TOKEN_TTL_DEFAULT: Duration = Duration::from_secs(300);
 /// How far the clocks of two members may differ when a token's age is checked.
 pub const SKEW_SECONDS: u64 = 10;
+/// An auth revision before that of every user. Version 0.8.0 also refuses a token after a login as of this revision.
+pub const SIGNED_OUT: u64 = 0;
 /// Table capacity, at about 200 bytes per token. When full, the oldest token is evicted.
 const TOKENS_MAX: usize = 100_000;
 /// Token length before hex encoding.
@@ -38,8 +40,8 @@ impl Token {
         ))
     }
 
-    /// Wraps a JWT.
-    pub fn signed(text: String) -> Token {
+    /// Wraps a JWT, or a token that a client has presented.
+    pub fn from_text(text: String) -> Token {
         Token(text)
     }
 
@@ -139,8 +141,13 @@ impl Tokens {
         self.len() == 0
     }
 
-    /// Adds the token of the login at log `index`, proposed at wall-clock `time_ms`.
+    /// Adds the token of the login at log `index`, proposed at wall-clock `time_ms`. A login as of
+    /// [`SIGNED_OUT`] ends the token instead.
     pub fn add(&self, author: Author, token_hash: &[u8], (index, time_ms): (u64, u64)) {
+        if author.auth_revision == SIGNED_OUT {
+            self.table.write().held.remove(token_hash);
+            return;
+        }
         let now = Duration::from_secs(unix_seconds().saturating_sub(SKEW_SECONDS));
         let age_ms = millis(now).saturating_sub(time_ms);
         // A member that is catching up replays logins that expired long ago.

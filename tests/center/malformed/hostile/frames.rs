@@ -7,7 +7,7 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Frame types of RFC 9113.
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
-const RST_STREAM: u8 = 3;
+pub const RST_STREAM: u8 = 3;
 const SETTINGS: u8 = 4;
 const PING: u8 = 6;
 const WINDOW_UPDATE: u8 = 8;
@@ -162,4 +162,20 @@ fn endless_headers(out: &mut Vec<u8>) {
     for _ in 0..20 {
         frame(out, CONTINUATION, 0, 1, &block);
     }
+}
+
+/// The start of a connection.
+pub fn preface() -> Vec<u8> {
+    let mut bytes = PREFACE.to_vec();
+    frame(&mut bytes, SETTINGS, 0, 0, &[]);
+    bytes
+}
+
+/// Requests that are refused by their headers, and that the client never ends.
+pub fn unfinished_requests(numbers: std::ops::Range<u32>) -> Vec<u8> {
+    let (mut bytes, headers) = (Vec::new(), request_headers("/absent.Service/Method"));
+    for number in numbers {
+        frame(&mut bytes, HEADERS, END_HEADERS, 2 * number + 1, &headers);
+    }
+    bytes
 }

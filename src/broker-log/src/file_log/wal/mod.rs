@@ -122,11 +122,7 @@ fn path(directory: &Path, generation: u64) -> PathBuf {
 impl Wal {
     pub(super) fn open(directory: &Path, salt: u64, generation: u64) -> io::Result<Wal> {
         let open = |path: PathBuf| {
-            let file = File::options()
-                .write(true)
-                .create(true)
-                .truncate(false)
-                .open(&path)?;
+            let file = crate::private::options().open(&path)?;
             let length = file.metadata()?.len().max(HEADER_BYTES as u64);
             file.set_len(length)?;
             sync_path(&path)?;

@@ -34,9 +34,9 @@ pub(crate) fn read(directory: &Path) -> Option<Settings> {
 fn write(directory: &Path, message: &[u8]) -> io::Result<()> {
     let path = directory.join(FILE);
     let temporary = path.with_extension("new");
-    fs::write(
+    broker_log::private::write(
         &temporary,
-        [&crc32c(message).to_be_bytes()[..], message].concat(),
+        &[&crc32c(message).to_be_bytes()[..], message].concat(),
     )?;
     sync_path(&temporary)?;
     fs::rename(temporary, path)?;

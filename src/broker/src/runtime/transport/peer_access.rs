@@ -24,7 +24,7 @@ pub(crate) fn exclusion(layout: &Layout, node: u32) -> Option<&'static str> {
         return Some("it was removed from the cluster");
     }
     (layout.peer_keys.get(&node)? == REVOKED_PEER_KEY)
-        .then_some("its user has lost the access to the cluster")
+        .then_some("its user has lost the access to the cluster, or its certificate is revoked")
 }
 
 /// Whether the registration `caller` may go on using a connection with this `key`.

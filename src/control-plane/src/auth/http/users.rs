@@ -1,4 +1,4 @@
-//! `/v1/users`, `/v1/login` and `/v1/access`: users and authentication. The semantics are in `auth`.
+//! `/v1/users`, `/v1/login`, `/v1/logout` and `/v1/access`: users and authentication. The semantics are in `auth`.
 
 use super::Shared;
 use axum::Json;
@@ -9,7 +9,7 @@ use data_path::server::http::error::ApiError;
 use data_path::server::http::json_body;
 use data_path::server::http::path::{Names, NoQuery};
 use data_path::server::http::reference::{Api, about};
-use http::StatusCode;
+use http::{HeaderMap, StatusCode};
 use protocol::placement::internal::v1::RoleOfUser;
 use protocol::placement::internal::v1::auth_change::Change;
 use rest::auth::{Access, AccessView, NameAndPassword, NewPassword, UserView, Users};
@@ -37,6 +37,15 @@ pub fn routes() -> Api<Shared> {
             .takes::<NameAndPassword>(HINT_USER)
             .returns::<Token>(200)
             .fails(&[401]),
+        )
+        .post(
+            "/v1/logout",
+            logout,
+            about(
+                "log_out",
+                "Ends the token with which it is called, unless that is a signed one.",
+            )
+            .returns::<Logout>(200),
         )
         .get(
             "/v1/access",
@@ -106,6 +115,12 @@ struct Token {
     token: String,
 }
 
+#[derive(Serialize, ToSchema)]
+struct Logout {
+    /// False for a request without a token, and for a signed token, which is valid until it expires.
+    ended: bool,
+}
+
 /// The user, role or cluster that was changed.
 #[derive(Serialize, ToSchema)]
 pub(super) struct Named {
@@ -143,6 +158,15 @@ async fn login(
     let login = service.login(name, Password::new(password), shared.deadline());
     let token = login.await?.into_text();
     Ok(Json(Token { token }))
+}
+
+async fn logout(
+    State(shared): State<Shared>,
+    _: NoQuery,
+    headers: HeaderMap,
+) -> Result<Json<Logout>, ApiError> {
+    let ended = shared.service.log_out(&headers, shared.deadline()).await?;
+    Ok(Json(Logout { ended }))
 }
 
 async fn access(State(shared): State<Shared>, _: NoQuery) -> Result<Json<AccessView>, ApiError> {

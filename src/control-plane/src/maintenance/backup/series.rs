@@ -122,8 +122,8 @@ impl Series {
         Ok(deleted)
     }
 
-    /// The newest file of the series that begins like a backup, or that this user may not read. Failing that, one with a
-    /// further extension, as after compression or encryption.
+    /// The newest file of the series that begins like a backup, or that this user may not read. Failing that, one with
+    /// a further extension, as after compression or encryption.
     ///
     /// # Errors
     /// The directory exists, but cannot be read.

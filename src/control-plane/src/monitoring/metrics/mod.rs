@@ -12,6 +12,7 @@ use crate::members::metrics::snapshots::snapshots;
 use crate::members::metrics::{links, members, peers};
 use crate::members::progress;
 use crate::registry::metrics::registry;
+use axum::Extension;
 use axum::extract::State;
 use axum::response::IntoResponse;
 use data_path::VERSION;
@@ -19,13 +20,22 @@ use data_path::lease::metrics::leases;
 use data_path::memory::Budget;
 use data_path::metrics::count;
 use data_path::metrics::text::{CONTENT_TYPE, Kind, Page};
+use data_path::raft::{Caller, Client};
 use data_path::server::http::reference::{Api, about};
 use etcd::{etcd, peer_traffic};
 use fleet::metrics::brokers;
+use fleet::service::names::full_name;
 use group::{group, syncs};
 use grpc::{grpc_listener, rpcs};
-use http::header;
+use http::{HeaderMap, header};
+use placement_model::entity::Cluster;
+use state::auth::{self, ClusterAccess, Rule};
+use std::sync::Arc;
+use std::time::Duration;
 use tls::tls;
+
+/// After this time, a scrape is served as if it had no login.
+const LOGIN_TIME: Duration = Duration::from_secs(2);
 
 /// The route.
 pub fn routes() -> Api<Shared> {
@@ -34,7 +44,37 @@ pub fn routes() -> Api<Shared> {
     Api::section("node").get("/metrics", metrics, about)
 }
 
-async fn metrics(State(shared): State<Shared>) -> impl IntoResponse {
+/// The user of a scrape that has brought a login.
+async fn scraper(shared: &Shared, headers: &HeaderMap, client: &Client) -> Option<Arc<Caller>> {
+    let has_login =
+        headers.contains_key(header::AUTHORIZATION) || client.certificate_name.is_some();
+    let authenticator = &shared.service.frontend.authenticator;
+    let identifying =
+        has_login.then(|| authenticator.authenticate(Rule::User, None, headers, client))?;
+    tokio::time::timeout(LOGIN_TIME, identifying)
+        .await
+        .ok()?
+        .ok()
+}
+
+async fn metrics(
+    State(shared): State<Shared>,
+    client: Option<Extension<Client>>,
+    headers: HeaderMap,
+) -> impl IntoResponse {
+    let client = client.map(|client| client.0).unwrap_or_default();
+    let scraper = scraper(&shared, &headers, &client).await;
+    let users = shared.raft.auth().state();
+    let shows_names = |cluster: &Cluster| {
+        let name = full_name(cluster);
+        let is_open = |users: &Arc<auth::State>| {
+            !(users.is_enabled() && (users.is_closed(&name) || users.needs_grant(&name)))
+        };
+        let access = scraper
+            .as_ref()
+            .and_then(|caller| caller.access(&name).ok());
+        users.as_ref().is_some_and(is_open) || access >= Some(ClusterAccess::Read)
+    };
     // A scrape must not fail because one metric is unavailable.
     let disk_bytes = match shared.disk_read(|raft| raft.state.disk_bytes()).await {
         Ok(measured) => measured
@@ -79,7 +119,12 @@ async fn metrics(State(shared): State<Shared>) -> impl IntoResponse {
     crate::maintenance::metrics::alarms(&mut page, &shared.raft);
     crate::maintenance::metrics::backups(&mut page, &parts.config.backup, &parts.maintenance);
     leases(&mut page, parts.leases.published());
-    brokers(&mut page, &shared.raft.published.placement, &parts.brokers);
+    brokers(
+        &mut page,
+        &shared.raft.published.placement,
+        &parts.brokers,
+        &shows_names,
+    );
     registry(&mut page, &shared.raft.published.registry);
     health::write(&mut page, &shared.raft.published.placement, &parts.history);
     syncs(&mut page, shared.raft.handle.counters());

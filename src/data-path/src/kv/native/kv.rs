@@ -4,6 +4,7 @@ use super::pipeline::Pipeline;
 use super::translate;
 use crate::Grpc;
 use crate::error::ServiceError;
+use crate::kv::audit::{Entry, KeyChange};
 use crate::kv::service::KvService;
 use crate::raft::Deadline;
 use crate::server::grpc::call::Call;
@@ -16,10 +17,9 @@ use native_api::{
     ListPrefixRequest, ListPrefixResponse, PipelineRequest, PipelineResponse, SetRequest,
     SetResponse,
 };
-use protocol::etcdserverpb::request_op::Request::RequestDeleteRange;
 use protocol::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse, RangeResponse};
 use state::auth::AccessRequest;
-use state::{kv, machine};
+use state::kv;
 use std::sync::Arc;
 use storage::View;
 use tonic::{Request, Response, Status, Streaming};
@@ -35,12 +35,11 @@ impl KvService {
         page.bytes_max = page
             .bytes_max
             .min(self.raft.memory.unreserved_bytes_max() / 4);
-        if !serializable {
-            self.raft.read_barrier(deadline).await?;
-        }
-        let claim = self
-            .raft
-            .claim(AccessRequest::Range(&page.key, &page.range_end));
+        let read = || AccessRequest::Range(&page.key, &page.range_end);
+        self.raft
+            .prepare_read(serializable, read(), deadline)
+            .await?;
+        let claim = self.raft.claim(read());
         let reader = Arc::clone(&self.raft.published.kv);
         let reading = move |view: &View| reader.page(view, &page);
         self.raft.read(claim, deadline, reading).await
@@ -54,8 +53,13 @@ impl KvService {
     ) -> Result<SetResponse, ServiceError> {
         self.raft.check_quota()?;
         self.check_lease_room(lease, &request.key)?;
+        let key = request.key.clone();
         let command = translate::encode_leased_set(request, lease)?;
-        self.raft.propose(command, deadline).await
+        let entry = Entry::begin(&self.raft, || KeyChange::put(&key));
+        entry.end(
+            self.raft.propose(command, deadline).await,
+            |set: &SetResponse| set.written,
+        )
     }
 
     pub(crate) async fn delete_key(
@@ -63,8 +67,13 @@ impl KvService {
         request: DeleteRequest,
         deadline: Deadline,
     ) -> Result<DeleteResponse, ServiceError> {
+        let key = request.key.clone();
         let command = translate::encode_delete(request)?;
-        self.raft.propose(command, deadline).await
+        let entry = Entry::begin(&self.raft, || KeyChange::Delete(key, Bytes::new()));
+        entry.end(
+            self.raft.propose(command, deadline).await,
+            |reply: &DeleteResponse| reply.deleted,
+        )
     }
 
     /// Deletes all keys with a prefix; an empty one deletes every key.
@@ -79,10 +88,7 @@ impl KvService {
             range_end,
             prev_kv: false,
         };
-        kv::check_delete_range(&request)?;
-        let touched = kv::Touched::default().with(&RequestDeleteRange(request.clone()));
-        let command = machine::encode_delete_range(request);
-        self.write(command, touched, deadline).await
+        self.delete_range(request, deadline).await
     }
 
     pub(crate) async fn get_key(

@@ -82,11 +82,12 @@ impl Gateway {
             return result.map_or_else(|never| never, |page| page.map(Body::new));
         }
         let (method, uri) = (request.method(), request.uri());
-        let visit = match self
-            .frontend
-            .origins
-            .check_request(method, uri, request.headers())
-        {
+        let visit = match self.frontend.origins.check_request(
+            method,
+            uri,
+            request.headers(),
+            self.frontend.raft.needs_login(),
+        ) {
             Ok(visit) => visit,
             Err(foreign) => return self.reject(ErrorResponse::cross_origin(&foreign)),
         };

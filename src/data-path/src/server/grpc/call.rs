@@ -1,7 +1,7 @@
 //! The lifecycle of one RPC: deadline, preconditions and metrics.
 
 use super::rpc::Rpc;
-use crate::audit::audit_result;
+use crate::audit;
 use crate::error::ServiceError;
 use crate::error::{LEADER_ADDRESS_METADATA, LEADER_METADATA};
 use crate::memory::Account;
@@ -143,17 +143,16 @@ impl Call {
             .map_err(|status| self.with_leader_address(status))
     }
 
-    /// Audits a denied call of a broker or of a user of the registry. Most of these are not audited otherwise.
+    /// Audits a denied call of a broker, of a user of the registry, or to revoke a lease. Most of these are not
+    /// audited otherwise.
     pub fn audit_denial(&self, status: &Status) {
         let is_program = matches!(
             self.rpc.rule(),
             Rule::Cluster(ClusterAccess::Consume | ClusterAccess::Registry | ClusterAccess::Broker)
         );
-        if is_program && status.code() == Code::PermissionDenied {
-            audit_result(
-                &format_args!("/{}/{}", self.rpc.service(), self.rpc.method()),
-                Err::<(), _>(status.message()),
-            );
+        if (is_program || self.rpc == Rpc::LeaseRevoke) && status.code() == Code::PermissionDenied {
+            let path = format_args!("/{}/{}", self.rpc.service(), self.rpc.method());
+            audit::audit_denial(&path, &status.message());
         }
     }
 

@@ -17,7 +17,7 @@ use super::standby::{Standby, Treatment};
 use super::streaming;
 use super::unary::has_fast_path;
 use crate::error::ServiceError;
-use crate::memory::{Account, Delivery, RequestBody, Responding, ResponseBody};
+use crate::memory::{Account, Delivery, RequestBody, Responding, ResponseBody, TrackedBody};
 use crate::raft::Client;
 use crate::raft::Deadline;
 use crate::raft::Raft;
@@ -42,6 +42,7 @@ use tonic_health::pb::health_server::HealthServer;
 use tower::Service;
 
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
+const AUDIT_HEADER: HeaderName = HeaderName::from_static(crate::audit::AUDIT_METADATA);
 const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 
 /// Prefix of the codec's error message for an oversized message.
@@ -76,7 +77,9 @@ where
     S: Clone + Send + Sync + 'static,
 {
     fn call(&self, dispatch: &Dispatch, request: Request<Body>) -> BoxedResponse {
-        if dispatch.frontend.raft.auth().is_enforced() || fence::is_requested(request.headers()) {
+        let headers = request.headers();
+        let needs_caller = fence::is_requested(headers) || headers.contains_key(AUDIT_HEADER);
+        if needs_caller || dispatch.frontend.raft.auth().is_enforced() {
             return dispatch.authenticated(self.clone(), request);
         }
         Box::pin(call_service(
@@ -241,6 +244,9 @@ impl hyper::service::Service<Request<Incoming>> for Dispatch {
         self.streams.mark_used();
         let account = Account::open(&self.streams.memory);
         let kind = is_grpc(&request).then(|| rpc::kind(request.uri().path()));
+        let connection =
+            (request.version() == Version::HTTP_2).then(|| Arc::clone(&self.streams.memory));
+        let request = request.map(|body| TrackedBody::new(body, connection));
         let mut request = request.map(|body| match kind {
             // Its messages are not held until the response begins.
             Some(Kind::BidiStream) => Body::new(body),
@@ -313,7 +319,7 @@ where
     let started = Instant::now();
     let path = request.uri().path();
     let rpc = Rpc::from_path(path);
-    let what = (rpc.map(Rpc::kind) != Some(Kind::Query)).then_some(path);
+    let what = rpc.is_none_or(Rpc::is_change).then_some(path);
     let rule = match rpc {
         Some(Rpc::Status) if frontend.anonymous_status => Rule::Public,
         _ => rpc::rule(path),

@@ -172,6 +172,7 @@ impl Connections {
                     let client = Client {
                         address: Some(address),
                         certificate_name: name,
+                        certificate_id: standing.certificate_id(),
                     };
                     let dispatch = dispatch.for_client(client, executor.streams(), standby);
                     let streams = executor.streams();

@@ -235,7 +235,7 @@ rpcs! {
         // Probes and metrics collectors have no user.
         PUBLIC: get_health get_liveness get_liveness_check get_readiness get_readiness_check get_metrics;
         PUBLIC: get_version get_openapi;
-        USER: get_status_history follow_events check_member;
+        USER: get_status_history follow_events check_member log_out;
         READ: get_cluster get_cluster_health list_intents preview_recovery list_consumer_groups get_consumer_group;
         ADMIN: reset_consumer_group update_consumer_group evict_consumer delete_consumer_group;
         ROOT: list_audit get_config get_log_level set_log_level raise_data_format set_cluster_access;
@@ -267,6 +267,28 @@ impl Rpc {
 
     pub fn kind(self) -> Kind {
         TABLE[self as usize].3
+    }
+
+    /// Whether a denied call is audited. Reads are not, so that a polling client cannot fill the log.
+    pub(crate) fn is_change(self) -> bool {
+        use Rpc::*;
+        let reads_as_user = matches!(
+            self,
+            Range
+                | RangeStream
+                | Get
+                | Exists
+                | ListPrefix
+                | Watch
+                | LeaseTimeToLive
+                | LeaseLeases
+                | Leader
+                | Observe
+        ) || matches!(
+            self,
+            GetApiLevel | ListClusters | MemberList | Alarm | Status | UserGet | RoleGet
+        );
+        !reads_as_user && self.kind() != Kind::Query && self.rule() != READ
     }
 
     /// Whether a broker or a lease would expire while the RPC waits for memory.

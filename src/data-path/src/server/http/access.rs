@@ -2,6 +2,7 @@
 //! written, as for gRPC.
 
 use super::error::ApiError;
+use crate::audit::AUDIT_METADATA;
 use crate::error::ServiceError;
 use crate::raft::{Client, Deadline, Raft, last_known};
 use crate::server::Frontend;
@@ -77,6 +78,9 @@ pub(super) async fn admit(
         return ApiError::from(failure).into_response();
     }
     let what = (!reads).then(|| format!("{} {}", request.method(), request.uri().path()));
+    request
+        .headers_mut()
+        .insert(AUDIT_METADATA, HeaderValue::from_static("true"));
     let is_script = request.headers().contains_key(SCRIPT_HEADER);
     let admitted =
         frontend

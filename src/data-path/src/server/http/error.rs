@@ -172,6 +172,16 @@ impl From<AdminError> for ApiError {
     }
 }
 
+impl crate::audit::Failure for ApiError {
+    fn outcome(&self) -> Outcome {
+        self.outcome.unwrap_or(Outcome::NotApplied)
+    }
+
+    fn is_denial(&self) -> bool {
+        self.status == StatusCode::FORBIDDEN
+    }
+}
+
 impl From<ServiceError> for ApiError {
     fn from(failure: ServiceError) -> ApiError {
         if let ServiceError::Unclear { message, hint } = failure {

@@ -194,6 +194,7 @@ async fn connection(
     let client = Client {
         address: Some(address),
         certificate_name: name,
+        certificate_id: standing.certificate_id(),
     };
     let used = Arc::new(AtomicBool::new(false));
     let router = TowerToHyperService::new(router);
@@ -203,7 +204,9 @@ async fn connection(
             used.store(true, Ordering::Relaxed);
             request.extensions_mut().insert(client.clone());
             let account = Account::open(&memory);
-            let handler = router.call(request.map(|body| RequestBody::new(body, &account)));
+            let handler = router.call(request.map(|body| {
+                RequestBody::new(crate::memory::TrackedBody::new(body, None), &account)
+            }));
             let handler = handler.map(|Ok(response)| response.map(Body::new));
             Responding::new(Box::pin(handler), account, Delivery::Http).map(Ok::<_, !>)
         })

@@ -16,10 +16,12 @@ pub(super) async fn check_origin(
     next: Next,
 ) -> Response {
     let (method, uri) = (request.method(), request.uri());
-    let visit = match frontend
-        .origins
-        .check_request(method, uri, request.headers())
-    {
+    let visit = match frontend.origins.check_request(
+        method,
+        uri,
+        request.headers(),
+        frontend.raft.needs_login(),
+    ) {
         Ok(visit) => visit,
         Err(foreign) => {
             let (message, hint) = (foreign.to_string(), foreign.hint());

@@ -9,7 +9,7 @@ fn check(
     for (name, value) in given {
         headers.insert(*name, HeaderValue::try_from(*value).expect("a header"));
     }
-    origins.check_request(&method, &Uri::from_static("/v3/kv/put"), &headers)
+    origins.check_request(&method, &Uri::from_static("/v3/kv/put"), &headers, false)
 }
 
 #[test]
@@ -89,6 +89,7 @@ fn allowed_origin_gets_cors_headers() {
     let origins = Origins {
         allowed: vec!["https://admin.example".to_owned()],
         is_local: true,
+        is_plain: true,
     };
     let origin = HeaderValue::from_static("https://admin.example");
     let given = [
@@ -125,4 +126,31 @@ fn allowed_origin_gets_cors_headers() {
     let mut response = Response::new(());
     Cors::NotNeeded.add_cors_headers(&mut response);
     assert!(response.headers().is_empty());
+}
+
+#[test]
+fn only_browsers_need_a_trusted_name_on_other_addresses() {
+    let origins = Origins {
+        is_plain: true,
+        ..Origins::default()
+    };
+    let language = ("accept-language", "*");
+    for (given, is_refused) in [
+        (&[("user-agent", "curl/8")][..], false),
+        (
+            &[("user-agent", "node"), language, ("sec-fetch-mode", "cors")],
+            false,
+        ),
+        (
+            &[("user-agent", "Mozilla/5.0 (Windows NT) PowerShell/7.4")],
+            false,
+        ),
+        (&[("user-agent", "node"), language], true),
+        (&[("user-agent", "Mozilla/5.0")], true),
+        (&[("origin", "http://other.example:8971")], true),
+    ] {
+        let at = |host| check(&origins, Method::GET, &[given, &[("host", host)]].concat());
+        assert_eq!(at("other.example:8971").is_err(), is_refused, "{given:?}");
+        assert!(at("10.0.0.1:8971").is_ok(), "{given:?}");
+    }
 }

@@ -35,6 +35,17 @@ impl Guarded {
         Guarded::start_with(Options::default()).await
     }
 
+    /// Opens `log:main`, which must exist, to users without a grant.
+    async fn open_cluster(&self) {
+        let mark = state::auth::marks::needs_grant("log:main");
+        let deadline = data_path::raft::Deadline::after(self.node.raft.limits.request_timeout);
+        self.node
+            .raft
+            .set_mark(mark, false, deadline)
+            .await
+            .unwrap();
+    }
+
     async fn start_with(options: Options) -> Guarded {
         let node = Fixture::start_with(options).await;
         let mut auth = AuthClient::new(node.channel().await);

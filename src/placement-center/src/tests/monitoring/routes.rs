@@ -379,6 +379,7 @@ async fn audit_log_is_returned_as_entries() {
         "address": "127.0.0.1:51",
         "what": "drain node 4: there is no node 4",
         "done": false,
+        "unknown": false,
         "member": 1,
     });
     assert_eq!(response, json!({ "entries": [entry], "missing": [] }));

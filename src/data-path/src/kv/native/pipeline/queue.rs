@@ -2,6 +2,7 @@
 
 use super::reads::{Read, Reads};
 use super::timer::Timer;
+use crate::audit::{audit_denial, is_denial};
 use crate::error::{Outcome, ServiceError};
 use crate::kv::native::translate;
 use crate::raft::Raft;
@@ -144,6 +145,11 @@ impl Queue {
 
 fn write_result(reply: Result<Reply, consensus::ProposeError>, kind: WriteKind) -> OperationResult {
     let reply = reply.map_err(ServiceError::from).and_then(permitted);
+    if let Err(failure) = &reply
+        && is_denial(failure)
+    {
+        audit_denial(&"write in a pipeline", failure);
+    }
     let outcome = reply.and_then(|reply| match kind {
         WriteKind::Set => typed(reply).map(Answer::Set),
         WriteKind::Delete => typed(reply).map(Answer::Delete),

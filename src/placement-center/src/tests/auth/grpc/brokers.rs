@@ -96,6 +96,7 @@ async fn watches_end_when_the_user_is_deleted() {
     bounded(client.register_node(by(&root, registration(1))))
         .await
         .unwrap();
+    guarded.open_cluster().await;
     let request = WatchClusterRequest {
         cluster: cluster(),
         ..WatchClusterRequest::default()

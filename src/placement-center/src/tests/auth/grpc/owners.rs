@@ -67,6 +67,7 @@ async fn only_root_acts_for_another_users_owner() {
     bounded(placement.create_cluster(by(&root, create)))
         .await
         .unwrap();
+    guarded.open_cluster().await;
     let grant = LeaseGrantRequest { ttl: 600, id: 7 };
     let mut leases = guarded.node.lease().await;
     bounded(leases.lease_grant(by(&ann, grant))).await.unwrap();
@@ -135,6 +136,7 @@ async fn keys_cannot_be_attached_to_a_lease_holding_another_users_claim() {
     bounded(placement.create_cluster(by(&root, create)))
         .await
         .unwrap();
+    guarded.open_cluster().await;
     let lease = LeaseGrantRequest { ttl: 600, id: 7 };
     let mut leases = guarded.node.lease().await;
     bounded(leases.lease_grant(by(&ann, lease))).await.unwrap();

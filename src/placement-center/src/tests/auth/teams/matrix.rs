@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::{Code, Status};
 
-const ANONYMOUS: &str = "anonymous";
+pub(super) const ANONYMOUS: &str = "anonymous";
 
 fn is_allowed(rule: Rule, user: &str, cluster: &str) -> bool {
     let access = match (user, cluster) {
@@ -63,7 +63,7 @@ fn cases(
 
 #[tokio::test]
 async fn every_route_admits_exactly_the_users_of_its_rule() {
-    let teams = Teams::start().await;
+    let mut teams = Teams::start().await;
     let document = teams.ask("", "GET /v1/openapi.json", "").await.json();
     let paths = document["paths"].as_object().unwrap();
     assert!(paths.len() > 80);
@@ -89,6 +89,9 @@ async fn every_route_admits_exactly_the_users_of_its_rule() {
                 if matches!(status, 401 | 403) == is_allowed(rule, user, cluster) {
                     wrong.push(format!("{id} as {user} on {cluster}: {status}"));
                 }
+                if id == "log_out" && user != ANONYMOUS {
+                    teams.log_in(user).await;
+                }
                 if matches!(id, "delete_cluster" | "set_cluster_access") {
                     teams.restore_clusters().await;
                 }
@@ -100,7 +103,7 @@ async fn every_route_admits_exactly_the_users_of_its_rule() {
 }
 
 /// The target and the body of a request.
-fn example(
+pub(super) fn example(
     path: &str,
     operation: &serde_json::Value,
     (number, _, cluster): (u32, &str, &str),
@@ -141,7 +144,7 @@ fn example(
 }
 
 /// Reads only the status, because some responses never end.
-async fn status_of(teams: &Teams, user: &str, line: &str, body: &str) -> u16 {
+pub(super) async fn status_of(teams: &Teams, user: &str, line: &str, body: &str) -> u16 {
     let token = teams
         .tokens
         .get(user)
@@ -220,7 +223,7 @@ async fn every_rpc_admits_exactly_the_users_of_its_rule() {
 }
 
 /// A message whose numbers and names are the user's own, so that users do not meet in a broker or an instance.
-fn filled(
+pub(super) fn filled(
     descriptor: &MessageDescriptor,
     case @ (number, user, cluster): (u32, &str, &str),
 ) -> DynamicMessage {
@@ -264,7 +267,12 @@ fn filled(
     message
 }
 
-async fn call(teams: &Teams, rpc: Rpc, user: &str, message: Vec<u8>) -> Result<(), Status> {
+pub(super) async fn call(
+    teams: &Teams,
+    rpc: Rpc,
+    user: &str,
+    message: Vec<u8>,
+) -> Result<(), Status> {
     let mut client = tonic::client::Grpc::new(teams.channel.clone());
     client.ready().await.unwrap();
     let path = format!("/{}/{}", rpc.service(), rpc.method())
@@ -279,8 +287,10 @@ async fn call(teams: &Teams, rpc: Rpc, user: &str, message: Vec<u8>) -> Result<(
         .server_streaming(request, path, Opaque)
         .await?
         .into_inner();
-    // Their cluster is named inside the stream.
-    if matches!(rpc, Rpc::Heartbeat | Rpc::FollowLeaders) {
+    let names_cluster_later = matches!(rpc, Rpc::Heartbeat | Rpc::FollowLeaders);
+    // Its key is checked when it is first read, and the other users may read every key.
+    let reads_key_later = rpc == Rpc::Observe && !USERS.contains(&user);
+    if names_cluster_later || reads_key_later {
         responses.message().await?;
     }
     Ok(())

@@ -2,6 +2,7 @@
 
 mod matrix;
 mod ownership;
+mod strangers;
 
 use super::http::ask;
 use crate::testing::bounded;
@@ -80,17 +81,16 @@ impl Teams {
         self.change("PUT /v1/access", r#"{"restricted":true}"#)
             .await;
         for user in USERS {
-            let login = self
-                .ask(
-                    "",
-                    "POST /v1/login",
-                    &json!({"name": user, "password": user}).to_string(),
-                )
-                .await;
-            self.tokens
-                .insert(user, login.json()["token"].as_str().unwrap().to_owned());
+            self.log_in(user).await;
         }
         self
+    }
+
+    async fn log_in(&mut self, user: &'static str) {
+        let login = json!({"name": user, "password": user}).to_string();
+        let reply = self.ask("", "POST /v1/login", &login).await.json();
+        self.tokens
+            .insert(user, reply["token"].as_str().unwrap().to_owned());
     }
 
     async fn start() -> Teams {

@@ -1,0 +1,95 @@
+//! What gets through without a user, and for a user without a role, in a center whose cluster has its default access.
+//! The lists are written out, and not derived from the access rules.
+
+use super::Teams;
+use super::matrix::{ANONYMOUS, call, example, filled, status_of};
+use crate::testing::bounded;
+use data_path::server::grpc::rpc::Rpc;
+use prost::Message;
+use prost_reflect::DescriptorPool;
+use protocol::etcdserverpb::RangeRequest;
+use std::collections::BTreeSet;
+use tonic::Code;
+
+const NOBODY: &str = "nobody";
+
+const WITHOUT_A_USER: &str = "AuthStatus Authenticate get_access log_in get_openapi get_version get_metrics \
+    get_health get_liveness get_liveness_check get_readiness get_readiness_check";
+/// In addition. Lists and events leave out what the user may not read, and it can change only its own leases.
+/// `Pipeline`, `Txn` and `Watch` get through without operations, and authorize each one that they carry.
+const WITHOUT_A_ROLE: &str = "GetApiLevel Status MemberList UserGet log_out \
+    get_status get_status_history get_leader list_members get_member check_member \
+    LeaseGrant LeaseKeepAlive LeaseLeases LeaseRevoke LeaseTimeToLive grant_lease get_lease renew_lease revoke_lease \
+    ListClusters list_clusters follow_events Pipeline Txn Watch";
+
+async fn start() -> Teams {
+    let mut teams = Teams::start().await;
+    let login = r#"{"name":"nobody","password":"nobody"}"#;
+    teams.change("POST /v1/users", login).await;
+    teams
+        .change("POST /v1/clusters", r#"{"kind":"log","name":"new"}"#)
+        .await;
+    teams.log_in(NOBODY).await;
+    teams
+}
+
+/// The operations and methods that the center does not deny to this user.
+async fn walk(teams: &Teams, user: &str) -> BTreeSet<String> {
+    let (mut admitted, case) = (BTreeSet::new(), (1, user, "new"));
+    let pool = DescriptorPool::decode(native_api::FILE_DESCRIPTOR_SET).unwrap();
+    for rpc in Rpc::ALL {
+        let service = pool.get_service_by_name(rpc.service()).unwrap();
+        let method = service
+            .methods()
+            .find(|method| method.name() == rpc.method());
+        let message = match rpc {
+            Rpc::RangeStream => RangeRequest {
+                key: "a".into(),
+                ..Default::default()
+            }
+            .encode_to_vec(),
+            _ => filled(&method.unwrap().input(), case).encode_to_vec(),
+        };
+        let refusal = bounded(call(teams, rpc, user, message)).await.err();
+        let is_denied = refusal.is_some_and(|status| {
+            status.code() == Code::PermissionDenied
+                || status.message().contains("user name is empty")
+        });
+        admitted.extend((!is_denied).then(|| rpc.method().to_owned()));
+    }
+    let document = teams.ask("", "GET /v1/openapi.json", "").await.json();
+    let mut operations = Vec::new();
+    for (path, methods) in document["paths"].as_object().unwrap() {
+        operations.extend(
+            methods
+                .as_object()
+                .unwrap()
+                .iter()
+                .map(|(method, operation)| (method, path, operation)),
+        );
+    }
+    operations.sort_by_key(|(.., operation)| operation["operationId"] == "log_out");
+    for (method, path, operation) in operations {
+        let (target, body) = example(path, operation, case);
+        let query = if target == "/v1/kv" { "?prefix=a" } else { "" };
+        let line = format!("{} {target}{query}", method.to_uppercase());
+        let is_denied = matches!(status_of(teams, user, &line, &body).await, 401 | 403);
+        admitted
+            .extend((!is_denied).then(|| operation["operationId"].as_str().unwrap().to_owned()));
+    }
+    admitted
+}
+
+#[tokio::test]
+async fn strangers_get_only_what_is_listed() {
+    let teams = start().await;
+    let (public, without_a_role) = (walk(&teams, ANONYMOUS).await, walk(&teams, NOBODY).await);
+    let found = [public.clone(), &without_a_role - &public];
+    let listed = [WITHOUT_A_USER, WITHOUT_A_ROLE].map(|list| {
+        list.split_whitespace()
+            .map(str::to_owned)
+            .collect::<BTreeSet<_>>()
+    });
+    assert_eq!(found, listed);
+    teams.node.stop().await;
+}
