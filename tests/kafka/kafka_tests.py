@@ -20,6 +20,7 @@ import kafka_compaction
 import kafka_configs
 import kafka_degraded
 import kafka_faults
+import kafka_memory
 import kafka_protocol
 import kafka_surroundings
 from kafka_fleet import BROKERS, CONFIG, Fleet, enter_namespace, read, refusal, write
@@ -277,6 +278,7 @@ TESTS: dict[str, Callable[[Path], None]] = {
         test.__name__: test
         for test in (
             *kafka_protocol.TESTS,
+            *kafka_memory.TESTS,
             *kafka_surroundings.TESTS,
             *kafka_degraded.TESTS,
             *kafka_configs.TESTS,

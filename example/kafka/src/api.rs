@@ -17,7 +17,7 @@ use crate::frame::Frame;
 use crate::groups::{self, Caller};
 use crate::produce::{self, Appenders};
 use crate::server::Server;
-use crate::{configs, delete_records, fetch, legacy, list_offsets, metadata, topics};
+use crate::{configs, decoding, delete_records, fetch, legacy, list_offsets, metadata, topics};
 
 /// These stay below the versions that name topics by UUID.
 const VERSIONS: [(ApiKey, RangeInclusive<i16>); 23] = [
@@ -47,7 +47,7 @@ const VERSIONS: [(ApiKey, RangeInclusive<i16>); 23] = [
     (ApiKey::IncrementalAlterConfigs, 0..=0),
 ];
 /// The topics and partitions of one request. Each takes far more memory than its bytes on the wire.
-const ITEMS_MAX: usize = 20_000;
+pub const ITEMS_MAX: usize = 20_000;
 
 /// Yields a frame, unless the client expects none.
 pub type Response<'a> = BoxFuture<'a, Result<Option<Frame>>>;
@@ -59,7 +59,7 @@ struct Request {
 
 impl Request {
     fn decode<T: Decodable>(&self) -> Result<T> {
-        T::decode(&mut self.body.clone(), self.header.request_api_version)
+        decoding::decode(self.body.clone(), self.header.request_api_version)
     }
 
     /// A frame with the header of a response of type `T`.

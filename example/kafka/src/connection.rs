@@ -23,10 +23,15 @@ const PRODUCE_BYTES_MAX: usize = 100 << 20;
 const REQUEST_BYTES_MAX: usize = 1 << 20;
 /// Of one connection.
 const IN_FLIGHT_MAX: usize = 16;
-/// What a request has beyond this counts against [`BUDGET`], so heartbeats never wait for producers.
+/// What a request has beyond this counts against [`BUDGETS`], so heartbeats never wait for producers.
 const FREE_BYTES: usize = 16 << 10;
-/// For the unanswered requests of all connections.
-static BUDGET: Semaphore = Semaphore::const_new(128 << 20);
+/// For the unanswered requests of all connections, each with the largest request that it takes. A request can borrow
+/// from the budgets of larger ones, but never waits behind one of those.
+static BUDGETS: [(usize, Semaphore); 3] = [
+    (2 << 20, Semaphore::const_new(16 << 20)),
+    (16 << 20, Semaphore::const_new(32 << 20)),
+    (PRODUCE_BYTES_MAX, Semaphore::const_new(PRODUCE_BYTES_MAX)),
+];
 /// For the rest of a request that has begun, and for a response.
 const TRANSFER_TIME: Duration = Duration::from_secs(30);
 /// As Kafka's `connections.max.idle.ms`.
@@ -91,9 +96,20 @@ async fn read_frame(input: &mut BufReader<ReadHalf<'_>>) -> Result<(Bytes, Room)
         is_produce || length <= REQUEST_BYTES_MAX,
         "a request has {length} bytes"
     );
-    let room = BUDGET.acquire_many((length - FREE_BYTES) as u32).await?;
+    let room = reserve(length - FREE_BYTES).await?;
     fill(input, &mut frame, length).await?;
     Ok((frame.into(), Some(room)))
+}
+
+async fn reserve(bytes: usize) -> Result<SemaphorePermit<'static>> {
+    let fitting = &BUDGETS[BUDGETS.partition_point(|(largest, _)| *largest < bytes)..];
+    let free = fitting
+        .iter()
+        .find_map(|(_, budget)| budget.try_acquire_many(bytes as u32).ok());
+    match free {
+        Some(room) => Ok(room),
+        None => Ok(fitting[0].1.acquire_many(bytes as u32).await?),
+    }
 }
 
 async fn fill(

@@ -12,10 +12,11 @@ use kafka_protocol::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse, ListOffsetsRequest, ListOffsetsResponse,
     OffsetCommitRequest, ProduceRequest,
 };
-use kafka_protocol::protocol::{Decodable, StrBytes};
+use kafka_protocol::protocol::StrBytes;
 
 use crate::api::check_items;
 use crate::configs::DEFAULT_SOURCE;
+use crate::decoding::decode;
 
 /// The first version of Produce with record batches.
 pub const BATCHES_VERSION: i16 = 3;
@@ -45,8 +46,7 @@ fn put_array<T>(fields: &mut BytesMut, items: &[T], put: impl Fn(&mut BytesMut, 
 /// Refuses each partition of a Produce of the versions 0 to 2, whose records have the format from before Kafka 0.11.
 pub fn refuse_produce(body: &[u8], version: i16, fields: &mut BytesMut) -> Result<()> {
     // The next version begins with a transactional id.
-    let mut body = Bytes::from([&NULL_STRING, body].concat());
-    let request = ProduceRequest::decode(&mut body, BATCHES_VERSION)?;
+    let request: ProduceRequest = decode([&NULL_STRING, body].concat().into(), BATCHES_VERSION)?;
     ensure!(request.acks != 0, "a Produce has version {version}");
     check_items(
         request
@@ -135,7 +135,7 @@ pub fn put_offsets(response: &ListOffsetsResponse, fields: &mut BytesMut) {
 /// Decodes version 0 of DescribeConfigs.
 pub fn describe_configs(body: &[u8]) -> Result<DescribeConfigsRequest> {
     // The next version ends with `include_synonyms`.
-    DescribeConfigsRequest::decode(&mut Bytes::from([body, &[0]].concat()), 1)
+    decode([body, &[0]].concat().into(), 1)
 }
 
 /// Encodes the response to version 0 of DescribeConfigs.

@@ -5,6 +5,7 @@ mod compactor;
 mod compression;
 mod configs;
 mod connection;
+mod decoding;
 mod delete_records;
 mod fetch;
 mod frame;
