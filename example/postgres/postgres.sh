@@ -1,8 +1,10 @@
 #!/usr/bin/env bash
 # The program and the hooks of agent.toml. The database is in DATA/pgdata. Exit code 10 asks for the offline hook.
 set -euo pipefail
+passwords=$(realpath "$(dirname "$0")")/pgpass
 cd "$PLACEMENT_DATA"
 for variable in "${!PG@}"; do [[ $variable == PGBIN ]] || unset "$variable"; done
+[[ ! -e $passwords ]] || export PGPASSFILE=$passwords
 # The socket is in DATA, whose own path may be too long for one.
 export LC_ALL=C PGHOST=/proc/self/cwd PGPORT=${PLACEMENT_ADDRESS##*:} PGDATABASE=postgres PGCONNECT_TIMEOUT=3
 address=${PLACEMENT_ADDRESS//[][]/} leader=${PLACEMENT_LEADER:-}
@@ -18,6 +20,8 @@ clients=(/usr/lib/postgresql/*/bin/psql)
 PATH=${PGBIN:-/usr/lib/postgresql/$version/bin}:${clients[0]%/*}:$PATH
 
 fail() { echo "$*" >&2 && exit 1; }
+# Other brokers choose their addresses, which become part of SQL and of the configuration.
+check_address() { [[ $1 =~ ^[][[:alnum:]_.:%-]+$ ]] || fail "an address is not HOST:PORT: ${1@Q}"; }
 require_version() {
     PATH=${PGBIN:-/usr/lib/postgresql/$1/bin}:$PATH
     [[ $(postgres -V) == *") $1"[!0-9]* ]] || fail "the database needs PostgreSQL $1: install it, or set PGBIN"
@@ -92,7 +96,7 @@ serve() {
 lead() {
     local standby standbys names=''
     mapfile -t standbys < <(printf %s "$PLACEMENT_IN_SYNC")
-    for standby in "${standbys[@]}"; do names+=,\"$(name_of "$standby")\"; done
+    for standby in "${standbys[@]}"; do check_address "$standby" && names+=,\"$(name_of "$standby")\"; done
     names=${names:+${#standbys[@]} (${names#,})}
     [[ $PLACEMENT_MAY_COMMIT == true ]] || names=none
     [[ -d pgdata ]] || fail "there is no database in $PWD/pgdata"
@@ -117,6 +121,7 @@ precedes() {
 # `repaired` that in which the offline hook has had a try. The primary's `standby.NAME` has the address behind a hash.
 follow() {
     local timeline name && name=$(name_of "$PLACEMENT_ADDRESS")
+    check_address "$PLACEMENT_LEADER"
     rm -rf broken copying
     await 500 holds "current_setting('placement.epoch', true) = '$PLACEMENT_EPOCH'" "$primary"
     [[ $name == "$PLACEMENT_ADDRESS" ]] ||
@@ -192,6 +197,7 @@ status() {
     fi
     [[ $shard ]] || pg_ctl stop -s -D pgdata
     [[ -z $problem ]] || shard="${shard%\}}, \"problem\": \"${problem//[^[:alnum:] \/_.,:-]/?}\"}"
-    printf '{"shards": {"%s": %s}}\n' "${PLACEMENT_SHARDS//$'\n'/\": $shard, \"}" "$shard"
+    local names=${PLACEMENT_SHARDS//\\/\\\\} && names=${names//\"/\\\"}
+    printf '{"shards": {"%s": %s}}\n' "${names//$'\n'/\": $shard, \"}" "$shard"
 }
 "$1"

@@ -1,6 +1,7 @@
 """Adopts a PostgreSQL database with example/postgres, and commits rows through kills, pauses, transfers and drains."""
 
 import itertools
+import os
 import shutil
 import signal
 import subprocess
@@ -14,6 +15,9 @@ from rig import Agents, Writer, isolated, run, send_signal, until
 
 BIN = max(Path("/usr/lib/postgresql").glob("*/bin"), default=Path())
 ADOPTED = 1000
+PASSWORD = "not-a-secret"
+# As in docs/guides/postgres.md.
+AUTHENTICATION = ["--auth-local=peer", "--auth-host=scram-sha-256"]
 
 
 def sql(node: int, query: str) -> str:
@@ -44,16 +48,21 @@ class Postgres(Agents):
         until("the brokers", lambda: [it["state"] for it in self.request("nodes")["nodes"]] == serving)
         self.ctl("group", "create", "db", "--shards", "1", "--adopt-from", "2")
 
-    @staticmethod
-    def create_database(home: Path) -> None:
+    def create_database(self, home: Path) -> None:
         shutil.chown(home, "postgres")
         data = home / "pgdata"
         rows = f"CREATE TABLE rows AS SELECT 'adopted:' || n AS key FROM generate_series(1, {ADOPTED}) n".encode()
-        for command in (["initdb", "--auth=trust"], ["postgres", "--single"]):
-            arguments = [str(BIN / command[0]), command[1], "-D", str(data)]
+        (home / "password").write_text(PASSWORD)
+        for command in (["initdb", *AUTHENTICATION, "--pwfile=password"], ["postgres", "--single"]):
+            arguments = [str(BIN / command[0]), *command[1:], "-D", str(data)]
             subprocess.run(arguments, input=rows, user="postgres", cwd=home, check=True, stdout=subprocess.DEVNULL)
         with (data / "pg_hba.conf").open("a") as rules:
-            rules.write("host all,replication all samenet trust\n")
+            rules.write("host all,replication all samenet scram-sha-256\n")
+        passwords = self.directory / "example/pgpass"
+        passwords.write_text(f"*:*:*:postgres:{PASSWORD}\n")
+        passwords.chmod(0o600)
+        shutil.chown(passwords, "postgres")
+        os.environ["PGPASSFILE"] = str(passwords)
 
     def leader(self) -> int:
         return int(until("a leader", lambda: self.shard()["leader"]))

@@ -127,6 +127,19 @@ def package_upgrades(rig: Rig) -> None:
     rig.commit_and_transfer()
 
 
+def strangers(rig: Rig) -> None:
+    rig.form()
+    login = subprocess.run(
+        ["env", "PGPASSFILE=/none", *rig.psql(2), "-wc", "SELECT 1"], capture_output=True, check=False
+    )
+    assert b"no password supplied" in login.stderr, "a local user is the superuser"
+    hook = [str(rig.directory / "example/postgres.sh"), "lead"]
+    environment = {"PATH": "/usr/bin:/bin", "PLACEMENT_DATA": str(rig.homes[2]), "PLACEMENT_ADDRESS": "a:1"}
+    environment["PLACEMENT_IN_SYNC"] = "b'\narchive_command = 'touch ran"
+    result = subprocess.run(hook, env=environment, capture_output=True, timeout=30, check=False)
+    assert b"an address is not HOST:PORT" in result.stderr, result.stderr
+
+
 def environment_and_log_rotation(rig: Rig) -> None:
     (rig.directory / "psqlrc").write_text("\\timing on\n\\x\n")
     rig.environment = ["PGUSER=app", "PGSERVICE=none", "PGAPPNAME=app", "PGSSLMODE=require", "PGDATA=/none"]
@@ -311,6 +324,7 @@ ALL = (
     full_disk,
     all_connections_held,
     package_upgrades,
+    strangers,
     environment_and_log_rotation,
     long_names,
     ipv6,
