@@ -47,8 +47,8 @@ admin:
 
 auth:
   # A new cluster has authentication enabled before it accepts a connection, with the role root for the user in `admin`.
-  # An existing or restored cluster keeps its own setting.
-  enableAtBootstrap: false
+  # An existing or restored cluster keeps its own setting. Default: true with client certificates or admin.user.
+  enableAtBootstrap: null
   # Without admin.user: the common name in admin.tlsSecret.
   certificateUser: root
 

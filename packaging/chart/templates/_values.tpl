@@ -1,3 +1,10 @@
+{{/* Not empty if a new center starts with authentication. */}}
+{{- define "placement-center.hasLogins" -}}
+{{- $chosen := (.Values.auth).enableAtBootstrap -}}
+{{- $hasAdmin := or .Values.admin.user (and .Values.tls.serverSecret .Values.tls.requireClientCertificate) -}}
+{{- if ternary $chosen $hasAdmin (kindIs "bool" $chosen) -}}true{{- end -}}
+{{- end -}}
+
 {{/* Rejects values that cannot work together. */}}
 {{- define "placement-center.validate" -}}
 {{- $tls := .Values.tls -}}
@@ -35,7 +42,7 @@
 {{- if and (not (.Values.dns).clusters) (or (.Values.dns).clusterIP (.Values.dns).staleSeconds) -}}
 {{- fail "dns.clusterIP and dns.staleSeconds have no effect without dns.clusters" -}}
 {{- end -}}
-{{- if and (not (.Values.auth).enableAtBootstrap) (ne ((.Values.auth).certificateUser | default "root") "root") -}}
+{{- if and (not (include "placement-center.hasLogins" .)) (ne ((.Values.auth).certificateUser | default "root") "root") -}}
 {{- fail "auth.certificateUser has no effect without auth.enableAtBootstrap: authentication would stay off" -}}
 {{- end -}}
 {{- end -}}

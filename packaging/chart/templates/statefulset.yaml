@@ -75,9 +75,9 @@ spec:
                 configMapKeyRef: {name: {{ $name }}, key: bootstrap}
             - name: MEMBER_GUARD
               value: "true"
-            {{- if (.Values.auth).enableAtBootstrap }}
+            {{- if include "placement-center.hasLogins" . }}
             - name: MEMBER_ADMIN
-              value: {{ coalesce .Values.admin.user .Values.auth.certificateUser "root" | quote }}
+              value: {{ coalesce .Values.admin.user (.Values.auth).certificateUser "root" | quote }}
             {{- if .Values.admin.user }}
             - name: MEMBER_ADMIN_PASSWORD_FILE
               value: /etc/placement-ctl/password

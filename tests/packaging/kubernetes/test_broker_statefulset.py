@@ -47,9 +47,14 @@ class BrokerGuide(unittest.TestCase):
         certificates = certificates.replace("domain=placement.", f"domain={NAMESPACE}.")
         (install,) = blocks("run-your-broker", "In Kubernetes")
         # The stand-in for the kubelet does not serve `kubectl exec`.
-        brokers, create = install.split("kubectl exec placement-center-0 -- placement-ctl")
-        run("bash", "-e", "-c", f"{token}\n{certificates}{center}{brokers}", cwd=work)
-        release.ctl(*create.split())
+        run("bash", "-e", "-c", f"{token}\n{certificates}{center}", cwd=work)
+        self.assertIn("access is restricted", release.ctl("access", "show"))
+        functions = certificates.split("for ca in")[0]
+        for line in install.splitlines():
+            if line.startswith("ctl "):
+                release.ctl(*line.split()[1:])
+            else:
+                run("bash", "-e", "-c", functions + line, cwd=work)
 
         self.threads = self.enterContext(ThreadPoolExecutor())
         self.load = Load(self.addresses, "orders", SHARDS)

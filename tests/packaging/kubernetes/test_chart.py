@@ -129,6 +129,19 @@ class Rendering(unittest.TestCase):
             with self.subTest(values), self.assertRaisesRegex(CommandError, f"(?s)Error: .*{message}"):
                 run("helm", "template", NAME, CHART, PLAIN, f"--set={values}")
 
+    def test_logins_are_on_wherever_an_administrator_can_log_in(self) -> None:
+        tls = "tls.serverSecret=server,admin.tlsSecret=admin"
+        for values, has_logins in {
+            "replicas=3": False,
+            tls: True,
+            "admin.user=ann,admin.passwordSecret=ann": True,
+            f"{tls},tls.requireClientCertificate=false": False,
+            f"{tls},auth.enableAtBootstrap=false": False,
+        }.items():
+            manifest = run("helm", "template", NAME, CHART, PLAIN, f"--set={values}")
+            self.assertEqual("MEMBER_ADMIN" in manifest, has_logins, values)
+            self.assertNotIn("NetworkPolicy", manifest)
+
     def test_long_names_do_not_share_volumes_unnoticed(self) -> None:
         Release(kubelet, "long-names")
         name = "a" * 45
@@ -156,6 +169,7 @@ class Trial(unittest.TestCase):
         self.addCleanup(run, "helm", "uninstall", NAME)
         run("bash", "-e", "-c", documented("Install").replace("--wait", "--wait --set replicas=1"), cwd=ROOT)
         release.await_members(1)
+        run("kubectl", "get", "networkpolicy", NAME)
         release.ctl("kv", "put", "color", "blue")
         release.ctl("user", "add", "root", "--new-password-file=/etc/placement-secrets/token/token")
         release.ctl("user", "grant", "root", "root")
@@ -163,6 +177,7 @@ class Trial(unittest.TestCase):
         run("kubectl", "create", "secret", "generic", "root", f"--from-literal=password={password}")
         release.upgrade("admin.user=root", "admin.passwordSecret=root")
         release.await_members(1)
+        self.assertIn("access is open", release.ctl("access", "show"))
         release.ctl("access", "restrict", "--yes")
         release.upgrade("replicas=3")
         before = release.await_members(3)
@@ -476,7 +491,7 @@ class LifeCycle(unittest.TestCase):
         run("kubectl", "create", "--filename=-", stdin=json.dumps(BACKUP_CLAIM).encode())
         kubelet.unschedulable.add(pod_name(2))
         secrets = "tokenSecret={0}-token,tls.serverSecret={0}-server,tls.peerSecret={0}-peer,admin.tlsSecret={0}-admin"
-        values = "backup.claimName=backups,backup.keep=2,auth.enableAtBootstrap=true"
+        values = "backup.claimName=backups,backup.keep=2"
         run("helm", "install", NAME, CHART, f"--set={secrets.format(NAME)},{values}")
         self.assert_waits(0, 2)
         kubelet.unschedulable.clear()
