@@ -39,6 +39,7 @@ def slow_large_requests_delay_no_small_one(directory: Path) -> None:
         connection.socket.settimeout(1)
         with contextlib.suppress(TimeoutError):
             connection.socket.sendall(struct.pack(">ihhi", 70 * MIB, wire.PRODUCE, 7, 1) + bytes(MIB))
+    # The broker does not show when it has reserved memory for them.
     time.sleep(1)
     records = sized(batch(records=record(0, bytes(100_000))))
     producer = Connection(1)

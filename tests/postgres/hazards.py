@@ -127,7 +127,7 @@ def package_upgrades(rig: Rig) -> None:
     rig.commit_and_transfer()
 
 
-def strangers(rig: Rig) -> None:
+def unauthenticated_login_and_quoted_address(rig: Rig) -> None:
     rig.form()
     login = subprocess.run(
         ["env", "PGPASSFILE=/none", *rig.psql(2), "-wc", "SELECT 1"], capture_output=True, check=False
@@ -324,7 +324,7 @@ ALL = (
     full_disk,
     all_connections_held,
     package_upgrades,
-    strangers,
+    unauthenticated_login_and_quoted_address,
     environment_and_log_rotation,
     long_names,
     ipv6,

@@ -6,26 +6,26 @@ use harness::{Cluster, wait};
 
 use super::{DEADLINE, logged_in, restrict};
 
-const STRANGER: u64 = 4;
+const JOINER: u64 = 4;
 
 #[test]
-fn stranger_cannot_join_and_the_members_take_a_token_one_at_a_time() -> Result<()> {
+fn join_needs_a_token_which_the_members_take_one_at_a_time() -> Result<()> {
     let mut cluster = Cluster::start(Plan {
         token: "",
         ..Plan::default()
     })?;
     let ids = cluster.ids();
     let root = restrict(&cluster.ctl(&ids)?)?;
-    cluster.begin_joining(STRANGER, 1)?;
+    cluster.begin_joining(JOINER, 1)?;
     let refusal = wait::until("an answer", DEADLINE, || {
-        let log = cluster.member(STRANGER).ok()?.everything_logged();
+        let log = cluster.member(JOINER).ok()?.everything_logged();
         (log.contains("needs a secret") || log.contains("joined")).then_some(log)
     })?;
     ensure!(
         refusal.contains("needs a secret"),
-        "the stranger has joined: {refusal}"
+        "it has joined without a token: {refusal}"
     );
-    cluster.kill(STRANGER)?;
+    cluster.kill(JOINER)?;
     assert_eq!(
         root.run("member list --no-headers")?.lines().count(),
         ids.len()
@@ -54,6 +54,6 @@ fn stranger_cannot_join_and_the_members_take_a_token_one_at_a_time() -> Result<(
     }
     let findings = root.outcome("doctor")?.1;
     ensure!(!findings.contains("The first token"), "{findings}");
-    cluster.member_mut(STRANGER)?.set_config(config);
-    cluster.restart(STRANGER).map(drop)
+    cluster.member_mut(JOINER)?.set_config(config);
+    cluster.restart(JOINER).map(drop)
 }

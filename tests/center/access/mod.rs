@@ -1,4 +1,4 @@
-//! With logins on, nobody gets in by default, and what people do leaves a trace.
+//! The default access in a center with authentication, and its audit log.
 
 mod audit;
 mod clusters;
@@ -13,7 +13,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use harness::{Ctl, Server};
 
 const DEADLINE: Duration = Duration::from_secs(60);
-/// That of every user.
+/// The password of every user.
 const PASSWORD: &str = "secret";
 
 fn add_user(ctl: &Ctl, name: &str) -> Result<()> {

@@ -28,7 +28,7 @@ const FRAMES_MAX: usize = 8;
 pub(super) struct Resets {
     /// When the current period of [`RETENTION`] began.
     period: Option<Instant>,
-    /// Those of the current period, and of the one before.
+    /// The resets in the current period, and in the one before.
     counts: [usize; 2],
     /// The most that h2 may have remembered at once.
     peak: usize,

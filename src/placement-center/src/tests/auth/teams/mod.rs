@@ -2,7 +2,7 @@
 
 mod matrix;
 mod ownership;
-mod strangers;
+mod unprivileged;
 
 use super::http::ask;
 use crate::testing::bounded;

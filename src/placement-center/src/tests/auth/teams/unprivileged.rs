@@ -11,7 +11,7 @@ use protocol::etcdserverpb::RangeRequest;
 use std::collections::BTreeSet;
 use tonic::Code;
 
-const NOBODY: &str = "nobody";
+const ROLELESS: &str = "roleless";
 
 const WITHOUT_A_USER: &str = "AuthStatus Authenticate get_access log_in get_openapi get_version get_metrics \
     get_health get_liveness get_liveness_check get_readiness get_readiness_check";
@@ -24,12 +24,12 @@ const WITHOUT_A_ROLE: &str = "GetApiLevel Status MemberList UserGet log_out \
 
 async fn start() -> Teams {
     let mut teams = Teams::start().await;
-    let login = r#"{"name":"nobody","password":"nobody"}"#;
+    let login = r#"{"name":"roleless","password":"roleless"}"#;
     teams.change("POST /v1/users", login).await;
     teams
         .change("POST /v1/clusters", r#"{"kind":"log","name":"new"}"#)
         .await;
-    teams.log_in(NOBODY).await;
+    teams.log_in(ROLELESS).await;
     teams
 }
 
@@ -81,9 +81,9 @@ async fn walk(teams: &Teams, user: &str) -> BTreeSet<String> {
 }
 
 #[tokio::test]
-async fn strangers_get_only_what_is_listed() {
+async fn unprivileged_callers_get_only_what_is_listed() {
     let teams = start().await;
-    let (public, without_a_role) = (walk(&teams, ANONYMOUS).await, walk(&teams, NOBODY).await);
+    let (public, without_a_role) = (walk(&teams, ANONYMOUS).await, walk(&teams, ROLELESS).await);
     let found = [public.clone(), &without_a_role - &public];
     let listed = [WITHOUT_A_USER, WITHOUT_A_ROLE].map(|list| {
         list.split_whitespace()
