@@ -100,3 +100,25 @@ fn terminal_prompts_only_when_brokers_are_at_risk() {
         assert_eq!(output.status.code(), Some(if restricts { 0 } else { 2 }));
     }
 }
+
+#[test]
+fn team_cannot_take_the_name_of_a_role_with_rights_in_other_clusters() {
+    let server = center(json!([]));
+    for name in ["root", "broker", "create-groups"] {
+        let output =
+            run(&mut server
+                .ctl()
+                .with_args(&["team", "add", name, "a:b", "--no-password"]));
+        assert!(!output.status.success());
+        assert!(
+            text(&output.stderr).contains("choose another name"),
+            "{output:?}"
+        );
+    }
+    assert!(
+        server
+            .requests()
+            .iter()
+            .all(|request| request.starts_with("GET"))
+    );
+}

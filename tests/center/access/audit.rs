@@ -72,15 +72,15 @@ fn other_users_cannot_read_the_logs() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn change_that_times_out_is_not_shown_as_refused() -> Result<()> {
+/// Sends a request that names `doubtful` to a leader without a quorum, and checks its entry.
+fn expect_unknown_outcome(line: &str, body: &str) -> Result<()> {
     let mut cluster = Cluster::three()?;
     let leader = cluster.leader(DEADLINE)?;
     ask(cluster.member(leader)?, "", "PUT /v1/kv/first", "")?;
     for id in cluster.others(leader) {
         cluster.pause(id)?;
     }
-    let failure = ask(cluster.member(leader)?, "", "PUT /v1/kv/doubtful", "")?;
+    let failure = ask(cluster.member(leader)?, "", line, body)?;
     for id in cluster.others(leader) {
         cluster.resume(id)?;
     }
@@ -96,4 +96,10 @@ fn change_that_times_out_is_not_shown_as_refused() -> Result<()> {
         "{entry} after {failure:?}"
     );
     Ok(())
+}
+
+#[test]
+fn change_that_times_out_is_not_shown_as_refused() -> Result<()> {
+    expect_unknown_outcome("POST /v1/roles", r#"{"name":"doubtful"}"#)?;
+    expect_unknown_outcome("PUT /v1/kv/doubtful", "")
 }

@@ -17,18 +17,19 @@ fn join_needs_a_token_which_the_members_take_one_at_a_time() -> Result<()> {
     let ids = cluster.ids();
     let root = restrict(&cluster.ctl(&ids)?)?;
     cluster.begin_joining(JOINER, 1)?;
-    let refusal = wait::until("an answer", DEADLINE, || {
+    let has_joined = || {
+        root.run("member list --no-headers")
+            .is_ok_and(|list| list.lines().count() > ids.len())
+    };
+    wait::until("an answer", DEADLINE, || {
         let log = cluster.member(JOINER).ok()?.everything_logged();
-        (log.contains("needs a secret") || log.contains("joined")).then_some(log)
+        (log.contains("needs a secret") || has_joined()).then_some(())
     })?;
-    ensure!(
-        refusal.contains("needs a secret"),
-        "it has joined without a token: {refusal}"
-    );
     cluster.kill(JOINER)?;
-    assert_eq!(
-        root.run("member list --no-headers")?.lines().count(),
-        ids.len()
+    let members = root.run("member list --no-headers")?;
+    ensure!(
+        members.lines().count() == ids.len(),
+        "it has joined without a token: {members}"
     );
     let (code, findings) = root.outcome("doctor")?;
     ensure!(

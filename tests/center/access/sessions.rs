@@ -1,10 +1,12 @@
 //! Every member judges a request by the current users and tokens.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result};
 use harness::Cluster;
 use serde_json::{Value, json};
 
-use super::{PASSWORD, ask, basic, restrict};
+use super::{DEADLINE, PASSWORD, ask, basic, restrict};
 
 #[test]
 fn token_ends_on_all_members_when_its_user_signs_out() -> Result<()> {
@@ -33,26 +35,26 @@ fn token_ends_on_all_members_when_its_user_signs_out() -> Result<()> {
 }
 
 #[test]
-fn next_request_at_another_member_sees_a_change_of_access() -> Result<()> {
-    const ROUNDS: u64 = 30;
-    let cluster = Cluster::three()?;
-    restrict(&cluster.ctl(&[1])?)?;
-    for round in 0..ROUNDS {
-        let (first, second) = (
-            cluster.member(round % 3 + 1)?,
-            cluster.member((round + 1) % 3 + 1)?,
-        );
+fn next_request_at_a_lagging_member_sees_a_change_of_access() -> Result<()> {
+    // Below and above the time for which a change waits for the other members.
+    const LAGS: [Duration; 2] = [Duration::from_millis(200), Duration::from_millis(700)];
+    let cluster = Cluster::three_with_network()?;
+    let leader = cluster.leader(DEADLINE)?;
+    restrict(&cluster.ctl(&[leader])?)?;
+    let lagging = cluster.others(leader)[0];
+    for lag in LAGS {
+        cluster.network()?.delay(leader, lagging, lag);
         for (is_restricted, expected) in [(false, 200), (true, 401)] {
             let access = json!({"restricted": is_restricted}).to_string();
-            assert_eq!(
-                ask(first, &basic("root"), "PUT /v1/access", &access)?.0,
-                200
-            );
-            assert_eq!(
-                ask(second, "", "GET /v1/kv?prefix=a", "")?.0,
-                expected,
-                "round {round}"
-            );
+            let changed = ask(
+                cluster.member(leader)?,
+                &basic("root"),
+                "PUT /v1/access",
+                &access,
+            )?;
+            assert_eq!(changed.0, 200, "{changed:?}");
+            let read = ask(cluster.member(lagging)?, "", "GET /v1/kv?prefix=a", "")?;
+            assert_eq!(read.0, expected, "{lag:?} behind: {read:?}");
         }
     }
     Ok(())

@@ -5,10 +5,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use harness::cluster::Plan;
 use harness::fleet::{Fleet, cluster};
-use harness::{Cluster, client};
+use harness::{Cluster, client, wait};
 use protocol::placement::v1::placement_service_client::PlacementServiceClient;
 use protocol::placement::v1::*;
 use std::time::Instant;
+use tonic::Code;
 use tonic::transport::Channel;
 
 use super::helpers::DEADLINE;
@@ -93,7 +94,16 @@ async fn failover(
         cluster: cluster(),
         ..WatchClusterRequest::default()
     };
-    let mut stream = api.watch_cluster(request).await?.into_inner();
+    // A member that has been without a leader refuses watches until it finds that it keeps up again.
+    let opening = async {
+        loop {
+            match api.watch_cluster(request.clone()).await {
+                Err(status) if status.code() == Code::Unavailable => wait::back_off().await,
+                opened => return opened,
+            }
+        }
+    };
+    let mut stream = tokio::time::timeout(DEADLINE, opening).await??.into_inner();
     let mut led = std::collections::BTreeSet::new();
     let mut killed = false;
     let mut fenced = None;

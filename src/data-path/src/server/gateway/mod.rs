@@ -16,6 +16,7 @@ mod routes;
 mod stream;
 
 pub use fuzzing::fuzz_gateway;
+pub use routes::TABLE as PATHS;
 
 use super::Frontend;
 use super::grpc::LOG_TARGET;

@@ -19,7 +19,7 @@ const LOCK: &str = "v3lockpb.Lock";
 const ELECTION: &str = "v3electionpb.Election";
 
 /// Path after the prefix, service, method.
-const TABLE: [(&str, &str, &str); 52] = [
+pub const TABLE: [(&str, &str, &str); 52] = [
     ("kv/range", KV, "Range"),
     ("kv/put", KV, "Put"),
     ("kv/deleterange", KV, "DeleteRange"),

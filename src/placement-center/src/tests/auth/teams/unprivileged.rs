@@ -4,11 +4,15 @@
 use super::Teams;
 use super::matrix::{ANONYMOUS, call, example, filled, status_of};
 use crate::testing::bounded;
+use data_path::server::gateway;
 use data_path::server::grpc::rpc::Rpc;
 use prost::Message;
-use prost_reflect::DescriptorPool;
+use prost_reflect::{DescriptorPool, DynamicMessage, Value};
 use protocol::etcdserverpb::RangeRequest;
+use serde_json::json;
 use std::collections::BTreeSet;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
 use tonic::Code;
 
 const ROLELESS: &str = "roleless";
@@ -16,6 +20,7 @@ const ROLELESS: &str = "roleless";
 const WITHOUT_A_USER: &str = "AuthStatus Authenticate get_access log_in get_openapi get_version get_metrics \
     get_health get_liveness get_liveness_check get_readiness get_readiness_check";
 /// In addition. Lists and events leave out what the user may not read, and it can change only its own leases.
+/// `Alarm` is called to raise one, and any user may list them.
 /// `Pipeline`, `Txn` and `Watch` get through without operations, and authorize each one that they carry.
 const WITHOUT_A_ROLE: &str = "GetApiLevel Status MemberList UserGet log_out \
     get_status get_status_history get_leader list_members get_member check_member \
@@ -33,7 +38,43 @@ async fn start() -> Teams {
     teams
 }
 
-/// The operations and methods that the center does not deny to this user.
+/// The JSON gateway's form of a message that `filled` has made.
+fn as_json(message: &DynamicMessage) -> serde_json::Value {
+    let fields = message.fields().filter_map(|(field, value)| {
+        let value = match value {
+            Value::Message(inner) => as_json(inner),
+            Value::String(text) => json!(text),
+            Value::Bytes(_) => json!("YQ=="),
+            Value::I64(_) | Value::U64(_) | Value::EnumNumber(_) => json!(1),
+            _ => return None,
+        };
+        Some((field.name().to_owned(), value))
+    });
+    serde_json::Value::Object(fields.collect())
+}
+
+/// Reads the JSON gateway's response up to its first closing brace, because some responses never end.
+async fn is_denied_by_gateway(teams: &Teams, user: &str, path: &str, body: &str) -> bool {
+    let token = teams
+        .tokens
+        .get(user)
+        .map_or(String::new(), |token| format!("token: {token}\r\n"));
+    let headers = format!(
+        "host: t\r\n{token}hasleader: true\r\ncontent-length: {}",
+        body.len()
+    );
+    let request = format!("POST /v3/{path} HTTP/1.1\r\n{headers}\r\n\r\n{body}");
+    let mut stream = BufReader::new(TcpStream::connect(teams.node.grpc).await.unwrap());
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let mut response = Vec::new();
+    bounded(stream.read_until(b'}', &mut response))
+        .await
+        .unwrap();
+    let response = String::from_utf8(response).unwrap();
+    response.contains("permission denied") || response.contains("user name is empty")
+}
+
+/// The operations and methods that the center does not deny to this user. Checks that the JSON gateway agrees.
 async fn walk(teams: &Teams, user: &str) -> BTreeSet<String> {
     let (mut admitted, case) = (BTreeSet::new(), (1, user, "new"));
     let pool = DescriptorPool::decode(native_api::FILE_DESCRIPTOR_SET).unwrap();
@@ -56,6 +97,13 @@ async fn walk(teams: &Teams, user: &str) -> BTreeSet<String> {
                 || status.message().contains("user name is empty")
         });
         admitted.extend((!is_denied).then(|| rpc.method().to_owned()));
+    }
+    for (path, service, name) in gateway::PATHS {
+        let service = pool.get_service_by_name(service).unwrap();
+        let method = service.methods().find(|method| method.name() == name);
+        let body = as_json(&filled(&method.unwrap().input(), case)).to_string();
+        let is_denied = is_denied_by_gateway(teams, user, path, &body).await;
+        assert_eq!(is_denied, !admitted.contains(name), "{path} as {user}");
     }
     let document = teams.ask("", "GET /v1/openapi.json", "").await.json();
     let mut operations = Vec::new();
