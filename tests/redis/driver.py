@@ -225,6 +225,8 @@ def hung_primary_is_replaced_even_against_caps(directory: Path) -> None:
         rig.ctl("broker", "caps", str(node), "--leaders=0")
     send_signal(rig.server_pids(old), signal.SIGSTOP)
     until("a successor", lambda: rig.primary() != old)
+    # The promotion closes the connections of clients.
+    until("its promotion", lambda: rig.local(rig.primary()).info("replication")["role"] == "master")
     assert client.missing_keys(rig.local(rig.primary()), KEYS) == []
 
 

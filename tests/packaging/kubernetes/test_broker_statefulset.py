@@ -48,7 +48,7 @@ class BrokerGuide(unittest.TestCase):
         (install,) = blocks("run-your-broker", "In Kubernetes")
         # The stand-in for the kubelet does not serve `kubectl exec`.
         run("bash", "-e", "-c", f"{token}\n{certificates}{center}", cwd=work)
-        self.assertIn("access is restricted", release.ctl("access", "show"))
+        self.assertIn("access is restricted", until("the Service", lambda: release.ctl("access", "show")))
         functions = certificates.split("for ca in")[0]
         for line in install.splitlines():
             if line.startswith("ctl "):
