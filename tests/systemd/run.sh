@@ -53,5 +53,7 @@ else
   OLD_PACKAGE=$PACKAGE
 fi
 PROGRAMS=$(realpath "$2")
-export SYSTEM PACKAGE OLD_PACKAGE PROGRAMS PYTHONPATH=$PWD/example/deploy PATH=$PATH:/usr/sbin
-"${isolated[@]}" python3 -B -m unittest discover --verbose --start-directory tests/systemd "${@:4}"
+export SYSTEM PACKAGE OLD_PACKAGE PROGRAMS EXTRA_PYTHONPATH=$PWD/example/deploy PATH=$PATH:/usr/sbin
+# The packages are installed first, because the namespace has no network.
+bin/python.sh true
+"${isolated[@]}" bin/python.sh python -m unittest discover --verbose --start-directory tests/systemd "${@:4}"

@@ -2,6 +2,7 @@
 
 import os
 import sys
+import tempfile
 import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
@@ -11,8 +12,11 @@ from machines import DEADLINE_SECONDS, RETRY_SECONDS, Machine, on_host
 from manual import DOCS, follow, section
 from tiny_load import Load
 
+from placement_client import Client, Tls
+
 GUIDE = "guides/run-your-broker"
 BROKERS = [f"10.0.0.{number}:9301" for number in (1, 2, 3)]
+MEMBERS = [f"10.0.0.{number}:8871" for number in (1, 2, 3)]
 SHARDS = 6
 LOAD_SECONDS_MAX = 600
 BELOW_MIN_ISR = "too few in-sync replicas"
@@ -70,9 +74,34 @@ class CenterUpgrade(Brokers):
         for machine in self.machines:
             machine.run("mv new.deb next.deb && cp old.deb new.deb")
 
+    def billing_client(self) -> Client:
+        """The client of a new user that may consume from the brokers' cluster."""
+        self.first.run("""
+            placement-ctl cert issue client billing; placement-ctl user add billing --no-password
+            placement-ctl role add billing; placement-ctl user grant billing billing
+            placement-ctl role grant-cluster billing consume tiny:main
+        """)
+        directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        files = [directory / f"client-{name}" for name in ("ca.crt", "billing.crt", "billing.key")]
+        for file in files:
+            file.write_text(self.first.run(f"cat certs/{file.name}") + "\n")
+        return Client(MEMBERS, cluster="tiny:main", tls=Tls(*files))
+
+    def consume(self, client: Client) -> int:
+        """Commits one offset after another until the load ends, and returns their number."""
+        commits = 0
+        with client, client.subscribe(["orders"], "billing") as consumer:
+            for commits, shard in enumerate(consumer, 1):
+                shard.commit((shard.offset or 0) + 1)
+                if self.load.stop.wait(RETRY_SECONDS / SHARDS):
+                    return commits
+        return commits
+
     def test_center_of_the_last_release_is_upgraded_under_load(self) -> None:
         writes = "while [[ ! -e stop ]]; do placement-ctl kv put color blue 2>&1 >/dev/null | tee -a failures; done"
         self.first.run(f"touch failures; ({writes}; touch stopped) >/dev/null 2>&1 &")
+        consuming = self.threads.submit(self.consume, self.billing_client())
+        self.first.until("placement-ctl --cluster tiny:main consumer show orders billing")
         failures = self.load.failures.copy()
         for machine in self.machines:
             machine.install("next")
@@ -87,6 +116,7 @@ class CenterUpgrade(Brokers):
         self.assertEqual(self.load.failures, failures)
         self.first.run("placement-ctl cluster health worker:shop --check")
         self.assert_nothing_lost()
+        self.assertGreater(consuming.result(), SHARDS)
 
 
 class BrokerGuide(Brokers):

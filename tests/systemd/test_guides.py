@@ -7,7 +7,7 @@ from machines import DIRECTORIES, Machine
 from manual import blocks, commands, configure_redis, follow, quoted, section
 
 PRODUCTION = section("guides/production", "Production set-up")
-PRODUCTION_COMMANDS_MAX = 15
+PRODUCTION_COMMANDS_MAX = 16
 QUERY = "curl --silent --get http://127.0.0.1:9090/api/v1/query --data-urlencode query="
 
 
@@ -36,6 +36,8 @@ class Guides(unittest.TestCase):
         as_shop = "placement-ctl --cert certs/client-shop.crt --key certs/client-shop.key"
         self.first.until(f"{as_shop} cluster health -o json | grep '\"writable\": 4'")
         self.first.run(f"{as_shop} user list 2>&1 | grep 'permission denied'")
+        as_other_agent = "runuser -u placement-agent --"
+        self.first.run(f"{as_other_agent} cat /etc/placement-agent/shop/client-shop.key 2>&1 | grep denied")
         self.first.run("unset PLACEMENT_CTL_{CERT,KEY}; placement-ctl member list 2>&1 | grep certificate")
         for machine in self.machines:
             machine.until("ls /var/backups/placement-center/prod-*.snap")
@@ -94,7 +96,7 @@ class Guides(unittest.TestCase):
             machine.boot()
         self.await_color("blue")
         # The production guide's agent has had to read its files again.
-        self.first.until("pgrep --uid placement-agent --exact sleep")
+        self.first.until("pgrep --uid agent-shop --exact sleep")
         self.restore_redis()
         self.await_color("blue")
 
