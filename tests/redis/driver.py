@@ -1,6 +1,7 @@
 """Tests the agent's Redis driver and its Sentinel port. Each test runs in namespaces of its own, side by side."""
 
 import contextlib
+import json
 import signal
 import socket
 import subprocess
@@ -44,6 +45,9 @@ def filled(directory: Path, setup: Setup | None = None, *flags: str) -> UnderDri
         "the keys",
         lambda: primary.mset(dict.fromkeys(KEYS, "x")) and primary.wait(2, 500) == len(rig.shard()["isr"]) - 1,
     )
+    # An agent notes a server's first copy at its next look. Until then the data is unknown, and elections wait.
+    files = [directory / f"host{node}/placement-redis.epochs" for node in rig.shard()["isr"]]
+    until("the epochs", lambda: all(json.loads(file.read_text())["starts"] for file in files))
     return rig
 
 

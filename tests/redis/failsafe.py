@@ -194,6 +194,8 @@ def primary_outlasts_replicas_that_reconnect(server: str, directory: Path) -> No
             connection.incr("count")
             time.sleep(0.1)
         assert connection.client_kill_filter(_type="replica") == 2
+        # The min ISR refuses writes until a replica is back. Without the center, nothing would end a longer refusal.
+        until("a write", lambda: connection.incr("count"))
 
 
 if __name__ == "__main__":
