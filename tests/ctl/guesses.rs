@@ -46,11 +46,13 @@ fn variable_that_nothing_reads_is_refused_if_it_would_select_a_target() -> Resul
         ),
         ("PLACEMENT_CTL_CLUSTER", Some("pass --cluster")),
         ("PLACEMENT_CTL_BIN", None),
+        // Kubernetes sets this for a service named placement-ctl.
+        ("PLACEMENT_CTL_PORT", None),
     ] {
         let output = server
             .ctl()
             .command("kv put a b")?
-            .env(name, "x")
+            .env(name, "tcp://10.0.0.1:80")
             .output()?;
         let text = String::from_utf8(output.stderr)?;
         ensure!(

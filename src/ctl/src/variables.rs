@@ -27,7 +27,10 @@ const FLAGS: [(&str, &str); 5] = [
 /// Checks the environment. Other names with the prefix may belong to the user's scripts.
 pub fn check() -> Result<(), Error> {
     let set = std::env::vars_os().filter(|(_, value)| !value.is_empty());
-    let mut names = set.filter_map(|(name, _)| name.into_string().ok());
+    let mut names = set.filter_map(|(name, value)| {
+        let name = name.into_string().ok()?;
+        (!input::kubernetes::is_service_variable(&name, &value)).then_some(name)
+    });
     let problem = names.find_map(|name| {
         let rest = name
             .strip_prefix(PREFIX)

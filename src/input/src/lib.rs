@@ -3,6 +3,7 @@
 pub mod cgroup;
 pub mod duration;
 pub mod encoding;
+pub mod kubernetes;
 pub mod log_text;
 pub mod quantity;
 pub mod spelling;

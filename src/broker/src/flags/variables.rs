@@ -5,6 +5,7 @@ use std::ffi::OsStr;
 use clap::builder::TypedValueParser;
 use clap::error::ErrorKind;
 use clap::{Arg, Command};
+use input::kubernetes::is_service_variable;
 
 const PREFIX: &str = "PLACEMENT_BROKER_";
 
@@ -27,8 +28,9 @@ impl<P: TypedValueParser> TypedValueParser for Checking<P> {
         let known = Vec::from_iter(known.filter(|name| name.starts_with(PREFIX)));
         let unknown = std::env::vars_os().find_map(|(name, value)| {
             let name = name.into_string().ok()?;
-            let is_meant =
-                name.starts_with(PREFIX) && !value.is_empty() && !is_injected(&name, &value);
+            let is_meant = name.starts_with(PREFIX)
+                && !value.is_empty()
+                && !is_service_variable(&name, &value);
             (is_meant && !known.contains(&name.as_str())).then_some(name)
         });
         let Some(name) = unknown else {
@@ -40,12 +42,4 @@ impl<P: TypedValueParser> TypedValueParser for Checking<P> {
         );
         Err(clap::Error::raw(ErrorKind::UnknownArgument, message).with_cmd(command))
     }
-}
-
-/// Whether Kubernetes sets such a variable, for a service whose name begins with `placement-broker`.
-fn is_injected(name: &str, value: &OsStr) -> bool {
-    ["_SERVICE_HOST", "_SERVICE_PORT", "_PORT_"]
-        .iter()
-        .any(|part| name.contains(part))
-        || name.ends_with("_PORT") && value.to_string_lossy().contains("://")
 }

@@ -12,10 +12,6 @@ use super::{Error, Key, Origin};
 /// Prefix of all variables.
 pub const PREFIX: &str = "PLACEMENT_CENTER_";
 
-/// Prefixes of the service addresses that Kubernetes injects, for example as PLACEMENT_CENTER_HTTP_PORT for a service
-/// named placement-center-http. No valid setting starts like that.
-const SERVICE_ADDRESSES: [&str; 3] = ["tcp://", "udp://", "sctp://"];
-
 /// An unknown name gets a suggestion if at most one in this many characters after the prefix differs.
 const SUGGESTION_EDITS_SHARE: usize = 2;
 
@@ -31,7 +27,7 @@ pub fn read(variables: &[(OsString, OsString)]) -> Result<Vec<(&'static Key, Raw
         else {
             continue;
         };
-        if is_from_kubernetes(name, value) {
+        if input::kubernetes::is_service_variable(name, value) {
             continue;
         }
         let origin = Origin::Environment(name.to_owned());
@@ -41,26 +37,6 @@ pub fn read(variables: &[(OsString, OsString)]) -> Result<Vec<(&'static Key, Raw
         }
     }
     Ok(entries)
-}
-
-/// Whether the variable has one of the forms that Kubernetes gives to those of a service.
-fn is_from_kubernetes(name: &str, value: &OsString) -> bool {
-    let begins = |scheme: &&str| value.as_encoded_bytes().starts_with(scheme.as_bytes());
-    let words: Vec<&str> = name.split('_').collect();
-    match words[..] {
-        [.., "PORT"] if SERVICE_ADDRESSES.iter().any(begins) => true,
-        [.., "SERVICE", "HOST"] => true,
-        [.., "PORT", port, "TCP" | "UDP" | "SCTP"]
-        | [
-            ..,
-            "PORT",
-            port,
-            "TCP" | "UDP" | "SCTP",
-            "PROTO" | "PORT" | "ADDR",
-        ] if port.parse::<u16>().is_ok() => true,
-        // The name of the port may follow.
-        _ => words.windows(2).any(|pair| pair == ["SERVICE", "PORT"]),
-    }
 }
 
 fn raw(key: &'static Key, value: &OsString, origin: &Origin) -> Result<Raw, Error> {
