@@ -10,12 +10,14 @@ use std::collections::BTreeSet;
 pub struct Hosts<'a>(Vec<&'a Node>);
 
 impl<'a> Hosts<'a> {
-    /// `None` if the hosts leave no choice: each broker has its own, or all have the same.
+    /// `None` if the hosts leave no choice: each broker has its own, or all have the same. Also while a broker of
+    /// the library names no host, as in an upgrade from 0.8.0: it would pass for a machine of its own, and attract copies.
     pub fn among(brokers: impl Iterator<Item = &'a Node>, rules: &Rules) -> Option<Hosts<'a>> {
         let brokers = Vec::from_iter(brokers.filter(|broker| counts_for_spread(broker, rules)));
         let hosts = BTreeSet::from_iter(brokers.iter().map(|broker| host(broker)));
-        (2..brokers.len())
-            .contains(&hosts.len())
+        let is_unknown =
+            |broker: &&Node| broker.uses_library() && broker.domain(Domain::Host).is_none();
+        ((2..brokers.len()).contains(&hosts.len()) && !brokers.iter().any(is_unknown))
             .then_some(Hosts(brokers))
     }
 

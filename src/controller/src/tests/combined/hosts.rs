@@ -113,3 +113,23 @@ fn rebalancing_separates_replicas_that_share_a_host_and_then_rests() {
         assert_eq!(fleet.copies(), copies, "{racks:?} by load: {by_load}");
     }
 }
+
+#[test]
+fn library_brokers_of_one_machine_attract_no_copies_before_they_name_it() {
+    let mut fleet = Fleet::new(1);
+    for host in ["one", "one", "", ""] {
+        fleet.add_broker_with(CAPACITY, |registration| {
+            registration.labels = Labels {
+                host: host.to_owned(),
+                ..Labels::default()
+            };
+            (registration.seals_shards, registration.compares_logs) = (true, true);
+        });
+    }
+    fleet.balances_counts = true;
+    fleet.run(15);
+    create(&mut fleet, None);
+    let before = replicas(&fleet);
+    fleet.run(300);
+    assert_eq!(replicas(&fleet), before);
+}
