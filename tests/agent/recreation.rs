@@ -59,6 +59,7 @@ fn new_jobs_wait_until_the_old_owner_has_stopped() -> Result<()> {
     check_waiting(&fleet)?;
     let health = ctl.run("cluster health")?;
     ensure!(health.contains("the deleted group of that name"), health);
+    ensure!(!health.contains("start more workers"), health);
 
     fleet.touch("may-stop")?;
     let steps = fleet.wait_for_work(SHARDS + 1, &[1])?;

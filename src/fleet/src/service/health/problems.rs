@@ -195,11 +195,27 @@ pub(super) fn of_capacity(state: &State, cluster: ClusterId) -> Option<Problem> 
                 group.name
             ))
         });
-    let message = format!("capacity is lacking: {}", listed(groups.collect())?);
-    let remedy = &format!("{MORE_SLOTS}; `placement-ctl shard explain` shows cordons and rules");
+    let causes = listed(groups.collect())?;
+    let awaits_old_owners = |id: &ShardId| {
+        let group = state.group(id.group);
+        group
+            .and_then(controller::old_owners::awaited_deletion)
+            .is_some()
+    };
+    let (message, remedy) = if shards.iter().all(awaits_old_owners) {
+        (
+            causes,
+            "wait; a worker that hangs is fenced when its lease expires".to_owned(),
+        )
+    } else {
+        (
+            format!("capacity is lacking: {causes}"),
+            format!("{MORE_SLOTS}; `placement-ctl shard explain` shows cordons and rules"),
+        )
+    };
     Some(Problem {
         severity: Severity::Critical.into(),
-        ..warning("no_capacity", message, remedy)
+        ..warning("no_capacity", message, &remedy)
     })
 }
 
