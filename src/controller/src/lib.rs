@@ -37,6 +37,7 @@ mod tests;
 
 pub use failsafe::check_cancellation;
 pub use load::Sample;
+pub use log_ends::possible_holders;
 pub use pass::Pass;
 pub use progress::LAG_INTERVAL_MS;
 pub use restart::{Phase, RestartFailure, Turn};

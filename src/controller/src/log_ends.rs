@@ -4,7 +4,7 @@
 //! A log does not shrink without a leader, so a report stays valid until the leader epoch changes.
 
 use broker_contract::bound::Bound;
-use placement_model::entity::{Node, NodeId, NodeKey, ShardId, Unclean};
+use placement_model::entity::{ClusterId, Liveness, Node, NodeId, NodeKey, ShardId, Unclean};
 use placement_model::unlogged::offsets::LogEnd;
 use placement_model::{LogReport, Recovery, Session, State};
 use std::collections::BTreeMap;
@@ -155,7 +155,19 @@ impl LogEnds {
         self.last_scan = now;
         self.shards
             .retain(|shard, reported| is_leaderless_in_epoch(state, *shard, reported.leader_epoch));
-        let due = self.shards.iter().filter_map(|(shard, reported)| {
+        let mut has_fenced = BTreeMap::new();
+        let due = self.shards.iter_mut().filter_map(|(shard, reported)| {
+            let group = state.group(shard.group)?;
+            if group.policy.unclean != Unclean::Allow
+                && may_be_elsewhere(state, *shard, &reported.reports)
+                && *has_fenced
+                    .entry(group.cluster)
+                    .or_insert_with(|| fenced(state, group.cluster).next().is_some())
+            {
+                // The wait begins when the last broker is back, which then needs time to claim its replica.
+                reported.first_report_at = now;
+                return None;
+            }
             let elapsed = now.saturating_sub(reported.first_report_at);
             let waited = elapsed >= wait;
             // After a restore, empty logs may mean that all replicas have moved, so they get the whole wait.
@@ -164,11 +176,7 @@ impl LogEnds {
             if !is_settled && state.shard(*shard)?.is_unverified() {
                 return None;
             }
-            let is_empty = reported
-                .reports
-                .iter()
-                .all(|report| (report.last_epoch, report.end) == (0, 0));
-            if is_empty && awaits_asynchronous(state, *shard) {
+            if are_empty(&reported.reports) && awaits_asynchronous(state, *shard) {
                 return None;
             }
             let reports = reported.valid(state, *shard);
@@ -185,6 +193,31 @@ impl LogEnds {
         }
         due
     }
+}
+
+fn are_empty(reports: &[LogReport]) -> bool {
+    reports
+        .iter()
+        .all(|report| (report.last_epoch, report.end) == (0, 0))
+}
+
+/// Whether any broker may have the records of a shard: the center was restored, and no reported log has them.
+fn may_be_elsewhere(state: &State, id: ShardId, reports: &[LogReport]) -> bool {
+    state.shard(id).is_some_and(|shard| shard.is_unverified()) && are_empty(reports)
+}
+
+fn fenced(state: &State, cluster: ClusterId) -> impl Iterator<Item = NodeId> {
+    let brokers = state.nodes(cluster);
+    brokers.filter_map(|broker| (broker.liveness == Liveness::Fenced).then_some(broker.id))
+}
+
+/// The brokers that are down, if a restored center has found only empty logs of a shard. They may have its records,
+/// which an election would discard.
+pub fn possible_holders(state: &State, id: ShardId, reports: &[LogReport]) -> Vec<NodeId> {
+    let cluster = state
+        .cluster_of(id)
+        .filter(|_| may_be_elsewhere(state, id, reports));
+    cluster.map_or_else(Vec::new, |cluster| fenced(state, cluster).collect())
 }
 
 /// Whether the replica behind a report acknowledges records before its followers have them.

@@ -50,7 +50,8 @@ pub struct Preview {
     pub replicas_agree: bool,
     /// The logs that brokers have reported.
     pub logs: Vec<ReplicaLog>,
-    /// Brokers of the last known ISR that have not reported. They may have more records than the chosen one.
+    /// Brokers of the last known ISR that have not reported, and after a restore all that are down if the logs are
+    /// empty. They may have more records than the chosen one.
     pub missing: Vec<NodeId>,
     /// Why the shard cannot be recovered now.
     pub obstacle: Option<String>,

@@ -1,6 +1,7 @@
 //! Groups and shards that a restore of the center has lost are not taken for absent, nor hidden by a mistyped id.
 
 use std::fs;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::{binary, wait};
@@ -131,4 +132,66 @@ fn topic_that_has_lost_shards_takes_no_record_until_they_are_recovered() -> Resu
             (1..=BROKERS).flat_map(|node| client.ask(node, "grown?key=a", Some("record")));
         responses.any(|(status, _)| status == 200).then_some(())
     })
+}
+
+#[test]
+fn empty_shard_waits_for_a_broker_that_may_have_its_records() -> Result<()> {
+    const RECOVER: &str = "group create single --shards 4 --recover-id 2";
+    // The default of `placement.unclean_wait_ms`, and time for the election.
+    const WAIT: Duration = Duration::from_secs(35);
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (mut fleet, client) = Fleet::start(data.path())?;
+    let (ctl, backup) = (fleet.center.ctl(), data.path().join("backup"));
+    ctl.run("cluster balance manual")?;
+    ctl.run("group create single --shards 1 --replicas 1")?;
+    ctl.run(&format!("snapshot save {}", backup.display()))?;
+    ctl.run("group update single --shards 4")?;
+    let holder = wait::until("a write", DEADLINE, || {
+        let is_accepted = |node: &u64| {
+            let response = client.ask(*node, "single?shard=1", Some("kept"));
+            response.is_ok_and(|(status, _)| status == 200)
+        };
+        (1..=BROKERS).find(is_accepted)
+    })?;
+    fleet.restore(&backup)?;
+    fleet.shows("cluster health", RECOVER)?;
+    fleet.kill(holder)?;
+    fleet.shows("broker list", "fenced")?;
+    ctl.retry(RECOVER, DEADLINE)?;
+    wait::outlast("the wait for unknown replicas", WAIT);
+    let preview = ctl.run("shard recover single/1 --dry-run")?;
+    ensure!(
+        preview.contains(&format!("may have more: broker {holder}")),
+        "{preview}"
+    );
+    let (code, printed) = ctl.outcome("shard recover single/1")?;
+    ensure!(
+        code != 0 && printed.contains(&format!("may have more: {holder}")),
+        "{printed}"
+    );
+    fleet.spawn(holder)?;
+    wait::until("the record", DEADLINE, || {
+        let mut responses = (1..=BROKERS).flat_map(|node| client.ask(node, "single/1", None));
+        responses
+            .any(|(_, text)| text.contains("kept"))
+            .then_some(())
+    })
+}
+
+#[test]
+fn recovery_with_too_few_brokers_names_a_remedy_that_works() -> Result<()> {
+    let data = TempDir::new_in(binary::scratch()?)?;
+    let (mut fleet, _client) = restored(&data)?;
+    let ctl = fleet.center.ctl();
+    fleet.kill(BROKERS)?;
+    fleet.shows("broker list", "fenced")?;
+    let (code, printed) = ctl.outcome(&format!("{RECOVER_GROWN} --replicas 2"))?;
+    ensure!(
+        code != 0 && printed.contains("placement-ctl group update"),
+        "{printed}"
+    );
+    let (code, printed) = ctl.outcome("group update grown --replicas 1")?;
+    ensure!(code != 0 && printed.contains("--min-isr 1"), "{printed}");
+    ctl.run("group update grown --replicas 1 --min-isr 1")?;
+    ctl.retry(RECOVER_GROWN, DEADLINE).map(drop)
 }

@@ -75,16 +75,19 @@ fn shard_preview(
         last_epoch: log.last_epoch,
         end: log.end,
     });
+    let holders = controller::possible_holders(state, id, reports);
+    let replicas_agree =
+        holders.is_empty() && first.is_some() && shard.replicas().all(|node| ends(node) == first);
+    let unreported = shard
+        .last_known_isr()
+        .filter(|broker| log(*broker).is_none() && !holders.contains(broker));
     Some(Preview {
         shard: shard_name(state, id),
         shard_epoch: shard.shard_epoch,
         chosen: chosen.as_ref().ok().copied(),
-        replicas_agree: first.is_some() && shard.replicas().all(|node| ends(node) == first),
+        replicas_agree,
         logs: logs.collect(),
-        missing: shard
-            .last_known_isr()
-            .filter(|broker| log(*broker).is_none())
-            .collect(),
+        missing: unreported.chain(holders.iter().copied()).collect(),
         obstacle: chosen.err(),
     })
 }

@@ -137,6 +137,24 @@ fn warning(name: &str, brokers: &[ReasonView], running: &[NodeId]) -> String {
     if !is_known {
         return format!("{lost}\nNo replica is known to be complete.");
     }
+    let is_unverified = |broker: &ReasonView| {
+        broker
+            .sync
+            .as_ref()
+            .is_some_and(|sync| *sync == InSync::Unverified)
+    };
+    let down = Vec::from_iter(
+        brokers
+            .iter()
+            .map(|broker| broker.node)
+            .filter(|node| !running.contains(node)),
+    );
+    if complete.is_empty() && !down.is_empty() && brokers.iter().any(is_unverified) {
+        return format!(
+            "{lost}\nThe center was restored, so a broker that is down may have more: {}.",
+            cell(&down)
+        );
+    }
     if complete.is_empty() {
         return format!(
             "{lost}\nAll brokers that were in sync last are running, so waiting gains nothing."

@@ -105,7 +105,7 @@ fn text(preview: &Previews) -> String {
             .collect();
         let note = match (&shard.obstacle, &shard.missing) {
             (None, missing) if !missing.is_empty() => {
-                format!("down and in sync last: broker {}", cell(missing))
+                format!("down, and may have more: broker {}", cell(missing))
             }
             (obstacle, _) => cell(obstacle),
         };

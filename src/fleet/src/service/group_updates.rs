@@ -180,6 +180,17 @@ fn change_of(state: &State, group: &Group, update: &Update, is_exact: bool) -> R
             ..policy
         }
     });
+    if let Some(Policy {
+        replicas, min_isr, ..
+    }) = policy
+        && named_min_isr.is_none()
+        && (1..min_isr).contains(&replicas)
+    {
+        let message = format!(
+            "min_isr must be from 1 to {replicas}, and never falls by itself: name it too, as with --min-isr {replicas}"
+        );
+        return Err(Rejection::Invalid(message).into());
+    }
     if update.shards > Some(shards) {
         check_remapping(group, update)?;
         // `apply` places the added shards, and knows nothing of addresses.

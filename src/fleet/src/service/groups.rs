@@ -113,7 +113,18 @@ impl<'a> Groups<'a> {
                 Origin::Recovered(id) => {
                     self.store.require(Feature::IDENTITIES).await?;
                     check_recovered_id(self.store, self.leader, &group, id).await?;
-                    self.propose(group).await
+                    let exists = self.store.local().read(|state| state.group(id).is_some());
+                    match self.propose(group).await {
+                        Err(ServiceError::Placement(shortage @ Rejection::TooFewNodes { .. }))
+                            if exists =>
+                        {
+                            Err(ServiceError::Harmful(format!(
+                                "{shortage}; a group that exists keeps its policy, so start more brokers, or first \
+                                 lower its replicas with `placement-ctl group update`"
+                            )))
+                        }
+                        recovered => recovered,
+                    }
                 }
             }
         };
