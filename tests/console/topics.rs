@@ -165,7 +165,8 @@ fn topics_are_listed_with_their_sizes_and_warn_of_ignored_settings() -> Result<(
         "known for 3 of 4 partitions",
     ])?;
     browser.screenshot("topics-sizes")?;
-    browser.ensure_no_errors(None)
+    // The center has refused the two settings.
+    browser.ensure_no_errors(Some("status of 400"))
 }
 
 #[test]

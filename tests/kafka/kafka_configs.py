@@ -95,6 +95,8 @@ def configs_of_applications_are_kept_or_refused(directory: Path) -> None:
 def setting_that_does_not_compact_needs_no_keys(directory: Path) -> None:
     fleet = Fleet(directory)
     fleet.create(TOPIC, 1)
+    # Otherwise the center refuses the value, which 0.8.0 may have stored.
+    fleet.ctl("broker config placement.own_settings=compaction")
     fleet.ctl(f"group settings {TOPIC} compaction=off retention=1h")
     until("the settings", lambda: fleet.configs(TOPIC)["retention.ms"] == "3600000")
     write(TOPIC, {1: b"without a key"})

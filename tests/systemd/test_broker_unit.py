@@ -106,7 +106,7 @@ class CenterUpgrade(Brokers):
         for machine in self.machines:
             machine.install("next")
         for machine in self.machines:
-            self.first.until(f"placement-ctl member check {machine.number}")
+            self.first.until(f"placement-ctl member check 10.0.0.{machine.number}")
             machine.run("systemctl restart placement-center")
             self.first.run("placement-ctl status --all --watch")
             self.await_writes()

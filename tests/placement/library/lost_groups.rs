@@ -38,6 +38,18 @@ fn restored(data: &TempDir) -> Result<(Fleet, Client)> {
     Ok((fleet, client))
 }
 
+/// Kills a broker, and waits for its fence.
+fn lose(fleet: &mut Fleet, node: u64) -> Result<()> {
+    fleet.kill(node)?;
+    wait::until("the fence", DEADLINE, || {
+        let listed = fleet.center.ctl().run("broker list --no-headers").ok()?;
+        let row = listed
+            .lines()
+            .find(|row| row.starts_with(&format!("{node} ")))?;
+        row.contains("fenced").then_some(())
+    })
+}
+
 #[test]
 fn mistyped_id_is_refused_with_the_right_one() -> Result<()> {
     let data = TempDir::new_in(binary::scratch()?)?;
@@ -155,8 +167,7 @@ fn empty_shard_waits_for_a_broker_that_may_have_its_records() -> Result<()> {
     })?;
     fleet.restore(&backup)?;
     fleet.shows("cluster health", RECOVER)?;
-    fleet.kill(holder)?;
-    fleet.shows("broker list", "fenced")?;
+    lose(&mut fleet, holder)?;
     ctl.retry(RECOVER, DEADLINE)?;
     wait::outlast("the wait for unknown replicas", WAIT);
     let preview = ctl.run("shard recover single/1 --dry-run")?;
@@ -183,8 +194,7 @@ fn recovery_with_too_few_brokers_names_a_remedy_that_works() -> Result<()> {
     let data = TempDir::new_in(binary::scratch()?)?;
     let (mut fleet, _client) = restored(&data)?;
     let ctl = fleet.center.ctl();
-    fleet.kill(BROKERS)?;
-    fleet.shows("broker list", "fenced")?;
+    (3..=BROKERS).try_for_each(|node| lose(&mut fleet, node))?;
     let (code, printed) = ctl.outcome(&format!("{RECOVER_GROWN} --replicas 2"))?;
     ensure!(
         code != 0 && printed.contains("placement-ctl group update"),
