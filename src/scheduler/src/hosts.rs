@@ -11,7 +11,7 @@ pub struct Hosts<'a>(Vec<&'a Node>);
 
 impl<'a> Hosts<'a> {
     /// `None` if the hosts leave no choice: each broker has its own, or all have the same. Also while a broker of
-    /// the library names no host, as in an upgrade from 0.8.0: it would pass for a machine of its own, and attract copies.
+    /// the library names no host, as in an upgrade: it would pass for a machine of its own, and attract copies.
     pub fn among(brokers: impl Iterator<Item = &'a Node>, rules: &Rules) -> Option<Hosts<'a>> {
         let brokers = Vec::from_iter(brokers.filter(|broker| counts_for_spread(broker, rules)));
         let hosts = BTreeSet::from_iter(brokers.iter().map(|broker| host(broker)));

@@ -55,12 +55,15 @@ pub fn check_access(browser: &Browser, fixture: &Fixture) -> Result<()> {
     browser.sees(&["app/color"])?;
     let token = browser
         .read("return Object.entries(sessionStorage).find(([key]) => key.includes('token'))[1]")?;
+    // Not from the page, which reloads.
+    let url = fixture.url()? + "/v1/status";
+    let status = || ureq::get(&url).header("token", &token).call();
+    status()?;
     browser.click("Sign out")?;
+    browser.until("the end of the token", || {
+        matches!(status(), Err(ureq::Error::StatusCode(401))).then_some(())
+    })?;
     browser.sees(&["Sign in"])?;
-    let script = format!(
-        "return fetch('/v1/status', {{headers: {{token: '{token}'}}}}).then(({{status}}) => `${{status}}`)"
-    );
-    assert_eq!(browser.read(&script)?, "401");
     browser.fill("name", "root")?;
     browser.fill("password", "first secret")?;
     browser.click("Sign in")?;
