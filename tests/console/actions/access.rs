@@ -68,7 +68,8 @@ pub fn check_access(browser: &Browser, fixture: &Fixture) -> Result<()> {
     browser.fill("password", "first secret")?;
     browser.click("Sign in")?;
     browser.closed()?;
-    browser.go("audit")?;
+    // The brokers have no login, so their denied calls fill the first page.
+    browser.go("audit?text=authentication")?;
     browser.sees(&["enable authentication", "root", "authentication failed"])?;
     browser.screenshot("audit-users")?;
     browser.go("users")?;
