@@ -144,15 +144,12 @@ pub struct NodeStatus {
     pub stall: Option<String>,
 }
 
-/// What a connected link reports as its protocol.
-pub const LINK_PROTOCOL: &str = "grpc";
-
 /// The protocol of a member's link to another member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LinkProtocol {
     /// The other member's id.
     pub id: u64,
-    /// `grpc`; absent while the link is not connected.
+    /// `grpc`, or `v1` if the other member supports only peer protocol 1; absent while the link is not connected.
     pub protocol: Option<String>,
 }
 

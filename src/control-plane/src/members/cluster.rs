@@ -295,7 +295,7 @@ impl Cluster {
             id: link.node_id,
             protocol: self
                 .negotiated(link.node_id)
-                .map(|_| rest::members::LINK_PROTOCOL.to_owned()),
+                .map(|link| link.protocol.name().to_owned()),
         });
         let initial_format = self.state.is_directory_new().then_some(self.initial_format);
         let mut features = super::features::capabilities(initial_format);

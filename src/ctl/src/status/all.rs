@@ -160,7 +160,7 @@ fn row(report: &MemberStatus) -> Vec<String> {
     ]
 }
 
-/// The protocol of each link, such as `2:grpc,3:down`.
+/// The protocol of each link, such as `2:grpc,3:v1,4:down`.
 fn links(status: &NodeStatus) -> String {
     if status.links.is_empty() {
         return dash();
@@ -252,7 +252,7 @@ mod tests {
             integrity: None,
             features: Vec::new(),
             data_format: None,
-            links: [(1, Some("grpc")), (2, Some("grpc")), (3, None)]
+            links: [(1, Some("grpc")), (2, Some("v1")), (3, None)]
                 .map(|(id, protocol)| LinkProtocol {
                     id,
                     protocol: protocol.map(str::to_owned),
@@ -401,7 +401,7 @@ mod tests {
                 "2",
                 "min",
                 "1.2.3",
-                "1:grpc,2:grpc,3:down"
+                "1:grpc,2:v1,3:down"
             ]
         );
         assert_eq!(

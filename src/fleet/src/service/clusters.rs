@@ -185,8 +185,8 @@ impl Clusters<'_> {
         let what = format!("set the limits of {name} to {}", wording::value(&change));
         let changing = async {
             let cluster = self.store.cluster(name).await?;
-            self.leader
-                .update(PartialUpdate::Limits(cluster, change))
+            self.store
+                .update(self.leader, cluster, PartialUpdate::Limits(cluster, change))
                 .await
         };
         audit_change(&what, changing).await

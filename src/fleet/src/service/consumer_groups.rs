@@ -267,7 +267,7 @@ impl ConsumerGroups<'_> {
         Ok((is_wanted, Lookups::new()))
     }
 
-    /// Empty if no leader responds.
+    /// What an older leader, or none, cannot tell is left out.
     async fn observed(self, groups: Vec<GroupId>) -> Result<Observed> {
         let mut observed = Observed::default();
         for request in [

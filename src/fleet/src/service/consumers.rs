@@ -13,7 +13,7 @@ use data_path::members::features::Feature;
 use native_api::JoinOptions;
 use native_api::join_options::Start;
 use placement_model::entity::{GroupId, Millis, NodeId, ShardId};
-use placement_model::unlogged::liveness::{Heartbeat, HeartbeatAck};
+use placement_model::unlogged::liveness::Heartbeat;
 use placement_model::unlogged::offsets::{Extents, LATEST};
 use placement_model::{
     Command, ConsumptionChange, NewConsumer, OffsetCommit, Rejection, Session, ShardLeader, State,
@@ -218,8 +218,18 @@ impl Consumers<'_> {
         heartbeats: Vec<Heartbeat>,
         polls: Vec<(NodeId, Millis)>,
     ) -> Result<Vec<Option<Millis>>> {
-        let request = BrokerRequest::Polls(heartbeats, polls);
-        let acks: Vec<Option<HeartbeatAck>> = self.leader.ask(request).await?;
+        let acks = match self
+            .leader
+            .ask_once(&BrokerRequest::Polls(heartbeats.clone(), polls))
+            .await?
+        {
+            Some(BrokerResponse::Heartbeats(acks)) => acks,
+            _ => {
+                self.leader
+                    .ask(BrokerRequest::Heartbeats(heartbeats))
+                    .await?
+            }
+        };
         let drift = self.leader.lease_times().drift.into();
         Ok(acks
             .into_iter()

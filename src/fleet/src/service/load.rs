@@ -174,7 +174,7 @@ impl Load<'_> {
     }
 
     /// The cluster's intents as the Raft leader sees them, which knows whether a replica fits anywhere, and whether
-    /// balancing is paused. `None` if no leader responds.
+    /// balancing is paused. `None` if the leader runs version 0.2.0.
     pub(super) async fn intents(self, cluster: ClusterId) -> Result<Option<Vec<Intent>>> {
         let request = LoadRequest::Intents(cluster, self.store.local().revision());
         Ok(

@@ -12,7 +12,8 @@ use placement_model::unlogged::crashes::{CrashReport, CrashSign, CrashedPeer};
 use placement_model::unlogged::health::{Readiness, ShardReport};
 use placement_model::unlogged::offsets::Offsets;
 use placement_model::{
-    BATCH_MAX, Command, ConfigChange, GroupChange, LAST_OUTAGE, NewAddress, STATE_MACHINE, Session,
+    BATCH_MAX, Command, ConfigChange, GroupChange, LAST_OUTAGE, NewAddress, Rejection,
+    STATE_MACHINE, Session,
 };
 use std::time::Duration;
 use tokio::time::Instant;
@@ -46,7 +47,16 @@ impl ShardReports<'_> {
             }
         }
         let request = BrokerRequest::ReportShards(session, report.clone());
-        let is_recorded: bool = self.leader.ask(request).await?;
+        let recorded: Option<bool> = self
+            .leader
+            .ask_if_supported(session.node.cluster, request)
+            .await?;
+        let too_old = || {
+            Rejection::Waiting(
+                "the center's leader is of a version without shard reports".to_owned(),
+            )
+        };
+        let is_recorded = recorded.ok_or_else(too_old)?;
         // The shards then wait for the slow one, or for the next report.
         if let Err(error) = self.finish_handovers(session, &report).await {
             log::debug!("cannot finish single handovers: {error}");
@@ -231,10 +241,13 @@ impl ShardReports<'_> {
         Ok(())
     }
 
-    /// What a shard's leader has reported.
+    /// What a shard's leader has reported; empty if the center's leader is too old to know.
     pub async fn offsets(self, cluster: &ClusterName, id: ShardId) -> Result<Offsets> {
-        self.store.known_cluster(cluster).await?;
-        self.leader.ask(BrokerRequest::Offsets(id)).await
+        let cluster = self.store.known_cluster(cluster).await?;
+        let found = self
+            .leader
+            .ask_if_supported(cluster, BrokerRequest::Offsets(id));
+        Ok(found.await?.unwrap_or_default())
     }
 
     /// What has been reported so far.

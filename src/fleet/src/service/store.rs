@@ -1,6 +1,7 @@
 //! Access to the placement state. Commands go through the leader like other writes; reads use this member's state.
 
 use super::Placement;
+use super::leader::Leader;
 use super::names::{ClusterName, SessionName, ShardName};
 use super::{Result, Versioned};
 use consensus::StateMachine;
@@ -10,6 +11,7 @@ use data_path::members::features::{Feature, Gate};
 use data_path::raft::reply::{FromReply, replies, typed};
 use data_path::raft::{Deadline, Interrupted, Raft};
 use placement_model::entity::*;
+use placement_model::unlogged::edit::PartialUpdate;
 use placement_model::{Command, Reply, Session, State};
 use state::machine::{self, Machine};
 use state::placement::{PlacementReader, PlacementReply};
@@ -143,6 +145,22 @@ impl<'a> Store<'a> {
         }
     }
 
+    /// Makes a partial update, and returns its revision. It is atomic unless the leader runs version 0.3.0 or older.
+    pub(super) async fn update(
+        self,
+        leader: Leader<'_>,
+        cluster: ClusterId,
+        update: PartialUpdate,
+    ) -> Result<u64> {
+        match leader.update(cluster, &update).await? {
+            Some(reply) => Ok(accepted::<()>(reply)?.1),
+            None => {
+                let (command, _) = self.read(|state| Ok(update.command(state)?)).await?;
+                self.change(command).await
+            }
+        }
+    }
+
     /// Makes assignment shards wait for room, if they could exceed a cap once there are `added` more. If that fails,
     /// the request goes on, and the next one tries again.
     pub(super) async fn enforce_caps(self, cluster: ClusterId, added: u32) {
@@ -225,9 +243,7 @@ impl<'a> Store<'a> {
     }
 }
 
-pub(super) fn accepted<T: FromReply<Reply, Placement>>(
-    placed: PlacementReply,
-) -> Result<Versioned<T>> {
+fn accepted<T: FromReply<Reply, Placement>>(placed: PlacementReply) -> Result<Versioned<T>> {
     match placed.reply {
         Reply::Refused(rejection) => Err(rejection.into()),
         reply => Ok((typed(reply)?, placed.revision)),

@@ -28,21 +28,21 @@ pub enum BrokerRequest {
     ReportLogEnds(Session, Vec<LogEnd>),
     /// See `Core::log_ends`.
     LogEnds(ShardId),
-    /// See `Core::expired_leases`.
+    /// See `Core::expired_leases`. A leader of version 0.1.0 sends an empty response.
     ExpiredLeases(ClusterId),
     /// Sent only once every member supports load reports.
     Load(LoadRequest),
-    /// See `Core::record_shards`.
+    /// See `Core::record_shards`. To this and the following requests, version 0.2.0 sends an empty response.
     ReportShards(Session, ShardReport),
     /// See `Core::readiness`; if `complete`, after `Core::reports_due_in`.
     Readiness { cluster: ClusterId, complete: bool },
-    /// The same, with [`Readiness::runs`].
+    /// The same, from a member that can decode [`Readiness::runs`].
     ReadinessWithRuns { cluster: ClusterId, complete: bool },
     /// See `Core::record_extents`.
     ReportExtents(Session, Extents),
     /// See `Core::extents`.
     Extents(BTreeSet<GroupId>),
-    /// Replaces `ReportExtents`.
+    /// Replaces `ReportExtents`. To this and the next five requests, version 0.5.0 sends an empty response.
     ReportOffsets(Session, Offsets),
     /// See `Core::offsets`.
     Offsets(ShardId),
@@ -58,25 +58,25 @@ pub enum BrokerRequest {
     ScalingStatus(ShardId),
     /// See `Core::newer_bytes`.
     NewerBytes(ClusterId, ShardId),
-    /// See `Core::awaited`.
+    /// See `Core::awaited`. Version 0.5.0 sends an empty response.
     Awaited(Session),
-    /// See `Core::lost_shards`.
+    /// See `Core::lost_shards`. Version 0.6.0 sends an empty response.
     LostShards(ClusterId),
-    /// See `Core::record_crash_sign`.
+    /// See `Core::record_crash_sign`. Version 0.6.0 sends an empty response.
     Crash(CrashSign),
-    /// See `Core::lag_statuses`.
+    /// See `Core::lag_statuses`. Version 0.6.0 sends an empty response.
     LagStatuses(Vec<GroupId>),
-    /// Asks for the registrations that obey the limits on copies.
+    /// Asks for the registrations that obey the limits on copies. Version 0.6.0 sends an empty response.
     CopyLimiters,
-    /// Asks for the load of some shards on their leaders.
+    /// Asks for the load of some shards on their leaders. Version 0.6.0 sends an empty response.
     LeaderLoads(ClusterId, Vec<ShardId>),
-    /// See `Core::setbacks`.
+    /// See `Core::setbacks`. Version 0.7.0 sends an empty response.
     Setbacks(Vec<GroupId>),
-    /// See `Core::stuck_shards`.
+    /// See `Core::stuck_shards`. Version 0.7.0 sends an empty response.
     StuckShards(GroupId),
-    /// Asks for the sizes of some groups of a cluster.
+    /// Asks for the sizes of some groups of a cluster. Version 0.7.0 sends an empty response.
     GroupSizes(ClusterId, Vec<GroupId>),
-    /// Finds a leader before the next request is sent.
+    /// Asks whether the leader takes the next request. Version 0.3.0 sends an empty response.
     TakesUpdates,
     /// Proposes a partial update, with the bytes that sign its command.
     Update(Box<PartialUpdate>, Vec<u8>),
@@ -128,7 +128,7 @@ pub enum LoadRequest {
     Simulate(ClusterId, Domain, Vec<WhatIf>),
     /// See `Core::within_watermarks`.
     WithinWatermarks(NewPlan),
-    /// See `Core::intents`; as of this revision or a later one.
+    /// See `Core::intents`; as of this revision or a later one. A leader of version 0.2.0 sends an empty response.
     Intents(ClusterId, u64),
 }
 
