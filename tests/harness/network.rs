@@ -71,13 +71,14 @@ struct Members {
 }
 
 impl Shared {
-    /// When a link has carried these bytes, if it is throttled.
-    fn reserve(&self, link: Link, bytes: usize) -> Option<Instant> {
+    /// When a link has carried bytes that were ready at `ready`, if it is throttled. The present plays no part, so a
+    /// busy machine does not lower the rate.
+    fn reserve(&self, link: Link, bytes: usize, ready: Instant) -> Option<Instant> {
         let rate = self.faults.borrow().get(&link)?.rate?;
         self.throttled_bytes.fetch_add(bytes as u64, Relaxed);
         let mut busy = self.busy.lock().unwrap_or_else(PoisonError::into_inner);
-        let free = busy.entry(link).or_insert_with(Instant::now);
-        *free = Instant::now().max(*free) + Duration::from_secs(bytes as u64) / rate;
+        let free = busy.entry(link).or_insert(ready);
+        *free = ready.max(*free) + Duration::from_secs(bytes as u64) / rate;
         Some(*free)
     }
 
@@ -318,8 +319,7 @@ async fn pump(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, link: Link, share
     };
     let writing = async move {
         while let Some((due, chunk)) = chunks_rx.recv().await {
-            tokio::time::sleep_until(due.max(shared.reserve(link, chunk.len()).unwrap_or(due)))
-                .await;
+            tokio::time::sleep_until(shared.reserve(link, chunk.len(), due).unwrap_or(due)).await;
             let passed = wait_until_open(&mut faults, link).await.is_ok();
             if !passed || to.write_all(&chunk).await.is_err() {
                 return;
