@@ -79,7 +79,7 @@ impl Content {
 pub(super) struct Expected {
     /// For each shard, every state since the last acknowledged one.
     states: [Vec<Content>; 3],
-    /// For each shard, the states that the last acknowledged batch has replaced.
+    /// For each shard, the states that the last acknowledged batch, or a change after it, has replaced.
     replaced: [Vec<Content>; 3],
     /// The shard and the content of a file that a fault has hit.
     pub(super) bad_file: Option<(ShardId, Vec<u8>)>,
@@ -266,6 +266,8 @@ impl Run {
         check: fn(&mut Run) -> Result<(), String>,
     ) -> Result<(Vec<Image>, Expected), String> {
         let covered = self.expected.states.each_ref().map(|all| all.len() - 1);
+        // Closing a segment writes no batch, so after such a sync the earlier batch is still the last.
+        let has_batch = self.log.wal.unsealed_bytes() > 0;
         let job = self.log.start_sync();
         self.change_some(2);
         check(self)?;
@@ -278,7 +280,10 @@ impl Run {
                 states, replaced, ..
             } = &mut self.expected;
             for ((states, replaced), covered) in states.iter_mut().zip(replaced).zip(covered) {
-                *replaced = states.drain(..covered).collect();
+                if has_batch {
+                    replaced.clear();
+                }
+                replaced.extend(states.drain(..covered));
             }
         }
         Ok((images, before))
