@@ -46,6 +46,8 @@ impl Fixture {
         for port in DIALED_PORTS {
             // Bound but not listening: connections are refused, and cannot reach another program.
             let socket = TcpSocket::new_v4()?;
+            // The closed connections of an earlier test's members would otherwise hold the port for a minute.
+            socket.set_reuseaddr(true)?;
             let what = format!("port {port} to be free");
             wait::until(&what, DEADLINE, || socket.bind(address(port)).ok())?;
             dialed.push(socket);
