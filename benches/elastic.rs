@@ -15,6 +15,7 @@ use placement_broker::{Broker, Delivery, FileLog, Options, Producer};
 use placement_client::Client;
 use placement_client::broker::Registration;
 use placement_client::cluster::{ClusterName, Layout, cluster, key_hash};
+use protocol::placement::v1;
 use tokio::time::{sleep, timeout};
 
 const DEADLINE: Duration = Duration::from_secs(300);
@@ -181,17 +182,16 @@ async fn keep_polling(mut consumer: placement_client::Consumer) {
 
 /// The median times of a roll, which is a split into one shard, and of the heartbeat of a consumer with all shards.
 async fn sealed_costs(center: &Cluster, client: &Client, sealed: u32) -> Result<()> {
-    let mut service = native_api::consumer_service_client::ConsumerServiceClient::connect(
-        center.urls().remove(0),
-    )
-    .await?;
-    let consumer = native_api::Consumer {
+    let mut service =
+        v1::consumer_service_client::ConsumerServiceClient::connect(center.urls().remove(0))
+            .await?;
+    let consumer = v1::Consumer {
         cluster: Some(name()),
         group: GROUP.to_owned(),
         name: "timed".to_owned(),
         incarnation: vec![1; 16].into(),
     };
-    let mut request = native_api::ConsumeRequest {
+    let mut request = v1::ConsumeRequest {
         consumer: Some(consumer),
         ..Default::default()
     };

@@ -155,8 +155,6 @@ missing_packages() {
   if [ "$wanted" = chart ]; then
     command -v bwrap >/dev/null || echo bubblewrap
     command -v dig >/dev/null || echo bind9-dnsutils
-    # The pods of version 0.3.0 need it.
-    command -v socat >/dev/null || echo socat
   fi
   # `installation` adds the dependencies of `make installation-test`.
   if [ "$wanted" = installation ]; then

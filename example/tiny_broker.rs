@@ -17,7 +17,7 @@ use axum::{Json, Router};
 use clap::Parser;
 use placement_broker::client::cluster::cluster;
 use placement_broker::{
-    Broker, Bytes, Error, FileLog, Flags, NewBatch, Sequence, SplitManifest, WriteOnce,
+    Broker, Bytes, Error, FileLog, Flags, NewBatch, Port, Sequence, SplitManifest, WriteOnce,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -35,10 +35,10 @@ struct Arguments {
     #[arg(long, default_value = "main")]
     cluster: String,
     /// Write large batches once: never, if-new (in a new directory, or as in its last run) or always.
-    #[arg(long, default_value = "if-new")]
+    #[arg(long, default_value = "always")]
     write_once: WriteOnce,
     /// Split the manifest of a log with many segments: never, if-new or always.
-    #[arg(long, default_value = "if-new")]
+    #[arg(long, default_value = "always")]
     split_manifest: SplitManifest,
     /// On SIGTERM, go on serving for up to this time, such as 5m, while a shard needs this broker.
     #[arg(long, value_name = "TIME", default_value = "0s", value_parser = placement_broker::parse_duration)]
@@ -55,16 +55,11 @@ async fn main() -> anyhow::Result<()> {
         .options(flags.registration(cluster("tiny", &arguments.cluster))?)
         .fail_over_fast()
         .safe_stop(arguments.safe_stop);
-    // Only checks the port: until the broker has started, a client is better refused than kept waiting.
-    drop(
-        TcpListener::bind(flags.listen())
-            .await
-            .context("--listen")?,
-    );
+    let port = Port::reserve(flags.listen()).await.context("--listen")?;
 
     let open = FileLog::opener_with(arguments.write_once, arguments.split_manifest);
     let (broker, running) = Broker::start(center, options, open).await?;
-    let listener = TcpListener::bind(flags.listen()).await?;
+    let listener = port.listen()?;
 
     let routes = Router::new()
         .route("/{topic}", post(produce).get(status))

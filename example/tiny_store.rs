@@ -14,13 +14,13 @@ use std::time::Duration;
 use anyhow::Context;
 use axum::Router;
 use axum::extract::{Path, Query, State};
-use axum::http::{Method, StatusCode, Uri};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use clap::Parser;
 use placement_broker::client::cluster::{NewGroup, cluster, key_hash};
 use placement_broker::{
-    Broker, Bytes, Error, FileLog, Flags, Record, Sequence, ShardId, Snapshot, SplitManifest,
+    Broker, Bytes, Error, FileLog, Flags, Port, Record, Sequence, ShardId, Snapshot, SplitManifest,
     StateMachine, WriteOnce,
 };
 use prost::Message;
@@ -63,7 +63,7 @@ impl Store {
 }
 
 /// The result of a command that stores a value. It names the command, because a repeat of a sequence returns the first
-/// result whatever its own command is. Increments have none: version 0.6.0 passes stored results on to its clients.
+/// result whatever its own command is. Increments have none, since their result is the new value.
 fn receipt(command: &[u8]) -> Bytes {
     format!("{RECEIPT_PREFIX}{:x}", key_hash(command)).into()
 }
@@ -107,10 +107,10 @@ struct Arguments {
     #[command(flatten)]
     flags: Flags,
     /// Write large batches once: never, if-new (in a new directory, or as in its last run) or always.
-    #[arg(long, default_value = "if-new")]
+    #[arg(long, default_value = "always")]
     write_once: WriteOnce,
     /// Split the manifest of a log with many segments: never, if-new or always.
-    #[arg(long, default_value = "if-new")]
+    #[arg(long, default_value = "always")]
     split_manifest: SplitManifest,
     /// On SIGTERM, go on serving for up to this time, such as 5m, while a shard needs this broker.
     #[arg(long, value_name = "TIME", default_value = "0s", value_parser = placement_broker::parse_duration)]
@@ -127,12 +127,10 @@ async fn main() -> anyhow::Result<()> {
         .fail_over_fast()
         .safe_stop(arguments.safe_stop)
         .state_machine(|_group| true, Store::default);
+    let port = Port::reserve(flags.listen()).await.context("--listen")?;
     let open = FileLog::opener_with(arguments.write_once, arguments.split_manifest);
     let (broker, running) = Broker::start(flags.client()?, options, open).await?;
-    let listener = TcpListener::bind(flags.listen())
-        .await
-        .context("--listen")?;
-    let clients = Clients(broker.clone(), listener);
+    let clients = Clients(broker.clone(), port.listen()?);
     let routes = Router::new()
         .route("/{table}/{key}", get(read).put(write).post(write))
         .with_state(broker.clone());
@@ -158,13 +156,13 @@ impl axum::serve::Listener for Clients {
 
 type Target = Path<(String, String)>;
 
-async fn read(State(broker): State<Broker>, Path((table, key)): Target, uri: Uri) -> Response {
+async fn read(State(broker): State<Broker>, Path((table, key)): Target) -> Response {
     let result = async {
         let shard = broker.confirmed_shard_of(&table, &key).await?;
         let value = look_up(&broker, shard, key.into()).await?;
         value.ok_or_else(|| Error::NotFound("such key".into()))
     };
-    respond(&broker, result.await, &uri)
+    respond(result.await)
 }
 
 async fn look_up(broker: &Broker, shard: ShardId, key: Bytes) -> Result<Option<Bytes>, Error> {
@@ -186,7 +184,7 @@ async fn write(
     State(broker): State<Broker>,
     Path((table, key)): Target,
     Query(once): Query<Once>,
-    (method, uri): (Method, Uri),
+    method: Method,
     body: Bytes,
 ) -> Response {
     let result = async {
@@ -224,18 +222,14 @@ async fn write(
         Ok(response)
     };
     match result.await.transpose() {
-        Some(result) => respond(&broker, result, &uri),
+        Some(result) => respond(result),
         None => (StatusCode::CONFLICT, "this sequence has been used before\n").into_response(),
     }
 }
 
-fn respond(broker: &Broker, result: Result<Bytes, Error>, uri: &Uri) -> Response {
+fn respond(result: Result<Bytes, Error>) -> Response {
     let status = match &result {
         Ok(_) => StatusCode::OK,
-        // A leader of version 0.6.0 serves only the clients that come to it.
-        Err(Error::Outdated(node)) if let Some(leader) = address_of(broker, *node) => {
-            return Redirect::temporary(&format!("http://{leader}{uri}")).into_response();
-        }
         Err(Error::NotFound(_)) => StatusCode::NOT_FOUND,
         Err(Error::Invalid(_)) => StatusCode::BAD_REQUEST,
         Err(Error::OutOfSequence(_)) => StatusCode::CONFLICT,
@@ -244,10 +238,4 @@ fn respond(broker: &Broker, result: Result<Bytes, Error>, uri: &Uri) -> Response
         Err(_) => StatusCode::SERVICE_UNAVAILABLE,
     };
     (status, result.map_err(|error| format!("{error}\n"))).into_response()
-}
-
-fn address_of(broker: &Broker, node: u32) -> Option<String> {
-    let view = broker.view();
-    let layout = view.layout();
-    layout.nodes.get(&node)?.addresses.first().cloned()
 }

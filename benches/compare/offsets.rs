@@ -45,7 +45,6 @@ async fn cost(is_fenced: bool, seconds: f64) -> Result<f64> {
     let broker = client
         .register(&Registration::new(name.clone(), 1)?, |_| {})
         .await?;
-    center.member(1)?.ctl().run("data-format raise 4 --yes")?;
     client
         .create_assignment_group(&name, "orders", 1, Rules::default())
         .await?;

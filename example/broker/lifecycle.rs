@@ -43,10 +43,10 @@ pub struct Serve {
     #[arg(long, default_value_t = 200_000)]
     requests: u32,
     /// Write large batches once: never, if-new (in a new directory, or as in its last run) or always.
-    #[arg(long, default_value = "if-new")]
+    #[arg(long, default_value = "always")]
     write_once: WriteOnce,
     /// Split the manifest of a log with many segments: never, if-new or always.
-    #[arg(long, default_value = "if-new")]
+    #[arg(long, default_value = "always")]
     split_manifest: SplitManifest,
     /// Maximum follower lag in milliseconds before it leaves the ISR. By default 10000, and less for an outlier.
     #[arg(long)]

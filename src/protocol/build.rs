@@ -5,8 +5,6 @@ use std::env;
 use std::error::Error;
 use std::path::PathBuf;
 
-use prost_build::{Config, Service, ServiceGenerator};
-
 /// The etcd client API.
 const ETCD: [&str; 4] = [
     "proto/etcd/auth.proto",
@@ -15,16 +13,16 @@ const ETCD: [&str; 4] = [
     "proto/etcd/rpc.proto",
 ];
 
-/// The pinned files hide the current ones of the same name.
-const INCLUDES: [&str; 2] = ["pinned", "proto"];
+const INCLUDES: [&str; 1] = ["proto"];
 
-/// The native client API of version 0.3.0. The crate `native-api` has the current one.
-const NATIVE: [&str; 5] = [
-    "pinned/placement/v1/coordination.proto",
-    "pinned/placement/v1/kv.proto",
-    "pinned/placement/v1/placement.proto",
-    "pinned/placement/v1/scheduling.proto",
-    "pinned/placement/v1/shards.proto",
+/// The native client API.
+const NATIVE: [&str; 6] = [
+    "proto/placement/v1/consumers.proto",
+    "proto/placement/v1/coordination.proto",
+    "proto/placement/v1/kv.proto",
+    "proto/placement/v1/placement.proto",
+    "proto/placement/v1/scheduling.proto",
+    "proto/placement/v1/shards.proto",
 ];
 
 /// Messages that only members exchange or store. Not exposed by reflection.
@@ -51,31 +49,6 @@ const SECRET: [&str; 5] = [
     ".placement.internal.v1.UserRecord",
 ];
 
-/// The native services of version 0.2.0. Programs implement their traits, so these get no further methods.
-const FROZEN_SERVICES: [&str; 4] = [
-    "CoordinationService",
-    "KvService",
-    "PlacementService",
-    "SchedulingService",
-];
-
-/// Generates the trait of every other native service with default methods that return UNIMPLEMENTED, so that a new
-/// method breaks no implementation. Frozen traits cannot have them: they change the signatures of streaming methods.
-struct Servers {
-    frozen: Box<dyn ServiceGenerator>,
-    extensible: Box<dyn ServiceGenerator>,
-}
-
-impl ServiceGenerator for Servers {
-    fn generate(&mut self, service: Service, code: &mut String) {
-        if FROZEN_SERVICES.contains(&service.proto_name.as_str()) {
-            self.frozen.generate(service, code);
-        } else {
-            self.extensible.generate(service, code);
-        }
-    }
-}
-
 /// Settings shared by all file sets. The internal files import some public ones, which are therefore generated twice:
 /// the output must match, and the complete public set must be generated after the internal one.
 fn builder() -> tonic_prost_build::Builder {
@@ -83,6 +56,8 @@ fn builder() -> tonic_prost_build::Builder {
         // protoc 3.12 to 3.14 refuse `optional` without it, and later versions ignore it.
         .protoc_arg("--experimental_allow_proto3_optional")
         .bytes(".")
+        // Clients keep every shard in memory, and few have a lineage.
+        .boxed(".placement.v1.Shard.lineage")
         .extern_path(".etcdserverpb.WatchResponse", "crate::WatchResponse")
         .skip_debug(SECRET)
 }
@@ -103,19 +78,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     // Servers are generated separately from clients because they send `WatchClusterResponse` as pre-encoded bytes.
     let servers = out.join("servers");
     std::fs::create_dir_all(&servers)?;
-    let server = || native().build_client(false);
-    let mut config = Config::new();
-    config.service_generator(Box::new(Servers {
-        frozen: server().service_generator(),
-        extensible: server().generate_default_stubs(true).service_generator(),
-    }));
-    server()
-        .build_server(false)
+    native()
+        .build_client(false)
         .out_dir(servers)
         .extern_path(".placement.v1", "crate::placement::v1")
         .extern_path(".placement.v1.WatchClusterResponse", "crate::Encoded")
-        .compile_with_config(config, &NATIVE, &INCLUDES)?;
+        .compile_protos(&NATIVE, &INCLUDES)?;
     println!("cargo:rerun-if-changed=proto");
-    println!("cargo:rerun-if-changed=pinned");
     Ok(())
 }

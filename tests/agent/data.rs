@@ -1,9 +1,6 @@
 //! Data that the center does not know is neither overwritten nor dropped.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
-use std::os::fd::AsRawFd;
-use std::os::unix::net::UnixListener;
 
 use anyhow::{Result, ensure};
 use harness::{Cluster, wait};
@@ -81,7 +78,6 @@ fn data_that_was_restored_while_the_agent_was_down_is_not_dropped() -> Result<()
     Ok(())
 }
 
-/// As the Redis example of version 0.2.0 does.
 #[test]
 fn position_that_outlives_a_drop_is_no_data() -> Result<()> {
     let fleet = Fleet::with_script(2, HOOKS, &STORE.replace("rm -f", ":"))?;
@@ -128,33 +124,6 @@ fn with_leftover_position() -> Result<Fleet> {
         .until_ok("group create logs --shards 1 --replicas 2")?;
     fleet.wait_for_text("node2.out", "data that the center does not know")?;
     Ok(fleet)
-}
-
-#[test]
-fn redis_without_has_data_gets_a_replica_only_if_it_has_no_keys() -> Result<()> {
-    let fleet = with_leftover_position()?;
-    let data = fs::File::open(fleet.path("data2"))?;
-    let redis = UnixListener::bind(format!("/proc/self/fd/{}/redis.sock", data.as_raw_fd()))?;
-    redis.set_nonblocking(true)?;
-    let answer = |reply: &str| {
-        let (mut stream, _) = redis.accept().ok()?;
-        BufReader::new(&stream).read_line(&mut String::new()).ok()?;
-        stream.write_all(reply.as_bytes()).ok()
-    };
-    // The agent asks again only if the last reply has left the shard blocked.
-    for reply in [
-        ":1\r\n$44\r\n# Keyspace\r\ndb0:keys=1,expires=0,avg_ttl=0\r\n\r\n",
-        ":0\r\n$44\r\n# Keyspace\r\ndb5:keys=1,expires=0,avg_ttl=0\r\n\r\n",
-        "-LOADING Redis is loading the dataset in memory\r\n$12\r\n# Keyspace\r\n\r\n",
-        "",
-        "-NOAUTH Authentication required.\r\n",
-    ] {
-        wait::until("a question for Redis", DEADLINE, || answer(reply))?;
-    }
-    wait::until("a role for the empty Redis", DEADLINE, || {
-        answer(":0\r\n$12\r\n# Keyspace\r\n\r\n");
-        fleet.read("node2.out").contains("in epoch").then_some(())
-    })
 }
 
 #[test]

@@ -122,6 +122,7 @@ async fn every_lookup_has_the_port_of_the_shard_through_a_failover_and_a_restart
             cluster: Some(name.clone()),
             group: "jobs".to_owned(),
             key: "a b/+".into(),
+            ..Default::default()
         };
         let location = ShardServiceClient::new(channel.clone())
             .locate(request.clone())
@@ -247,9 +248,9 @@ fn locate_names_its_limit_on_keys() -> Result<()> {
 }
 
 #[test]
-fn first_address_waits_for_every_member_and_dns_for_a_quorum() -> Result<()> {
+fn first_address_and_dns_need_only_a_quorum() -> Result<()> {
     let [dns] = ports::several()?;
-    let config = dns_settings(dns) + "addr = \"127.0.0.{id}\"\n[storage]\ninitial_format = 1";
+    let config = dns_settings(dns) + "addr = \"127.0.0.{id}\"";
     let mut fleet = Fleet::under(Cluster::start(Plan {
         config,
         ..Plan::default()
@@ -257,24 +258,17 @@ fn first_address_waits_for_every_member_and_dns_for_a_quorum() -> Result<()> {
     fleet.configure(&LISTENER.replace("61100-61299", "61300-61399"))?;
     fleet.start_agent(1, &[])?;
     fleet.wait_serving(1)?;
-    // The first rules or assignment group of a center need every member too.
-    fleet
-        .ctl()
-        .until_ok("load settings --tolerance-percent 20")?;
     fleet.center.kill(3)?;
     fleet.center.leader_among(&[1, 2], DEADLINE)?;
     fleet.create_jobs(1, 1)?;
-    fleet.wait_for_state("jobs/0", "starting", "member 3")?;
-    resolves_to(dns, "0.jobs.leader", RCODE::NoError, &[])?;
-    fleet.center.restart(3)?;
+    fleet.wait_for_state("jobs/0", "ready", "")?;
     resolves_to(
         dns,
         "0.jobs.leader",
         RCODE::NoError,
         &[addresses(&fleet, 0)?[0][10..].parse()?],
     )?;
-    fleet.wait_for_state("jobs/0", "ready", "")?;
-    (2..=3).try_for_each(|member| fleet.center.kill(member))?;
+    fleet.center.kill(2)?;
     let dropped = resolve(dns, "0.jobs.leader").unwrap_err();
     assert_eq!(
         dropped.downcast::<std::io::Error>()?.kind(),

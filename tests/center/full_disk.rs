@@ -45,6 +45,7 @@ fn write_stalled_on_full_disk_eventually_fails() -> Result<()> {
         state_families: &[KEYS],
         block_cache_bytes: 1 << 20,
         write_buffer_bytes: 1 << 20,
+        open_files_max: None,
     };
     let (_data, mut stores) = DataDir::open(&disk.path().join("data"), &options)?;
     disk.fill(ROOM_BYTES)?;

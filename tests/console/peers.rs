@@ -35,6 +35,7 @@ pub fn acknowledge(fixture: &Fixture, broadcast: u64, node: u32, error: &str) ->
         session: Some(session),
         broadcast,
         error: error.to_owned(),
+        ..Default::default()
     };
     Runtime::new()?.block_on(async {
         let channel = client::connect(&fixture.grpc()?).await?;

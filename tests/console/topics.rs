@@ -101,27 +101,6 @@ fn size_is_listed_by_every_member_and_is_a_lower_bound_without_a_leader() -> Res
     Ok(())
 }
 
-/// Behind a load balancer, a member of version 0.7.0 can get the requests of a newer member's console.
-#[test]
-#[ignore = "needs Chromium: make console-test"]
-fn topics_are_shown_although_a_member_refuses_the_newer_parameters() -> Result<()> {
-    let fixture = with_records()?;
-    let browser = Browser::open(&fixture.url()?)?;
-    let refusal = json!({ "code": "bad_request", "message": "unknown parameter" });
-    let refuse = |path: &str| {
-        let path = format!("{FLEET}/{path}").replace(':', "%3A");
-        browser.intercept(&format!("GET {path}"), "400", &refusal)
-    };
-    refuse("groups?size=true")?;
-    browser.click("Topics")?;
-    browser.has("[data-key='row single']")?;
-    let page = browser.text("body")?;
-    ensure!(!page.contains("Size of one replica"), "{page}");
-    refuse("groups/single?data=true&warnings=true")?;
-    browser.click("single")?;
-    browser.sees(&["New setting"])
-}
-
 #[test]
 #[ignore = "needs Chromium: make console-test"]
 fn topics_are_listed_with_their_sizes_and_warn_of_ignored_settings() -> Result<()> {

@@ -44,6 +44,7 @@ fn api(request: &str) -> Canned {
                 .to_owned()
         }
         "/log%3Amain/shards/lost/0/leader" => r#"{"leader":null,"revision":7}"#.to_owned(),
+        "/log%3Amain/shards/a/0/leader" => r#"{"leader":3,"revision":7}"#.to_owned(),
         "/log%3Amain/shards/a/1/leader" => r#"{"leader":1,"revision":7}"#.to_owned(),
         "/log%3Amain/shards/a/0/move" => r#"{"operator":12,"revision":7}"#.to_owned(),
         "/log%3Amain/shards/lost/0/explain" => {
@@ -150,20 +151,6 @@ fn commands_send_expected_requests_and_print_responses() {
         assert_eq!(server.next_request(), format!("{method} {base}{request}"));
         assert_eq!(text(&output.stdout), shown, "{command}");
     }
-}
-
-#[test]
-fn groups_are_listed_without_sizes_by_a_center_that_refuses_the_parameter() {
-    let server = Server::start(|request| {
-        let refusal = r#"{"code":"bad_request","message":"unknown parameter \"size\"","hint":""}"#;
-        if request.contains("size") {
-            (400, "", refusal.to_owned())
-        } else {
-            api(request)
-        }
-    });
-    let output = run(&mut server.ctl().with_args(&["group", "list"]));
-    assert!(text(&output.stdout).contains("WRITABLE\na "), "{output:?}");
 }
 
 #[test]

@@ -1,22 +1,15 @@
-//! `placement-ctl` against centers of other versions: a proxy rewrites the responses of a real one.
-
-use std::sync::atomic::{AtomicBool, Ordering};
+//! `placement-ctl` against centers of later versions: a proxy rewrites the responses of a real one.
 
 use anyhow::Result;
 use harness::{Brokers, Cluster, wait};
 use serde_json::{Value, json};
 
 use super::administration::Server;
-use super::brokers::{CLUSTER, NODE};
 use super::process::run;
 use super::process::{TIMEOUT, text};
 
 /// The fields whose values are enums.
 const ENUMS: &str = "state status role sync kind balance spread strictness unclean severity reports watermark resource";
-
-/// The fields of brokers, health, load and status that the first releases lack.
-const LATER_FIELDS: &str = "status fencing_frozen durable user directory intents uuid health healthy problems writable \
-                            under_min_isr stalled nodes_stopped nodes_frozen left_out auto_compaction";
 
 const READS: [&str; 17] = [
     "cluster list",
@@ -84,7 +77,7 @@ fn printed(server: &Server, line: &str) -> String {
 }
 
 #[test]
-fn older_and_newer_responses_are_read_and_wrong_ones_refused() -> Result<()> {
+fn newer_responses_are_read_and_wrong_ones_refused() -> Result<()> {
     let center = Cluster::three()?;
     let mut brokers = Brokers::under(&center)?;
     for (broker, rack) in (1..).zip(["a", "b", "c"]) {
@@ -113,13 +106,7 @@ fn older_and_newer_responses_are_read_and_wrong_ones_refused() -> Result<()> {
         }
         fields.insert("added".to_owned(), json!("later"));
     })?;
-    let older = proxy(&center, |fields| {
-        for name in LATER_FIELDS.split(' ') {
-            fields.remove(name);
-        }
-    })?;
     for line in READS {
-        printed(&older, line);
         printed(&newer, line);
         let json: Value = serde_json::from_str(&printed(&newer, &format!("{line} -o json")))?;
         assert_eq!(json["added"], "later", "{line}");
@@ -127,7 +114,6 @@ fn older_and_newer_responses_are_read_and_wrong_ones_refused() -> Result<()> {
     for line in ["broker list", "group list", "member list", "cluster health"] {
         assert!(printed(&newer, line).contains("novel"), "{line}");
     }
-    assert!(!printed(&older, "cluster health").contains("writable"));
 
     let wrong = proxy(&center, |fields| _ = fields.remove("cordoned"))?;
     let output = run(&mut wrong.ctl().with_args(&["broker", "list"]));
@@ -137,43 +123,4 @@ fn older_and_newer_responses_are_read_and_wrong_ones_refused() -> Result<()> {
         "{output:?}"
     );
     Ok(())
-}
-
-#[test]
-fn edits_replace_all_values_only_on_an_older_center() {
-    #[rustfmt::skip]
-    let cases = [
-        ("broker labels 3 a=b", "bad_request", "unknown field `set_labels`", Some(r#""others":{"a":"b"},"rack":"a""#)),
-        ("broker caps 3 --leaders 5", "bad_request", "unknown field `leader_cap`", Some(r#"{"caps":{"leaders":5,"#)),
-        ("cluster limits --total 9", "method_not_allowed", "", Some(r#"{"cluster":9,"node_in":1,"#)),
-        ("broker labels 3 a=b", "bad_request", "too many labels", None),
-        ("cluster limits --total 9", "refused", "", None),
-    ];
-    for (line, code, message, replacement) in cases {
-        let has_refused = AtomicBool::new(false);
-        let server = Server::start(move |request| {
-            if request.starts_with("PATCH") && !has_refused.swap(true, Ordering::Relaxed) {
-                let error = json!({ "code": code, "message": message, "hint": "" });
-                return (400, "", error.to_string());
-            }
-            let body = if request.contains("/nodes/") {
-                NODE
-            } else {
-                CLUSTER
-            };
-            (200, "", body.to_owned())
-        });
-        let arguments: Vec<_> = line.split(' ').chain(["--cluster", "log:main"]).collect();
-        let output = run(&mut server.ctl().with_args(&arguments));
-        assert_eq!(
-            output.status.success(),
-            replacement.is_some(),
-            "{line}: {output:?}"
-        );
-        let requests = server.requests().join("\n");
-        assert!(
-            replacement.is_none_or(|body| requests.contains(body)),
-            "{requests}"
-        );
-    }
 }

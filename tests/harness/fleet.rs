@@ -188,6 +188,7 @@ impl Broker {
             cluster: cluster(),
             after_revision: self.revision,
             only_node: self.node,
+            ..Default::default()
         };
         let mut stream = with_timeout(api.watch_cluster(watch)).await?.into_inner();
         let (beats_tx, beats_rx) = mpsc::channel(1);

@@ -4,12 +4,12 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use anyhow::Result;
-use placement_broker::{Directory, FileLog, Log, Record, ShardId, SplitManifest, WriteOnce};
+use placement_broker::{Directory, FileLog, Log, Record, ShardId};
 
 /// Adds `count` segments of one record of this leader `epoch` to each of the first `shards` of a group.
 pub fn add_segments(data: &Path, group: u32, shards: u32, epoch: u64, count: u64) -> Result<()> {
     let directory = Directory::open(data)?;
-    let open = || FileLog::opener_with(WriteOnce::IfNew, SplitManifest::IfNew)(&directory);
+    let open = || FileLog::open(&directory);
     let record = Record::new(epoch, UNIX_EPOCH.elapsed()?.as_millis() as u64, "stored");
     let ids = || (0..shards).map(|number| ShardId { group, number });
     let mut log = open()?;

@@ -94,6 +94,7 @@ impl View {
                     cluster: cluster(),
                     after_revision: self.revision,
                     only_node: 0,
+                    ..Default::default()
                 };
                 let opened = self.client().await?.watch_cluster(request).await?;
                 self.stream.insert(opened.into_inner())

@@ -84,19 +84,6 @@ impl Server {
         Self::start(Kind::Center, Options::default())
     }
 
-    /// Like [`Server::center`], but in the data format that an upgrade from the first release leaves.
-    pub fn in_format_1() -> Result<Self> {
-        // The releases would reject the key in their file, but ignore the variable.
-        let environment = vec![("PLACEMENT_CENTER_STORAGE_INITIAL_FORMAT", "1".to_owned())];
-        Self::start(
-            Kind::Center,
-            Options {
-                environment,
-                ..Options::default()
-            },
-        )
-    }
-
     /// Starts the server under test; see [`Kind::subject`].
     pub fn subject() -> Result<Self> {
         Self::start(Kind::subject(), Options::default())
@@ -295,7 +282,8 @@ pub fn center_command(config: &Path) -> Result<Command> {
     Ok(command_of(&binary::placement_center()?, config))
 }
 
-fn command_of(program: &Path, config: &Path) -> Command {
+/// Like [`center_command`], for any build of the server.
+pub fn command_of(program: &Path, config: &Path) -> Command {
     let mut command = launch::isolated(program, launch::SETTINGS_PREFIX);
     command.arg("--conf").arg(config);
     command

@@ -11,7 +11,7 @@ use harness::{binary, ports, wait};
 use serde_json::{Value, json};
 
 use crate::fixture::{Fixture, GRPC, HTTP};
-use crate::format::directory_format;
+use crate::format::reaches_base_format;
 use crate::pinned::{DEADLINE, Release, V0_2, V0_3, V0_4, V0_5, agent, run};
 
 /// Ends the leases of killed brokers soon.
@@ -76,8 +76,7 @@ fn agents_stop_their_released_shards_and_serve_again() -> Result<()> {
             shards.iter().all(stopped).then_some(())
         })?;
     }
-    assert_eq!(directory_format(&directory.join("data"))?, 1);
-    Ok(())
+    reaches_base_format(&directory.join("data"))
 }
 
 #[test]
@@ -101,8 +100,7 @@ fn example_brokers_serve_their_released_records() -> Result<()> {
         .current_dir(&fixture.directory))?;
     let printed = String::from_utf8(printed)?;
     ensure!(printed.contains("1719"), "{printed}");
-    assert_eq!(directory_format(&fixture.directory.path().join("data"))?, 1);
-    Ok(())
+    reaches_base_format(&fixture.directory.path().join("data"))
 }
 
 #[test]

@@ -1,18 +1,17 @@
 //! Released protobuf definitions keep their names, numbers and types, and the server serves every released RPC.
-//! Those of the crate `protocol` get no additions either, which would break Rust programs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use harness::{Server, binary, client};
 use prost_reflect::{DescriptorPool, Kind};
 use tonic::client::Grpc;
 use tonic::{Code, Request};
 use tonic_prost::ProstCodec;
 
-use crate::pinned::{self, NEWEST, Release, V0_3};
+use crate::pinned::{self, NEWEST, Release};
 
 /// Served RPCs whose definitions come from libraries.
 const STANDARD: [&str; 4] = [
@@ -21,6 +20,20 @@ const STANDARD: [&str; 4] = [
     "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
     "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
 ];
+
+/// What is gone on purpose. No program of 0.8.0 uses it, and no user page shows it.
+const REMOVED: [&str; 4] = [
+    // Peer protocol 1.
+    "internal.v1.PeerChallenge",
+    "internal.v1.PeerHelloSupport.grpc ",
+    // Fields of `GetPlan` and `Simulate` have their answers.
+    "GetPlanLoad",
+    "SimulateLoad",
+];
+
+fn is_kept(fact: &str) -> bool {
+    !REMOVED.iter().any(|name| fact.contains(name))
+}
 
 fn released(release: Release) -> Result<DescriptorPool> {
     let bytes = release.decompressed("descriptors.pb.gz")?;
@@ -104,54 +117,9 @@ fn facts(pool: &DescriptorPool) -> BTreeSet<String> {
 
 #[test]
 fn released_messages_keep_their_fields_and_numbers() -> Result<()> {
-    let current = facts(&current()?);
-    pinned::all_kept(&facts(&released(NEWEST)?), &current)
-}
-
-/// Fails if a public definition of `frozen` has grown.
-fn no_additions(frozen: &DescriptorPool, current: &DescriptorPool) -> Result<()> {
-    let frozen = definitions(frozen);
-    for (name, definition) in definitions(current) {
-        if let Some(released) = frozen.get(&name) {
-            let added: Vec<_> = definition.difference(released).collect();
-            ensure!(
-                added.is_empty(),
-                "{name} is pinned, but has grown: {added:#?}"
-            );
-        }
-    }
-    Ok(())
-}
-
-#[test]
-fn the_definitions_of_the_rust_api_do_not_grow() -> Result<()> {
-    no_additions(
-        &released(V0_3)?,
-        &DescriptorPool::decode(protocol::FILE_DESCRIPTOR_SET)?,
-    )
-}
-
-#[test]
-fn additions_that_break_rust_programs_are_detected() -> Result<()> {
-    let directory = tempfile::tempdir()?;
-    let pool = |text: &str| {
-        let text = format!("syntax = \"proto3\";\npackage placement.v1;\n{text}\n");
-        std::fs::write(directory.path().join("a.proto"), text)?;
-        compile(directory.path())
-    };
-    let original =
-        "message M { /*field*/ } enum E { A = 0; /*value*/ } service S { /*method*/ } /*new*/";
-    let frozen = pool(original)?;
-    for (place, addition, is_compatible) in [
-        ("/*field*/", "bool b = 1;", false),
-        ("/*value*/", "B = 1;", false),
-        ("/*method*/", "rpc R(M) returns (M);", false),
-        ("/*new*/", "message N {} service T {}", true),
-    ] {
-        let verdict = no_additions(&frozen, &pool(&original.replace(place, addition))?);
-        ensure!(verdict.is_ok() == is_compatible, "{addition}: {verdict:?}");
-    }
-    Ok(())
+    let mut released = facts(&released(NEWEST)?);
+    released.retain(|fact| is_kept(fact));
+    pinned::all_kept(&released, &facts(&current()?))
 }
 
 #[tokio::test]
@@ -169,6 +137,7 @@ async fn every_released_rpc_is_served() -> Result<()> {
                 .map(|rpc| format!("/{name}/{}", rpc.name())),
         );
     }
+    paths.retain(|path| is_kept(path));
     let unknown = "/etcdserverpb.KV/Unknown".to_owned();
     let mut served = BTreeSet::new();
     for path in paths.iter().chain([&unknown]) {

@@ -46,18 +46,13 @@ fn source() -> Result<Server> {
 #[test]
 fn every_member_continues_past_the_revision_of_the_source() -> Result<()> {
     let source = source()?;
-    let mut cluster = crate::format::three_in_format_1()?;
+    let mut cluster = harness::Cluster::three()?;
     let leader = cluster.leader(DEADLINE)?;
     let (asked, absent) = (cluster.others(leader)[0], cluster.others(leader)[1]);
-    // A member that cannot report its version might not understand the command.
     cluster.kill(absent)?;
-    let command = import(&source, cluster.member(asked)?, "--once")?;
-    fails_with(command, &[&format!("member {absent}"), "--bump-revision 0"])?;
-    ensure!(revision(cluster.member(asked)?)? == 1);
-
+    run(&mut import(&source, cluster.member(asked)?, "--once")?)?;
     cluster.restart(absent)?;
     cluster.converged(&cluster.ids(), DEADLINE)?;
-    run(&mut import(&source, cluster.member(asked)?, "--once")?)?;
     let next = 11 + DEFAULT_BUMP;
     for id in cluster.ids() {
         let member = cluster.member(id)?;

@@ -15,7 +15,7 @@ use tonic::transport::Channel;
 
 use crate::fixture::{Fixture, GRPC};
 use crate::fleets::{get, wait_for};
-use crate::format::directory_format;
+use crate::format::reaches_base_format;
 use crate::pinned::{DEADLINE, V0_3};
 use crate::stored::replay;
 
@@ -77,6 +77,7 @@ async fn report(channel: &Channel, node: u32) -> Result<()> {
                 leader_epoch,
                 shard_epoch: promoted.shard_epoch,
                 isr: vec![member(SOURCE)?, member(TARGET)?],
+                ..Default::default()
             };
             placement.report_isr(in_sync).await?;
         }
@@ -97,6 +98,7 @@ async fn report(channel: &Channel, node: u32) -> Result<()> {
         disk_used_bytes: load.disk_bytes.iter().sum(),
         groups: vec![load],
         partial: false,
+        ..Default::default()
     };
     SchedulingServiceClient::new(channel.clone())
         .report_load(load)
@@ -136,6 +138,5 @@ async fn released_move_and_load_plan_finish() -> Result<()> {
         )?;
     }
     wait_for("store:load/load", "/nodes/0/watermark", json!("none"))?;
-    assert_eq!(directory_format(&fixture.directory.path().join("data"))?, 1);
-    Ok(())
+    reaches_base_format(&fixture.directory.path().join("data"))
 }

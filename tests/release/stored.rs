@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::fixture::{Fixture, GRPC, HTTP};
-use crate::format::{RAISE_TIME, directory_format, keeps_format};
+use crate::format::reaches_base_format;
 use crate::pinned::{self, DEADLINE, NEWEST, Release, V0_2, V0_8, agent};
 
 /// Sends the requests of a pinned file in order and compares the responses.
@@ -117,10 +117,9 @@ fn only_added_fields_count_as_the_same_response() {
     }
 }
 
-/// Starts the server, which must give the released responses and leave the directory readable for the release.
+/// Starts the server, which must give the released responses and raise the data format by itself.
 fn opens_unchanged(release: Release, mut fixture: Fixture, answers: &str) -> Result<()> {
     let data = fixture.directory.path().join("data");
-    let format = directory_format(&data)?;
     fixture.start("")?;
     // A restored member has no URLs until its announcement is applied.
     wait::until("the announcement of the member", DEADLINE, || {
@@ -128,7 +127,7 @@ fn opens_unchanged(release: Release, mut fixture: Fixture, answers: &str) -> Res
         (members["body"]["members"][0]["http_url"] == HTTP).then_some(())
     })?;
     replay(release, answers)?;
-    keeps_format(&data, format, RAISE_TIME)
+    reaches_base_format(&data)
 }
 
 #[test]

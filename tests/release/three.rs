@@ -2,24 +2,33 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use harness::server::center_command;
+use harness::server::command_of;
 use harness::{binary, launch, wait};
 use serde_json::Value;
 
 use crate::fixture::Fixture;
-use crate::pinned::{DEADLINE, V0_8};
+use crate::format::reaches_base_format;
+use crate::pinned::{DEADLINE, V0_8, agent};
 use crate::stored::{contains, send};
 
 #[test]
 fn three_killed_members_give_the_released_responses_with_equal_hashes() -> Result<()> {
+    come_to_one_state([None; 3])
+}
+
+/// Starts the members on their `programs`, where `None` is this build.
+pub fn come_to_one_state(programs: [Option<&Path>; 3]) -> Result<()> {
     let mut fixture = Fixture::unpack(V0_8, "three.tar.gz")?;
     fixture.free_dialed_ports();
     let directory = fixture.directory.path();
     let mut members = Vec::new();
-    for id in 1..=3 {
-        let mut command = center_command(&directory.join(format!("member{id}.toml")))?;
+    for (id, program) in (1..).zip(programs) {
+        let program = program.map_or_else(binary::placement_center, |path| Ok(path.into()))?;
+        let mut command = command_of(&program, &directory.join(format!("member{id}.toml")));
+        command.arg("--storage-corruption-check-interval-ms=1000");
         command
             .arg("--log-config")
             .arg(binary::workspace().join("config/log4rs.yaml"));
@@ -40,6 +49,8 @@ fn three_killed_members_give_the_released_responses_with_equal_hashes() -> Resul
             "{request}\nreleased: {expected}\nnow:      {actual}"
         );
     }
+    (1..=3).try_for_each(|id| reaches_base_format(&directory.join(format!("data{id}"))))?;
+    compare_state_hashes("http://127.0.0.1:18971")?;
     wait::until("equal hashes", DEADLINE, || {
         let response = send("etcdctl endpoint hashkv --cluster").ok()?;
         let members = response["body"].as_array()?;
@@ -50,4 +61,33 @@ fn three_killed_members_give_the_released_responses_with_equal_hashes() -> Resul
         );
         (members.len() == 3 && hashes.len() == 1 && !hashes.contains(&None)).then_some(())
     })
+}
+
+/// Waits until three members have hashed their rows at one index that is not older than this call, and compares the
+/// hashes. Unlike the hash of the keys, these show a value that is inline on one member and separate on another.
+pub fn compare_state_hashes(url: &str) -> Result<()> {
+    let statuses = || {
+        let mut response = agent()
+            .get(format!("{url}/v1/status?all=true"))
+            .call()
+            .ok()?;
+        let all: Value = response.body_mut().read_json().ok()?;
+        Some([0, 1, 2].map(|at| all["members"][at]["status"].clone()))
+    };
+    let applied = wait::until("the statuses", DEADLINE, || {
+        let statuses = statuses()?;
+        statuses
+            .iter()
+            .map(|it| it["applied_index"].as_u64())
+            .max()?
+    })?;
+    let hashes = wait::until("state hashes at one index", DEADLINE, || {
+        let hashes = statuses()?.map(|status| status["integrity"]["state_hash"].clone());
+        let index = hashes[0]["index"]
+            .as_u64()
+            .filter(|index| *index >= applied)?;
+        (hashes.iter().all(|it| it["index"] == index)).then_some(hashes)
+    })?;
+    ensure!(hashes.iter().all(|it| *it == hashes[0]), "{hashes:?}");
+    Ok(())
 }

@@ -18,8 +18,9 @@ use protocol::etcdserverpb::HashKvRequest;
 use protocol::etcdserverpb::maintenance_client::MaintenanceClient;
 use serde_json::Value;
 
-use crate::format::directory_format;
+use crate::format::{directory_format, reaches_base_format};
 use crate::pinned::{self, DEADLINE, agent};
+use crate::three;
 
 /// Writes acknowledged after each step.
 const WRITES: u64 = 500;
@@ -60,32 +61,64 @@ fn wait_until_restart_is_safe(cluster: &Cluster, id: u64) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a released server: make upgrade-test"]
-async fn three_members_upgrade_one_at_a_time_under_load() -> Result<()> {
+async fn three_members_upgrade_and_go_back_under_load_and_faults() -> Result<()> {
+    upgrade_and_go_back(1).await?;
+    upgrade_and_go_back(RELEASED_FORMAT).await
+}
+
+async fn upgrade_and_go_back(format: u8) -> Result<()> {
+    let old = old_server()?;
     let mut cluster = Cluster::start(cluster::Plan {
-        program: Some(old_server()?),
+        program: Some(old.clone()),
+        config: format!(
+            "[storage]\ninitial_format = {format}\nlarge_values_raise_format = {}\n\
+             corruption_check_interval_ms = 2000",
+            format > 1
+        ),
         ..cluster::Plan::default()
     })?;
     let base = client::revision(&mut client::kv(&cluster.url(1)?).await?).await?;
-    let load = Load::start(&load::Plan::of_cluster(&cluster.urls(), PREFIX)).await?;
+    let load = Load::start(&load::Plan {
+        large_every: 23,
+        rest: Duration::from_millis(10),
+        ..load::Plan::of_cluster(&cluster.urls(), PREFIX)
+    })
+    .await?;
     write_more(&load).await?;
-    for id in cluster.ids() {
-        wait_until_restart_is_safe(&cluster, id)?;
-        let status = cluster.stop(id)?;
-        ensure!(status.success(), "member {id} ended with {status}");
-        write_more(&load).await?;
-        cluster.member_mut(id)?.set_program(None);
-        cluster.restart(id)?;
-        let running = fs::read_link(format!("/proc/{}/exe", cluster.member(id)?.pid()))?;
-        ensure!(running == binary::placement_center()?.canonicalize()?);
-        // Each version leads the other one.
-        for leader in cluster.ids() {
-            make_leader(&cluster, leader)?;
+    assert_eq!(directory_format(&cluster.member(1)?.data())?, format);
+    for program in [None, Some(old)] {
+        for id in cluster.ids() {
+            wait_until_restart_is_safe(&cluster, id)?;
+            cluster.kill(id)?;
             write_more(&load).await?;
+            cluster.member_mut(id)?.set_program(program.clone());
+            cluster.restart(id)?;
+            let running = fs::read_link(format!("/proc/{}/exe", cluster.member(id)?.pid()))?;
+            let is_this_build = running == binary::placement_center()?.canonicalize()?;
+            assert_eq!(is_this_build, program.is_none());
+            // Each version leads the other one.
+            for leader in cluster.ids() {
+                make_leader(&cluster, leader)?;
+                reaches_base_format(&cluster.member(leader)?.data())?;
+                write_more(&load).await?;
+            }
+            compare_state_hashes(&cluster, id)?;
+            println!("member {id} restarted, {} writes", load.acknowledged());
         }
-        println!("member {id} upgraded, {} writes", load.acknowledged());
     }
     wait_for_links(&cluster, &cluster.ids())?;
     verify(&cluster, base, &load.finish(DEADLINE).await?).await
+}
+
+#[test]
+#[ignore = "needs a released server: make upgrade-test"]
+fn one_upgraded_member_raises_the_format_of_three_killed_ones() -> Result<()> {
+    let old = old_server()?;
+    for upgraded in 0..3 {
+        let programs = [0, 1, 2].map(|at| (at != upgraded).then_some(old.as_path()));
+        three::come_to_one_state(programs)?;
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -136,20 +169,8 @@ async fn versions_exchange_snapshots_and_writes_and_a_member_rolls_back() -> Res
     verify(&cluster, base, &record).await
 }
 
-/// Waits until all members have hashed their state at one index, and compares the hashes.
 fn compare_state_hashes(cluster: &Cluster, leader: u64) -> Result<()> {
-    let applied = cluster.raft_status(leader)?.applied;
-    let hashes = wait::until("state hashes at one index", DEADLINE, || {
-        let all = cluster.get_json(leader, "/v1/status?all=true").ok()?;
-        let hash = |at: usize| all["members"][at]["status"]["integrity"]["state_hash"].clone();
-        let hashes = [0, 1, 2].map(hash);
-        let index = hashes[0]["index"]
-            .as_u64()
-            .filter(|index| *index >= applied)?;
-        (hashes.iter().all(|it| it["index"] == index)).then_some(hashes)
-    })?;
-    ensure!(hashes.iter().all(|it| *it == hashes[0]), "{hashes:?}");
-    Ok(())
+    three::compare_state_hashes(&cluster.member(leader)?.http_url())
 }
 
 /// Stops a member until the leader has discarded the entries that it needs, and starts it on `program`.

@@ -33,11 +33,7 @@ const DIRECTION: &[(&str, &[&str])] = &[
     ("network", &[]),
     ("input", &[]),
     ("broker-contract", &["input"]),
-    ("native-api", &["protocol"]),
-    (
-        "placement-client",
-        &["input", "network", "protocol", "native-api"],
-    ),
+    ("placement-client", &["input", "network", "protocol"]),
     ("registry", &["placement-model"]),
     ("consensus", &["storage"]),
     ("replica", &["consensus", "network", "protocol", "storage"]),
@@ -60,7 +56,6 @@ const DIRECTION: &[(&str, &[&str])] = &[
             "rest",
             "state",
             "storage",
-            "native-api",
         ],
     ),
     (

@@ -24,8 +24,7 @@ use anyhow::Context;
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser, value_parser};
 use placement_broker::client::cluster::cluster;
-use placement_broker::{Broker, FileLog, SplitManifest, WriteOnce};
-use tokio::net::TcpListener;
+use placement_broker::{Broker, FileLog, Port, SplitManifest, WriteOnce};
 
 use compactor::KafkaCompactor;
 use configs::KNOWS_CLEANUP_POLICY;
@@ -38,10 +37,10 @@ struct Flags {
     #[command(flatten)]
     broker: placement_broker::Flags,
     /// Write large batches once: never, if-new (in a new directory, or as in its last run) or always.
-    #[arg(long, default_value = "if-new")]
+    #[arg(long, default_value = "always")]
     write_once: WriteOnce,
     /// Split the manifest of a log with many segments: never, if-new or always.
-    #[arg(long, default_value = "if-new")]
+    #[arg(long, default_value = "always")]
     split_manifest: SplitManifest,
     /// Name of the cluster, whose kind is `kafka`.
     #[arg(long, default_value = "main")]
@@ -68,12 +67,9 @@ async fn main() -> anyhow::Result<()> {
     let registration = (flags.broker.registration(cluster.clone())?)
         .label(STORES_MEMBERS, "true")
         .label(KNOWS_CLEANUP_POLICY, "true");
-    // Only checks the port: until the broker has started, a client is better refused than kept waiting.
-    drop(
-        TcpListener::bind(flags.broker.listen())
-            .await
-            .context("--listen")?,
-    );
+    let port = Port::reserve(flags.broker.listen())
+        .await
+        .context("--listen")?;
 
     let center = flags.broker.client()?;
     let options = (flags.broker.options(registration))
@@ -84,7 +80,7 @@ async fn main() -> anyhow::Result<()> {
     let options = groups::configure(options, flags.replicas, Arc::clone(&coordinator));
     let open = FileLog::opener_with(flags.write_once, flags.split_manifest);
     let (broker, running) = Broker::start(center.clone(), options, open).await?;
-    let listener = TcpListener::bind(flags.broker.listen()).await?;
+    let listener = port.listen()?;
     let server = Arc::new(Server::new(flags, center, cluster, broker, coordinator));
     let running = running.serve(listener, move |_, stream| {
         connection::serve(Arc::clone(&server), stream)

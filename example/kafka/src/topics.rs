@@ -193,7 +193,7 @@ fn plan(server: &Server, topic: &CreatableTopic) -> Result<(NewGroup, Policy), R
         configs.set(&config.name, config.value.as_deref().unwrap_or_default())?;
     }
     let group = NewGroup::new(topic.name.as_str(), partitions);
-    let group = configs.apply_to(group, &server.broker.view().layout());
+    let group = configs.apply_to(group);
     Ok((group, configs.policy))
 }
 

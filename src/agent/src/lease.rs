@@ -34,8 +34,6 @@ pub struct Lease {
     length: Cell<Duration>,
     /// The end of the lease from the followers, while the center is late.
     failsafe: Cell<Option<Time>>,
-    /// Whether the center's elections keep the writes of such a lease.
-    center_guards_failsafe: Cell<bool>,
     guards: Arc<Mutex<Guards>>,
 }
 
@@ -61,7 +59,6 @@ impl Lease {
             renewed: Cell::default(),
             length: Cell::default(),
             failsafe: Cell::default(),
-            center_guards_failsafe: Cell::new(true),
             guards: Arc::new(Mutex::new(Guards {
                 links: HashMap::new(),
                 deadline: now,
@@ -103,16 +100,10 @@ impl Lease {
         }
     }
 
-    /// Without the center's part, failsafe mode could lose confirmed writes, so it is not used.
-    pub fn set_center_guards_failsafe(&self, does_guard: bool) {
-        self.center_guards_failsafe.set(does_guard);
-    }
-
     /// Falls back on a lease from the followers, if the center has neither renewed its own in time nor revoked it.
     pub fn offer_failsafe(&self, end: Option<Time>) {
         let is_late =
             self.granted.expires().is_some() && self.remaining() < self.length.get() / PARTS;
-        let end = end.filter(|_| self.center_guards_failsafe.get());
         let end = end.filter(|end| is_late && *end > clock::now());
         let before = self.failsafe.replace(end);
         match (before, end) {

@@ -7,7 +7,6 @@ mod connection;
 mod epochs;
 mod info;
 mod launch;
-pub mod legacy;
 mod marks;
 mod min_replicas;
 mod persistence;

@@ -12,15 +12,10 @@ use tokio::time::sleep;
 
 /// Pause between two looks for changes to report.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
-/// Pause after a center of an earlier version has refused a report.
-const UNSUPPORTED_INTERVAL: Duration = Duration::from_secs(1);
-/// The reporter sends at least one report in this many rounds.
-const ROUNDS_PER_REPORT_MAX: u64 = 10;
 
 /// Keeps the center informed of every shard's condition.
 pub async fn states(session: &Session) -> ! {
     let mut reporter = session.broker.shard_reporter();
-    let mut rounds_without_time = 0;
     let mut last_code = None;
     loop {
         let shards = session
@@ -39,15 +34,6 @@ pub async fn states(session: &Session) -> ! {
                 .filter_map(|shard| Some((shard.id()?, shard.restarts()))),
         );
         let error = reporter.send(revision, shards).await.err();
-        if reporter.center_time_ms().is_some() {
-            rounds_without_time = 0;
-        } else if error.is_none() {
-            rounds_without_time += 1;
-        }
-        // The center tells its time, and guards failsafe mode, from version 0.6.0 on.
-        session
-            .lease
-            .set_center_guards_failsafe(rounds_without_time < ROUNDS_PER_REPORT_MAX);
         let code = error.as_ref().and_then(Error::code);
         if error.is_none() || code.is_some() {
             let _ = session.reported.set(());
@@ -61,17 +47,7 @@ pub async fn states(session: &Session) -> ! {
             );
         }
         last_code = code;
-        let is_unsupported = code == Some(Code::Unimplemented);
-        // Such a center takes shards only from a broker whose lease ends.
-        session
-            .lease
-            .withhold_heartbeats(is_unsupported && session.core().wants_failover());
-        sleep(if is_unsupported {
-            UNSUPPORTED_INTERVAL
-        } else {
-            REPORT_INTERVAL
-        })
-        .await;
+        sleep(REPORT_INTERVAL).await;
     }
 }
 

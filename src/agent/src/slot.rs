@@ -7,7 +7,6 @@ use crate::guard::{self, Ending, Guarded};
 use crate::hook::{Call, Kind};
 use crate::ports::Port;
 use crate::program::Grace;
-use crate::redis::legacy;
 use crate::session::Session;
 use crate::status;
 use crate::values::Values;
@@ -171,9 +170,7 @@ impl Slot {
             }
             Task::CheckEmpty(position) => {
                 let mark = session.records.empty_mark(position);
-                let is_empty = mark.exists()
-                    || config.max_replicas == Some(1) && legacy::is_empty(&config.data).await;
-                is_empty.then_some(()).ok_or_else(|| {
+                mark.exists().then_some(()).ok_or_else(|| {
                     format!(
                         ". If it is empty already, create the file {}",
                         mark.display()

@@ -49,8 +49,6 @@ pub(crate) enum Unavailable {
     LacksBatches(LacksBatches),
     #[error("broker {node} has yet to say whether it can keep batches")]
     BatchSupportUnknown { node: u32 },
-    #[error("broker {node} has yet to say which version it has")]
-    VersionUnknown { node: u32 },
     #[error("cannot reach broker {node}: {cause}")]
     Unreachable { node: u32, cause: String },
     #[error("no broker serves as the shard's leader")]
@@ -114,7 +112,18 @@ pub(crate) enum Unknown {
     DeliveryPanicked,
 }
 
-/// A broker whose version or log would mistake a batch for a single record.
+/// A broker whose release of the library is too old to run beside this one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "broker {node} has a version of placement-broker before 0.8.0, which cannot run beside version {current}: upgrade \
+     every broker to 0.8.0 first, or stop all brokers and start them on {current}",
+    current = env!("CARGO_PKG_VERSION")
+)]
+pub(crate) struct OutdatedPeer {
+    pub(crate) node: u32,
+}
+
+/// A broker whose log would mistake a batch for a single record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", broker_contract::detail::Warning::new(&self.finding(), LacksBatches::REMEDY))]
 pub(crate) struct LacksBatches {
@@ -122,7 +131,7 @@ pub(crate) struct LacksBatches {
 }
 
 impl LacksBatches {
-    pub(crate) const REMEDY: &str = "give it version 0.6.0, and a log with `keeps_batches`";
+    pub(crate) const REMEDY: &str = "give it a log with `keeps_batches`";
 
     pub(crate) fn finding(self) -> String {
         format!("broker {} cannot keep batches", self.node)

@@ -5,8 +5,8 @@
 //!
 //! A clock that is ahead of the center's clock and of all followers' clocks is ignored, if the broker has at least two
 //! followers. A leader also needs one follower's clock to agree, since the leader may share a machine with the center.
-//! Without live followers, or under a center of 0.5.0, the only protection in that case is that a clock jump at run
-//! time is accepted only after a minute.
+//! Without live followers, the only protection in that case is that a clock jump at run time is
+//! accepted only after a minute.
 
 use std::fmt;
 use std::ops::RangeInclusive;

@@ -12,7 +12,7 @@
 //! use placement_broker::client::Client;
 //! use placement_broker::client::broker::Registration;
 //! use placement_broker::client::cluster::{NewGroup, Policy, cluster};
-//! use placement_broker::{Broker, Bytes, Error, FileLog, Options, SplitManifest, WriteOnce};
+//! use placement_broker::{Broker, Bytes, Error, FileLog, Options};
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -20,8 +20,7 @@
 //!     // Broker 1 of the cluster `log:main`, with the address for its clients.
 //!     let registration = Registration::new(cluster("log", "main"), 1)?.address("127.0.0.1:9301");
 //!     let options = Options::new(registration, "data1").replication("127.0.0.1:9311");
-//!     let open = FileLog::opener_with(WriteOnce::IfNew, SplitManifest::IfNew);
-//!     let (broker, running) = Broker::start(center, options, open).await?;
+//!     let (broker, running) = Broker::start(center, options, FileLog::open).await?;
 //!
 //!     // The default policy has three replicas, and so needs three brokers.
 //!     let policy = || Policy { replicas: 1, ..Policy::default() };
@@ -84,6 +83,7 @@ mod error;
 #[cfg(feature = "flags")]
 mod flags;
 mod pool;
+mod port;
 mod producer;
 mod relay;
 mod runtime;
@@ -107,6 +107,7 @@ pub use flags::Flags;
 pub use input::duration::{DurationError, parse_duration};
 pub use placement_client as client;
 pub use placement_client::cluster::{IsrMember, ShardId};
+pub use port::Port;
 pub use producer::{Delivery, Producer, Written};
 pub use runtime::{Anywhere, Appender, Broker, Exit, Options, Running};
 pub use state_machine::{Snapshot, StateMachine, Wake};

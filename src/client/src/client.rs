@@ -63,8 +63,6 @@ pub(crate) struct CallOptions {
     time: Option<Duration>,
     /// Makes one attempt on this member, outside the rotation.
     only: Option<MemberCursor>,
-    /// Goes on to the next member if one is too old to have the call.
-    skips_older: bool,
     /// Gives an attempt up when its member [hangs](Members::hangs).
     leaves_hung: bool,
 }
@@ -78,7 +76,6 @@ impl CallOptions {
         min_revision: 0,
         time: None,
         only: None,
-        skips_older: false,
         leaves_hung: true,
     };
     /// A call that must take effect at most once.
@@ -119,14 +116,6 @@ impl CallOptions {
             only: Some(member),
             waits: true,
             leaves_hung: false,
-            ..self
-        }
-    }
-
-    /// Is refused as unimplemented only once no member that responds has the call.
-    pub(crate) fn skipping_older(self) -> CallOptions {
-        CallOptions {
-            skips_older: true,
             ..self
         }
     }
@@ -292,11 +281,6 @@ impl Client {
         let mut errors = AttemptErrors::default();
         // A large response can fill the link of each member in turn, so a call leaves only one.
         let mut leaves_hung = options.leaves_hung;
-        let mut skips = if options.skips_older {
-            members.len() - 1
-        } else {
-            0
-        };
         loop {
             let (cursor, member) = options
                 .only
@@ -325,9 +309,6 @@ impl Client {
             errors.add(member.address.url(), &status);
             let decision = classify(&status);
             match decision {
-                RetryDecision::Refused if status.code() == Code::Unimplemented && skips > 0 => {
-                    skips -= 1
-                }
                 RetryDecision::Refused => return Err(Failed::Fatal(refused(&status))),
                 RetryDecision::LogInAgain => return Err(Failed::LogInAgain(status)),
                 RetryDecision::NotApplied | RetryDecision::Unknown => {}

@@ -43,19 +43,11 @@ pub use watch::{Change, Watch, WatchEvent, Watcher};
 /// API.
 #[doc(hidden)]
 pub mod connection {
-    pub use crate::broker::fence::require_shard_fences;
     pub use crate::endpoint::Address;
     pub use crate::login::Login;
     pub use crate::options::{connector, tls_config};
     pub use crate::retry::wants_login;
 }
-
-// The names of version 0.1.0.
-#[doc(hidden)]
-pub use {
-    OperationResult as Answer, ResponseFuture as Answered, TxnResult as TxnAnswer,
-    WatchEvent as Told,
-};
 
 /// Compiles the examples in `docs/reference/client.md`.
 #[cfg(doctest)]

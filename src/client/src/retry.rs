@@ -75,7 +75,7 @@ pub(crate) fn not_applied(status: &Status) -> RetryDecision {
     }
 }
 
-/// The fallback for servers of version 0.1.0 and for errors inside a pipeline, which have no retry metadata.
+/// For errors inside a pipeline, which have no retry metadata.
 fn classify_by_text(status: &Status) -> RetryDecision {
     let says = |text: &str| status.message().contains(text);
     match status.code() {

@@ -166,7 +166,7 @@ pub struct StorageConfig {
     pub write_buffer_bytes: usize,
     /// The data format that a new cluster takes.
     pub initial_format: u8,
-    /// Whether a large value raises the data format to the one that stores it once.
+    /// Has no effect. Configuration files may name it.
     pub large_values_raise_format: bool,
     /// Logical bytes of all retained versions above which writes that grow the store are refused.
     pub quota_bytes: u64,

@@ -28,7 +28,7 @@ pub struct PlacementConfig {
     pub unclean_wait: Duration,
     /// How long a change of leader waits for asynchronous replicas to report or catch up.
     pub position_wait: Duration,
-    /// Whether the first suspect, asynchronous broker or capped worker raises the data format.
+    /// Whether a request that needs a newer data format raises it.
     pub auto_raise_format: bool,
 }
 

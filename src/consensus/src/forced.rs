@@ -54,23 +54,12 @@ pub enum ForceError {
 ///
 /// The other members must never be restarted with their old data: they would continue as the old group.
 ///
-/// # Errors
-/// [`ForceError`]; nothing was changed.
-pub fn force_new_cluster(
-    node_id: u64,
-    directory: &DataDir,
-    stores: &Stores,
-    context: &[u8],
-) -> Result<(), ForceError> {
-    force_new_cluster_with_command(node_id, directory, stores, context, None)
-}
-
-/// Like [`force_new_cluster`], but the state machine also applies `command` just before the change. Unlike `context`,
-/// the command survives if the group is forced again before it is applied.
+/// The state machine applies `command` just before the change. Unlike `context`, the command survives if the group is
+/// forced again before it is applied.
 ///
 /// # Errors
 /// [`ForceError`]; nothing was changed.
-pub fn force_new_cluster_with_command(
+pub fn force_new_cluster(
     node_id: u64,
     directory: &DataDir,
     stores: &Stores,

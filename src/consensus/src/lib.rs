@@ -111,7 +111,7 @@ pub use config::{Config, Tuning};
 pub use control::{ChangeError, TransferError};
 pub use core::{ChangeRefused, MemberChange, Message, MessageError, Position};
 pub use error::{FatalError, ProposeError, ReadError, StartError};
-pub use forced::{ForceError, force_new_cluster, force_new_cluster_with_command};
+pub use forced::{ForceError, force_new_cluster};
 pub use group::Group;
 pub use handle::{Handle, Priority};
 pub use machine::{ApplyContext, MachineError, Membership, StateMachine};
@@ -122,9 +122,3 @@ pub use status::{
     SnapshotTransfer, Status, SyncHistogram, SyncHistogramSnapshot,
 };
 pub use unclaimed::CommandId;
-
-// Former names, kept for existing callers.
-#[doc(hidden)]
-pub use self::{
-    BootstrapError as RefoundError, NoPeers as Nobody, bootstrap_from_snapshot as refound,
-};

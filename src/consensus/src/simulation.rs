@@ -128,7 +128,3 @@ pub fn kind_name(message: &Message) -> String {
     let kind = MessageType::from_i32(message.0.msg_type);
     kind.map_or_else(|| "unknown".to_owned(), |kind| format!("{kind:?}"))
 }
-
-// Former names, kept for existing callers.
-#[doc(hidden)]
-pub use self::{MessageSummary as Glance, summarize as glance};

@@ -6,7 +6,7 @@ use super::liveness::{BrokerSnapshot, LivenessReport};
 use super::restart::{self, Restart, Turn};
 use super::term::{PassMemory, TermMemory};
 use super::{Core, Host, elections, enforced_min_isr, failover, failsafe, old_owners};
-use placement_model::entity::{Liveness, Millis, NodeKey};
+use placement_model::entity::{Liveness, NodeKey};
 use placement_model::{BATCH_MAX, Command, LeaderChoice, Session, State, mutant};
 use scheduler::Observations;
 use scheduler::load::Figures;
@@ -15,11 +15,8 @@ use std::collections::BTreeSet;
 /// The result of [`Core::pass`].
 #[derive(Debug)]
 pub struct Pass {
-    /// Commands to propose, in order. [`Command::SetSuspicion`] needs data format 3, and may be left out.
+    /// Commands to propose, in order.
     pub commands: Vec<Command>,
-    /// The age of the fault behind the newest [`Command::SetSuspicion`]; `None` if there is no such command, or the
-    /// fault may be older than this term.
-    pub fault_age_ms: Option<Millis>,
     /// Brokers to probe, each with its addresses. [`Core::probed`] takes the results.
     pub probes: Vec<(Session, Vec<String>)>,
     /// Brokers that may have crashed, each with addresses to probe. [`Core::record_refusal`] takes it if all refuse.
@@ -31,8 +28,6 @@ pub struct Pass {
 struct Findings {
     /// The changes of the brokers' replicated suspicions.
     suspicions: Vec<Command>,
-    /// When the evidence for the newest suspicion began; `None` if the faults may be older than this term.
-    fault_since: Option<Millis>,
     /// New leaders for the shards that cannot commit under a suspect leader.
     stuck_elections: Vec<LeaderChoice>,
     /// The leadership transfers of failing or rebuilding shards, and of canaries.
@@ -210,9 +205,6 @@ impl<H: Host> Core<H> {
         Pass {
             commands,
             crash_probes: Vec::new(),
-            fault_age_ms: findings
-                .fault_since
-                .map(|fault_since| now.saturating_sub(fault_since)),
             probes: probes
                 .filter(|_| self.settings.liveness.probe_ms > 0)
                 .collect(),
@@ -250,11 +242,9 @@ impl<H: Host> Core<H> {
             let probes = found.probes.into_iter().map(|node| evidence.key(node));
             findings.probes.extend(probes);
             let states = health.broker_states(evidence.now);
-            let fault_since =
-                health
-                    .brokers
-                    .propose_suspicions(evidence, &states, &mut findings.suspicions);
-            findings.fault_since = findings.fault_since.max(fault_since);
+            health
+                .brokers
+                .propose_suspicions(evidence, &states, &mut findings.suspicions);
             let failovers =
                 failover::move_failing_shards(evidence, &health.shards, &states, observed);
             findings.transfers.extend(failovers);

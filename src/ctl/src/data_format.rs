@@ -1,7 +1,7 @@
 //! `placement-ctl data-format`: shows the data format of each member, and raises it.
 
 use clap::Subcommand;
-use rest::members::{DataFormat, NodeStatus};
+use rest::members::DataFormat;
 use rest::status::MemberStatus;
 use serde::Serialize;
 
@@ -49,13 +49,12 @@ struct MemberFormat {
 
 impl MemberFormat {
     fn of(report: MemberStatus) -> MemberFormat {
-        let format = report.status.as_ref().and_then(format);
-        let relayed = || "unknown: ask a member of version 0.3.0 or later".to_owned();
+        let format = report.status.as_ref().and_then(|status| status.data_format);
         MemberFormat {
             id: report.member.id,
             format,
             version: report.status.map(|status| status.version),
-            error: report.error.or_else(|| format.is_none().then(relayed)),
+            error: report.error,
         }
     }
 
@@ -67,13 +66,6 @@ impl MemberFormat {
             self.error.clone().unwrap_or_default(),
         ]
     }
-}
-
-/// Both releases that report version 0.1.0 open format 1 alone. An older member also drops the field when it relays a
-/// newer member's status, which leaves that member's format unknown.
-fn format(status: &NodeStatus) -> Option<u8> {
-    let is_first_format = status.version == "0.1.0";
-    status.data_format.or(is_first_format.then_some(1))
 }
 
 /// Runs a `data-format` subcommand.
@@ -95,12 +87,7 @@ pub fn run(client: &Client, output: &Output, command: &DataFormatCommand) -> Res
                 return Err(Error::Declined("the data format is unchanged"));
             }
             let body = DataFormat { format: number };
-            let raised: Response<DataFormat> = match client.put("/v1/data-format", &body) {
-                Err(Error::Http { code, .. }) if code == "route_not_found" => {
-                    return Err(Error::OlderMember);
-                }
-                raised => raised?,
-            };
+            let raised: Response<DataFormat> = client.put("/v1/data-format", &body)?;
             Ok(output.message(&raised, &format!("the data format is {}", raised.format))?)
         }
     }

@@ -163,9 +163,6 @@ pub enum Error {
     /// The operator did not confirm the data loss.
     #[error("nothing was changed: confirm the data loss at the prompt, or pass --accept-loss")]
     LossNotAccepted,
-    /// The contacted member does not know the request.
-    #[error("the contacted member runs an older version; upgrade all members first")]
-    OlderMember,
     /// The operator answered no; the text says what stays as it is.
     #[error("{0}")]
     Declined(&'static str),
@@ -348,7 +345,7 @@ impl Error {
             code: status.code(),
             lacks_login: match status.metadata().get(REASON_METADATA) {
                 Some(reason) => reason == "user_missing",
-                // As from etcd, or a center before 0.5.0.
+                // As from etcd.
                 None => status.message().contains("user name is empty"),
             },
             outcome_unknown: write && reported_unknown.unwrap_or(broken_off),

@@ -19,7 +19,6 @@ pub fn run(client: &Client, output: &Output, command: &LeaderCommand) -> Result<
 
 fn show(client: &Client, output: &Output) -> Result<(), Error> {
     let leader: Response<Leader> = client.get("/v1/leader")?;
-    let leader = leader.with_defaults();
     output.print(&leader, |leader| {
         let alias = leader.member.as_ref().map(|member| member.alias.clone());
         let clients = leader

@@ -194,7 +194,7 @@ async fn dispatch_kv(
     command: &KvCommand,
 ) -> Result<(), Error> {
     if command.is_fenced() {
-        Box::pin(session.fence()).await?;
+        session.fence()?;
     }
     match command {
         KvCommand::Put(put) => kv::put::run(session, output, put).await,

@@ -39,7 +39,6 @@ pub async fn run(client: &Client, output: &Output, command: &MemberCommand) -> R
 
 fn list(client: &Client, output: &Output) -> Result<(), Error> {
     let view: Response<MembersView> = client.get("/v1/members")?;
-    let view = view.with_defaults();
     output.print(&view, |view| {
         let mut lines = vec![members_table(&view.members)];
         lines.extend(view.members.iter().filter_map(unreachable));
@@ -61,14 +60,12 @@ fn add(client: &Client, output: &Output, member: &AddMember) -> Result<(), Error
         peer_address: member.peer_address.clone(),
     };
     let added: Response<MemberView> = client.post("/v1/members", &body)?;
-    let added = added.with_defaults();
     output.print(&added, |added| members_table(std::slice::from_ref(added)))?;
     Ok(())
 }
 
 fn changed(client: &Client, output: &Output, path: &str) -> Result<(), Error> {
     let member: Response<MemberView> = client.post(path, NO_BODY)?;
-    let member = member.with_defaults();
     output.print(&member, |member| {
         members_table(std::slice::from_ref(member))
     })?;
@@ -78,7 +75,6 @@ fn changed(client: &Client, output: &Output, path: &str) -> Result<(), Error> {
 /// Prints whether a restart is safe, and fails if not, for scripts.
 fn check(client: &Client, output: &Output, member: &MemberRef) -> Result<(), Error> {
     let check: Response<RestartCheck> = client.get(&path(member, "/check"))?;
-    let check = check.with_defaults();
     output.print(&check, |check| {
         let answer = if check.may_restart { "yes" } else { "no" };
         let mut lines = vec![format!("may restart: {answer}")];

@@ -194,8 +194,7 @@ impl Session {
     }
 
     /// Fences all further writes with the values that the agent gives to a program.
-    pub async fn fence(&mut self) -> Result<(), Error> {
-        let (login, ..) = self.request(()).into_parts();
+    pub fn fence(&mut self) -> Result<(), Error> {
         for (name, variable) in [
             ("placement-session", "PLACEMENT_SESSION"),
             ("placement-shard", "PLACEMENT_SHARD_FENCE"),
@@ -210,9 +209,7 @@ impl Session {
             };
             self.metadata.insert(name, value.ok_or_else(missing)?);
         }
-        let asking = connection::require_shard_fences(self.channel(), login);
-        self.wait(Effect::Read, async { asking.await.map(Response::new) })
-            .await
+        Ok(())
     }
 
     /// The connected endpoint.

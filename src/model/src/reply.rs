@@ -356,8 +356,7 @@ pub enum Constraint {
     Ephemeral,
     /// The group is elastic, and the broker cannot seal a log.
     #[error(
-        "cannot seal shards: elastic groups are for logs, on brokers of version 0.5.0 that have \
-         registered with data format 4, and not for the agent's programs"
+        "cannot seal shards: elastic groups are for brokers of the library, and not for the agent's programs"
     )]
     CannotSeal,
 }

@@ -6,9 +6,7 @@
 //!
 //! # Compatibility
 //!
-//! [`placement::v1`] is generated from `pinned/`, the definitions of version 0.3.0, so struct literals, exhaustive
-//! matches and trait implementations keep compiling. They work with every later center. For later fields, use
-//! `placement-client`, or generate your own code from `proto/`.
+//! The messages of [`placement::v1`] grow by fields, so end a struct literal with `..Default::default()`.
 //!
 //! `placement::internal`, `placement::peer` and [`PEER_FILE_DESCRIPTOR_SET`] are **not public API**, and may change
 //! in any release.
@@ -16,6 +14,7 @@
 #[doc(hidden)]
 pub mod codec;
 mod encoded;
+pub mod resource;
 mod secret;
 mod watch;
 
@@ -89,7 +88,10 @@ pub mod placement {
     }
 }
 
-/// Encoded `FileDescriptorSet` of the client APIs as this crate defines them.
+/// The response to `GetApiLevel`. Each release that adds fields to requests raises it.
+pub const API_LEVEL: u32 = 2;
+
+/// Encoded `FileDescriptorSet` of the client APIs, for gRPC reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = tonic::include_file_descriptor_set!("public_api");
 
 /// Encoded `FileDescriptorSet` of the peer service, for gRPC reflection on the peer port.

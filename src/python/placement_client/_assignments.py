@@ -15,7 +15,7 @@ from ._worker_stream import WorkerStream
 ShardName = tuple[str, int]
 # The node of the cluster's own configuration.
 ALL_NODES = 0
-# The settings that the center itself reads. Version 0.5.0 of it sends them to every worker.
+# The settings that the center itself reads.
 CENTER_SETTINGS = {"placement.copy_rate", "placement.moves_paused", "placement.restart_soak_ms"}
 
 

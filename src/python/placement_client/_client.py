@@ -150,7 +150,7 @@ class Client:
         on_gained: Listener | None = None,
         on_lost: Listener | None = None,
     ) -> Consumer:
-        """Like `consume`, for up to 1,000 groups. Needs version 0.6.0 of the center.
+        """Like `consume`, for up to 1,000 groups.
 
         A new consumer group begins at `start`, and an offset that retention has passed moves to `on_expired`.
         `poll_limit` and `expiry` change the consumer groups' settings, in seconds. `poll` calls `on_gained` and

@@ -22,7 +22,7 @@ class Commands(WorkerStream[pb.WatchRegistryResponse]):
         return pb.WatchRegistryRequest(cluster=self._session.cluster, filter=own, only_due=True)
 
     def _handle(self, message: pb.WatchRegistryResponse) -> None:
-        # An older center ignores `only_due`.
+        # An entry also arrives when it is no longer due.
         pending = (self._session.node, pb.Receipt.PENDING)
         own_turn = (pb.Restart.RUNNING, self._session.node, self._session.epoch)
         for event in message.events:

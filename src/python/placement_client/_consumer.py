@@ -110,21 +110,9 @@ def error_of(failure: pb.ConsumerFailure) -> RefusedError:
 
 
 @contextlib.contextmanager
-def needing_new_calls() -> Iterator[None]:
-    try:
-        yield
-    except RefusedError as error:
-        if error.code != "UNIMPLEMENTED":
-            raise
-        message = "this call of a consumer needs version 0.6.0 of the center, which no reachable member has"
-        raise RefusedError(message, error.code) from None
-
-
-@contextlib.contextmanager
 def writing() -> Iterator[None]:
     try:
-        with needing_new_calls():
-            yield
+        yield
     except UnavailableError as error:
         raise OutcomeUnknownError(*error.args) from None
     except DeposedError as error:
@@ -147,8 +135,6 @@ class Consumer:
             raise InvalidError(f"a subscription has 1 to {PARTS_MAX} groups")
         self._transport = transport
         self._process = os.getpid()
-        # A center of version 0.5.0 has only the calls for a single group.
-        self._is_batched = subscription is not None
         self._options = subscription or Subscription()
         alias = f"{socket.gethostname()}/{self._process}" + (f"/{next(SUBSCRIPTIONS)}" if subscription else "")
         incarnation, join = os.urandom(INCARNATION_BYTES), self._options.checked()
@@ -169,7 +155,7 @@ class Consumer:
         self._polled = now()
         self._has_losses = False
         self._is_closing = self._is_closed = False
-        self._renew(transport.timeout, "a consumer group")
+        self._renew(transport.timeout)
         for topic in self._topics.values():
             if topic.failure:
                 self.close()
@@ -248,11 +234,8 @@ class Consumer:
                 self._changed.notify_all()
             members = [topic.request.consumer for topic in self._topics.values()]
             with contextlib.suppress(Error):
-                if self._is_batched:
-                    request = pb.LeaveConsumerGroupsRequest(consumers=members)
-                    self._transport.call(SERVICE + "LeaveConsumerGroups", request, pb.ConsumerFailures)
-                else:
-                    self._transport.call(SERVICE + "LeaveConsumerGroup", members[0], pb.LeaveConsumerGroupResponse)
+                request = pb.LeaveConsumerGroupsRequest(consumers=members)
+                self._transport.call(SERVICE + "LeaveConsumerGroups", request, pb.ConsumerFailures)
 
     def _announce_losses(self, keys: list[tuple[str, int, int]]) -> None:
         with self._changed:
@@ -318,15 +301,9 @@ class Consumer:
         return pb.CommitOffsetRequest(consumer=member, number=shard.number, epoch=shard.epoch, offset=offset)
 
     def _send_commits(self, commits: list[pb.CommitOffsetRequest]) -> dict[int, RefusedError]:
-        try:
-            with writing():
-                if len(commits) == 1:
-                    self._transport.call(SERVICE + "CommitOffset", commits[0], pb.CommitOffsetResponse)
-                    return {}
-                request = pb.CommitOffsetsRequest(commits=commits)
-                reply = self._transport.call(SERVICE + "CommitOffsets", request, pb.ConsumerFailures)
-        except DeposedError as error:
-            return {0: error}
+        with writing():
+            request = pb.CommitOffsetsRequest(commits=commits)
+            reply = self._transport.call(SERVICE + "CommitOffsets", request, pb.ConsumerFailures)
         return {failure.index: error_of(failure) for failure in reply.failures}
 
     def _seek(self, shard: ConsumedShard, offset: int, time_ms: int | None) -> None:
@@ -341,7 +318,7 @@ class Consumer:
                 moved = dataclasses.replace(shard, epoch=shard.epoch + 1, offset=offset)
                 self._known[moved.group, moved.number, moved.epoch] = moved
 
-    def _renew(self, timeout: float, feature: str = "") -> None:
+    def _renew(self, timeout: float) -> None:
         with self._changed:
             topics = [topic for topic in self._topics.values() if not topic.awaits_poll]
             if self._is_closed or not topics:
@@ -350,13 +327,7 @@ class Consumer:
             sent = now()
             for request in batch.requests:
                 request.poll_age_ms = int(max(0, sent - self._polled) * 1000)
-        call = self._transport.call
-        if self._is_batched:
-            with needing_new_calls():
-                reply = call(SERVICE + "ConsumeMany", batch, pb.ConsumeManyResponse, timeout=timeout)
-        else:
-            only = call(SERVICE + "Consume", batch.requests[0], pb.ConsumeResponse, timeout=timeout, feature=feature)
-            reply = pb.ConsumeManyResponse(responses=[only])
+        reply = self._transport.call(SERVICE + "ConsumeMany", batch, pb.ConsumeManyResponse, timeout=timeout)
         failures = {failure.index: error_of(failure) for failure in reply.failures}
         with self._changed:
             for index, (topic, response) in enumerate(zip(topics, reply.responses, strict=True)):

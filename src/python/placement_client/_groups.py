@@ -13,7 +13,6 @@ from ._pb.placement.v1 import shards_pb2
 from ._transport import Transport
 
 SERVICE = "/placement.v1.PlacementService/"
-FEATURE = "administering groups from Python"
 PENDING_MIN_ISR = "placement.pending_min_isr"
 SHARDS_MAX = 10_000
 BYTE_MAX = 255
@@ -120,7 +119,7 @@ def failure(result: pb.GroupResult) -> Error | None:
 
 
 class Groups:
-    """The groups of the client's cluster. Iterate over it to list them. Changes need version 0.5.0 of the center."""
+    """The groups of the client's cluster. Iterate over it to list them."""
 
     def __init__(self, transport: Transport, cluster: pb.ClusterName, changed: Callable[[str, int], None]) -> None:
         self._transport = transport
@@ -201,12 +200,10 @@ class Groups:
                 request.policy.min_isr = 0
             for count, value in changes.items():
                 setattr(request.policy, count, value)
-        response = self._transport.call(
-            SERVICE + "UpdateGroup", request, pb.UpdateGroupResponse, at_most_once=True, feature=FEATURE
-        )
+        response = self._transport.call(SERVICE + "UpdateGroup", request, pb.UpdateGroupResponse, at_most_once=True)
         self._changed(name, response.revision)
-        if not response.group.HasField("settings_version"):
-            raise OutcomeUnknownError("the group was deleted meanwhile, or an older member has served the request")
+        if not response.HasField("group"):
+            raise OutcomeUnknownError("the group was deleted meanwhile")
         return group_of(response.group)
 
     def reshard(self, name: str, parents: Iterable[int], children: int) -> list[int]:
@@ -221,7 +218,7 @@ class Groups:
             children=check.integer("children", children, 1, UINT32_MAX),
         )
         method = "/placement.v1.ShardService/Reshard"
-        response = self._transport.call(method, request, shards_pb2.ReshardResponse, at_most_once=True, feature=FEATURE)
+        response = self._transport.call(method, request, shards_pb2.ReshardResponse, at_most_once=True)
         self._changed(name, response.revision)
         return list(response.children)
 
@@ -240,7 +237,7 @@ class Groups:
         return self._transport.call(SERVICE + "GetGroup", request, pb.GetGroupResponse).group
 
     def _each(self, method: str, request: pb.CreateGroupsRequest | pb.DeleteGroupsRequest) -> list[pb.GroupResult]:
-        response = self._transport.call(SERVICE + method, request, pb.GroupResults, at_most_once=True, feature=FEATURE)
+        response = self._transport.call(SERVICE + method, request, pb.GroupResults, at_most_once=True)
         for result in response.results:
             self._changed(result.name, result.revision)
         return list(response.results)

@@ -11,7 +11,7 @@ from ._pb.placement.v1 import shards_pb2 as pb
 from ._pb.placement.v1.placement_pb2 import ClusterName
 from ._runtime import now
 from ._stream import CHECK_S, Stream
-from ._transport import R, Transport
+from ._transport import Transport
 
 # The center confirms the tables every two seconds.
 STALE_S = 5.0
@@ -20,8 +20,20 @@ NAMES_PER_REQUEST = 1_000
 TABLES_MAX = 100_000
 
 
-class LeaderStream(Stream[R]):
+class LeaderStream(Stream[pb.FollowLeadersResponse]):
+    _method = "/placement.v1.ShardService/FollowLeaders"
+    _response = pb.FollowLeadersResponse
     _confirmed = -math.inf
+
+    def __init__(self, transport: Transport, first: pb.FollowLeadersRequest) -> None:
+        self._first = first
+        self._tables: dict[str, Table] = {}
+        # The next request adds these names if they have a table, and else removes them.
+        self._unsent: dict[str, None] = {}
+        # The revision of this client's last change of a group, below which a new table is outdated.
+        self._floors: dict[str, int] = {}
+        self._written = 0
+        super().__init__(transport)
 
     def has_ended(self) -> bool:
         return self._closed.is_set()
@@ -34,21 +46,6 @@ class LeaderStream(Stream[R]):
 
     def _is_stuck(self, member: Member) -> bool:
         return now() - self._received > STALE_S
-
-
-class ManyGroups(LeaderStream[pb.FollowLeadersResponse]):
-    _method = "/placement.v1.ShardService/FollowLeaders"
-    _response = pb.FollowLeadersResponse
-
-    def __init__(self, transport: Transport, first: pb.FollowLeadersRequest) -> None:
-        self._first = first
-        self._tables: dict[str, Table] = {}
-        # The next request adds these names if they have a table, and else removes them.
-        self._unsent: dict[str, None] = {}
-        # The revision of this client's last change of a group, below which a new table is outdated.
-        self._floors: dict[str, int] = {}
-        self._written = 0
-        super().__init__(transport)
 
     def table(self, group: str) -> Table:
         with self._changed:
@@ -110,30 +107,7 @@ class ManyGroups(LeaderStream[pb.FollowLeadersResponse]):
     def _is_final(self, error: RefusedError) -> bool:
         with self._changed:
             has_leaders = any(table.leaders for table in self._tables.values())
-        return error.code in ("NOT_FOUND", "UNIMPLEMENTED") or not has_leaders
-
-
-class OneGroup(LeaderStream[pb.WatchLeadersResponse]):
-    """For a center before version 0.5.0. It ends when the group is deleted."""
-
-    _method = "/placement.v1.ShardService/WatchLeaders"
-    _response = pb.WatchLeadersResponse
-
-    def __init__(self, transport: Transport, request: pb.WatchLeadersRequest) -> None:
-        self._subject = request
-        self.table = Table()
-        super().__init__(transport)
-
-    def _request(self) -> pb.WatchLeadersRequest:
-        self.table.is_current = False
-        return self._subject
-
-    def _handle(self, message: pb.WatchLeadersResponse) -> None:
-        self.table.apply(message, self._confirmed)
-        self._confirmed = now()
-
-    def _is_final(self, error: RefusedError) -> bool:
-        return error.code == "NOT_FOUND" or not self.table.leaders
+        return error.code == "NOT_FOUND" or not has_leaders
 
 
 class Leaders:
@@ -143,47 +117,27 @@ class Leaders:
         self._transport = transport
         self._first = pb.FollowLeadersRequest(cluster=cluster, listener=listener)
         self._lock = threading.Lock()
-        self._shared: ManyGroups | None = None
-        self._separate: dict[str, OneGroup] = {}
+        self._shared: LeaderStream | None = None
 
     def forget(self, group: str, revision: int) -> None:
         """Makes the next lookup see a change that this client has made."""
         if self._shared:
             self._shared.forget(group, revision)
 
-    def find(self, group: str) -> tuple[ManyGroups | OneGroup, Table]:
+    def find(self, group: str) -> tuple[LeaderStream, Table]:
         with self._lock:
-            if (own := self._separate.get(group)) and not own.has_ended():
-                return own, own.table
             if self._shared is None or self._shared.has_ended():
-                self._shared = ManyGroups(self._transport, self._first)
+                self._shared = LeaderStream(self._transport, self._first)
             return self._shared, self._shared.table(group)
-
-    def fall_back(self, group: str) -> tuple[OneGroup, Table]:
-        if self._first.listener:
-            raise RefusedError("a named listener needs version 0.5.0 on every member", "FAILED_PRECONDITION")
-        with self._lock:
-            self._separate = {name: own for name, own in self._separate.items() if not own.has_ended()}
-            if group not in self._separate:
-                request = pb.WatchLeadersRequest(cluster=self._first.cluster, group=group, elastic=True)
-                self._separate[group] = OneGroup(self._transport, request)
-            return self._separate[group], self._separate[group].table
 
 
 class Lookup:
     """One call's wait for its table."""
 
     def __init__(self, leaders: Leaders, group: str, choice: Choice) -> None:
-        self._leaders = leaders
         self._group = group
         self._choice = choice
         self._stream, self._table = leaders.find(group)
 
     def result(self, timeout: float) -> Location:
-        try:
-            return self._stream.locate(self._table, self._group, self._choice, timeout)
-        except RefusedError as error:
-            if error.code != "UNIMPLEMENTED" or isinstance(self._stream, OneGroup):
-                raise
-        self._stream, self._table = self._leaders.fall_back(self._group)
-        return self.result(timeout)
+        return self._stream.locate(self._table, self._group, self._choice, timeout)

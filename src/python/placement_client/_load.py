@@ -53,7 +53,7 @@ class LoadReporter:
             try:
                 response = self._transport.call(REPORT_LOAD, self._request(session, loads()), pb.ReportLoadResponse)
                 interval = response.interval_ms / 1000 or interval
-                problem = self._ignored(response)
+                problem = ""
             except Error as error:
                 problem = str(error) if isinstance(error, RefusedError) else logged
             if problem and problem != logged:
@@ -74,8 +74,3 @@ class LoadReporter:
             memory_used_bytes=self.used.memory_bytes,
             groups=groups.values(),
         )
-
-    def _ignored(self, response: pb.ReportLoadResponse) -> str:
-        optional = {"cpu": self._capacity.cpu_millicores, "memory": self._capacity.memory_bytes}
-        names = " and ".join(name for name, amount in optional.items() if amount and name not in response.recorded)
-        return names and f"the center ignores {names} until all its members are upgraded and running"

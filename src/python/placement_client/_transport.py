@@ -23,14 +23,15 @@ GET_API_LEVEL = "/placement.v1.PlacementService/GetApiLevel"
 LEVEL = 2
 
 
-def require_level(feature: str, member: Member, end: float, token: Metadata) -> None:
+def require_level(member: Member, end: float, token: Metadata) -> None:
     try:
         if GetApiLevelResponse.FromString(member.call(GET_API_LEVEL, b"", end, token)).level >= LEVEL:
             return
     except AttemptError as error:
         if error.code != "UNIMPLEMENTED":
             raise
-    raise AttemptError(Decision.REFUSED, f"{feature} needs version 0.5.0 on every member", "FAILED_PRECONDITION")
+    message = "the center is too old for this client; upgrade the center first"
+    raise AttemptError(Decision.REFUSED, message, "FAILED_PRECONDITION")
 
 
 class Transport:
@@ -39,8 +40,6 @@ class Transport:
         self.closed = threading.Event()
         self._login = login
         self._token: Metadata = ()
-        # After a fenced write, the center's data format shuts out the members that would ignore one.
-        self._honors_fences = False
         self._is_for_gevent = _gevent.is_patched()
         guard.track(self)
 
@@ -54,15 +53,15 @@ class Transport:
         timeout: float | None = None,
         only: Member | None = None,
         fence: Metadata = (),
-        feature: str = "",
+        checks_level: bool = False,
     ) -> R:
         """Tries the members in turn until the deadline, or makes one attempt on `only`.
 
-        `feature` names a part of the request that an older member would ignore.
+        With `checks_level`, a member that would ignore a part of this client's requests refuses the call.
         """
         end = now() + (self.timeout if timeout is None else timeout)
         causes: dict[str, str] = {}
-        failures = logins = older = 0
+        failures = logins = 0
         while True:
             self.check_open()
             member, is_sent, token = only or self.current, False, self._token
@@ -73,18 +72,13 @@ class Transport:
                     if at_most_once:
                         member.probe(min(share, now() + PROBE_S))
                     token = self.token(member, share)
-                    if feature or (fence and not self._honors_fences):
-                        require_level(feature or "a fenced write", member, share, token)
+                    if checks_level:
+                        require_level(member, share, token)
                     is_sent = True
                     metadata = (*token, *fence)
                     encoded = member.call(method, request.SerializeToString(), end if at_most_once else share, metadata)
-                if fence:
-                    self._honors_fences = True
                 return response.FromString(encoded)
             except AttemptError as error:
-                # During an upgrade, another member may have the call.
-                if error.code == "UNIMPLEMENTED" and not only and (older := older + 1) < len(self.members):
-                    error.decision = Decision.NOT_APPLIED
                 if self.recover(error, member, token, logins):
                     logins += 1
                     continue

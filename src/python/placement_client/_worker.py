@@ -26,7 +26,6 @@ REGISTER_PAUSE_S = 1.0
 INCARNATION_BYTES = 16
 UINT32_MAX = 2**32 - 1
 # How a center without ephemeral workers refuses one.
-ID_REQUIRED = "node ids start at 1"
 
 
 class Worker:
@@ -138,18 +137,14 @@ class Worker:
 
     def _register(self) -> pb.RegisterNodeResponse | None:
         self._registration.incarnation = os.urandom(INCARNATION_BYTES)
-        feature = "a named listener" if self._registration.listeners else ""
         while self._state.deadline == math.inf:
             try:
                 return self._state.transport.call(
-                    REGISTER_NODE, self._registration, pb.RegisterNodeResponse, feature=feature
+                    REGISTER_NODE, self._registration, pb.RegisterNodeResponse, checks_level=True
                 )
             except (RefusedError, UnavailableError) as error:
                 # The preconditions are that the previous run has lost its lease, and that an upgrade is complete.
                 if isinstance(error, RefusedError) and error.code != "FAILED_PRECONDITION":
-                    if ID_REQUIRED in str(error):
-                        reason = "this center is too old to choose a worker's id: upgrade it, or pass node="
-                        raise RefusedError(reason, error.code) from None
                     raise
                 log.warning("not registered yet: %s", error)
                 time.sleep(REGISTER_PAUSE_S)

@@ -5,10 +5,6 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-// The names of version 0.1.0.
-#[doc(hidden)]
-pub use {ConnectionLimiter as Guests, ConnectionPermit as Guest};
-
 /// IPv6 addresses are counted per /64, since a host typically controls its whole network.
 const NETWORK_BITS: u32 = 64;
 

@@ -121,22 +121,22 @@ pub struct NodeStatus {
     pub chain_hash: String,
     /// Revision of the key-value store.
     pub revision: i64,
-    /// Statistics; absent in older versions.
+    /// Statistics.
     #[serde(default)]
     pub figures: Option<MemberStats>,
-    /// Alarms and the results of its corruption checks; absent in version 0.1.0.
+    /// Alarms and the results of its corruption checks.
     #[serde(default)]
     pub integrity: Option<IntegrityView>,
-    /// The optional log records that it can apply; an older version reports none.
+    /// The data formats that it reads, and further facts for the other members.
     #[serde(default)]
     pub features: Vec<String>,
-    /// The data format of its directory, which a binary must support to open it; absent before version 0.3.0.
+    /// The data format of its directory, which a binary must support to open it.
     #[serde(default)]
     pub data_format: Option<u8>,
     /// Whether brokers with an earlier registration have called it, although the center never had a cluster.
     #[serde(default)]
     pub orphaned_brokers: bool,
-    /// Its links to the other members; version 0.1.0 reports none.
+    /// Its links to the other members.
     #[serde(default)]
     pub links: Vec<LinkProtocol>,
     /// Which of its parts has had work for seconds without finishing any, as on a hung disk; absent if none has.
@@ -144,12 +144,15 @@ pub struct NodeStatus {
     pub stall: Option<String>,
 }
 
+/// What a connected link reports as its protocol.
+pub const LINK_PROTOCOL: &str = "grpc";
+
 /// The protocol of a member's link to another member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LinkProtocol {
     /// The other member's id.
     pub id: u64,
-    /// `grpc`, or `v1` if the other member supports only peer protocol 1; absent while the link is not connected.
+    /// `grpc`; absent while the link is not connected.
     pub protocol: Option<String>,
 }
 

@@ -57,9 +57,9 @@ pub struct Link {
     pub address: String,
     /// `connecting`, `connected` or `failed`.
     pub state: String,
-    /// `grpc`, or `v1` if the member supports only peer protocol 1; absent unless connected.
+    /// `grpc`; absent unless connected.
     pub protocol: Option<String>,
-    /// The member's version; known only on a gRPC link.
+    /// The member's version; absent unless connected.
     pub version: Option<String>,
     /// Why it failed.
     pub reason: Option<String>,

@@ -10,11 +10,11 @@ const PREFIX: &str = "placement.";
 /// The center sets it for groups of Redis servers. A program may write back what it has read.
 const ENFORCED_MIN_ISR: &str = "placement.enforced_min_isr";
 
-/// Returns whether a setting limits copies.
+/// Checks a setting of a cluster or of one of its brokers.
 ///
 /// # Errors
 /// If the center reads it and the value is invalid, or for an unknown name with the center's prefix.
-pub fn check_setting(broker: Option<NodeId>, name: &str, value: &str) -> Result<bool, Rejection> {
+pub fn check_setting(broker: Option<NodeId>, name: &str, value: &str) -> Result<(), Rejection> {
     let wanted = match name {
         COPY_RATE if value != UNLIMITED && !value.parse().is_ok_and(|rate: u64| rate > 0) => {
             "a number of bytes per second above 0, or `unlimited`"
@@ -28,10 +28,7 @@ pub fn check_setting(broker: Option<NodeId>, name: &str, value: &str) -> Result<
         OWN_SETTINGS if broker.is_some() || value.split(',').any(is_several_names) => {
             "names separated by commas, for the whole cluster"
         }
-        _ => {
-            check_name(name, &[COPY_RATE, MOVES_PAUSED, OWN_SETTINGS, RESTART_SOAK])?;
-            return Ok([COPY_RATE, MOVES_PAUSED].contains(&name));
-        }
+        _ => return check_name(name, &[COPY_RATE, MOVES_PAUSED, OWN_SETTINGS, RESTART_SOAK]),
     };
     Err(Rejection::Invalid(format!("{name} must be {wanted}")))
 }

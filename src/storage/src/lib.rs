@@ -22,7 +22,7 @@ mod state;
 
 pub use cursor::Cursor;
 pub use data_dir::{
-    DataDir, FORMAT_MAX, FORMAT_MIN, Identity, Marker, OpenOptions, Stores, Watermark,
+    DataDir, FORMAT_BASE, FORMAT_MAX, FORMAT_MIN, Identity, Marker, OpenOptions, Stores, Watermark,
 };
 pub use engine::{Crash, Fault, Loss, MemoryDisk, memory_stores};
 pub use error::{EngineError, Error, Result};

@@ -113,6 +113,7 @@ async fn watch(url: String, after: u64, until: Arc<AtomicU64>) -> Result<Vec<(i6
         cluster: cluster(),
         filter: Some(filter),
         after_revision: after,
+        ..Default::default()
     };
     let mut stream = api.watch_registry(request).await?.into_inner();
     let mut seen: Vec<(i64, u64)> = Vec::new();

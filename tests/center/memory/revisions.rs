@@ -124,10 +124,7 @@ async fn end_of_a_full_lease_stays_within_the_limit() -> Result<()> {
 #[ignore = "needs a memory cgroup: make test"]
 async fn transactions_over_large_values_stay_within_the_limit() -> Result<()> {
     const KEYS: usize = 120;
-    // In data format 1, a replaced value is copied to the history.
-    let member = Member::empty(&format!(
-        "{CONFIG}\n[storage]\nlarge_values_raise_format = false"
-    ))?;
+    let member = Member::empty(CONFIG)?;
     let keys = || (0..KEYS).map(|number| format!("k/{number:03}"));
     let puts = |ignore_value| {
         transaction(keys().map(|key| {

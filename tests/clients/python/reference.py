@@ -15,8 +15,6 @@ and sizes, and which defaults [depend on the memory](configuration.md#memory).""
 COMMANDS_INTRODUCTION = """\
 This is the help of every command of `placement-ctl`. The global options are shown only once.
 [placement-ctl](placement-ctl.md) explains profiles, confirmations and exit codes."""
-FEATURE_TABLE = "src/data-path/src/members/features/table.rs"
-FEATURE = re.compile(r"; (?P<name>.*)\. Without it: (?P<without>.*)\n +\w+: Format\((?P<format>\d+)\), (?P<switch>\w+)")
 SETTING = re.compile(
     r"<(?P<form>\S+)>]?\s+(?P<text>\S.*?)(?: If not set: (?P<derived>.*)\.)? \[default: (?P<default>.*?)]"
     r"(?: \[range: (?P<range>.*?)])? \[key: (?P<key>\S+)]"
@@ -63,20 +61,7 @@ def commands(*command: str) -> Iterator[str]:
             yield from commands(*command, name)
 
 
-def features() -> Iterator[str]:
-    source = re.sub(r"\n +/// ", " ", (ROOT / FEATURE_TABLE).read_text())
-    switches = dict(re.findall(r'const (\w+): Option<Switch> = Some\(Switch {\s+key: "(.*)"', source))
-    rows = list(FEATURE.finditer(source))
-    assert len(rows) == len(re.findall(r": Format\(\d", source)), "cannot parse the features"
-    yield "| Feature | Format | Without it | Setting |\n|---|---|---|---|\n"
-    for row in rows:
-        setting = f"`{switches[row['switch']]}`" if row["switch"] in switches else "none"
-        yield f"| {row['name']} | {row['format']} | {row['without']} | {setting} |\n"
-
-
 def pages() -> Iterator[tuple[Path, str]]:
-    upgrade = ROOT / "docs/guides/upgrade.md"
-    yield upgrade, re.sub(r"(?<=table of features\. -->\n)(\|.*\n)+", "".join(features()), upgrade.read_text())
     for name, lines in ("settings", settings()), ("commands", commands()):
         yield ROOT / f"docs/reference/{name}.md", "\n".join(lines) + "\n"
 

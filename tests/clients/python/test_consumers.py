@@ -4,9 +4,6 @@ import itertools
 import threading
 import time
 import unittest
-from concurrent.futures import ThreadPoolExecutor
-
-import grpc
 
 from center import Center, until
 from placement_client import ConsumedShard, DeposedError, NewGroup, RefusedError
@@ -99,16 +96,6 @@ class Consumers(unittest.TestCase):
         self.assertEqual({shard.offset for shard in first.poll()}, {9})
         self.client.groups.delete(second.poll()[0].group)
         until("the deletion", lambda: len(second.poll()) == 99)
-
-    def test_a_subscription_passes_over_members_without_its_calls(self) -> None:
-        self.start()
-        older = grpc.server(self.enterContext(ThreadPoolExecutor(1)))
-        address = f"127.0.0.1:{older.add_insecure_port('127.0.0.1:0')}"
-        older.start()
-        self.addCleanup(older.stop, None)
-        client = self.center.client([address, address, *self.center.endpoints])
-        self.assertEqual(len(client.subscribe(["orders"], "billing").poll()), 4)
-        self.assertRaisesRegex(RefusedError, "version 0.6.0", self.center.client(address).subscribe, ["orders"], "a")
 
     def test_a_seek_on_gain_is_no_further_gain(self) -> None:
         self.start()

@@ -5,10 +5,9 @@ import pickle
 import socket
 import unittest
 from typing import Any
-from unittest import mock
 
 from center import LONG_LEASE, PORTS, Center, Link, Running, until
-from placement_client import AsyncWorker, Client, InvalidError, RefusedError, Resources, Shard, Worker
+from placement_client import AsyncWorker, Client, InvalidError, Resources, Shard, Worker
 
 
 class Pool(unittest.TestCase):
@@ -118,11 +117,6 @@ class Pool(unittest.TestCase):
 class Options(unittest.TestCase):
     def setUp(self) -> None:
         self.client = self.enterContext(Client(f"127.0.0.1:{next(PORTS)}", cluster="worker:main"))
-
-    def test_center_without_ephemeral_workers_is_named(self) -> None:
-        refusal = RefusedError("node ids start at 1", "INVALID_ARGUMENT")
-        with mock.patch.object(self.client._transport, "call", side_effect=refusal):
-            self.assertRaisesRegex(RefusedError, "too old.*pass node=", Worker(self.client, start=id, stop=id).run)
 
     def test_bad_options_are_named(self) -> None:
         cases: dict[str, dict[str, Any]] = {

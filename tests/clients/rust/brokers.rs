@@ -243,6 +243,7 @@ async fn client_locates_keys_like_the_server() -> Result<()> {
             cluster: Some(name()),
             group: "orders".to_owned(),
             key: key.clone().into(),
+            ..Default::default()
         };
         let located = admin
             .locate_key(request)

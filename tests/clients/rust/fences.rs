@@ -289,35 +289,20 @@ async fn no_offset_goes_back_in_200_changes_of_owner() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_path_ignores_a_stale_or_malformed_fence() -> Result<()> {
     let stale = ("placement-session", "test/one/1/1");
-    for server in [Server::center()?, Server::in_format_1()?] {
-        check_paths(&server, &[stale], Some("was fenced")).await?;
-        for malformed in [
-            &[("placement-session", "garbage")][..],
-            &[("placement-shard", "jobs/0/1")],
-            &[stale, ("placement-shard", "jobs/0")],
-            &[stale, ("placement-session", "test/one/2/2")],
-        ] {
-            check_paths(&server, malformed, Some("must be")).await?;
-        }
+    let server = Server::center()?;
+    check_paths(&server, &[stale], Some("was fenced")).await?;
+    for malformed in [
+        &[("placement-session", "garbage")][..],
+        &[("placement-shard", "jobs/0/1")],
+        &[stale, ("placement-shard", "jobs/0")],
+        &[stale, ("placement-session", "test/one/2/2")],
+    ] {
+        check_paths(&server, malformed, Some("must be")).await?;
     }
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn only_a_fence_that_holds_raises_the_data_format() -> Result<()> {
-    let server = Server::in_format_1()?;
-    let format = || std::fs::read_to_string(server.data().join("FORMAT"));
     let (worker, shard) = first_owner(&client([server.url()])?).await?;
     let [session, _] = fence(&worker, &shard);
-    check_paths(
-        &server,
-        &[session, ("placement-shard", "other/0/1")],
-        Some("not applied"),
-    )
-    .await?;
-    ensure!(format()?.ends_with("format 1\n"), "{}", format()?);
-    shard.writer().put(KEY, "100").await?;
-    ensure!(format()?.ends_with("format 4\n"));
+    let other = ("placement-shard", "other/0/1");
+    check_paths(&server, &[session, other], Some("not applied")).await?;
     Ok(())
 }
 

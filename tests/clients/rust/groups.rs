@@ -19,7 +19,7 @@ fn single(name: &str, shards: u32) -> NewGroup {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn settings_are_atomic_bounded_watched_and_stored() -> Result<()> {
-    let mut server = Server::in_format_1()?;
+    let mut server = Server::center()?;
     let client = client([server.url()])?;
     let worker = Worker::start(&client, 1).await?;
     let refused = client
@@ -29,7 +29,6 @@ async fn settings_are_atomic_bounded_watched_and_stored() -> Result<()> {
         )
         .await;
     ensure!(format!("{refused:?}").contains("4096 bytes"));
-    ensure!(std::fs::read_to_string(server.data().join("FORMAT"))?.ends_with("format 1\n"));
 
     server.ctl().run(
         "group create orders --shards 1 --replicas 1 --setting retention=7d --setting old=1",

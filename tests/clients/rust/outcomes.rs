@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::{Cluster, Kind, Options, Server, client as raw};
-use native_api::consumer_service_client::ConsumerServiceClient;
-use native_api::{CommitOffsetRequest, CommitOffsetsRequest, ConsumeRequest, Consumer};
 use placement_client::cluster::{GroupMode, NewGroup};
+use protocol::placement::v1::consumer_service_client::ConsumerServiceClient;
+use protocol::placement::v1::{
+    CommitOffsetRequest, CommitOffsetsRequest, ConsumeRequest, Consumer,
+};
 use serde_json::Value;
 
 use super::brokers::name;

@@ -139,9 +139,8 @@ async fn reported_load_reaches_the_center_and_follows_changes() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cpu_and_memory_reach_the_center_and_raise_its_format() -> Result<()> {
-    let server = Server::in_format_1()?;
-    let format = || std::fs::read_to_string(server.data().join("FORMAT"));
+async fn cpu_and_memory_reach_the_center() -> Result<()> {
+    let server = Server::center()?;
     let client = client([server.url()])?;
     let worker = Worker::start(&client, 1).await?;
     let group = client
@@ -157,7 +156,6 @@ async fn cpu_and_memory_reach_the_center_and_raise_its_format() -> Result<()> {
     reporter
         .send(report.set_capacity(Resource::Requests, 100))
         .await?;
-    ensure!(format()?.ends_with("format 1\n"));
 
     let shard = ShardId {
         group: group.id,
@@ -183,7 +181,6 @@ async fn cpu_and_memory_reach_the_center_and_raise_its_format() -> Result<()> {
         }
     };
     timeout(DEADLINE, shown).await??;
-    ensure!(format()?.ends_with("format 3\n"));
     Ok(())
 }
 

@@ -119,6 +119,7 @@ async fn create(
         policy: None,
         shards,
         assignment: copies.collect(),
+        ..Default::default()
     };
     api.create_group(group).await?;
     Ok(())

@@ -145,6 +145,7 @@ async fn report(
                 bytes_in_per_second: noisy(MB),
                 bytes_out_per_second: noisy(MB),
                 requests_per_second: noisy(1_000),
+                ..Default::default()
             }
         });
         let request = ReportLoadRequest {
@@ -154,10 +155,12 @@ async fn report(
                 bytes_in_per_second: 1_000 * MB,
                 bytes_out_per_second: 1_000 * MB,
                 requests_per_second: MB,
+                ..Default::default()
             }),
             disk_used_bytes: u64::from(REPLICAS) * 1_000 * MB,
             groups: groups.collect(),
             partial: false,
+            ..Default::default()
         };
         api.report_load(request).await?;
     }

@@ -179,22 +179,6 @@ fn empty_server_with_another_token_or_list_prevents_a_bootstrap() -> Result<()> 
 }
 
 #[test]
-fn set_takes_the_initial_format_of_its_last_server() -> Result<()> {
-    let machines = Machines::new("")?;
-    let _servers = [
-        machines.start(1, "")?,
-        machines.start(2, "")?,
-        machines.start(3, "--storage-initial-format=3")?,
-    ];
-    machines.voters("", None)?;
-    wait::until("format 3", START_DEADLINE, || {
-        let shown = machines.0.ctl().until_ok("data-format show").ok()?;
-        let rows = shown.lines().filter(|row| row.trim_end().ends_with(" 3"));
-        (rows.count() == 3).then_some(())
-    })
-}
-
-#[test]
 fn stop_waits_until_the_others_are_a_quorum() -> Result<()> {
     let machines = Machines::new("safe_stop = true")?;
     let [_first, mut second, mut third] = machines.start_all()?;

@@ -287,6 +287,7 @@ async fn released_clients_cannot_compute_a_wrong_shard() -> Result<()> {
     let request = released::WatchLeadersRequest {
         cluster: Some(name.clone()),
         group: TOPIC.to_owned(),
+        ..Default::default()
     };
     let refusal = released::shard_service_client::ShardServiceClient::new(channel.clone())
         .watch_leaders(request)

@@ -106,8 +106,8 @@ fn a_broker_that_keeps_losing_its_lease_gets_a_growing_probation() -> Result<()>
 }
 
 #[test]
-fn a_suspect_raises_no_data_format_while_a_member_is_down() -> Result<()> {
-    let mut rig = Rig::with_config("[storage]\ninitial_format = 1", 3, 3, 3, &[])?;
+fn a_broker_becomes_suspect_while_a_member_is_down() -> Result<()> {
+    let mut rig = Rig::with_config("", 3, 3, 3, &[])?;
     rig.center.kill(3)?;
     for _ in 0..3 {
         rig.brokers.kill(3)?;
@@ -115,11 +115,6 @@ fn a_suspect_raises_no_data_format_while_a_member_is_down() -> Result<()> {
         rig.brokers.start(3)?;
         rig.health("its return", |health| health["under_replicated"] == 0)?;
     }
-    ensure!(rig.get("/nodes/3")?["suspect"].is_null());
-    rig.center.restart(3)?;
-    wait::until("format 3", DEADLINE, || {
-        rig.ctl().run("data-format raise 3 --yes").ok()
-    })?;
     rig.until("cluster health", &["broker 3 is suspect"])
         .map(drop)
 }

@@ -4,9 +4,10 @@ use std::time::SystemTime;
 
 use anyhow::{Context, Result, ensure};
 use harness::{binary, wait};
-use native_api::consumer_service_client::ConsumerServiceClient;
 use placement_client::cluster::cluster;
 use placement_client::{Client, Code, Consumer, Seek, StartAt, Subscription};
+use protocol::placement::v1;
+use protocol::placement::v1::consumer_service_client::ConsumerServiceClient;
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -145,8 +146,8 @@ fn three_programs_share_six_topics() -> Result<()> {
         let mut requests = Vec::new();
         for topic in 0..6 {
             rig.ctl(&format!("group create t{topic} --shards 1"))?;
-            requests.extend((0..3).map(|program| native_api::ConsumeRequest {
-                consumer: Some(native_api::Consumer {
+            requests.extend((0..3).map(|program| v1::ConsumeRequest {
+                consumer: Some(v1::Consumer {
                     cluster: Some(cluster("tiny", "main")),
                     group: format!("t{topic}"),
                     name: "billing".to_owned(),

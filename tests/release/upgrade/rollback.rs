@@ -7,7 +7,7 @@ use harness::load::LARGE_VALUE_BYTES;
 use harness::{Cluster, Server, cluster, wait};
 
 use super::{old_server, wait_until_restart_is_safe};
-use crate::format::{RAISE_TIME, keeps_format};
+use crate::format::reaches_base_format;
 use crate::pinned::DEADLINE;
 use crate::requests::{put, read_at};
 
@@ -90,10 +90,10 @@ fn release_reads_the_blob_files_of_this_build() -> Result<()> {
 
 #[test]
 #[ignore = "needs a released server: make upgrade-test"]
-fn release_opens_a_new_directory_with_an_initial_format() -> Result<()> {
-    let mut server = Server::in_format_1()?;
+fn release_opens_a_new_directory() -> Result<()> {
+    let mut server = Server::center()?;
     let revision = put(&server, "k", "v")?;
-    keeps_format(&server.data(), 1, RAISE_TIME)?;
+    reaches_base_format(&server.data())?;
     server.stop()?;
     server.set_program(Some(old_server()?));
     server.restart()?;

@@ -155,7 +155,7 @@ async fn alter(
     if validate_only || new == old {
         return Ok(());
     }
-    let values = new.settings(&settings.values, &server.broker.view().layout());
+    let values = new.settings(&settings.values);
     let mut change = GroupChange::new(name).if_version(settings.version);
     if new.policy != old.policy {
         change = change.policy(new.policy);

@@ -16,16 +16,13 @@ use super::table::{
 };
 use crate::topics::{Refusal, refuse};
 
-/// The label of a broker that knows `cleanup.policy`. Version 0.7.0 lacks it.
+/// The label of a broker that knows `cleanup.policy`. Version 0.8.0 takes a broker without it for an older one.
 pub const KNOWS_CLEANUP_POLICY: &str = "knows-cleanup-policy";
 
 /// The names of the center's settings.
 const RETENTION: &str = "retention";
 const COMPACTION: &str = "compaction";
 const PREFIX: &str = "kafka.";
-const FILLER: &str = "kafka.filler-against-0.7.0";
-/// The center's limit for the names and values of a group's settings.
-const SETTINGS_BYTES_MAX: usize = 4_096;
 
 pub type Settings = BTreeMap<String, String>;
 
@@ -149,15 +146,15 @@ impl Configs {
         self.set(name, &Vec::from_iter(rest).join(","))
     }
 
-    pub fn apply_to(&self, group: NewGroup, layout: &Layout) -> NewGroup {
-        let settings = self.settings(&Settings::new(), layout).into_iter();
+    pub fn apply_to(&self, group: NewGroup) -> NewGroup {
+        let settings = self.settings(&Settings::new()).into_iter();
         settings.fold(group.policy(self.policy), |group, (name, value)| {
             group.setting(name, value)
         })
     }
 
     /// All settings of a group that has the `old` ones, and is to get these configs.
-    pub fn settings(&self, old: &Settings, layout: &Layout) -> Settings {
+    pub fn settings(&self, old: &Settings) -> Settings {
         let mut settings = old.clone();
         settings.retain(|name, _| {
             !name.starts_with(PREFIX) && ![RETENTION, COMPACTION].contains(&name.as_str())
@@ -180,9 +177,6 @@ impl Configs {
                 .into_iter()
                 .map(|(name, value)| (format!("{PREFIX}{name}"), value)),
         );
-        if !self.deletes() && has_older_broker(layout) {
-            fill(&mut settings);
-        }
         settings
     }
 
@@ -225,21 +219,4 @@ fn check_list(name: &str) -> Result<(), Refusal> {
             format!("{name:.200} is no list"),
         ),
     }
-}
-
-fn has_older_broker(layout: &Layout) -> bool {
-    let mut labels = layout.nodes.values().map(|node| node.labels.as_ref());
-    !labels
-        .all(|labels| labels.is_some_and(|labels| labels.others.contains_key(KNOWS_CLEANUP_POLICY)))
-}
-
-/// Leaves no room for a further setting. A broker of version 0.7.0 would write a client's `retention.ms` to `retention`
-/// whatever the policy, and so delete the last records of keys. This is the only way to have the center refuse that.
-fn fill(settings: &mut Settings) {
-    let used: usize = settings
-        .iter()
-        .map(|(name, value)| name.len() + value.len())
-        .sum();
-    let room = SETTINGS_BYTES_MAX.saturating_sub(used + FILLER.len());
-    settings.insert(FILLER.to_owned(), "-".repeat(room));
 }

@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use super::group::{Group, StoredGroup};
 use super::offsets::{Change, Offsets};
 
-/// The label of a broker whose state machine keeps the members of groups. Version 0.6.0 lacks it.
+/// The label of a broker that stores the members of groups. Version 0.8.0 stores none beside a broker without it.
 pub const STORES_MEMBERS: &str = "stores-group-members";
 const TICK: Duration = Duration::from_millis(100);
 const STORE_BACKOFF: Duration = Duration::from_millis(500);
@@ -39,11 +39,7 @@ impl Coordinator {
     /// Runs for as long as this broker leads the shard.
     pub async fn run(self: Arc<Self>, broker: Broker, shard: ShardId) -> Result<(), Error> {
         let read = |offsets: &Offsets| Vec::from_iter(offsets.members.values().cloned());
-        let mut stored = broker.query(shard, read).await?;
-        // A coordinator of version 0.6.0 may have formed later generations.
-        if !all_store_members(&broker, shard) {
-            stored.clear();
-        }
+        let stored = broker.query(shard, read).await?;
         let loaded = stored.into_iter().map(|group| {
             let group = Arc::unwrap_or_clone(group);
             (
@@ -62,18 +58,6 @@ impl Coordinator {
         );
         Ok(())
     }
-}
-
-/// Whether every replica of a shard understands the command that stores members.
-fn all_store_members(broker: &Broker, shard: ShardId) -> bool {
-    let view = broker.view();
-    let layout = view.layout();
-    let has_label = |id| {
-        let labels = layout.nodes.get(id).and_then(|node| node.labels.as_ref());
-        labels.is_some_and(|labels| labels.others.contains_key(STORES_MEMBERS))
-    };
-    let known = layout.shards.get(&shard);
-    known.is_some_and(|known| known.replicas.iter().chain(&known.learners).all(has_label))
 }
 
 impl Groups {
@@ -104,19 +88,16 @@ impl Groups {
     /// Members wait for one attempt. If that fails they go on, and would have to join the next coordinator again.
     async fn store(&self, broker: &Broker, shard: ShardId, revision: u64, stored: StoredGroup) {
         let name = stored.name.clone();
-        let mut is_done = false;
-        if all_store_members(broker, shard) {
-            let command = Change::of_members(stored).encode_to_vec();
-            is_done = match broker.propose(shard, command, None).await {
-                // The members are about to be sent to the next coordinator.
-                Err(Error::NotLeader(_)) => return,
-                Err(Error::Invalid(reason)) => {
-                    log::warn!("cannot store the members of {name}: {reason}");
-                    true
-                }
-                result => result.is_ok(),
-            };
-        }
+        let command = Change::of_members(stored).encode_to_vec();
+        let is_done = match broker.propose(shard, command, None).await {
+            // The members are about to be sent to the next coordinator.
+            Err(Error::NotLeader(_)) => return,
+            Err(Error::Invalid(reason)) => {
+                log::warn!("cannot store the members of {name}: {reason}");
+                true
+            }
+            result => result.is_ok(),
+        };
         if let Some(group) = self.by_name.lock().get_mut(&name) {
             group.end_store(revision, is_done);
         }

@@ -116,14 +116,6 @@ impl Core {
         (condition, detail.to_owned())
     }
 
-    /// Whether the program fails as a leader, and other brokers could take over all of its shards.
-    pub fn wants_failover(&self) -> bool {
-        let fails = |shard: &Shard| {
-            shard.should_lead() && (self.is_unresponsive() || shard.stuck.is_some())
-        };
-        self.program.is_running() && self.shards().any(fails) && !self.may_be_last_copy()
-    }
-
     /// The entry of a shard in the report to the center, without an address.
     pub fn shard_status(
         &self,

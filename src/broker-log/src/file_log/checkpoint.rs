@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::Shards;
 use super::chunk::Chunk;
 use super::disk::{sync_path, warn_of_file};
-use super::manifest::{self, BATCHES_FORMAT, COMPACTED_FORMAT, Manifest};
+use super::manifest::{self, COMPACTED_FORMAT, Manifest};
 use super::segment::SegmentFile;
 use super::shard::ShardLog;
 use super::split::Splitter;
@@ -114,9 +114,6 @@ impl Checkpoint {
         let tables = manifest.shards.iter().flat_map(|shard| &shard.producers);
         let bytes = tables.map(|table| table.len() as u64).sum();
         self.producers_bytes.store(bytes, Relaxed);
-        if bytes > 0 {
-            manifest.format = manifest.format.max(BATCHES_FORMAT);
-        }
         if manifest.shards.iter().any(|shard| shard.marks.is_some()) {
             manifest.format = COMPACTED_FORMAT;
         }

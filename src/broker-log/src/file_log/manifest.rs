@@ -15,16 +15,13 @@ use super::split::BaseName;
 use crate::storage::corrupt;
 
 pub(super) const FILE: &str = "manifest";
-/// The format for a log without batches.
-const FORMAT: u32 = 1;
-/// The format for a log with batches. Version 0.5.0 rejects this format, and would otherwise take the batches for
-/// corrupt.
-pub(super) const BATCHES_FORMAT: u32 = 2;
-/// The format for a log that has written a batch once. Version 0.6.0 rejects this format.
-pub(super) const WRITTEN_ONCE_FORMAT: u32 = 3;
-/// The format of a manifest that is [split](super::split), and of its base. Version 0.7.0 rejects this format.
+/// The format of the first release. It and format 2 are only read.
+const OLDEST_FORMAT: u32 = 1;
+/// The format of a whole manifest. Its log may have batches, also such that were written once.
+pub(super) const WHOLE_FORMAT: u32 = 3;
+/// The format of a manifest that is [split](super::split), and of its base.
 pub(super) const SPLIT_FORMAT: u32 = 4;
-/// The format for a log with a compacted shard. Version 0.7.0 rejects this format.
+/// The format for a log with a compacted shard.
 pub(super) const COMPACTED_FORMAT: u32 = 5;
 /// How many copies of the manifest its file has, each followed by a checksum. Every shard depends on the manifest.
 pub(super) const COPIES: usize = 2;
@@ -52,10 +49,10 @@ pub(crate) struct Manifest {
     pub(super) shards: Vec<StoredShard>,
     #[prost(bytes = "vec", tag = "6")]
     pub(super) padding: Vec<u8>,
-    /// Whether the log writes large batches once. Version 0.6.0 ignores and drops this field.
+    /// Whether the log writes large batches once.
     #[prost(bool, tag = "7")]
     pub(super) writes_once: bool,
-    /// Whether the log splits its manifest once that is large. Version 0.7.0 ignores and drops this field.
+    /// Whether the log splits its manifest once that is large.
     #[prost(bool, tag = "8")]
     pub(super) may_split: bool,
     /// The file with the older segments, if the manifest is split.
@@ -64,15 +61,6 @@ pub(crate) struct Manifest {
     /// On disk, the format that a split manifest would have as a whole. In memory, `format` has that.
     #[prost(uint32, tag = "10")]
     pub(super) whole_format: u32,
-}
-
-/// The format of a manifest without tables of producers.
-pub(super) fn lowest_format(has_written_once: bool) -> u32 {
-    if has_written_once {
-        WRITTEN_ONCE_FORMAT
-    } else {
-        FORMAT
-    }
 }
 
 /// The error for a manifest, or a base, without which the log cannot be opened.
@@ -124,7 +112,9 @@ impl Manifest {
         let bytes = salvage(path, 0)?.bytes;
         let intact = intact_copies(&bytes).find_map(|body| Manifest::decode(body).ok());
         match intact.ok_or_else(|| unusable(path))? {
-            manifest if (FORMAT..=COMPACTED_FORMAT).contains(&manifest.format) => Ok(manifest),
+            manifest if (OLDEST_FORMAT..=COMPACTED_FORMAT).contains(&manifest.format) => {
+                Ok(manifest)
+            }
             Manifest { format, .. } => Err(io::Error::other(format!(
                 "{} has format {format}, but this version reads only up to {COMPACTED_FORMAT}",
                 path.display()

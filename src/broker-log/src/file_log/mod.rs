@@ -57,7 +57,7 @@ use crate::{
 use checkpoint::Running;
 use damage::Findings;
 use deleter::Deleter;
-use manifest::{Manifest, WRITTEN_ONCE_FORMAT};
+use manifest::Manifest;
 use rewrite::Draft;
 use segment::{Cache, Reader, SegmentFile};
 use shard::ShardLog;
@@ -125,20 +125,20 @@ pub struct FileLog {
 }
 
 impl FileLog {
-    /// Opens or creates the log in the subdirectory `logs`, with [`WriteOnce::Never`] and [`SplitManifest::Never`].
+    /// Opens or creates the log in the subdirectory `logs`, with [`WriteOnce::Always`] and [`SplitManifest::Always`].
     ///
     /// The call blocks while it replays the write-ahead log, and [reports](Directory::report_loss) a loss itself.
     ///
     /// # Errors
     /// If the log's files cannot be read or written, or if an existing log has no intact manifest.
     pub fn open(directory: &Directory) -> io::Result<FileLog> {
-        FileLog::opener(WriteOnce::Never)(directory)
+        FileLog::opener(WriteOnce::Always)(directory)
     }
 
     /// A function like [`FileLog::open`], with a choice of whether large batches are written once. That halves the
     /// bytes which they write to the disk.
     pub fn opener(mode: WriteOnce) -> impl Fn(&Directory) -> io::Result<FileLog> + Copy {
-        FileLog::opener_with(mode, SplitManifest::Never)
+        FileLog::opener_with(mode, SplitManifest::Always)
     }
 
     /// Like [`FileLog::opener`], with a choice of whether a large manifest is split. Without that, every 8 MiB of
@@ -171,9 +171,7 @@ impl FileLog {
             path,
             shards,
             wal,
-            large: manifest
-                .writes_once
-                .then(|| LargeBatches::new(manifest.format == WRITTEN_ONCE_FORMAT)),
+            large: manifest.writes_once.then(LargeBatches::new),
             unstored_commits: HashSet::new(),
             reader: Reader::default(),
             checkpoint: None,

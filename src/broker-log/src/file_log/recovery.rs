@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use super::checkpoint::{Checkpoint, Running};
 use super::deleter::delete_now;
 use super::disk::sync_path;
-use super::manifest::{self, COMPACTED_FORMAT, Manifest, WRITTEN_ONCE_FORMAT};
+use super::manifest::{self, COMPACTED_FORMAT, Manifest, WHOLE_FORMAT};
 use super::segment::{self, SegmentFile};
 use super::shard::ShardLog;
 use super::split::{SplitManifest, Splitter};
 use super::wal::{self, Change, Garbage, Replay, Replayed, Wal};
 use super::write_once::WriteOnce;
-use super::{FileLog, SUBDIRECTORY, Shards, apply, has_compacted};
+use super::{FileLog, SUBDIRECTORY, Shards, apply};
 use crate::storage::is_full;
 use crate::{Directory, ShardId};
 
@@ -57,10 +57,6 @@ struct Recovery {
     garbage: Garbage,
     /// Whether segments may have records that were only in the lost part of the write-ahead log.
     may_have_orphans: bool,
-    /// Whether the stored log has batches that were written once, so that version 0.6.0 refuses it.
-    has_written_once: bool,
-    /// Whether the stored manifest is split, so that version 0.7.0 refuses it.
-    was_split: bool,
 }
 
 impl Recovery {
@@ -105,7 +101,6 @@ impl Recovery {
             || batches.any(|batch| batch.compacted().count() > 0);
         let may_have_orphans =
             !replay.is_complete && (manifest.writes_once || has_pointers || is_compacted);
-        let wrote_once = manifest.writes_once;
         manifest.writes_once = match write_once {
             WriteOnce::Never => false,
             WriteOnce::IfNew => is_new || manifest.writes_once,
@@ -117,16 +112,12 @@ impl Recovery {
             SplitManifest::Always => true,
         };
         let splitter = Splitter::new(&manifest);
-        let has_written_once = manifest.format == WRITTEN_ONCE_FORMAT
-            || manifest.format == COMPACTED_FORMAT && wrote_once
-            || has_pointers;
-        manifest.format = manifest::lowest_format(has_written_once && manifest.writes_once);
+        manifest.format = WHOLE_FORMAT;
         let mut shards = Shards::new();
         for stored in manifest.shards.drain(..) {
             shards.insert(stored.id, ShardLog::load(stored)?);
         }
         Ok(Recovery {
-            was_split: manifest.base.is_some(),
             path,
             manifest,
             shards,
@@ -135,7 +126,6 @@ impl Recovery {
             checkpointed_segment,
             garbage: Garbage::default(),
             may_have_orphans,
-            has_written_once,
         })
     }
 
@@ -170,37 +160,14 @@ impl Recovery {
         Ok(log)
     }
 
-    /// Says how the log is written from now on, and which version can open it again.
+    /// Says how the log is written from now on.
     fn log_layout(&self) {
         let path = self.path.display();
-        if has_compacted(&self.shards) {
-            return log::info!(
-                target: LOG_TARGET,
-                "{path}: some shards are compacted, so version 0.7.0 cannot open the log"
-            );
-        }
-        let mut tables = self.shards.values().flat_map(|shard| &shard.producers);
-        if tables.any(|table| table.program_version() > 0) {
-            return log::info!(
-                target: LOG_TARGET,
-                "{path}: some commands need a version of the program, so version 0.7.0 cannot open the log"
-            );
-        }
         if self.manifest.writes_once {
             log::info!(target: LOG_TARGET, "{path}: large batches are written once");
-        } else if self.has_written_once && self.manifest.base.is_none() {
-            log::info!(
-                target: LOG_TARGET,
-                "{path}: all records are written twice, and version 0.6.0 can open the log again"
-            );
         }
         if self.manifest.base.is_some() {
             log::info!(target: LOG_TARGET, "{path}: the manifest is split");
-        } else if self.was_split {
-            log::info!(
-                target: LOG_TARGET,
-                "{path}: the manifest is whole, and version 0.7.0 can open the log again"
-            );
         } else if self.splitter.segments() >= MANY_SEGMENTS && !self.manifest.may_split {
             log::warn!(
                 target: LOG_TARGET,
@@ -220,20 +187,6 @@ impl Recovery {
 
     /// Opens the log without a checkpoint and continues the last run's write-ahead log, which needs no free space.
     fn resume(mut self) -> io::Result<FileLog> {
-        if self.has_written_once && !self.manifest.writes_once {
-            log::warn!(
-                target: LOG_TARGET,
-                "{}: version 0.6.0 cannot open the log before a start with free space",
-                self.path.display()
-            );
-        }
-        if self.was_split && !self.manifest.may_split {
-            log::warn!(
-                target: LOG_TARGET,
-                "{}: version 0.7.0 cannot open the log before a start with free space",
-                self.path.display()
-            );
-        }
         let mut wal = Wal::open(&self.path, self.manifest.salt, self.manifest.generation)?;
         let leftovers = self.check_files()?;
         let mut unfinished = None;

@@ -63,9 +63,8 @@ impl FileLog {
         self.is_checkpoint_wanted = false;
         self.has_compacted = has_compacted(&self.shards);
         self.release_memory();
-        let has_written_once = self.large.as_ref().is_some_and(|large| large.has_written);
         let manifest = Manifest {
-            format: manifest::lowest_format(has_written_once),
+            format: manifest::WHOLE_FORMAT,
             salt: self.wal.salt,
             generation: self.wal.generation,
             last_segment: self.last_segment,

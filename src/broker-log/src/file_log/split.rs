@@ -23,14 +23,13 @@ const SEGMENT_ENTRY_BYTES: usize = 64;
 const FILES: [&str; 2] = ["manifest-0", "manifest-1"];
 
 /// Whether a [`FileLog`](super::FileLog) with 2,000 full segments splits its manifest, so that a checkpoint writes only
-/// the recent ones. Version 0.7.0 refuses a directory whose manifest is split. See
-/// [`FileLog::opener_with`](super::FileLog::opener_with).
+/// the recent ones. See [`FileLog::opener_with`](super::FileLog::opener_with).
 ///
 /// As text, the variants are `never`, `if-new` and `always`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SplitManifest {
-    /// Writes the whole manifest. Once it has been opened like this, version 0.7.0 opens the directory again.
+    /// Writes the whole manifest.
     Never,
     /// Splits the manifest in a new directory, and in one that was allowed to in its last run.
     IfNew,

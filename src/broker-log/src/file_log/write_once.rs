@@ -39,14 +39,14 @@ const RECENT_BYTES_MAX: u64 = 16 << 20;
 /// The most threads that write and sync segments for one sync. Each needs one file descriptor.
 const THREADS_MAX: usize = 8;
 
-/// Whether a [`FileLog`] writes large batches only to their segments, and not to the write-ahead log first. Version
-/// 0.6.0 refuses a directory that has had such a batch. See [`FileLog::opener`].
+/// Whether a [`FileLog`] writes large batches only to their segments, and not to the write-ahead log first. See
+/// [`FileLog::opener`].
 ///
 /// As text, the variants are `never`, `if-new` and `always`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WriteOnce {
-    /// Writes every record twice. Once it has been opened like this, version 0.6.0 opens the directory again.
+    /// Writes every record twice.
     Never,
     /// Writes once in a new directory, and in one that did so in its last run.
     IfNew,
@@ -211,18 +211,15 @@ pub(super) struct LargeBatches {
     pub(super) large_bytes: u64,
     /// The bytes that were written once since the last checkpoint began.
     pub(super) since_checkpoint: u64,
-    /// Whether any batch has been written once since the log was last opened with [`WriteOnce::Never`].
-    pub(super) has_written: bool,
     /// The latest chunks, oldest first, each with its size.
     recent: VecDeque<(Arc<Chunk>, u64)>,
 }
 
 impl LargeBatches {
-    pub(super) fn new(has_written: bool) -> LargeBatches {
+    pub(super) fn new() -> LargeBatches {
         LargeBatches {
             large_bytes: LARGE_BYTES,
             since_checkpoint: 0,
-            has_written,
             recent: VecDeque::new(),
         }
     }
@@ -291,7 +288,6 @@ impl FileLog {
             self.reader.remember_end(&chunk.segment);
             let bytes = bytes_of(&chunk.records);
             large.since_checkpoint += bytes;
-            large.has_written = true;
             large.recent.push_back((chunk, bytes));
             // The pointers must cover the chunks of a running checkpoint too, which may never end.
             let mut written = HashMap::new();

@@ -71,10 +71,9 @@ pub(crate) enum Warning {
     /// No replica can read some records of the shard.
     LostRecords(Corruption),
     ExcludedFollower(LacksBatches),
-    /// A follower's release of the library does not know the versions of the builder's program.
-    OutdatedFollower {
-        follower: u32,
-        needed: u32,
+    /// A broker that this one replicates with is of a release before 0.8.0.
+    OutdatedPeer {
+        node: u32,
     },
     SnapshotOverdue,
     MachineBehind,
@@ -150,9 +149,9 @@ impl Warning {
             Warning::ExcludedFollower(cause) => {
                 format!("a follower gets no records, because {}", cause.finding())
             }
-            Warning::OutdatedFollower { follower, needed } => format!(
-                "a follower gets no records, because broker {follower} lacks version {needed} of the program"
-            ),
+            Warning::OutdatedPeer { node } => {
+                format!("it cannot replicate with broker {node}, whose version is older than 0.8.0")
+            }
             Warning::SnapshotOverdue => {
                 "a log grows, because its state machine finishes no snapshot".to_owned()
             }
@@ -182,7 +181,9 @@ impl Warning {
                 "restore that file, or let them expire; never restore a shorter copy"
             }
             Warning::ExcludedFollower(_) => LacksBatches::REMEDY,
-            Warning::OutdatedFollower { .. } => "upgrade that broker",
+            Warning::OutdatedPeer { .. } => {
+                "upgrade every broker to 0.8.0 first, or stop all brokers and start them on the new version"
+            }
             Warning::SnapshotOverdue => "check its `snapshot`, and that all replicas keep batches",
             Warning::MachineBehind => "if that lasts, slow the clients or speed up `apply`",
         }
@@ -219,7 +220,7 @@ mod tests {
             (
                 Warning::ExcludedFollower(LacksBatches { node: 3 }),
                 "warning: a follower gets no records, because broker 3 cannot keep batches; remedy: give it \
-                 version 0.6.0, and a log with `keeps_batches`",
+                 a log with `keeps_batches`",
             ),
             (
                 Warning::SnapshotOverdue,

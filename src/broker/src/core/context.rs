@@ -43,6 +43,8 @@ pub(crate) struct Context {
     pub(crate) unknown_producers: UnknownProducers,
     /// All brokers of the last layout, this one included. Empty before the first layout.
     pub(crate) peers: BTreeMap<u32, Peer>,
+    /// The epoch in which each broker was found to be of a release before 0.8.0.
+    pub(crate) outdated_peers: BTreeMap<u32, u64>,
     /// The last number given to a position or to the ticket of an append.
     sequence: u64,
     /// The revision of the last layout.
@@ -148,6 +150,7 @@ impl Context {
             lag_policy: LagPolicy::Fixed,
             unknown_producers: UnknownProducers::default(),
             peers: BTreeMap::new(),
+            outdated_peers: BTreeMap::new(),
             sequence: 0,
             revision: 0,
             has_lost_peers: false,

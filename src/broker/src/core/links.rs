@@ -108,8 +108,12 @@ impl Core {
         (parts + envelope.departures.len() > 0).then_some(Message(envelope))
     }
 
-    /// Handles a message from the registration `from`.
+    /// Handles a message from the registration `from`. It ignores one from a release before 0.8.0.
     pub fn receive(&mut self, from: IsrMember, message: Message) {
+        if message.check_level(from.node).is_err() {
+            return self.note_outdated(from);
+        }
+        self.context.outdated_peers.remove(&from.node);
         let gap_support = message.0.gap_support();
         let Envelope {
             to,
@@ -117,7 +121,7 @@ impl Core {
             updates,
             patches,
             wall_ms,
-            level,
+            level: _,
             keeps_batches,
             departures,
             has_lease,
@@ -129,16 +133,13 @@ impl Core {
             return;
         }
         self.settings.keeps_batches.insert(from.node, keeps_batches);
-        self.settings.levels.insert(from.node, level);
         self.settings
             .compacts
             .insert(from.node, gap_support == GapSupport::Compacts);
         self.context.crashes.record_message(from, always_confirms);
         self.context.silences.record_message(from, is_deaf);
         if !positions.is_empty() {
-            self.context
-                .contacts
-                .record_message(from.node, wall_ms, level);
+            self.context.contacts.record_message(from.node, wall_ms);
         }
         if has_lease {
             self.context.leases.record_leased_peer(self.context.now_ms);
@@ -166,7 +167,6 @@ impl Core {
         }
         let sender = Sender {
             member: from,
-            level,
             keeps_batches,
             gap_support,
         };
@@ -188,6 +188,11 @@ impl Core {
         }
         self.admit_waiting();
         self.schedule_copies();
+    }
+
+    /// Has the status name a registration that is too old to run beside this one.
+    pub(crate) fn note_outdated(&mut self, peer: IsrMember) {
+        self.context.outdated_peers.insert(peer.node, peer.epoch);
     }
 
     /// Follows `leader` in the shards whose election this broker has missed.

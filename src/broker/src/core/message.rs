@@ -4,20 +4,12 @@ use bytes::Bytes;
 use placement_client::cluster::{IsrMember, Shard};
 use prost::Message as _;
 
+use crate::cause::OutdatedPeer;
 use crate::storage::HEADER_BYTES;
 use crate::{CompactionMarks, Error, Record, ShardId};
 
-/// The version of this protocol. Release 0.5.0 has level 0. From level 1 on, a follower stays with its leader during a
-/// handover.
-pub(super) const LEVEL: u32 = VERSIONS_LEVEL;
-/// From this level on, a leader commits no held chunk of a snapshot alone, and removes those at the end of its log.
-pub(super) const HELD_CHUNKS_LEVEL: u32 = 2;
-/// From this level on, a follower confirms its leader's rounds.
-pub(super) const ROUNDS_LEVEL: u32 = 3;
-/// From this level on, a follower stores its leader's floor.
-pub(super) const FLOOR_LEVEL: u32 = 3;
-/// From this level on, a broker knows the commands that need a version of the builder's program.
-pub(super) const VERSIONS_LEVEL: u32 = 4;
+/// The version of this protocol, which release 0.8.0 has too. A broker refuses the messages of a lower one.
+pub(super) const LEVEL: u32 = 4;
 /// A message is full at this size, so that a copy delays the records behind it only briefly.
 pub(super) const MESSAGE_BYTES: u64 = 512 << 10;
 /// The part of a message that patches may take.
@@ -39,6 +31,13 @@ impl Message {
             .map(Message)
             .map_err(|error| Error::Invalid(error.to_string()))
     }
+
+    /// Fails if the sender, broker `node`, is too old to run beside this one.
+    pub(crate) fn check_level(&self, node: u32) -> Result<(), OutdatedPeer> {
+        (self.0.level >= LEVEL)
+            .then_some(())
+            .ok_or(OutdatedPeer { node })
+    }
 }
 
 /// The content of a [`Message`].
@@ -51,10 +50,9 @@ pub(crate) struct Envelope {
     pub(super) positions: Vec<Position>,
     #[prost(message, repeated, tag = "3")]
     pub(super) updates: Vec<Update>,
-    /// A broker of version 0.5.0 ignores patches.
     #[prost(message, repeated, tag = "4")]
     pub(super) patches: Vec<Patch>,
-    /// The sender's wall clock. Version 0.5.0 and a builder's own driver leave it out.
+    /// The sender's wall clock. A builder's own driver leaves it out.
     #[prost(uint64, optional, tag = "5")]
     pub(super) wall_ms: Option<u64>,
     /// The sender's [`LEVEL`].
@@ -63,7 +61,6 @@ pub(crate) struct Envelope {
     /// Whether the sender's log can keep batches. Any other log would take a batch for a single record.
     #[prost(bool, tag = "7")]
     pub(super) keeps_batches: bool,
-    /// A broker of version 0.6.0 ignores departures.
     #[prost(message, repeated, tag = "8")]
     pub(super) departures: Vec<Departure>,
     /// Whether the sender is known to hold its lease.
@@ -82,7 +79,7 @@ pub(crate) struct Envelope {
 /// How far a broker takes part in compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 pub(crate) enum GapSupport {
-    /// The broker is of version 0.7.0, or its log supports no compaction.
+    /// The broker's log supports no compaction.
     Absent = 0,
     /// The broker's log can store cleaned records, but the broker has no compactor.
     Stores = 1,
@@ -107,7 +104,6 @@ pub(crate) struct Beat {
 #[derive(Clone, Copy)]
 pub(crate) struct Sender {
     pub(crate) member: IsrMember,
-    pub(crate) level: u32,
     pub(crate) keeps_batches: bool,
     pub(crate) gap_support: GapSupport,
 }
@@ -124,8 +120,7 @@ pub(crate) struct Patch {
     /// The records from `begin` on; empty in a request.
     #[prost(message, repeated, tag = "4")]
     pub(super) records: Vec<Entry>,
-    /// Takes the place of `records` if they may be cleaned. Version 0.7.0 would write those over others, so it must not
-    /// see them.
+    /// Takes the place of `records` if they may be cleaned.
     #[prost(message, repeated, tag = "5")]
     pub(super) cleaned_records: Vec<Entry>,
     /// The marks of the log that has supplied `cleaned_records`.
@@ -161,13 +156,13 @@ pub(crate) struct Position {
     #[prost(uint64, optional, tag = "9")]
     pub(super) credit: Option<u64>,
     /// The leader's latest round that the follower has received; 0 before the first. It is absent if the follower does
-    /// not confirm the leader: it is of version 0.6.0, has heard of a later epoch, or was refused by the center.
+    /// not confirm the leader: it has heard of a later epoch, or was refused by the center.
     #[prost(uint64, optional, tag = "10")]
     pub(super) confirmed_round: Option<u64>,
     /// The follower has records of which it has not heard for a while whether they are committed.
     #[prost(bool, tag = "11")]
     pub(super) awaits_commit: bool,
-    /// The offset before which the follower has durably deleted the records. Version 0.6.0 leaves it out.
+    /// The offset before which the follower has durably deleted the records.
     #[prost(uint64, optional, tag = "12")]
     pub(super) floor: Option<u64>,
     /// The follower's durable marks, if its log is compacted.
@@ -189,7 +184,7 @@ pub(crate) struct Departure {
     /// The number that orders this message among the sender's positions.
     #[prost(uint64, tag = "4")]
     pub(super) sequence: u64,
-    /// The center's state of the shard, if the sender leads it without the center. Version 0.7.0 ignores it.
+    /// The center's state of the shard, if the sender leads it without the center.
     #[prost(message, optional, boxed, tag = "5")]
     pub(super) state: Option<Box<Shard>>,
 }
@@ -226,13 +221,13 @@ pub(crate) struct Update {
     /// For a learner: what the leader has appended in this epoch.
     #[prost(uint64, tag = "11")]
     pub(super) appended_bytes: u64,
-    /// The leader's first offset. A leader of version 0.5.0 leaves it out.
+    /// The leader's first offset.
     #[prost(uint64, optional, tag = "12")]
     pub(super) start: Option<u64>,
     /// The leader's retention, if that is not the center's.
     #[prost(message, optional, boxed, tag = "13")]
     pub(super) retention: Option<Box<RetentionSetting>>,
-    /// The end of the leader's log; 0 from a leader of version 0.5.0.
+    /// The end of the leader's log.
     #[prost(uint64, tag = "14")]
     pub(super) end: u64,
     /// For `Restart`: the table of producers at `offset`, if the shard has had batches. Otherwise: the table after
@@ -328,4 +323,26 @@ pub(super) fn entry_bytes(entries: &[Entry]) -> u64 {
         .iter()
         .map(|entry| (HEADER_BYTES + entry.value.len()) as u64)
         .sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_lower_level_is_refused_and_names_the_upgrade_step() {
+        let checked = |level| {
+            let envelope = Envelope {
+                level,
+                ..Envelope::default()
+            };
+            Message(envelope).check_level(2)
+        };
+        assert_eq!([checked(LEVEL), checked(LEVEL + 1)], [Ok(()); 2]);
+        let refusal = checked(LEVEL - 1).unwrap_err().to_string();
+        assert!(
+            refusal.starts_with("broker 2 ")
+                && refusal.contains("upgrade every broker to 0.8.0 first")
+        );
+    }
 }

@@ -186,7 +186,7 @@ impl Core {
         if !authority.is_leased() {
             return Err(Unavailable::LeaseExpired.error());
         }
-        leading.delete(deletion, &self.settings)
+        leading.delete(deletion)
     }
 
     /// The first offset that clients could read of a replica.

@@ -133,8 +133,13 @@ impl Core {
     /// The most urgent warning about the whole broker.
     fn broker_warning(&self) -> Option<Warning> {
         let context = &self.context;
+        let is_running = |&(&node, &epoch): &(&u32, &u64)| {
+            context.peer(node).is_live && context.peer(node).epoch == epoch
+        };
         if let Some(error) = &self.probe_error {
             Some(Warning::CannotStore(error.clone()))
+        } else if let Some((&node, _)) = context.outdated_peers.iter().find(is_running) {
+            Some(Warning::OutdatedPeer { node })
         } else if let Some(follower) = context.contacts.lost().next() {
             Some(Warning::BrokenLink { follower })
         } else if let Some(follower) = context.contacts.slow(context.now_ms).next() {

@@ -22,7 +22,7 @@ pub(crate) enum Operation {
     Ask = 6,
     /// The builder's own request, which is for no shard.
     Call = 7,
-    /// A write of a command that needs a version of the builder's program. Version 0.7.0 must refuse it as outdated.
+    /// A write of a command that needs a version of the builder's program.
     WriteVersioned = 8,
     /// The version is returned as the offset.
     CommonVersion = 9,
@@ -49,8 +49,8 @@ pub(crate) struct Request {
     /// The sequence of a write, which replaces the one in its batch.
     #[prost(message, optional, tag = "7")]
     sequence: Option<EncodedSequence>,
-    /// Whether the sender decodes batches that compaction has thinned, and commands that need a version. Version 0.7.0
-    /// would miss some of their values.
+    /// Whether the sender decodes batches that compaction has thinned, and commands that need a version. A read without
+    /// it is refused.
     #[prost(bool, tag = "8")]
     pub(crate) reads_new_batches: bool,
 }

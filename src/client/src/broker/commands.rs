@@ -5,8 +5,8 @@ use crate::Error;
 use crate::client::{CallOptions, Client};
 use crate::cluster::NodeState;
 use crate::registry::{Broadcast, Entry, Event, RegistryWatcher, Update, entry, receipt};
-use native_api::coordination_service_client::CoordinationServiceClient;
-use native_api::{AcknowledgeRequest, Session};
+use protocol::placement::v1::coordination_service_client::CoordinationServiceClient;
+use protocol::placement::v1::{AcknowledgeRequest, Session};
 use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -100,7 +100,7 @@ impl FleetCommands {
         }
     }
 
-    /// A new snapshot repeats entries, and an older center also sends those that are not due.
+    /// A new snapshot repeats entries.
     fn command_of(&mut self, received: Entry) -> Option<FleetCommand> {
         let Session { node, epoch, .. } = self.sender.session;
         match received.entry? {

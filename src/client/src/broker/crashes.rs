@@ -4,8 +4,8 @@ use super::Broker;
 use crate::Error;
 use crate::client::CallOptions;
 use crate::cluster::IsrMember;
-use native_api::shard_service_client::ShardServiceClient;
-use native_api::{CrashedBroker, ReportCrashesRequest, SilentBrokers};
+use protocol::placement::v1::shard_service_client::ShardServiceClient;
+use protocol::placement::v1::{CrashedBroker, ReportCrashesRequest, SilentBrokers};
 
 /// The center's limit for one report.
 const CRASHED_MAX: usize = 1_024;
@@ -46,7 +46,7 @@ impl Broker {
     /// `revision`. Cancel-safe.
     ///
     /// # Errors
-    /// As for any request; a center before version 0.7.0 refuses it. Idempotent.
+    /// As for any request. Idempotent.
     pub async fn report_crashes(&self, revision: u64, peers: &[CrashedPeer]) -> Result<(), Error> {
         self.report_lost_peers(revision, peers, None).await
     }

@@ -1,15 +1,13 @@
 //! Writes that apply only while the broker leads a shard.
 
 use super::Broker;
-use crate::level::Level;
 use crate::{Client, Error, Operation, OperationResult, Txn, TxnResult};
 use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use protocol::placement::v1;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tonic::Status;
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
-use tonic::transport::Channel;
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
@@ -28,22 +26,16 @@ pub struct ShardWriter {
 pub(super) struct Origin {
     client: Client,
     session: String,
-    /// A fenced write has succeeded, so the center's data format shuts out the members that would ignore one.
-    is_supported: AtomicBool,
 }
 
 impl Origin {
-    pub(super) fn new(client: Client, session: &native_api::Session) -> Arc<Origin> {
+    pub(super) fn new(client: Client, session: &v1::Session) -> Arc<Origin> {
         let cluster = session.cluster.clone().unwrap_or_default();
         let session = format!(
             "{}/{}/{}/{}",
             cluster.kind, cluster.name, session.node, session.epoch
         );
-        Arc::new(Origin {
-            client,
-            session,
-            is_supported: AtomicBool::new(false),
-        })
+        Arc::new(Origin { client, session })
     }
 
     pub(super) fn writer(
@@ -98,24 +90,12 @@ impl ShardWriter {
     /// Executes a transaction. One that only reads is not fenced.
     pub async fn txn(&self, txn: Txn) -> Result<TxnResult, Error> {
         let writes = !txn.only_reads();
-        let result = self
-            .origin
-            .client
-            .fenced_txn(txn, writes.then_some(self))
-            .await?;
-        self.origin.is_supported.fetch_or(writes, Relaxed);
-        Ok(result)
+        let client = &self.origin.client;
+        client.fenced_txn(txn, writes.then_some(self)).await
     }
 
-    /// Adds the fence to a request for the member behind `channel`.
-    pub(crate) async fn fence(
-        &self,
-        channel: &Channel,
-        metadata: &mut MetadataMap,
-    ) -> Result<(), Status> {
-        if !self.origin.is_supported.load(Relaxed) {
-            Box::pin(require_shard_fences(channel.clone(), metadata.clone())).await?;
-        }
+    /// Adds the fence to a request.
+    pub(crate) fn fence(&self, metadata: &mut MetadataMap) -> Result<(), Status> {
         for (name, text) in [
             ("placement-session", &*self.origin.session),
             ("placement-shard", &*self.shard),
@@ -126,13 +106,6 @@ impl ShardWriter {
         }
         Ok(())
     }
-}
-
-/// Fails unless the member behind `channel` honors `placement-shard`. `metadata` has the login.
-pub async fn require_shard_fences(channel: Channel, metadata: MetadataMap) -> Result<(), Status> {
-    Level::TWO
-        .require("a fenced write", &channel, &metadata)
-        .await
 }
 
 /// From bytes, because a header that is made from text must be ASCII, which a cluster's name need not be.

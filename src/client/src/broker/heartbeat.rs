@@ -275,27 +275,8 @@ impl Heartbeater {
     }
 }
 
-/// The broker's epoch that a refusal names. A center before 0.5.0 has it only in the text.
+/// The broker's epoch that a refusal names.
 fn current_epoch(status: &Status) -> Option<u64> {
-    let number = match status.metadata().get("placement-broker-epoch") {
-        Some(value) => value.to_str().ok()?,
-        None => status.message().rsplit_once(" is at epoch ")?.1,
-    };
-    number.parse().ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn epoch_is_read_from_the_text_only_without_metadata() {
-        let mut status = Status::aborted("stale epoch: broker 1 is at epoch 9");
-        assert_eq!(current_epoch(&status), Some(9));
-        status
-            .metadata_mut()
-            .insert("placement-broker-epoch", 11.into());
-        assert_eq!(current_epoch(&status), Some(11));
-        assert_eq!(current_epoch(&Status::not_found("no broker 1")), None);
-    }
+    let value = status.metadata().get("placement-broker-epoch")?;
+    value.to_str().ok()?.parse().ok()
 }

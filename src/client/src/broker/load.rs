@@ -1,13 +1,14 @@
 //! Load reports. After a full report, only the shards whose load has changed most are sent.
 
 use super::Broker;
-use super::load_report::{LoadReport, is_always_recorded};
+use super::load_report::LoadReport;
+use crate::Error;
 use crate::client::{CallOptions, Client};
-use crate::cluster::{Resource, ShardId, scheduling};
-use crate::{Code, Error};
-use native_api::{Amounts, GroupLoad, ReportLoadRequest, Session};
+use crate::cluster::{ShardId, scheduling};
+use protocol::placement::v1::{GroupLoad, ReportLoadRequest, Session};
+use protocol::resource::Amounts;
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 /// The interval until the center has named one, which is also its default.
@@ -29,8 +30,6 @@ pub struct LoadReporter {
     sent: Option<HashMap<ShardId, Amounts>>,
     /// Consecutive reports that left out changes.
     incomplete: u32,
-    /// The resources that the center has ignored in any request of the current report.
-    ignored: BTreeSet<Resource>,
 }
 
 impl Broker {
@@ -55,7 +54,6 @@ impl Broker {
             interval: INTERVAL,
             sent: None,
             incomplete: 0,
-            ignored: BTreeSet::new(),
         }
     }
 }
@@ -69,31 +67,9 @@ impl LoadReporter {
     /// Sends a report. Cancel-safe.
     ///
     /// # Errors
-    /// [`Error::Refused`] for an implausible report, or while a member of the center is too old; otherwise as for any
-    /// request. No error is fatal: send the next report as usual. A center that does not know some of the resources has
-    /// recorded the others.
+    /// [`Error::Refused`] for an implausible report; otherwise as for any request. No error is fatal: send the next
+    /// report as usual.
     pub async fn send(&mut self, report: &LoadReport) -> Result<(), Error> {
-        self.ignored.clear();
-        self.send_changes(report).await?;
-        if self.ignored.is_empty() {
-            return Ok(());
-        }
-        self.sent = None;
-        let names: Vec<_> = self
-            .ignored
-            .iter()
-            .map(|resource| resource.name())
-            .collect();
-        Err(Error::Refused {
-            code: Code::FailedPrecondition,
-            message: format!(
-                "the center ignores {} until all its members are upgraded and running",
-                names.join(" and ")
-            ),
-        })
-    }
-
-    async fn send_changes(&mut self, report: &LoadReport) -> Result<(), Error> {
         if let Some(mut sent) = self.sent.take().filter(|_| self.incomplete < FULL_EVERY) {
             let mut changes = changes(&sent, report);
             self.incomplete = if changes.len() > CHANGES_MAX {
@@ -133,7 +109,7 @@ impl LoadReporter {
         let capacities = report.capacities();
         let message = ReportLoadRequest {
             session: Some(self.session.clone()),
-            capacity: Some(native_api::resources(capacities)),
+            capacity: Some(protocol::resource::resources(capacities)),
             disk_used_bytes: report.disk_used_bytes,
             memory_used_bytes: report.memory_used_bytes,
             groups: columns(shards),
@@ -146,12 +122,6 @@ impl LoadReporter {
         );
         let response = pending.await?;
         self.interval = Duration::from_millis(response.interval_ms.into());
-        self.ignored
-            .extend(Resource::ALL.iter().copied().filter(|resource| {
-                capacities[*resource as usize] > 0
-                    && !is_always_recorded(*resource)
-                    && !response.recorded.iter().any(|name| name == resource.name())
-            }));
         Ok(!response.needs_full)
     }
 }
@@ -186,11 +156,11 @@ fn columns(shards: &[(ShardId, Amounts)]) -> Vec<GroupLoad> {
         let group = groups.entry(id.group).or_default();
         group.group = id.group;
         group.numbers.push(id.number);
-        for (column, amount) in native_api::columns(group).into_iter().zip(load) {
+        for (column, amount) in protocol::resource::columns(group).into_iter().zip(load) {
             column.push(*amount);
         }
     }
-    for column in groups.values_mut().flat_map(native_api::columns) {
+    for column in groups.values_mut().flat_map(protocol::resource::columns) {
         if column.iter().all(|amount| *amount == 0) {
             column.clear();
         }

@@ -1,7 +1,7 @@
 //! What a broker says about its load.
 
 use crate::cluster::{Resource, Resources, ShardId};
-use native_api::Amounts;
+use protocol::resource::Amounts;
 use std::collections::HashMap;
 
 /// A broker's capacities and the load of its replicas. The methods take every [`Resource`]; the public fields hold
@@ -61,11 +61,6 @@ impl LoadReport {
             (*id, combined(*load, added))
         })
     }
-}
-
-/// Whether every center that takes load reports records the resource.
-pub(super) fn is_always_recorded(resource: Resource) -> bool {
-    field(&mut Resources::default(), resource).is_some()
 }
 
 fn field(resources: &mut Resources, resource: Resource) -> Option<&mut u64> {

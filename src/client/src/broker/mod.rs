@@ -57,29 +57,21 @@ pub use shutdown::{Shutdown, ShutdownEnd};
 use crate::backoff::Backoff;
 use crate::client::{CallOptions, Client};
 use crate::cluster::{ClusterName, ClusterView, IsrMember, Load, NodeState};
-use crate::level::Level;
 use crate::{Code, Error};
 use heartbeat::{Heartbeater, Report};
-use native_api::placement_service_client::PlacementServiceClient;
-use native_api::{RegisterNodeResponse, Session};
+use protocol::placement::v1::placement_service_client::PlacementServiceClient;
+use protocol::placement::v1::{RegisterNodeResponse, Session};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::time::sleep;
 
-/// Initial and maximum backoff between requests for the cluster's UUID.
-const UUID_BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
-
-/// How a center before version 0.4.0 refuses an ephemeral worker.
-const ID_REQUIRED: &str = "node ids start at 1";
-
 /// A registered broker. Sends heartbeats in the background until dropped.
 #[derive(Debug)]
 pub struct Broker {
     client: Client,
     session: Session,
-    /// Empty if the cluster had none at the registration.
     cluster_uuid: String,
     lease: LeadershipLease,
     report: watch::Sender<Report>,
@@ -134,43 +126,17 @@ impl Client {
     /// Idempotent: the same incarnation gets the same epoch. The result is on disk before this returns.
     async fn register_once(&self, run: &Registration) -> Result<RegisterNodeResponse, Error> {
         let request = run.request();
-        let presented = request.directory.clone().unwrap_or_default().cluster_uuid;
         let pending = self.call(
             CallOptions::IDEMPOTENT,
             request,
             |channel, request| async move {
-                if !request.get_ref().listeners.is_empty() || !request.get_ref().peer_key.is_empty()
-                {
-                    Level::TWO
-                        .require(
-                            "a named listener, a replication address or TLS between brokers",
-                            &channel,
-                            request.metadata(),
-                        )
-                        .await?;
-                }
+                crate::level::require(&channel, request.metadata()).await?;
                 PlacementServiceClient::new(channel)
                     .register_node(request)
                     .await
             },
         );
-        let response = pending.await.map_err(|error| match error {
-            Error::Refused { code, message } if message.ends_with(ID_REQUIRED) => Error::Refused {
-                code,
-                message: "a worker without an id needs a center of version 0.4.0 or later"
-                    .to_owned(),
-            },
-            error => error,
-        })?;
-        if !presented.is_empty() && presented != response.cluster_uuid {
-            return Err(Error::Refused {
-                code: Code::InvalidArgument,
-                message: format!(
-                    "the broker's data belongs to cluster {presented}, but this center is of a version without \
-                     cluster UUIDs"
-                ),
-            });
-        }
+        let response = pending.await?;
         if let Some(directory) = &run.directory {
             let uuid = response.cluster_uuid.clone();
             directory
@@ -180,32 +146,10 @@ impl Client {
         Ok(response)
     }
 
-    /// Repeats the registration until the cluster has a UUID, which it gets once all members of the center are
-    /// upgraded. Never returns.
-    async fn await_uuid(self, run: Registration, has_uuid: bool) {
-        if let Some(directory) = run.directory.clone().filter(|_| !has_uuid) {
-            // With replicas, so that only a center that knows this broker accepts it.
-            let run = run.directory(&directory, true);
-            let (mut pause, longest) = UUID_BACKOFF;
-            loop {
-                sleep(pause).await;
-                pause = longest.min(pause * 2);
-                let response = self.register_once(&run).await;
-                if response.is_ok_and(|it| !it.cluster_uuid.is_empty()) {
-                    break;
-                }
-            }
-        }
-        std::future::pending().await
-    }
-
     fn begin(&self, run: &Registration, response: &RegisterNodeResponse) -> Broker {
         let (session, state) = (run.session(response), response.state());
         let interval = Duration::from_millis(response.heartbeat_ms.into());
         let cluster_uuid = response.cluster_uuid.clone();
-        let uuid = self
-            .clone()
-            .await_uuid(run.clone(), !cluster_uuid.is_empty());
         let lease = LeadershipLease::default();
         let (report, report_receiver) = watch::channel(Report::default());
         let (state_sender, state) = watch::channel(state);
@@ -228,7 +172,6 @@ impl Client {
             tokio::select! {
                 error = heartbeat.run() => drop(ended.send_replace(Some(error))),
                 _ = dropped => lease.end(),
-                () = uuid => {}
             }
         });
         Broker {

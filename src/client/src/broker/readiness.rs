@@ -4,9 +4,8 @@ use super::Broker;
 use crate::Error;
 use crate::client::{CallOptions, Client};
 use crate::cluster::ShardStatus;
-use native_api::ShardId;
-use native_api::shard_service_client::ShardServiceClient;
-use native_api::{ReportShardsRequest, Session};
+use protocol::placement::v1::shard_service_client::ShardServiceClient;
+use protocol::placement::v1::{self, ReportShardsRequest, Session, ShardId};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -49,9 +48,9 @@ pub struct ShardReporter {
     session: Session,
     sequence: u64,
     is_asynchronous: bool,
-    copies: Option<Vec<native_api::CopyProgress>>,
+    copies: Option<Vec<v1::CopyProgress>>,
     shards: Vec<ShardStatus>,
-    restarts: Vec<native_api::ShardRestarts>,
+    restarts: Vec<v1::ShardRestarts>,
     state_machine_groups: Vec<u32>,
     /// The time without the center that has yet to be reported.
     outage: Duration,
@@ -92,7 +91,7 @@ impl ShardReporter {
     /// Sets the learners for the next reports, and declares that the broker enforces the
     /// [copy rate](crate::cluster::Layout::copy_rate) and the pause of moves.
     pub fn set_copies(&mut self, copies: Vec<CopyProgress>) {
-        let convert = |copy: CopyProgress| native_api::CopyProgress {
+        let convert = |copy: CopyProgress| v1::CopyProgress {
             shard: Some(copy.shard),
             copied_bytes: copy.copied_bytes,
             total_bytes: copy.total_bytes,
@@ -104,7 +103,7 @@ impl ShardReporter {
     /// Sets for the next reports how often the program of each shard has ended by itself on this broker.
     pub fn set_restarts(&mut self, counts: impl IntoIterator<Item = (ShardId, u32)>) {
         let restarted = counts.into_iter().filter(|(_, count)| *count > 0);
-        let restarts = Vec::from_iter(restarted.map(|(shard, count)| native_api::ShardRestarts {
+        let restarts = Vec::from_iter(restarted.map(|(shard, count)| v1::ShardRestarts {
             shard: Some(shard),
             count,
         }));
@@ -123,14 +122,13 @@ impl ShardReporter {
         }
     }
 
-    /// Adds a time in which the broker has served without the center. The next report leaves an event in a center of
-    /// version 0.7.0 or later.
+    /// Adds a time in which the broker has served without the center. The next report leaves an event.
     pub fn add_outage(&mut self, time: Duration) {
         self.outage += time;
     }
 
     /// The center's wall clock during the last [`send`](ShardReporter::send), in Unix milliseconds. `None` if that
-    /// call got no response or had nothing to send, or if the center is older than version 0.6.0.
+    /// call got no response or had nothing to send.
     pub fn center_time_ms(&self) -> Option<u64> {
         self.center_time_ms
     }
@@ -141,7 +139,7 @@ impl ShardReporter {
     /// Every leadership that was lost up to `revision` must have stopped, or be listed with `stopping_ms`.
     ///
     /// # Errors
-    /// As for any request; a center of version 0.2.0 refuses it. Idempotent.
+    /// As for any request. Idempotent.
     pub async fn send(&mut self, revision: u64, mut shards: Vec<ShardStatus>) -> Result<(), Error> {
         self.center_time_ms = None;
         let mut left = DETAILS_BYTES_MAX;

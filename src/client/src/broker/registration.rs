@@ -4,7 +4,7 @@ use super::DataDirectory;
 use crate::cluster::{Caps, ClusterName, Labels};
 use crate::identity::identity;
 use crate::{Error, random};
-use native_api::{RegisterNodeRequest, RegisterNodeResponse, Session};
+use protocol::placement::v1::{RegisterNodeRequest, RegisterNodeResponse, Session};
 
 /// One incarnation of a broker. Create it once at process start and keep it: it identifies this incarnation.
 #[derive(Clone, Debug)]
@@ -31,7 +31,7 @@ impl Registration {
 
     /// A registration for a worker without data. The center chooses its id, gives it only shards of assignment groups,
     /// and forgets it soon after it has stopped or was fenced. Once it [has ended](super::Broker::ended), the process
-    /// may register again. Needs a center of version 0.4.0.
+    /// may register again.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the system's random number generator fails.
@@ -86,8 +86,7 @@ impl Registration {
     }
 
     /// Lets a broker of the library register at once if its last run has crashed on this machine, where it would wait
-    /// for that run's lease. Call it after [`directory`](Registration::directory). Needs Linux, and version 0.7.0 of
-    /// the center.
+    /// for that run's lease. Call it after [`directory`](Registration::directory). Needs Linux.
     pub fn replace_crashed_run(mut self) -> Registration {
         self.place = self.directory.as_ref().and_then(DataDirectory::place);
         self
@@ -108,7 +107,7 @@ impl Registration {
     }
 
     /// Adds an address that lookups select by its name, such as `external`. A host without a port gets the port of each
-    /// shard's default address. At most 8. Needs version 0.5.0 of the center.
+    /// shard's default address. At most 8.
     pub fn listener(mut self, name: impl Into<String>, address: impl Into<String>) -> Registration {
         self.request.listeners.insert(name.into(), address.into());
         self
@@ -128,8 +127,7 @@ impl Registration {
         self
     }
 
-    /// Publishes by what the other brokers recognize this run, such as the hash of its certificate. Needs version 0.5.0
-    /// of the center.
+    /// Publishes by what the other brokers recognize this run, such as the hash of its certificate.
     pub fn peer_key(mut self, key: impl Into<String>) -> Registration {
         self.request.peer_key = key.into();
         self

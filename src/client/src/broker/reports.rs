@@ -4,14 +4,13 @@ use super::Broker;
 use super::fence::metadata_value;
 use crate::Error;
 use crate::client::CallOptions;
-use crate::cluster::current_placement;
 use crate::cluster::{IsrMember, ShardId, ShardLogEnd, placement};
 use bytes::Bytes;
-use native_api::shard_service_client::ShardServiceClient;
 use protocol::placement::v1::kv_service_client::KvServiceClient;
+use protocol::placement::v1::shard_service_client::ShardServiceClient;
 use protocol::placement::v1::{
-    ReportLogEndsRequest, ReportRecoveredRequest, ReportReplicaRequest, ReportStrayReplicasRequest,
-    SetRequest,
+    self, ReportLogEndsRequest, ReportRecoveredRequest, ReportReplicaRequest,
+    ReportStrayReplicasRequest, SetRequest,
 };
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -76,19 +75,19 @@ impl Broker {
         lookups: &mut Vec<TimeLookup>,
     ) -> Result<bool, Error> {
         let found = std::mem::take(lookups).into_iter().filter_map(|lookup| {
-            Some(native_api::TimeLookup {
+            Some(v1::TimeLookup {
                 shard: Some(lookup.shard),
                 time_ms: lookup.time_ms,
                 offset: lookup.offset?,
             })
         });
-        let shards = shards.into_iter().map(|offsets| native_api::ShardExtent {
+        let shards = shards.into_iter().map(|offsets| v1::ShardExtent {
             shard: Some(offsets.shard),
             start: offsets.committed.start,
             end: offsets.committed.end,
             follower_lag: offsets.follower_lag.into_iter().collect(),
         });
-        let request = native_api::ReportExtentsRequest {
+        let request = v1::ReportExtentsRequest {
             session: Some(self.session.clone()),
             shards: shards.collect(),
             found: found.collect(),
@@ -98,24 +97,18 @@ impl Broker {
                 .report_extents(request)
                 .await
         };
-        match self
+        let response = self
             .client
             .call(CallOptions::IDEMPOTENT, request, call)
-            .await
-        {
-            Err(error) if error.code() == Some(crate::Code::Unimplemented) => Ok(false),
-            result => {
-                let response = result?;
-                lookups.extend(response.lookups.iter().filter_map(|lookup| {
-                    Some(TimeLookup {
-                        shard: lookup.shard?,
-                        time_ms: lookup.time_ms,
-                        offset: None,
-                    })
-                }));
-                Ok(response.wanted)
-            }
-        }
+            .await?;
+        lookups.extend(response.lookups.iter().filter_map(|lookup| {
+            Some(TimeLookup {
+                shard: lookup.shard?,
+                time_ms: lookup.time_ms,
+                offset: None,
+            })
+        }));
+        Ok(response.wanted)
     }
 
     /// Proposes a new ISR, including the leader, for a shard that this broker leads. Returns the new shard epoch.
@@ -135,7 +128,7 @@ impl Broker {
         shard_epoch: u64,
         isr: Vec<IsrMember>,
     ) -> Result<u64, Error> {
-        self.propose_isr(native_api::ReportIsrRequest {
+        self.propose_isr(v1::ReportIsrRequest {
             leader: None,
             shard: Some(shard),
             leader_epoch,
@@ -146,7 +139,7 @@ impl Broker {
         .await
     }
 
-    /// Like [`Broker::report_isr`]. With data format 4, it begins a new shard epoch even if the ISR stays as it is, so
+    /// Like [`Broker::report_isr`]. It begins a new shard epoch even if the ISR stays as it is, so
     /// that no unanswered proposal can take effect afterwards.
     ///
     /// # Errors
@@ -158,7 +151,7 @@ impl Broker {
         shard_epoch: u64,
         isr: Vec<IsrMember>,
     ) -> Result<u64, Error> {
-        self.propose_isr(native_api::ReportIsrRequest {
+        self.propose_isr(v1::ReportIsrRequest {
             leader: None,
             shard: Some(shard),
             leader_epoch,
@@ -183,12 +176,12 @@ impl Broker {
         }
     }
 
-    async fn propose_isr(&self, mut message: native_api::ReportIsrRequest) -> Result<u64, Error> {
+    async fn propose_isr(&self, mut message: v1::ReportIsrRequest) -> Result<u64, Error> {
         message.leader = Some(self.session.clone());
         let pending = self.client.call(
             self.report_options(),
             message,
-            |channel, request| async move { current_placement(channel).report_isr(request).await },
+            |channel, request| async move { placement(channel).report_isr(request).await },
         );
         Ok(pending.await?.shard_epoch)
     }
@@ -257,8 +250,8 @@ impl Broker {
         pending.await.map(drop)
     }
 
-    fn led(&self, shard: ShardId, leader_epoch: u64) -> native_api::LedShard {
-        native_api::LedShard {
+    fn led(&self, shard: ShardId, leader_epoch: u64) -> v1::LedShard {
+        v1::LedShard {
             leader: Some(self.session.clone()),
             shard: Some(shard),
             leader_epoch,
@@ -274,7 +267,7 @@ impl Broker {
         shard_epoch: u64,
         end: u64,
     ) -> Result<(), Error> {
-        let message = native_api::SealShardRequest {
+        let message = v1::SealShardRequest {
             shard: Some(self.led(shard, leader_epoch)),
             shard_epoch,
             end,
@@ -318,7 +311,7 @@ impl Broker {
         leader_epoch: u64,
         newer_bytes: u64,
     ) -> Result<(), Error> {
-        let message = native_api::ExpireShardRequest {
+        let message = v1::ExpireShardRequest {
             shard: Some(self.led(shard, leader_epoch)),
             newer_bytes,
         };
@@ -339,7 +332,7 @@ impl Broker {
     /// the view does not list the shard again.
     ///
     /// # Errors
-    /// As for any request; a center of version 0.1.0 refuses it. Idempotent.
+    /// As for any request. Idempotent.
     pub async fn removed_replicas(&self, strays: &[ShardLogEnd]) -> Result<Vec<ShardId>, Error> {
         let mut removed = Vec::new();
         for logs in strays.chunks(LOGS_PER_REQUEST_MAX) {

@@ -75,18 +75,6 @@ async fn rejection_is_not_retried() {
 }
 
 #[tokio::test]
-async fn new_call_is_refused_only_by_the_last_older_member() {
-    let older = |count| vec![Status::unimplemented(""); count];
-    let how = CallOptions::IDEMPOTENT.skipping_older();
-    assert_eq!(run_script(how, older(1)).await, (Ok(7), 2));
-    for (how, expected) in [(how, 2), (CallOptions::IDEMPOTENT, 1)] {
-        let (response, attempts) = run_script(how, older(3)).await;
-        let code = response.expect_err("refused").code();
-        assert_eq!((code, attempts), (Some(Code::Unimplemented), expected));
-    }
-}
-
-#[tokio::test]
 async fn deadline_error_names_every_member_tried() {
     let script = vec![status_with_outcome(Code::Unavailable, "no leader", "not-applied"); 1000];
     let (response, attempts) = run_script(CallOptions::AT_MOST_ONCE, script).await;

@@ -2,13 +2,10 @@
 
 use super::{ClusterName, Shard};
 use crate::client::CallOptions;
-use crate::level::Level;
 use crate::{Client, Error};
-use native_api::shard_service_client::ShardServiceClient;
-use native_api::{GetShardRequest, ReshardRequest};
+use protocol::placement::v1::shard_service_client::ShardServiceClient;
+use protocol::placement::v1::{self, GetShardRequest, ReshardRequest};
 use std::sync::Arc;
-
-pub(super) const FEATURE: &str = "an elastic group";
 
 /// The hash by which an elastic group divides its keys: XXH3-64.
 pub fn key_hash(key: impl AsRef<[u8]>) -> u64 {
@@ -59,11 +56,11 @@ pub struct Lineage {
 }
 
 fn range(
-    native_api::KeyRange {
+    v1::KeyRange {
         number,
         first,
         last,
-    }: native_api::KeyRange,
+    }: v1::KeyRange,
 ) -> KeyRange {
     KeyRange {
         number,
@@ -73,7 +70,7 @@ fn range(
 }
 
 impl KeyRanges {
-    pub(super) fn new(ranges: &[native_api::KeyRange]) -> KeyRanges {
+    pub(super) fn new(ranges: &[v1::KeyRange]) -> KeyRanges {
         KeyRanges(ranges.iter().copied().map(range).collect())
     }
 
@@ -92,31 +89,18 @@ impl std::ops::Deref for KeyRanges {
     }
 }
 
-pub(super) fn split_shard(shard: native_api::Shard) -> (Shard, Option<Lineage>) {
-    let lineage = shard.lineage.map(|lineage| Lineage {
+pub(super) fn lineage_of(shard: &Shard) -> Option<Lineage> {
+    let lineage = shard.lineage.as_ref()?;
+    Some(Lineage {
         phase: match lineage.phase() {
-            native_api::ShardPhase::Open => Phase::Open,
-            native_api::ShardPhase::Sealing => Phase::Sealing,
-            native_api::ShardPhase::Sealed => Phase::Sealed,
+            v1::ShardPhase::Open => Phase::Open,
+            v1::ShardPhase::Sealing => Phase::Sealing,
+            v1::ShardPhase::Sealed => Phase::Sealed,
         },
         range: range(lineage.range.unwrap_or_default()),
-        parents: lineage.parents,
+        parents: lineage.parents.clone(),
         end: lineage.end,
-    });
-    let pinned = Shard {
-        id: shard.id,
-        replicas: shard.replicas,
-        learners: shard.learners,
-        isr: shard.isr,
-        elr: shard.elr,
-        leader: shard.leader,
-        leader_node_epoch: shard.leader_node_epoch,
-        leader_epoch: shard.leader_epoch,
-        shard_epoch: shard.shard_epoch,
-        preferred: shard.preferred,
-        recovering: shard.recovering,
-    };
-    (pinned, lineage)
+    })
 }
 
 impl Client {
@@ -132,16 +116,15 @@ impl Client {
             group: group.to_owned(),
             number,
         };
-        let call = |channel, request| async move {
-            super::current_placement(channel).get_shard(request).await
-        };
+        let call =
+            |channel, request| async move { super::placement(channel).get_shard(request).await };
         let shard = self
             .call(CallOptions::IDEMPOTENT, message, call)
             .await?
             .shard;
-        shard
-            .map(split_shard)
-            .ok_or_else(|| Error::missing_field("shard"))
+        let shard = shard.ok_or_else(|| Error::missing_field("shard"))?;
+        let lineage = lineage_of(&shard);
+        Ok((shard, lineage))
     }
 
     /// Replaces adjacent open shards by so many `children`: a split, a merge or a roll. Returns their numbers, or none
@@ -162,16 +145,14 @@ impl Client {
             parents: parents.to_vec(),
             children,
         };
-        let pending = self.call(
-            CallOptions::AT_MOST_ONCE,
-            message,
-            |channel, request| async move {
-                Level::TWO
-                    .require(FEATURE, &channel, request.metadata())
-                    .await?;
-                ShardServiceClient::new(channel).reshard(request).await
-            },
-        );
+        let pending =
+            self.call(
+                CallOptions::AT_MOST_ONCE,
+                message,
+                |channel, request| async move {
+                    ShardServiceClient::new(channel).reshard(request).await
+                },
+            );
         Ok(pending.await?.children)
     }
 

@@ -1,13 +1,11 @@
 //! Creating and deleting clusters and shard groups, as a broker does when its clients create a topic or queue.
 
-use super::current_placement;
-use super::layout::split_group;
 use super::{ClusterName, Group, NewGroup, Policy, placement};
 use crate::client::{CallOptions, Client};
-use crate::level::Level;
 use crate::{Code, Error};
-use native_api::{CreateGroupsRequest, DeleteGroupsRequest, GroupResult};
-use protocol::placement::v1::{CreateClusterRequest, DeleteGroupRequest};
+use protocol::placement::v1::{
+    CreateClusterRequest, CreateGroupsRequest, DeleteGroupRequest, DeleteGroupsRequest, GroupResult,
+};
 
 impl Client {
     /// Creates a cluster if it does not exist. The first broker registration also creates it.
@@ -83,12 +81,7 @@ impl Client {
         let pending = self.call(
             CallOptions::AT_MOST_ONCE,
             message,
-            |channel, request| async move {
-                Level::TWO
-                    .require("creating many groups", &channel, request.metadata())
-                    .await?;
-                current_placement(channel).create_groups(request).await
-            },
+            |channel, request| async move { placement(channel).create_groups(request).await },
         );
         Ok(pending.await?.results.into_iter().map(outcome).collect())
     }
@@ -109,12 +102,7 @@ impl Client {
         let pending = self.call(
             CallOptions::AT_MOST_ONCE,
             message,
-            |channel, request| async move {
-                Level::TWO
-                    .require("deleting many groups", &channel, request.metadata())
-                    .await?;
-                current_placement(channel).delete_groups(request).await
-            },
+            |channel, request| async move { placement(channel).delete_groups(request).await },
         );
         Ok(pending
             .await?
@@ -128,7 +116,7 @@ impl Client {
 fn outcome(result: GroupResult) -> Result<Group, Error> {
     let message = result.message;
     match Code::from(result.code) {
-        Code::Ok => Ok(split_group(result.group.unwrap_or_default()).0),
+        Code::Ok => Ok(result.group.unwrap_or_default()),
         _ if result.outcome_unknown => Err(Error::OutcomeUnknown {
             message,
             leader: None,

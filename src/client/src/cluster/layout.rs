@@ -1,11 +1,11 @@
 //! The client's copy of a cluster's state, and key-to-shard mapping. Pure.
 
 use super::GroupSettings;
-use super::elastic::{KeyRanges, Lineage, key_hash, split_shard};
+use super::elastic::{KeyRanges, Lineage, key_hash, lineage_of};
 use super::excerpt::ChangeLog;
-use native_api::{WatchClusterResponse, change::Change};
-use prost::Message;
-use protocol::placement::v1::{Config, Group, Node, Shard, ShardId};
+use protocol::placement::v1::{
+    Config, Group, Node, Shard, ShardId, WatchClusterResponse, change::Change,
+};
 use std::collections::{BTreeMap, HashMap};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -28,7 +28,7 @@ const CRASHES: [&str; 2] = ["refused", "restarted"];
 pub struct Layout {
     /// Includes all changes up to this revision. 0 until the first state arrives.
     pub revision: u64,
-    /// Brokers by id.
+    /// Brokers by id. The `peer_key` of one that does not serve, and whose user has lost its access, is `revoked`.
     pub nodes: HashMap<u32, Node>,
     /// Groups by id.
     pub groups: HashMap<u32, Group>,
@@ -38,11 +38,6 @@ pub struct Layout {
     pub configs: HashMap<u32, Config>,
     /// The settings of the groups that ever had any, by group id.
     pub settings: HashMap<u32, GroupSettings>,
-    /// The named addresses of each broker, by broker id.
-    pub listeners: HashMap<u32, HashMap<String, String>>,
-    /// The [keys](crate::broker::Registration::peer_key) of the brokers that have one, by broker id. The key
-    /// of a broker that does not serve, and whose user has lost its access, is the word `revoked`.
-    pub peer_keys: HashMap<u32, String>,
     /// The key ranges of the elastic groups, by group id. The shard count of such a group is 0.
     pub ranges: HashMap<u32, KeyRanges>,
     /// The lineages of the `shards` that are in elastic groups.
@@ -147,8 +142,6 @@ impl Layout {
             shards: ids.iter().filter_map(shard).collect(),
             configs: self.configs.clone(),
             settings: self.settings.clone(),
-            listeners: self.listeners.clone(),
-            peer_keys: self.peer_keys.clone(),
             ranges: self.ranges.clone(),
             lineages: ids.iter().filter_map(lineage).collect(),
             ids_by_name: self.ids_by_name.clone(),
@@ -157,7 +150,7 @@ impl Layout {
 
     fn apply_and_note(&mut self, change: Change, log: &mut ChangeLog) {
         match &change {
-            Change::Shard(native_api::Shard { id: Some(id), .. }) | Change::RemovedShard(id) => {
+            Change::Shard(Shard { id: Some(id), .. }) | Change::RemovedShard(id) => {
                 log.note_shard(*id)
             }
             Change::Group(group) if self.differs_only_in_ranges(group) => {}
@@ -166,36 +159,26 @@ impl Layout {
         self.apply(change);
     }
 
-    fn differs_only_in_ranges(&self, group: &native_api::Group) -> bool {
-        let (group, settings) = split_group(group.clone());
-        let settings = Some(&settings).filter(|settings| settings.version > 0);
-        self.groups.get(&group.id) == Some(&group) && self.settings.get(&group.id) == settings
+    fn differs_only_in_ranges(&self, group: &Group) -> bool {
+        let without_ranges = |group: &Group| Group {
+            ranges: Vec::new(),
+            ..group.clone()
+        };
+        self.groups.get(&group.id).map(without_ranges) == Some(without_ranges(group))
     }
 
     fn apply(&mut self, change: Change) {
         match change {
-            Change::Node(node) => {
-                let pinned =
-                    Node::decode(&node.encode_to_vec()[..]).expect("the messages are compatible");
-                self.nodes.insert(node.id, pinned);
-                self.listeners.insert(node.id, node.listeners);
-                if node.peer_key.is_empty() {
-                    self.peer_keys.remove(&node.id)
-                } else {
-                    self.peer_keys.insert(node.id, node.peer_key)
-                };
-            }
+            Change::Node(node) => drop(self.nodes.insert(node.id, node)),
             Change::RemovedNode(node) => {
                 self.nodes.remove(&node);
                 self.configs.remove(&node);
-                self.listeners.remove(&node);
-                self.peer_keys.remove(&node);
             }
             Change::Group(group) => {
                 if !group.ranges.is_empty() {
                     self.ranges.insert(group.id, KeyRanges::new(&group.ranges));
                 }
-                let (group, settings) = split_group(group);
+                let settings = GroupSettings::of(&group);
                 if settings.version > 0 {
                     self.settings.insert(group.id, settings);
                 }
@@ -222,9 +205,9 @@ impl Layout {
             }
             Change::Shard(shard) => {
                 if let Some(id) = shard.id {
-                    let (shard, lineage) = split_shard(shard);
+                    self.lineages
+                        .extend(lineage_of(&shard).map(|lineage| (id, lineage)));
                     self.shards.insert(id, shard);
-                    self.lineages.extend(lineage.map(|lineage| (id, lineage)));
                 }
             }
             Change::RemovedShard(id) => {
@@ -234,22 +217,6 @@ impl Layout {
             Change::Config(config) => drop(self.configs.insert(config.node, config)),
         }
     }
-}
-
-pub(super) fn split_group(group: native_api::Group) -> (Group, GroupSettings) {
-    let settings = GroupSettings {
-        version: group.settings_version.unwrap_or_default(),
-        values: group.settings.into_iter().collect(),
-    };
-    (
-        Group {
-            name: group.name,
-            id: group.id,
-            policy: group.policy,
-            shards: group.shards,
-        },
-        settings,
-    )
 }
 
 /// The shard of a key, below `shards`; `None` if `shards` is 0. Matches the center's `LocateKey`: jump consistent
@@ -315,10 +282,10 @@ impl PendingUpdate {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use native_api::Group;
+    use protocol::placement::v1;
 
     fn message(revision: u64, changes: Vec<Change>) -> WatchClusterResponse {
-        let change = |change| native_api::Change {
+        let change = |change| v1::Change {
             change: Some(change),
         };
         WatchClusterResponse {
@@ -330,7 +297,7 @@ mod tests {
     }
 
     fn shard(number: u32, leader: u32) -> Change {
-        Change::Shard(native_api::Shard {
+        Change::Shard(Shard {
             id: Some(ShardId { group: 1, number }),
             leader,
             ..Default::default()

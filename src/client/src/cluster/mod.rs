@@ -15,15 +15,15 @@ pub use elastic::{KeyRange, KeyRanges, Lineage, Phase, key_hash};
 pub use excerpt::Excerpt;
 pub use layout::{COPY_RATE, Layout, MOVES_PAUSED, RESTART_SOAK, shard_of};
 pub use leaders::Leaders;
-pub use native_api::Resource;
 pub use new_group::NewGroup;
 pub use protocol::placement::v1::{
     Caps, ClusterName, Config, GetLoadResponse, Group, GroupMode, IsrMember, Labels, Load,
-    LoadSettings, Node, NodeState, Policy, Resources, Rules, Shard, ShardId, ShardLeader,
-    ShardLogEnd, ShardState, ShardStatus, Unclean,
+    LoadSettings, Node, NodeState, Policy, Rules, Shard, ShardId, ShardLeader, ShardLogEnd,
+    ShardState, ShardStatus, Unclean,
 };
+pub use protocol::resource::Resource;
 pub(crate) use scheduling::scheduling;
-pub use scheduling::{BrokerLoad, is_assignment_group};
+pub use scheduling::{BrokerLoad, Resources, is_assignment_group};
 pub use settings::{GroupChange, GroupSettings};
 pub use tables::LeaderTables;
 
@@ -33,6 +33,7 @@ use crate::client::{CallOptions, Client, RESPONSE_BYTES_MAX};
 use crate::members::Member;
 use excerpt::ChangeLog;
 use layout::PendingUpdate;
+use protocol::placement::v1;
 use protocol::placement::v1::placement_service_client::PlacementServiceClient;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{oneshot, watch};
@@ -73,14 +74,6 @@ pub struct ClusterView {
 
 pub(crate) fn placement(channel: Channel) -> PlacementServiceClient<Channel> {
     PlacementServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
-}
-
-/// Like [`placement`], with the fields that the pinned messages lack.
-pub(crate) fn current_placement(
-    channel: Channel,
-) -> native_api::placement_service_client::PlacementServiceClient<Channel> {
-    native_api::placement_service_client::PlacementServiceClient::new(channel)
-        .max_decoding_message_size(RESPONSE_BYTES_MAX)
 }
 
 impl Client {
@@ -177,15 +170,14 @@ impl Follower {
     async fn run(self) {
         let mut backoff = Backoff::new(1);
         loop {
-            let message = native_api::WatchClusterRequest {
+            let message = v1::WatchClusterRequest {
                 elastic: true,
                 cluster: Some(self.cluster.clone()),
                 after_revision: self.layout.borrow().revision,
                 only_node: self.node,
             };
-            let call = |channel, request| async move {
-                current_placement(channel).watch_cluster(request).await
-            };
+            let call =
+                |channel, request| async move { placement(channel).watch_cluster(request).await };
             match self
                 .client
                 .call_member(CallOptions::STREAM, message, call)
@@ -210,11 +202,7 @@ impl Follower {
     }
 
     /// Applies the stream's messages until it ends. Returns whether there were any.
-    async fn read(
-        &self,
-        member: &Member,
-        mut stream: Streaming<native_api::WatchClusterResponse>,
-    ) -> bool {
+    async fn read(&self, member: &Member, mut stream: Streaming<v1::WatchClusterResponse>) -> bool {
         let mut update = PendingUpdate::default();
         let mut received = false;
         while let Ok(Some(message)) = stream.message().await {

@@ -1,14 +1,9 @@
-//! Creates a group so that no member can ignore a part of the request.
+//! Creates a group.
 
-use super::layout::split_group;
-use super::{ClusterName, Group, GroupMode, Policy, Rules, scheduling};
+use super::{ClusterName, Group, GroupMode, Policy, Rules, placement};
 use crate::Error;
 use crate::client::{CallOptions, Client};
-use crate::level::Level;
-use native_api::placement_service_client::PlacementServiceClient;
-use native_api::{CreateGroupRequest, CreateGroupResponse, CreateGroupWithRulesRequest};
-use tonic::transport::Channel;
-use tonic::{Request, Response, Status};
+use protocol::placement::v1::CreateGroupRequest;
 
 /// A group to create with [`Client::create`].
 #[derive(Clone, Debug, PartialEq)]
@@ -49,7 +44,7 @@ impl NewGroup {
         self
     }
 
-    /// Lets the shards be [split and merged](Client::reshard). Needs version 0.5.0 of the center.
+    /// Lets the shards be [split and merged](Client::reshard).
     pub fn elastic(mut self) -> NewGroup {
         self.request.elastic = true;
         self
@@ -61,14 +56,13 @@ impl NewGroup {
         self
     }
 
-    /// Adds a [setting](super::GroupSettings). Needs version 0.5.0 of the center.
+    /// Adds a [setting](super::GroupSettings).
     pub fn setting(mut self, name: impl Into<String>, value: impl Into<String>) -> NewGroup {
         self.request.settings.insert(name.into(), value.into());
         self
     }
 
     /// Names the broker that already has the data. It leads every shard, and the other replicas are copied from it.
-    /// Needs version 0.4.0 of the center.
     pub fn adopt_from(mut self, broker: u32) -> NewGroup {
         self.source = Some(broker);
         self
@@ -93,62 +87,11 @@ impl Client {
     ///
     /// # Errors
     /// [`Error::Refused`] with `AlreadyExists` if the group exists, or with `FailedPrecondition` if the
-    /// brokers cannot host it or the center is too old for it. Retry after [`Error::OutcomeUnknown`].
+    /// brokers cannot host it. Retry after [`Error::OutcomeUnknown`].
     pub async fn create(&self, cluster: &ClusterName, group: NewGroup) -> Result<Group, Error> {
-        let adopts = group.source.is_some();
         let message = group.into_request(cluster)?;
-        let has_settings = !message.settings.is_empty();
-        let is_elastic = message.elastic;
-        let response = self.call(CallOptions::AT_MOST_ONCE, message, send).await?;
-        let created = response
-            .group
-            .ok_or_else(|| Error::missing_field("group"))?;
-        // A proxy may have sent the two calls to members of different versions.
-        let message = if adopts && created.mode.is_none() {
-            "an older member created the group with empty shards, and adopted no data"
-        } else if is_elastic && created.ranges.is_empty() {
-            "an older member created a group that is not elastic"
-        } else if has_settings && created.settings_version.is_none() {
-            "an older member created the group without its settings"
-        } else {
-            return Ok(split_group(created).0);
-        };
-        Err(Error::OutcomeUnknown {
-            message: message.to_owned(),
-            leader: None,
-        })
+        let call = |channel, request| async move { placement(channel).create_group(request).await };
+        let response = self.call(CallOptions::AT_MOST_ONCE, message, call).await?;
+        response.group.ok_or_else(|| Error::missing_field("group"))
     }
-}
-
-async fn send(
-    channel: Channel,
-    request: Request<CreateGroupRequest>,
-) -> Result<Response<CreateGroupResponse>, Status> {
-    let mut placement = PlacementServiceClient::new(channel.clone());
-    let group = request.get_ref();
-    if group.elastic {
-        Level::TWO
-            .require(super::elastic::FEATURE, &channel, request.metadata())
-            .await?;
-    } else if !group.settings.is_empty() {
-        Level::TWO
-            .require("a group setting", &channel, request.metadata())
-            .await?;
-    } else if group.adopt_from != 0 {
-        Level::ONE
-            .require("adopt_from", &channel, request.metadata())
-            .await?;
-    } else if group.rules.is_some() || group.mode() != GroupMode::Replicated {
-        let request = request.map(|group| CreateGroupWithRulesRequest {
-            mode: group.mode,
-            rules: group.rules.clone(),
-            group: Some(group),
-        });
-        #[expect(
-            deprecated,
-            reason = "no member ignores the mode and the rules of this RPC"
-        )]
-        return scheduling(channel).create_group_with_rules(request).await;
-    }
-    placement.create_group(request).await
 }

@@ -1,23 +1,32 @@
 //! Groups with rules, assignment groups, and the load of a cluster.
 
-use super::{ClusterName, GetLoadResponse, Group, LoadSettings, NewGroup, Policy, Resource, Rules};
+use super::{
+    ClusterName, GetLoadResponse, Group, GroupChange, LoadSettings, NewGroup, Policy, Resource,
+    Rules,
+};
 use crate::Error;
 use crate::client::{CallOptions, Client, RESPONSE_BYTES_MAX};
-use native_api::Amounts;
-use native_api::scheduling_service_client::SchedulingServiceClient;
-use protocol::placement::v1::scheduling_service_client::SchedulingServiceClient as PinnedClient;
-use protocol::placement::v1::{
-    GetLoadRequest, GetRulesRequest, GroupMode, SetLoadSettingsRequest, SetRulesRequest,
-};
+use protocol::placement::v1::scheduling_service_client::SchedulingServiceClient;
+use protocol::placement::v1::{GetLoadRequest, GroupMode, SetLoadSettingsRequest};
+use protocol::resource::Amounts;
 use tonic::transport::Channel;
 
 pub(crate) fn scheduling(channel: Channel) -> SchedulingServiceClient<Channel> {
     SchedulingServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
 }
 
-/// For the RPCs that every center has, with the types of the public API.
-fn pinned_scheduling(channel: Channel) -> PinnedClient<Channel> {
-    PinnedClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
+/// Amounts of the resources that a broker with logs measures. [`LoadReport`](crate::broker::LoadReport) has methods for
+/// every [`Resource`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Resources {
+    /// Disk space.
+    pub disk_bytes: u64,
+    /// Inbound network bandwidth.
+    pub bytes_in_per_second: u64,
+    /// Outbound network bandwidth.
+    pub bytes_out_per_second: u64,
+    /// The rate of requests.
+    pub requests_per_second: u64,
 }
 
 /// The load of a broker. See [`Client::broker_loads`].
@@ -47,8 +56,7 @@ impl BrokerLoad {
 
 /// Whether the shards of a group are work with one owner, and not replicated logs.
 pub fn is_assignment_group(group: &Group) -> bool {
-    // The pinned `Group` has no mode, but only an assignment group has no ISR.
-    group.policy.is_some_and(|policy| policy.min_isr == 0)
+    group.mode() == GroupMode::Assignment
 }
 
 impl Client {
@@ -76,7 +84,7 @@ impl Client {
     /// [`Client::create_group`] on the brokers that `rules` allow.
     ///
     /// # Errors
-    /// As [`Client::create_group`]. Also [`Error::Refused`] while a member of the center is too old.
+    /// As [`Client::create_group`].
     pub async fn create_group_with_rules(
         &self,
         cluster: &ClusterName,
@@ -97,16 +105,7 @@ impl Client {
     /// # Errors
     /// [`Error::Refused`] if the group does not exist, and [`Error::Unavailable`].
     pub async fn rules(&self, cluster: &ClusterName, group: &str) -> Result<Rules, Error> {
-        let message = GetRulesRequest {
-            cluster: Some(cluster.clone()),
-            group: group.to_owned(),
-        };
-        let pending = self.call(
-            CallOptions::IDEMPOTENT,
-            message,
-            |channel, request| async move { pinned_scheduling(channel).get_rules(request).await },
-        );
-        Ok(pending.await?.rules.unwrap_or_default())
+        Ok(self.group(cluster, group).await?.rules.unwrap_or_default())
     }
 
     /// Replaces the rules of a group. The center then repairs the shards that violate them.
@@ -119,17 +118,8 @@ impl Client {
         group: &str,
         rules: Rules,
     ) -> Result<(), Error> {
-        let message = SetRulesRequest {
-            cluster: Some(cluster.clone()),
-            group: group.to_owned(),
-            rules: Some(rules),
-        };
-        let pending = self.call(
-            CallOptions::AT_MOST_ONCE,
-            message,
-            |channel, request| async move { pinned_scheduling(channel).set_rules(request).await },
-        );
-        pending.await.map(drop)
+        let change = GroupChange::new(group).rules(rules);
+        self.update_group(cluster, change).await.map(drop)
     }
 
     /// The utilization of a cluster's brokers, its 20 hottest shards and its load settings.
@@ -144,7 +134,7 @@ impl Client {
         let pending = self.call(
             CallOptions::IDEMPOTENT,
             message,
-            |channel, request| async move { pinned_scheduling(channel).get_load(request).await },
+            |channel, request| async move { scheduling(channel).get_load(request).await },
         );
         pending.await
     }
@@ -154,7 +144,7 @@ impl Client {
     /// # Errors
     /// As [`Client::load`].
     pub async fn broker_loads(&self, cluster: &ClusterName) -> Result<Vec<BrokerLoad>, Error> {
-        let message = native_api::GetLoadRequest {
+        let message = GetLoadRequest {
             cluster: Some(cluster.clone()),
             limit: 1,
         };
@@ -166,8 +156,8 @@ impl Client {
         let loads = pending.await?.nodes.into_iter().map(|usage| BrokerLoad {
             broker: usage.node,
             is_fresh: usage.reports == "fresh",
-            capacity: native_api::amounts(usage.capacity.unwrap_or_default()),
-            used: native_api::amounts(usage.used.unwrap_or_default()),
+            capacity: protocol::resource::amounts(usage.capacity.unwrap_or_default()),
+            used: protocol::resource::amounts(usage.used.unwrap_or_default()),
         });
         Ok(loads.collect())
     }

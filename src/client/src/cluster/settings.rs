@@ -2,15 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use native_api::{GetGroupRequest, UpdateGroupRequest};
+use protocol::placement::v1::{GetGroupRequest, UpdateGroupRequest};
 
-use super::layout::split_group;
-use super::{ClusterName, Policy, current_placement};
+use super::{ClusterName, Group, Policy, Rules, placement};
 use crate::client::CallOptions;
-use crate::level::Level;
 use crate::{Client, Error};
-
-const FEATURE: &str = "a group setting";
 
 /// Values that the center stores with a group and sends to its brokers: at most 64, of 4,096 bytes in all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,6 +16,15 @@ pub struct GroupSettings {
     pub version: u64,
     /// The values by name.
     pub values: BTreeMap<String, String>,
+}
+
+impl GroupSettings {
+    pub(super) fn of(group: &Group) -> GroupSettings {
+        GroupSettings {
+            version: group.settings_version(),
+            values: group.settings.clone().into_iter().collect(),
+        }
+    }
 }
 
 /// An atomic change for [`Client::update_group`]. What it does not name stays as it is.
@@ -56,6 +61,12 @@ impl GroupChange {
         self
     }
 
+    /// Replaces the rules. The center then repairs the shards that violate them.
+    pub fn rules(mut self, rules: Rules) -> GroupChange {
+        self.0.rules = Some(rules);
+        self
+    }
+
     /// Sets a setting.
     pub fn setting(mut self, name: impl Into<String>, value: impl Into<String>) -> GroupChange {
         self.0.set_settings.insert(name.into(), value.into());
@@ -85,6 +96,10 @@ impl Client {
         cluster: &ClusterName,
         name: &str,
     ) -> Result<GroupSettings, Error> {
+        Ok(GroupSettings::of(&self.group(cluster, name).await?))
+    }
+
+    pub(super) async fn group(&self, cluster: &ClusterName, name: &str) -> Result<Group, Error> {
         let message = GetGroupRequest {
             cluster: Some(cluster.clone()),
             name: name.to_owned(),
@@ -92,15 +107,12 @@ impl Client {
         let calling = self.call(
             CallOptions::IDEMPOTENT,
             message,
-            |channel, request| async move { current_placement(channel).get_group(request).await },
+            |channel, request| async move { placement(channel).get_group(request).await },
         );
-        let response = calling.await?;
-        Ok(split_group(
-            response
-                .group
-                .ok_or_else(|| Error::missing_field("group"))?,
-        )
-        .1)
+        calling
+            .await?
+            .group
+            .ok_or_else(|| Error::missing_field("group"))
     }
 
     /// Changes a group, and returns its settings afterwards.
@@ -117,32 +129,12 @@ impl Client {
             cluster: Some(cluster.clone()),
             ..change.0
         };
-        let has_settings = !message.set_settings.is_empty()
-            || !message.remove_settings.is_empty()
-            || message.expected_settings_version.is_some();
-        let pending = self.call(
-            CallOptions::AT_MOST_ONCE,
-            message,
-            |channel, request| async move {
-                if has_settings {
-                    Level::TWO
-                        .require(FEATURE, &channel, request.metadata())
-                        .await?;
-                }
-                current_placement(channel).update_group(request).await
-            },
-        );
-        let message = match pending.await?.group {
-            None => "the group was deleted meanwhile",
-            // A proxy may have sent the two calls to members of different versions.
-            Some(group) if has_settings && group.settings_version.is_none() => {
-                "an older member has ignored the settings"
-            }
-            Some(group) => return Ok(split_group(group).1),
-        };
-        Err(Error::OutcomeUnknown {
-            message: message.to_owned(),
+        let call = |channel, request| async move { placement(channel).update_group(request).await };
+        let response = self.call(CallOptions::AT_MOST_ONCE, message, call).await?;
+        let group = response.group.ok_or_else(|| Error::OutcomeUnknown {
+            message: "the group was deleted meanwhile".to_owned(),
             leader: None,
-        })
+        })?;
+        Ok(GroupSettings::of(&group))
     }
 }

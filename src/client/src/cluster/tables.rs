@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tonic::transport::Channel;
 
 use futures::{Stream, StreamExt, stream};
-use native_api::shard_service_client::ShardServiceClient;
-use native_api::{FollowLeadersRequest, FollowLeadersResponse, GroupLeaders};
+use protocol::placement::v1::shard_service_client::ShardServiceClient;
+use protocol::placement::v1::{FollowLeadersRequest, FollowLeadersResponse, GroupLeaders};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Request, Response, Status};
@@ -15,7 +15,6 @@ use super::leaders::{SILENCE_MAX, Table, receive};
 use super::{ClusterName, Leaders};
 use crate::backoff::Backoff;
 use crate::client::{CallOptions, hung};
-use crate::level::Level;
 use crate::members::Member;
 use crate::{Client, Error};
 
@@ -45,8 +44,7 @@ struct State {
 }
 
 impl Client {
-    /// Tables of leaders for many groups. With a `listener`, they have the brokers' addresses of that name. Needs
-    /// version 0.5.0 of the center.
+    /// Tables of leaders for many groups. With a `listener`, they have the brokers' addresses of that name.
     pub fn leader_tables(&self, cluster: ClusterName, listener: Option<&str>) -> LeaderTables {
         let first = FollowLeadersRequest {
             cluster: Some(cluster),
@@ -143,9 +141,6 @@ impl Shared {
         channel: Channel,
         request: Request<FollowLeadersRequest>,
     ) -> Result<Response<tonic::Streaming<FollowLeadersResponse>>, Status> {
-        Level::TWO
-            .require("following many groups", &channel, request.metadata())
-            .await?;
         let requests = request.map(|first| self.requests(first));
         let mut response = ShardServiceClient::new(channel)
             .follow_leaders(requests)

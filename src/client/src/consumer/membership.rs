@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use native_api::{ConsumeRequest, ConsumeResponse, HeldShard};
+use protocol::placement::v1::{ConsumeRequest, ConsumeResponse, HeldShard};
 use tokio::time::Instant;
 
 use crate::Error;

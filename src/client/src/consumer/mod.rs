@@ -7,8 +7,8 @@ mod subscription;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use native_api::HeldShard;
-use native_api::consumer_service_client::ConsumerServiceClient;
+use protocol::placement::v1::HeldShard;
+use protocol::placement::v1::consumer_service_client::ConsumerServiceClient;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tonic::transport::Channel;
@@ -18,7 +18,7 @@ use crate::cluster::ClusterName;
 use crate::{Client, Code, Error};
 use membership::{Holding, Memberships};
 pub use session::Seek;
-use session::{Calls, Session};
+use session::Session;
 pub use subscription::{StartAt, Subscription};
 
 /// A member of a consumer group. It sends heartbeats in the background, and leaves when it is dropped.
@@ -81,7 +81,7 @@ pub(crate) fn service(channel: Channel) -> ConsumerServiceClient<Channel> {
 }
 
 impl Client {
-    /// Joins the consumer group `name` of a group, and creates it if need be. Needs version 0.5.0 of the center.
+    /// Joins the consumer group `name` of a group, and creates it if need be.
     ///
     /// # Errors
     /// As for any request, such as if the group does not exist or the user lacks `consume` access.
@@ -103,21 +103,21 @@ impl Client {
         listener: &str,
     ) -> Result<Consumer, Error> {
         let subscription = Subscription::new(cluster, [group], name).listener(listener);
-        self.join_consumers(subscription, Calls::Single).await
+        self.join_consumers(subscription, false).await
     }
 
-    /// Like [`Client::consume`], for several groups and with options. Needs version 0.6.0 of the center.
+    /// Like [`Client::consume`], for several groups and with options.
     pub async fn subscribe(&self, subscription: Subscription) -> Result<Consumer, Error> {
-        self.join_consumers(subscription, Calls::Batched).await
+        self.join_consumers(subscription, true).await
     }
 
     async fn join_consumers(
         &self,
         subscription: Subscription,
-        calls: Calls,
+        is_numbered: bool,
     ) -> Result<Consumer, Error> {
         let on_expired = subscription.on_expired;
-        let session = Arc::new(Session::new(self.clone(), subscription, calls)?);
+        let session = Arc::new(Session::new(self.clone(), subscription, is_numbered)?);
         session.renew(CallOptions::IDEMPOTENT).await?;
         let failure = session
             .state
@@ -168,7 +168,7 @@ impl Consumer {
         self.next(Release::AfterNotice).await
     }
 
-    /// Like [`ConsumedShard::commit`], for many shards in one request. Needs version 0.6.0 of the center.
+    /// Like [`ConsumedShard::commit`], for many shards in one request.
     ///
     /// # Errors
     /// The first shard's that fails. The others are committed anyway.

@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use native_api::{
-    CommitOffsetRequest, CommitOffsetsRequest, ConsumeManyRequest, ConsumeManyResponse,
-    ConsumeRequest, ConsumerFailure, LeaveConsumerGroupsRequest, SeekOffsetRequest,
+use protocol::placement::v1::{
+    self, CommitOffsetRequest, CommitOffsetsRequest, ConsumeManyRequest, ConsumeRequest,
+    ConsumerFailure, LeaveConsumerGroupsRequest, SeekOffsetRequest,
 };
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
@@ -14,7 +14,7 @@ use super::membership::{Membership, Memberships};
 use super::subscription::millis;
 use super::{ConsumedShard, Subscription, service};
 use crate::client::CallOptions;
-use crate::{Client, Code, Error, random};
+use crate::{Client, Error, random};
 
 /// Short, so that a member of the center that hangs does not cost the lease.
 const HEARTBEAT_TIME: Duration = Duration::from_secs(2);
@@ -22,19 +22,11 @@ const HOST_NAME_FILE: &str = "/proc/sys/kernel/hostname";
 /// Of one request.
 const PARTS_MAX: usize = 1_000;
 
-/// A center of version 0.5.0 has only the calls for a single group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Calls {
-    Single,
-    Batched,
-}
-
 #[derive(Debug)]
 pub(super) struct Session {
     client: Client,
-    calls: Calls,
     /// By topic.
-    pub(super) identities: Vec<native_api::Consumer>,
+    pub(super) identities: Vec<v1::Consumer>,
     /// Has a receiver while a poll waits.
     pub(super) state: watch::Sender<Memberships>,
     /// Brings the next heartbeat forward.
@@ -44,11 +36,7 @@ pub(super) struct Session {
 macro_rules! call {
     ($session:expr, $options:expr, $method:ident, $request:expr) => {{
         let call = |channel, request| async move { service(channel).$method(request).await };
-        let result = $session
-            .client
-            .call($options.skipping_older(), $request, call)
-            .await;
-        result.map_err(|error| explain(stringify!($method), error))
+        $session.client.call($options, $request, call).await
     }};
 }
 
@@ -62,27 +50,12 @@ fn error_of(failure: ConsumerFailure) -> Error {
     }
 }
 
-fn explain(method: &str, error: Error) -> Error {
-    let version = match method {
-        "consume" | "commit_offset" | "leave_consumer_group" => "0.5.0",
-        _ => "0.6.0",
-    };
-    match error.code() {
-        Some(code @ Code::Unimplemented) => Error::Refused {
-            code,
-            message: format!(
-                "this call of a consumer needs version {version} of the center, which no reachable member has"
-            ),
-        },
-        _ => error,
-    }
-}
-
 impl Session {
+    /// With `is_numbered`, the alias tells the subscriptions of one process apart.
     pub(super) fn new(
         client: Client,
         subscription: Subscription,
-        calls: Calls,
+        is_numbered: bool,
     ) -> Result<Session, Error> {
         static SUBSCRIPTIONS: AtomicU64 = AtomicU64::new(1);
         if !(1..=PARTS_MAX).contains(&subscription.groups.len()) {
@@ -94,21 +67,16 @@ impl Session {
         random::fill(&mut incarnation)?;
         let host = std::fs::read_to_string(HOST_NAME_FILE).unwrap_or_default();
         let mut alias = format!("{}/{}", host.trim(), std::process::id());
-        if calls == Calls::Batched {
+        if is_numbered {
             alias += &format!("/{}", SUBSCRIPTIONS.fetch_add(1, Relaxed));
         }
         let identities =
-            Vec::from_iter(
-                subscription
-                    .groups
-                    .into_iter()
-                    .map(|group| native_api::Consumer {
-                        cluster: Some(subscription.cluster.clone()),
-                        group,
-                        name: subscription.name.clone(),
-                        incarnation: incarnation.to_vec().into(),
-                    }),
-            );
+            Vec::from_iter(subscription.groups.into_iter().map(|group| v1::Consumer {
+                cluster: Some(subscription.cluster.clone()),
+                group,
+                name: subscription.name.clone(),
+                incarnation: incarnation.to_vec().into(),
+            }));
         let topics = identities.iter().map(|identity| {
             Membership::new(ConsumeRequest {
                 consumer: Some(identity.clone()),
@@ -125,7 +93,6 @@ impl Session {
         });
         Ok(Session {
             client,
-            calls,
             identities,
             state,
             hurry: Notify::new(),
@@ -133,7 +100,7 @@ impl Session {
     }
 
     pub(super) async fn renew(&self, options: CallOptions) -> Result<(), Error> {
-        let (indexes, mut requests): (Vec<_>, Vec<_>) = {
+        let (indexes, requests): (Vec<_>, Vec<_>) = {
             let state = self.state.borrow();
             let poll_age_ms = Some(if self.state.is_closed() {
                 millis(state.polled.elapsed())
@@ -158,14 +125,10 @@ impl Session {
                 .unzip()
         };
         let sent = Instant::now();
-        let reply = match self.calls {
-            _ if requests.is_empty() => return Ok(()),
-            Calls::Single => ConsumeManyResponse {
-                responses: vec![call!(self, options, consume, requests.remove(0))?],
-                failures: Vec::new(),
-            },
-            Calls::Batched => call!(self, options, consume_many, ConsumeManyRequest { requests })?,
-        };
+        if requests.is_empty() {
+            return Ok(());
+        }
+        let reply = call!(self, options, consume_many, ConsumeManyRequest { requests })?;
         let mut failures = reply.failures.into_iter().peekable();
         self.state.send_modify(|state| {
             for ((part, index), response) in (0..).zip(indexes).zip(reply.responses) {
@@ -212,19 +175,15 @@ impl Session {
                 .iter_mut()
                 .for_each(|topic| topic.expires = None)
         });
-        let (options, mut consumers) = (CallOptions::IDEMPOTENT, self.identities.clone());
-        match self.calls {
-            Calls::Single => {
-                call!(self, options, leave_consumer_group, consumers.remove(0)).map(drop)
-            }
-            Calls::Batched => call!(
-                self,
-                options,
-                leave_consumer_groups,
-                LeaveConsumerGroupsRequest { consumers }
-            )
-            .map(drop),
-        }
+        let consumers = self.identities.clone();
+        let request = LeaveConsumerGroupsRequest { consumers };
+        call!(
+            self,
+            CallOptions::IDEMPOTENT,
+            leave_consumer_groups,
+            request
+        )
+        .map(drop)
     }
 
     pub(super) async fn commit_many(&self, offsets: &[(&ConsumedShard, u64)]) -> Result<(), Error> {
@@ -280,13 +239,7 @@ impl ConsumedShard {
     /// [`Error::Deposed`] once another member may have started the shard, or after a reset. A lower offset than the
     /// committed one is refused. [`Error::OutcomeUnknown`] if the center does not respond.
     pub async fn commit(&self, offset: u64) -> Result<(), Error> {
-        let result = call!(
-            self.session,
-            CallOptions::IDEMPOTENT,
-            commit_offset,
-            self.position(offset)
-        );
-        self.record(offset, result.map(drop).map_err(as_write))
+        self.session.commit_many(&[(self, offset)]).await
     }
 
     /// Moves the committed offset either way. The next poll returns the shard there, in a new epoch.

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use native_api::JoinOptions;
-use native_api::join_options::Start;
+use protocol::placement::v1::JoinOptions;
+use protocol::placement::v1::join_options::Start;
 
 use crate::cluster::ClusterName;
 

@@ -224,7 +224,7 @@ impl Client {
         };
         let call = |channel, mut request: tonic::Request<TxnRequest>| async move {
             if let Some(writer) = writer {
-                writer.fence(&channel, request.metadata_mut()).await?;
+                writer.fence(request.metadata_mut())?;
             }
             kv(channel).txn(request).await
         };

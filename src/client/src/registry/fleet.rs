@@ -4,10 +4,9 @@ use super::{Broadcast, Entry, Event, Filter, Registry, Restart, Update, coordina
 use crate::broker::Broker;
 use crate::client::CallOptions;
 use crate::{Error, cluster};
-use native_api::coordination_service_client::CoordinationServiceClient;
 use protocol::placement::v1::{
-    AcknowledgeRequest, AddCounterRequest, Kind, PublishRequest, Session, StartRestartRequest,
-    StopRestartRequest,
+    AcknowledgeRequest, AddCounterRequest, Kind, ListRegistryRequest, PublishRequest, Session,
+    StartRestartRequest, StopRestartRequest,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -87,7 +86,7 @@ impl Registry {
     /// # Errors
     /// As [`Registry::list`].
     pub async fn broadcast_results(&self, id: u64) -> Result<BTreeMap<u32, String>, Error> {
-        let message = native_api::ListRegistryRequest {
+        let message = ListRegistryRequest {
             cluster: self.name(),
             filter: Some(by_id(Kind::Broadcast, id)),
             ..Default::default()
@@ -95,14 +94,10 @@ impl Registry {
         let pending = self.client.call(
             CallOptions::IDEMPOTENT,
             message,
-            |channel, request| async move {
-                CoordinationServiceClient::new(channel)
-                    .list_registry(request)
-                    .await
-            },
+            |channel, request| async move { coordination(channel).list_registry(request).await },
         );
         let receipts = match pending.await?.entries.pop().and_then(|found| found.entry) {
-            Some(native_api::entry::Entry::Broadcast(broadcast)) => broadcast.receipts,
+            Some(entry::Entry::Broadcast(broadcast)) => broadcast.receipts,
             _ => Vec::new(),
         };
         let answered = receipts
@@ -132,6 +127,7 @@ impl Registry {
             }),
             broadcast,
             error: done.err().unwrap_or_default(),
+            ..Default::default()
         };
         // Idempotent: the first acknowledgement wins.
         let pending = self.client.call(
@@ -152,6 +148,7 @@ impl Registry {
             cluster: self.name(),
             nodes,
             node_timeout_ms: u64::try_from(node_time.as_millis()).unwrap_or(u64::MAX),
+            ..Default::default()
         };
         let pending = self.client.call(
             CallOptions::AT_MOST_ONCE,

@@ -45,10 +45,6 @@ pub use protocol::placement::v1::{
 pub use service::Service;
 pub use watch::{Event, RegistryWatcher, Update};
 
-// The name of version 0.1.0.
-#[doc(hidden)]
-pub use Update as Told;
-
 use crate::broker::Broker;
 use crate::client::{CallOptions, Client, RESPONSE_BYTES_MAX};
 use crate::cluster::ClusterName;

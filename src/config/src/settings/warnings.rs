@@ -3,6 +3,7 @@
 use super::keys::{RAISE_FORMAT, RAISE_FORMAT_ALIAS};
 use super::{Effective, spelling};
 use std::time::Duration;
+use storage::FORMAT_BASE;
 
 /// A shorter period is probably a number of hours or seconds.
 const COMPACTION_PERIOD_USUAL_MIN: Duration = Duration::from_secs(10);
@@ -17,6 +18,7 @@ impl Effective {
                 .iter()
                 .map(|(key, reason)| format!("{key}: {reason}")),
         );
+        warnings.extend(self.retired());
         let directories = [
             ("data_path", &node.data_path),
             ("log.log_path", &self.settings.log.path),
@@ -67,5 +69,26 @@ impl Effective {
             ));
         }
         warnings
+    }
+
+    /// The settings that had an effect in an earlier version. Unlike other settings without effect, a first start
+    /// accepts them.
+    fn retired(&self) -> impl Iterator<Item = String> {
+        let storage = &self.settings.node.storage;
+        let retired = [
+            (
+                "storage.initial_format",
+                storage.initial_format < FORMAT_BASE,
+            ),
+            (
+                "storage.large_values_raise_format",
+                !storage.large_values_raise_format,
+            ),
+        ];
+        let set = retired.into_iter().filter(|(_, is_set)| *is_set);
+        set.map(|(key, _)| {
+            let reason = format!("every center has data format {FORMAT_BASE} or later");
+            format!("{key}: it has no effect, because {reason}; leave it out")
+        })
     }
 }

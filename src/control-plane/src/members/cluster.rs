@@ -295,10 +295,10 @@ impl Cluster {
             id: link.node_id,
             protocol: self
                 .negotiated(link.node_id)
-                .map(|link| link.protocol.name().to_owned()),
+                .map(|_| rest::members::LINK_PROTOCOL.to_owned()),
         });
         let initial_format = self.state.is_directory_new().then_some(self.initial_format);
-        let mut features = super::features::capabilities(initial_format);
+        let mut features = super::formats::capabilities(initial_format);
         features
             .extend((!self.formed.is_cancelled()).then(|| super::formation::FEATURE.to_owned()));
         features.extend(self.access_features());

@@ -2,7 +2,7 @@
 //! and maps errors to etcd's.
 
 use super::Admin;
-use super::features::Gate;
+use super::formats::Gate;
 use super::{AddMember, MemberRef, MemberRole, MemberView};
 use crate::members::audit::audited;
 use config::Config;

@@ -152,8 +152,10 @@ fn link(link: LinkStatus, negotiated: Option<Negotiated>) -> Link {
         id: link.node_id,
         address: link.address,
         state: state.into(),
-        protocol: negotiated.as_ref().map(|link| link.protocol.name().into()),
-        version: negotiated.and_then(|link| link.version),
+        protocol: negotiated
+            .as_ref()
+            .map(|_| rest::members::LINK_PROTOCOL.into()),
+        version: negotiated.map(|link| link.version),
         reason,
         messages_dropped: link.dropped,
         snapshot: link.snapshot.map(|(sent_bytes, total_bytes)| Transfer {

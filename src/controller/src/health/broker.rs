@@ -19,8 +19,8 @@ pub enum Event {
     Shows(Symptom),
     /// A scan has not found the symptom.
     Clears(Symptom),
-    /// A symptom is certain. The time is when the symptom began.
-    Confirmed(Symptom, Millis),
+    /// A symptom is certain.
+    Confirmed(Symptom),
     /// The broker loses a leadership, because its followers are out of sync.
     Deposed,
     /// A move to the broker has timed out.
@@ -44,8 +44,6 @@ pub struct BrokerHealth {
     showing: BTreeMap<Symptom, Millis>,
     /// The last probation for each symptom. An ended probation is kept, so that the next can be twice as long.
     probations: BTreeMap<Symptom, Backoff>,
-    /// When the evidence for the newest probation began.
-    pub fault_since: Millis,
     /// The result of the center's last attempt to connect to the broker.
     pub probe: Option<ProbeResult>,
     /// When the broker last had an [`Event::Deposed`]. Elections prefer other brokers, so that a shard does not bounce.
@@ -106,7 +104,7 @@ impl BrokerHealth {
             Event::Shows(symptom) => {
                 let fault_since = *self.showing.entry(symptom).or_insert(now);
                 if now >= fault_since + confirm_ms(symptom) {
-                    self.record(Event::Confirmed(symptom, fault_since), now);
+                    self.record(Event::Confirmed(symptom), now);
                 }
             }
             Event::Clears(symptom) => {
@@ -117,11 +115,10 @@ impl BrokerHealth {
                     self.drop_out(now);
                 }
             }
-            Event::Confirmed(symptom, fault_since) => {
+            Event::Confirmed(symptom) => {
                 let probation = self.probations.entry(symptom).or_default();
                 if !probation.is_running(now) {
                     probation.double(PROBATION, now);
-                    self.fault_since = fault_since;
                 }
                 probation.start = now;
             }
@@ -132,7 +129,7 @@ impl BrokerHealth {
             }
             // Another move would probably time out too, and waste a copy.
             Event::MoveExpired => {
-                self.record(Event::Confirmed(Symptom::Slow, now), now);
+                self.record(Event::Confirmed(Symptom::Slow), now);
                 self.prolong(Symptom::Slow, MEMORY_MS, now);
             }
         }
@@ -147,7 +144,6 @@ impl BrokerHealth {
             probation.double(PROBATION, now);
             // A broker in a crash loop can serve for this long between crashes, so a shorter probation proves nothing.
             probation.length = probation.length.max(CRASH_LOOP_MS);
-            self.fault_since = now;
         }
     }
 

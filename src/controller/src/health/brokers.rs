@@ -20,8 +20,6 @@ pub struct Brokers {
     stuck: BTreeMap<(ShardId, u64), Millis>,
     /// The moves that were running at the last scan.
     moves: Vec<OperatorId>,
-    /// When all live replicas were first in sync. An earlier fault may be older than this term.
-    in_sync_at: Option<Millis>,
     /// When the brokers were last scanned for symptoms; `None` before the first scan of this term.
     pub(super) last_scan: Option<Millis>,
 }
@@ -120,7 +118,7 @@ impl Brokers {
             let blamed_shards = shards.blame.get(&broker.id).copied().unwrap_or(0);
             let blamed_before = std::mem::replace(&mut health.blamed_shards, blamed_shards);
             if blamed_shards > blamed_before.max(1) {
-                health.record(Event::Confirmed(Symptom::Failing, now), now);
+                health.record(Event::Confirmed(Symptom::Failing), now);
             }
         }
         let running = state.running().filter(|step| evidence.contains(step.shard));
@@ -157,8 +155,6 @@ impl Brokers {
             });
             let unhealthy = state.unhealthy_shards();
             stuck.extend(unhealthy.filter_map(|id| scan.stuck(id, &links)));
-        } else {
-            self.in_sync_at.get_or_insert(now);
         }
         let mut findings = Findings::default();
         let unreachable = scan.unreachable(&links, &stuck, &mut findings.probes);
@@ -195,23 +191,21 @@ impl Brokers {
                 Symptom::Isolated
             };
             if now >= shard.since + confirm_ms(symptom) {
-                self.record(shard.leader.id, Event::Confirmed(symptom, shard.since), now);
+                self.record(shard.leader.id, Event::Confirmed(symptom), now);
                 findings.stuck.push(shard);
             }
         }
         findings
     }
 
-    /// Adds a command for each broker whose replicated suspicion differs from its state in `states`. Returns when the
-    /// evidence for the newest change began, unless that may be older than this term.
+    /// Adds a command for each broker whose replicated suspicion differs from its state in `states`.
     pub fn propose_suspicions(
         &self,
         evidence: Evidence<'_>,
         states: &BrokerStates,
         commands: &mut Vec<Command>,
-    ) -> Option<Millis> {
+    ) {
         let has_scanned = self.last_scan == Some(evidence.now);
-        let mut fault_since = None;
         for (node, health) in &self.records {
             if (has_scanned || health.has_had_probation())
                 && let Some(broker) = evidence.broker(*node)
@@ -219,10 +213,8 @@ impl Brokers {
                 && suspicion != broker.suspicion.map(|old| (old.symptom, old.probation))
             {
                 commands.push(Command::SetSuspicion(evidence.key(*node), suspicion));
-                fault_since = fault_since.max(Some(health.fault_since));
             }
         }
-        fault_since.filter(|fault_since| self.in_sync_at.is_some_and(|time| time < *fault_since))
     }
 }
 

@@ -187,7 +187,7 @@ impl ClusterHealth {
             return brokers::Findings::default();
         }
         for key in slow.iter().filter(|key| key.cluster == evidence.cluster) {
-            let event = Event::Confirmed(Symptom::Slow, evidence.now);
+            let event = Event::Confirmed(Symptom::Slow);
             self.brokers.record(key.node, event, evidence.now);
         }
         self.brokers.update(evidence, observed, &self.shards)

@@ -74,7 +74,7 @@ fn a_broker_goes_through_the_states_of_the_manual() {
     for now in [2_000, 10_000] {
         health
             .brokers
-            .record(node, Event::Confirmed(Symptom::Failing, now), now);
+            .record(node, Event::Confirmed(Symptom::Failing), now);
         assert_eq!(
             state_after_scan(&mut health, now),
             BrokerState::Suspect(suspected)

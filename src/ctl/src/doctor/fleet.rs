@@ -23,11 +23,8 @@ pub fn check(client: &Client) -> Vec<Finding> {
         let all = client.pages::<Entries<_>>(&format!("{path}/services"), "services", 0)?;
         let mut findings = placement(name, &health);
         findings.extend(services(name, &all.entries));
-        match client.pages::<ConsumerGroups>(&format!("{path}/consumers"), "consumers", 0) {
-            // Version 0.4.0 has none.
-            Err(Error::Http { code, .. }) if code == "route_not_found" => {}
-            all => findings.extend(consumers(name, &all?.consumers)),
-        }
+        let all = client.pages::<ConsumerGroups>(&format!("{path}/consumers"), "consumers", 0)?;
+        findings.extend(consumers(name, &all.consumers));
         Ok(findings)
     };
     let failed = |error: Error| {

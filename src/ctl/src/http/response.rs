@@ -59,33 +59,6 @@ impl<T: DeserializeOwned> Response<T> {
     }
 }
 
-impl<T: Serialize> Response<T> {
-    /// Adds the fields that an older center omits, with their defaults. Scripts rely on them for members and leaders.
-    pub fn with_defaults(mut self) -> Self {
-        add_missing(&mut self.json, serde_json::json!(self.typed));
-        self
-    }
-}
-
-fn add_missing(json: &mut Value, defaults: Value) {
-    match (json, defaults) {
-        (Value::Object(fields), Value::Object(defaults)) => {
-            for (name, default) in defaults {
-                match fields.get_mut(&name) {
-                    Some(field) => add_missing(field, default),
-                    None => drop(fields.insert(name, default)),
-                }
-            }
-        }
-        (Value::Array(entries), Value::Array(defaults)) => {
-            for (entry, default) in entries.iter_mut().zip(defaults) {
-                add_missing(entry, default);
-            }
-        }
-        _ => {}
-    }
-}
-
 impl<T> Deref for Response<T> {
     type Target = T;
 
@@ -146,12 +119,12 @@ mod tests {
     }
 
     #[test]
-    fn defaults_are_added_and_unknown_fields_are_kept() {
+    fn unknown_fields_are_kept() {
         let sent = json!([{ "later": 1 }, { "data_format": 2 }]);
-        let members = Response::<Vec<Member>>::new(sent).unwrap().with_defaults();
+        let members = Response::<Vec<Member>>::new(sent).unwrap();
         assert_eq!(
             json!(members),
-            json!([{ "later": 1, "data_format": null }, { "data_format": 2 }])
+            json!([{ "later": 1 }, { "data_format": 2 }])
         );
     }
 }

@@ -58,12 +58,7 @@ impl Import {
     }
 
     async fn skip_to(&self, revision: i64) -> Result<(), Error> {
-        // An older center ignores the metadata, and refuses to compact at a future revision.
         let reason = match self.compact(i64::MAX, Some(revision)).await {
-            Err(Error::Refused {
-                code: Code::OutOfRange,
-                ..
-            }) => "it runs an older version".to_owned(),
             Err(Error::Refused {
                 code: Code::PermissionDenied,
                 ..

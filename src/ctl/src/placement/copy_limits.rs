@@ -4,7 +4,7 @@ use clap::Args;
 use indicatif::HumanBytes;
 use input::quantity::Unit;
 use placement_model::{COPY_RATE, MOVES_PAUSED, UNLIMITED};
-use rest::clusters::{ClusterView, Settings, SettingsChange};
+use rest::clusters::{Settings, SettingsChange};
 
 use super::names::NodeName;
 use super::{ClusterApi, nodes};
@@ -43,12 +43,6 @@ fn change(
     name: &str,
     value: Option<String>,
 ) -> Result<Response, Error> {
-    // An older center would store the setting, and ignore it.
-    if api.get::<ClusterView>("")?.moves_paused.is_none() {
-        return Err(Error::Center(
-            "limits on copies need version 0.5.0 of the center".to_owned(),
-        ));
-    }
     api.client.patch(
         &format!("{}/config?node={broker}", api.path),
         &SettingsChange {
@@ -60,11 +54,7 @@ fn change(
 
 impl CopyRate {
     /// Makes the change, if any, and returns the rate that applies, in bytes per second.
-    pub(super) fn run(
-        &self,
-        api: &ClusterApi<'_>,
-        cluster: &ClusterView,
-    ) -> Result<Option<u64>, Error> {
+    pub(super) fn run(&self, api: &ClusterApi<'_>) -> Result<Option<u64>, Error> {
         let broker = self
             .broker
             .as_ref()
@@ -75,10 +65,6 @@ impl CopyRate {
             .transpose()?;
         if let Some(rate) = &self.copy_rate {
             change(api, broker.unwrap_or(0), COPY_RATE, rate.clone())?;
-        }
-        // An older center has no copy rate.
-        if cluster.moves_paused.is_none() {
-            return Ok(None);
         }
         for scope in broker.into_iter().chain([0]) {
             if let Some(rate) = api

@@ -139,21 +139,13 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
 }
 
 fn list(api: &ClusterApi<'_>) -> Result<(), Error> {
-    let all = with_size(|query| api.pages::<Groups>(&format!("/groups{query}"), "groups", 0))?;
+    let all = api.pages::<Groups>("/groups?size=true", "groups", 0)?;
     Ok(api.output.print(&all, |all| groups_table(&all.groups))?)
 }
 
 fn show(api: &ClusterApi<'_>, name: &str) -> Result<(), Error> {
-    let group = with_size(|query| api.get(&format!("/groups/{}{query}", segment(name))))?;
+    let group = api.get(&format!("/groups/{}?size=true", segment(name)))?;
     Ok(api.output.print(&group, details)?)
-}
-
-/// Calls `read` with the query that asks for sizes, and again without it if the center is older than version 0.8.0.
-fn with_size<T>(read: impl Fn(&str) -> Result<T, Error>) -> Result<T, Error> {
-    match read("?size=true") {
-        Err(Error::Http { code, .. }) if code == "bad_request" => read(""),
-        result => result,
-    }
 }
 
 fn create(

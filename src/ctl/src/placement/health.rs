@@ -20,9 +20,7 @@ const LOST_CLUSTER: &str = "brokers have called for a cluster that this center n
 pub fn run(cluster_api: &ClusterApi<'_>, check: bool) -> Result<(), Error> {
     let health: Response<Report> = cluster_api.get("/health")?;
     cluster_api.output.print(&health, |health| text(health))?;
-    // A member of version 0.1.0 does not report `healthy`.
-    let has_no_defect = || health.unavailable == 0 && health.under_replicated == 0;
-    if check && !health.healthy.unwrap_or_else(has_no_defect) {
+    if check && health.healthy != Some(true) {
         Err(Error::Unfinished("the cluster is unhealthy".to_owned()))
     } else {
         Ok(())

@@ -51,7 +51,7 @@ impl ClusterApi<'_> {
         } else {
             match self.intent(key) {
                 Ok(intent) => intent,
-                // The change still succeeded. A member of version 0.1.0 has no intents.
+                // The change still succeeded.
                 Err(_) => return Ok(self.output.message(response, accepted)?),
             }
         };

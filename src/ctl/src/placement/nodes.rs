@@ -190,7 +190,6 @@ fn brokers_table(all: &Brokers, usages: &[UsageView]) -> String {
 
 /// A broker's state and its flags, comma-separated.
 fn state_cell(broker: &BrokerView) -> String {
-    // A member of version 0.1.0 has no status.
     let state = broker
         .status
         .as_ref()

@@ -208,15 +208,11 @@ impl Labels {
         if !patch.is_empty() {
             labels.retain(|name, _| !self.edits.remove.contains(name));
             labels.extend(self.edits.set.iter().cloned());
-            let whole = BrokerPatch {
-                labels: Some(from_names(labels.clone())),
-                ..BrokerPatch::default()
-            };
             let edit = BrokerPatch {
                 set_labels: patch,
                 ..BrokerPatch::default()
             };
-            edit_broker(api, broker_path, &edit, &whole)?;
+            let _: Response = api.client.patch(broker_path, &edit)?;
             // The edit has succeeded, so a failed read must not fail the command.
             if let Ok(broker) = api.client.get::<BrokerView>(broker_path) {
                 labels = by_name(broker.labels);
@@ -232,39 +228,12 @@ impl Labels {
     }
 }
 
-/// A center before version 0.4.0 refuses `edit` and gets `whole`, which can overwrite a concurrent change.
-fn edit_broker(
-    api: &ClusterApi<'_>,
-    path: &str,
-    edit: &BrokerPatch,
-    whole: &BrokerPatch,
-) -> Result<Response, Error> {
-    match api.client.patch(path, edit) {
-        Err(Error::Http { code, message, .. })
-            if code == "bad_request" && message.contains("unknown field") =>
-        {
-            api.client.patch(path, whole)
-        }
-        result => result,
-    }
-}
-
 pub(super) fn by_name(labels: entity::Labels) -> Values {
     let domains = DOMAINS.iter().zip([labels.rack, labels.zone, labels.host]);
     let set = domains.filter(|(_, value)| !value.is_empty());
     let mut values = labels.others;
     values.extend(set.map(|((name, _), value)| (name.to_string(), value)));
     values
-}
-
-fn from_names(mut others: Values) -> entity::Labels {
-    let [rack, zone, host] = DOMAINS.map(|(name, _)| others.remove(name).unwrap_or_default());
-    entity::Labels {
-        rack,
-        zone,
-        host,
-        others,
-    }
 }
 
 /// Health accepts an even spread over the domains that are left, so it does not show that one has gone.
@@ -302,16 +271,12 @@ impl Caps {
             leaders: self.leaders.unwrap_or(stored.leaders),
         };
         if caps != stored {
-            let whole = BrokerPatch {
-                caps: Some(caps),
-                ..BrokerPatch::default()
-            };
             let edit = BrokerPatch {
                 replica_cap: self.replicas,
                 leader_cap: self.leaders,
                 ..BrokerPatch::default()
             };
-            edit_broker(api, broker_path, &edit, &whole)?;
+            let _: Response = api.client.patch(broker_path, &edit)?;
             broker = api.client.get(broker_path)?;
         }
         Ok(api.output.print(&broker.part::<Response>("caps")?, facts)?)
@@ -402,16 +367,9 @@ impl Limits {
             replace_after: self.replace_after_ms,
             operator_timeout: self.operator_timeout_ms,
         };
-        let whole = change.applied_to(&cluster.limits);
-        if whole != cluster.limits {
+        if change.applied_to(&cluster.limits) != cluster.limits {
             let path = format!("{}/limits", api.path);
-            let _: Response = match api.client.patch(&path, &change) {
-                // A center before version 0.4.0 only replaces all limits.
-                Err(Error::Http { code, .. }) if code == "method_not_allowed" => {
-                    api.client.put(&path, &whole)?
-                }
-                result => result?,
-            };
+            let _: Response = api.client.patch(&path, &change)?;
             cluster = api.get("")?;
         }
         if self.replace_after_ms == Some(0) {
@@ -419,7 +377,7 @@ impl Limits {
                 "warning: a broker's replicas are now replaced as soon as it is down, even for a restart",
             );
         }
-        let rate = self.copy_rate.run(api, &cluster)?;
+        let rate = self.copy_rate.run(api)?;
         let limits = <Response>::new(
             cluster
                 .part::<Response>("limits")?

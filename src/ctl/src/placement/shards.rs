@@ -18,17 +18,14 @@ use crate::tables::{Column, cell, listed, listed_with};
 /// Maximum shards per page.
 const PAGE_MAX: usize = 10_000;
 
-/// Who leads after a transfer to `to`.
-fn transferred(response: &serde_json::Value, to: Option<u32>) -> String {
+/// Who leads after a transfer.
+fn transferred(response: &serde_json::Value) -> String {
     if let Some(old) = response["waits_for"].as_u64() {
         return format!("has no leader until broker {old} has stopped it");
     }
-    match (response.get("leader"), to) {
-        (Some(serde_json::Value::Null), _) => "has no leader; `shard explain` says why".to_owned(),
-        (Some(leader), _) => format!("is led by broker {leader}"),
-        // A center before 0.7.0 does not name the leader.
-        (None, Some(to)) => format!("is led by broker {to}"),
-        (None, None) => "is led by its preferred broker".to_owned(),
+    match &response["leader"] {
+        serde_json::Value::Null => "has no leader; `shard explain` says why".to_owned(),
+        leader => format!("is led by broker {leader}"),
     }
 }
 
@@ -47,7 +44,7 @@ pub async fn run(client: &Client, output: &Output, Shard { command }: &Shard) ->
             };
             let response: Response<serde_json::Value> = client.post(&path, &body)?;
             let ShardName { group, number } = shard;
-            let message = format!("shard {group}/{number} {}", transferred(&response, *to));
+            let message = format!("shard {group}/{number} {}", transferred(&response));
             Ok(output.message(&response, &message)?)
         }
         ShardCommand::Move {

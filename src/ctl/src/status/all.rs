@@ -93,7 +93,6 @@ pub fn stall(report: &MemberStatus) -> Option<String> {
 pub async fn run(client: &Client, output: &Output, arguments: &Status) -> Result<(), Error> {
     loop {
         let cluster: Response<Cluster> = client.get("/v1/status?all=true")?;
-        let cluster = cluster.with_defaults();
         if arguments.watch {
             output.begin_frame()?;
         }
@@ -160,7 +159,7 @@ fn row(report: &MemberStatus) -> Vec<String> {
     ]
 }
 
-/// The protocol of each link, such as `2:grpc,3:v1,4:down`.
+/// The protocol of each link, such as `2:grpc,3:down`.
 fn links(status: &NodeStatus) -> String {
     if status.links.is_empty() {
         return dash();
@@ -252,7 +251,7 @@ mod tests {
             integrity: None,
             features: Vec::new(),
             data_format: None,
-            links: [(1, Some("grpc")), (2, Some("v1")), (3, None)]
+            links: [(1, Some("grpc")), (2, Some("grpc")), (3, None)]
                 .map(|(id, protocol)| LinkProtocol {
                     id,
                     protocol: protocol.map(str::to_owned),
@@ -401,7 +400,7 @@ mod tests {
                 "2",
                 "min",
                 "1.2.3",
-                "1:grpc,2:v1,3:down"
+                "1:grpc,2:grpc,3:down"
             ]
         );
         assert_eq!(

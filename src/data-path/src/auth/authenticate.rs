@@ -5,7 +5,6 @@ use super::password::Password;
 use super::service::AuthService;
 use crate::audit::{AUDIT_METADATA, audit_change, audit_denial, is_denial};
 use crate::error::ServiceError;
-use crate::members::features::Feature;
 use crate::raft::Deadline;
 use crate::raft::fence;
 use crate::raft::not_applied;
@@ -54,20 +53,6 @@ impl Authenticator for AuthService {
             );
             if is_administration && headers.contains_key(fence::SHARD_METADATA) {
                 return Err(fence::NOT_FOR_ADMINISTRATION);
-            }
-            if let Ok(Some(on_shard)) = &caller.fence
-                && on_shard.shard.is_some()
-                && !self.gate.is_enabled(Feature::SHARD_FENCES)
-            {
-                let deadline = Deadline::of_headers(headers, self.raft.limits.request_timeout);
-                Box::pin(self.gate.require(Feature::SHARD_FENCES, deadline))
-                    .await
-                    .map_err(fence::unsupported)?;
-                // Even a refused write would raise the data format, and so end downgrades.
-                self.raft
-                    .published
-                    .placement
-                    .read(|placement| state::machine::fence::check(placement, on_shard))?;
             }
             Ok(caller)
         })

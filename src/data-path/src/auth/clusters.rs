@@ -3,15 +3,12 @@
 use super::service::AuthService;
 use crate::audit::{audit_change, wording};
 use crate::error::ServiceError;
-use crate::members::features::Feature;
 use crate::raft::Deadline;
 use crate::server::cluster_name::check_full_name;
 use placement_model::entity::{Liveness, NodeKey};
 use protocol::placement::internal::v1::ClusterGrant;
 use protocol::placement::internal::v1::cluster_auth_change::Change;
-use state::auth::{
-    CONSUMER_SCOPE, ClusterAccess, NAME_BYTES_MAX, Rejection, State, access_name, marks,
-};
+use state::auth::{CONSUMER_SCOPE, ClusterAccess, NAME_BYTES_MAX, State, access_name, marks};
 
 impl AuthService {
     /// Replaces a role's grant on a cluster, or on what follows [`CONSUMER_SCOPE`].
@@ -45,19 +42,6 @@ impl AuthService {
                         "write the name of a consumer group, or a prefix and *",
                     ));
                 }
-            }
-            // Checked here because even a rejected change would raise the data format.
-            let users = self.read_users(deadline).await?;
-            users.permissions(&role).ok_or(Rejection::RoleNotFound)?;
-            if access == ClusterAccess::None
-                && users.grants(&role).all(|(granted, _)| granted != cluster)
-            {
-                return Err(Rejection::PermissionNotGranted.into());
-            }
-            if access == ClusterAccess::Consume {
-                self.gate
-                    .require(Feature::CONSUMER_GROUPS, deadline)
-                    .await?;
             }
             let grant = ClusterGrant {
                 role,
@@ -128,7 +112,6 @@ impl AuthService {
     }
 
     async fn change_cluster(&self, change: Change, deadline: Deadline) -> Result<(), ServiceError> {
-        self.gate.require(Feature::CLUSTER_ACCESS, deadline).await?;
         self.propose_everywhere(state::machine::encode_cluster_change(change), deadline)
             .await
     }

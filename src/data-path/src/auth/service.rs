@@ -6,7 +6,7 @@ use super::password::Passwords;
 use super::password::{Password, PasswordsError};
 use crate::audit::{audit_change, audit_denial, audit_result};
 use crate::error::ServiceError;
-use crate::members::features::Gate;
+use crate::members::Admin;
 use crate::raft::Raft;
 use crate::raft::{Caller, Deadline};
 use bytes::Bytes;
@@ -26,7 +26,7 @@ const SPREAD_POLL: Duration = Duration::from_millis(2);
 /// Logs users in, and changes users and roles.
 pub struct AuthService {
     pub raft: Arc<Raft>,
-    pub gate: Arc<Gate>,
+    pub admin: Arc<dyn Admin>,
     pub passwords: Passwords,
     /// The token signing keys, if configured.
     pub jwt: Option<Jwt>,
@@ -217,7 +217,7 @@ impl AuthService {
         let spreading = async {
             self.raft.handle.read_barrier().await.ok()?;
             let index = self.raft.state.applied().index;
-            while self.gate.lowest_applied().await? < index {
+            while self.lowest_applied().await? < index {
                 tokio::time::sleep(SPREAD_POLL).await;
             }
             Some(())
@@ -228,6 +228,14 @@ impl AuthService {
             .within(&self.raft.abort, spreading)
             .await;
         Ok(())
+    }
+
+    /// The lowest applied index among the members that respond.
+    async fn lowest_applied(&self) -> Option<u64> {
+        let statuses = self.admin.status_all().await.ok()?.into_iter();
+        statuses
+            .filter_map(|(_, status)| Some(status.ok()?.applied_index))
+            .min()
     }
 }
 

@@ -4,7 +4,6 @@
 use super::audit::{Entry, KeyChange};
 use crate::error::ServiceError;
 use crate::lease::service::LeaseService;
-use crate::members::features::Gate;
 use crate::raft::Deadline;
 use crate::raft::Raft;
 use protocol::etcdserverpb::request_op::Request;
@@ -25,7 +24,6 @@ pub(super) const SHORT_RANGE_KEYS_MAX: i64 = 512;
 /// Reads and writes keys.
 pub struct KvService {
     pub raft: Arc<Raft>,
-    pub gate: Arc<Gate>,
     pub leases: Arc<LeaseService>,
 }
 

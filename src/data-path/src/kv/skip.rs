@@ -3,7 +3,6 @@
 
 use super::service::KvService;
 use crate::error::ServiceError;
-use crate::members::features::Feature;
 use crate::raft::Deadline;
 use protocol::etcdserverpb::CompactionResponse;
 use state::auth::AccessRequest;
@@ -14,7 +13,7 @@ use tonic::metadata::AsciiMetadataValue;
 pub const SKIP_METADATA: &str = "placement-skip-to";
 
 impl KvService {
-    /// Skips to the revision that `target` names, if every member can apply that.
+    /// Skips to the revision that `target` names.
     pub(super) async fn skip_to(
         &self,
         target: &AsciiMetadataValue,
@@ -27,7 +26,6 @@ impl KvService {
                 "placement-skip-to must be a revision from 1 to 2^62",
             ))?;
         self.raft.authorize(AccessRequest::AllData)?;
-        self.gate.require(Feature::SKIP_REVISIONS, deadline).await?;
         self.raft
             .propose(machine::encode_skip(target), deadline)
             .await

@@ -1,6 +1,6 @@
-//! What the store needs of cluster administration: its interface, and the gate of features that not all members know.
+//! What the store needs of cluster administration: its interface, and the gate of data formats.
 
-pub mod features;
+pub mod formats;
 
 use crate::audit::AuditEntry;
 use crate::error::admin::AdminError;

@@ -1,14 +1,13 @@
 //! Fenced writes, with which a broker that was deposed without noticing cannot overwrite its successor's data. The
 //! fence belongs to the [`Caller`], so it covers every path by which a request can write.
 
-use super::{Caller, Deadline, Raft};
+use super::Caller;
 use crate::error::ServiceError;
-use crate::error::admin::AdminError;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName};
 use percent_encoding::percent_decode_str;
 use protocol::placement::internal::v1::{Fence, ShardFence};
-use state::machine::fence::{FORMAT, Subject, attach, check};
+use state::machine::fence::{Subject, attach};
 
 /// Metadata key and HTTP header for a broker session: `kind/cluster/node/epoch`. After a leading slash, the kind and the
 /// cluster are percent-encoded, because most gRPC libraries send only ASCII.
@@ -22,17 +21,6 @@ static SHARD: HeaderName = HeaderName::from_static(SHARD_METADATA);
 pub const NOT_FOR_ADMINISTRATION: ServiceError = ServiceError::Invalid(
     "placement-shard fences only writes of keys, leases and registry entries",
 );
-
-/// Explains why the feature gate has refused a fence on a shard.
-pub fn unsupported(error: ServiceError) -> ServiceError {
-    let ServiceError::Admin(AdminError::Refused(reason)) = error else {
-        return error;
-    };
-    AdminError::Refused(format!(
-        "not applied: a fenced write needs version 0.5.0 on every member, but {reason}"
-    ))
-    .into()
-}
 
 /// Whether a request has a header of a fence, valid or not.
 pub fn is_requested(headers: &HeaderMap) -> bool {
@@ -73,34 +61,20 @@ pub(crate) fn on_keys(command: Bytes) -> Result<Bytes, ServiceError> {
     }
 }
 
-impl Raft {
-    /// Subjects any command to the caller's fence.
-    pub(super) async fn fenced(
-        &self,
-        command: Bytes,
-        deadline: Deadline,
-    ) -> Result<Bytes, ServiceError> {
-        let caller = Caller::current();
-        let is_covered = || matches!(Subject::of(&command), Subject::Keys | Subject::OtherData);
-        let fence = match caller.as_ref().map(|caller| &caller.fence) {
-            Some(Ok(Some(fence))) => fence,
-            Some(Err(malformed)) if is_covered() => return Err(malformed.clone()),
-            _ => return Ok(command),
-        };
-        match Subject::of(&command) {
-            Subject::Administration if fence.shard.is_some() => Err(NOT_FOR_ADMINISTRATION),
-            // A broker that sends its session with every call must be able to register again.
-            Subject::Administration | Subject::NewLease => Ok(command),
-            // Older members cannot check this at apply, and the request worked with them.
-            Subject::OtherData
-                if fence.shard.is_none() && self.state.format().ok() < Some(FORMAT) =>
-            {
-                Box::pin(self.read_barrier(deadline)).await?;
-                self.published.placement.read(|state| check(state, fence))?;
-                Ok(command)
-            }
-            Subject::Keys | Subject::OtherData => Ok(attach(&command, fence)),
-        }
+/// Subjects any command to the caller's fence.
+pub(super) fn fenced(command: Bytes) -> Result<Bytes, ServiceError> {
+    let caller = Caller::current();
+    let is_covered = || matches!(Subject::of(&command), Subject::Keys | Subject::OtherData);
+    let fence = match caller.as_ref().map(|caller| &caller.fence) {
+        Some(Ok(Some(fence))) => fence,
+        Some(Err(malformed)) if is_covered() => return Err(malformed.clone()),
+        _ => return Ok(command),
+    };
+    match Subject::of(&command) {
+        Subject::Administration if fence.shard.is_some() => Err(NOT_FOR_ADMINISTRATION),
+        // A broker that sends its session with every call must be able to register again.
+        Subject::Administration | Subject::NewLease => Ok(command),
+        Subject::Keys | Subject::OtherData => Ok(attach(&command, fence)),
     }
 }
 

@@ -68,7 +68,7 @@ impl Raft {
 
     /// Proposes a command and waits for its reply.
     pub async fn write(&self, command: Bytes, deadline: Deadline) -> Result<Reply, ServiceError> {
-        let command = self.fenced(command, deadline).await?;
+        let command = super::fence::fenced(command)?;
         self.check_size(&command)?;
         if self.must_wait(&command) {
             let deadline = deadline.no_later_than(self.leader_wait);

@@ -3,9 +3,6 @@
 
 use super::Controller;
 use controller::{Host, LAG_INTERVAL_MS};
-use data_path::members::features::RETRY_INTERVAL;
-use data_path::members::features::{Feature, Gate};
-use data_path::raft::Deadline;
 use futures::future::{BoxFuture, join};
 use placement_model::Command;
 use placement_model::entity::ClusterId;
@@ -19,28 +16,21 @@ use tokio_util::sync::CancellationToken;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The next check waits this many times as long as planning took, because planning occupies a whole core.
 const CHECK_PAUSE_FACTOR: u32 = 20;
-/// Outdated plans in a row that show churn.
-const OUTDATED_PLANS_MAX: u32 = 3;
 /// Longest sleep between samples of the load, in milliseconds. It bounds the delay for a new cluster or a new leader.
 const SLEEP_MAX_MS: u64 = 500;
 /// A cluster's next sample waits at least this many times as long as the last one took.
 const SAMPLE_PAUSE_FACTOR: u64 = 4;
 
-/// How many plans of each cluster have failed to start since the last one did.
-type Outdated = BTreeMap<ClusterId, u32>;
-
 /// Balances the counts of replicas and leaders, and samples the lag of consumer groups, until `stop` is cancelled.
 pub fn run_balancer(
     controller: Arc<Controller>,
-    gate: Arc<Gate>,
     stop: CancellationToken,
 ) -> BoxFuture<'static, Result<(), !>> {
     Box::pin(async move {
         let running = async {
-            let mut outdated = Outdated::new();
             loop {
                 let started = Instant::now();
-                controller.rebalance_clusters(&gate, &mut outdated).await;
+                controller.rebalance_clusters().await;
                 sleep(CHECK_INTERVAL.max(started.elapsed() * CHECK_PAUSE_FACTOR)).await;
             }
         };
@@ -58,17 +48,13 @@ pub fn run_balancer(
 /// Samples and balances the load until `stop` is cancelled.
 pub fn run_load_balancer(
     controller: Arc<Controller>,
-    gate: Arc<Gate>,
     stop: CancellationToken,
 ) -> BoxFuture<'static, Result<(), !>> {
     Box::pin(async move {
         let running = async {
             let mut due = BTreeMap::new();
-            let mut outdated = Outdated::new();
             loop {
-                let pause = controller
-                    .sample_due_clusters(&gate, &mut due, &mut outdated)
-                    .await;
+                let pause = controller.sample_due_clusters(&mut due).await;
                 sleep(Duration::from_millis(pause)).await;
             }
         };
@@ -78,69 +64,29 @@ pub fn run_load_balancer(
 }
 
 impl Controller {
-    async fn propose_plans(
-        &self,
-        gate: &Gate,
-        term: u64,
-        outdated: &mut Outdated,
-        mut commands: Vec<Command>,
-    ) {
+    async fn propose_plans(&self, term: u64, mut commands: Vec<Command>) {
         let preamble = self.core.host.read(|state| {
             commands
                 .iter()
                 .find_map(|command| state.plan_preamble(command))
         });
-        let Some(Command::KeepPlans(cluster)) = preamble else {
-            self.propose_batch(term, &commands).await;
-            return;
-        };
-        let failures = outdated.entry(cluster).or_default();
-        if *failures >= OUTDATED_PLANS_MAX
-            && let Err(reason) = gate
-                .enable(
-                    Feature::LASTING_PLANS,
-                    None,
-                    Deadline::after(RETRY_INTERVAL),
-                )
-                .await
-        {
-            *failures = 0;
-            log::warn!(
-                "cluster {} changes too often to be rebalanced below data format 4: {reason}",
-                cluster.0
-            );
-        }
-        if gate.is_enabled(Feature::LASTING_PLANS) {
-            commands.insert(0, Command::KeepPlans(cluster));
-        }
-        let newest = || {
-            self.core
-                .host
-                .read(|state| state.plans().next_back().map(|plan| plan.id))
-        };
-        let before = newest();
+        commands.splice(..0, preamble);
         self.propose_batch(term, &commands).await;
-        *failures = if newest() == before { *failures + 1 } else { 0 };
     }
 
-    async fn rebalance_clusters(&self, gate: &Gate, outdated: &mut Outdated) {
+    async fn rebalance_clusters(&self) {
         let Some(term) = self.core.term() else { return };
         let clusters: Vec<_> =
             (self.core.host).read(|state| state.clusters().map(|cluster| cluster.id).collect());
         for cluster in clusters {
             if let Some(Some(plan)) = self.blocking(move |core| core.rebalance(cluster)).await {
-                self.propose_plans(gate, term, outdated, vec![plan]).await;
+                self.propose_plans(term, vec![plan]).await;
             }
         }
     }
 
     /// Samples the clusters that are `due`, and returns the time until the next one is, in milliseconds.
-    async fn sample_due_clusters(
-        &self,
-        gate: &Gate,
-        due: &mut BTreeMap<ClusterId, u64>,
-        outdated: &mut Outdated,
-    ) -> u64 {
+    async fn sample_due_clusters(&self, due: &mut BTreeMap<ClusterId, u64>) -> u64 {
         let Some(term) = self.core.term() else {
             due.clear();
             return SLEEP_MAX_MS;
@@ -156,7 +102,7 @@ impl Controller {
                 let pause = (now() - started).min(interval) * SAMPLE_PAUSE_FACTOR;
                 *due = started + interval.max(pause);
                 if let Some(Some(commands)) = sampled {
-                    self.propose_plans(gate, term, outdated, commands).await;
+                    self.propose_plans(term, commands).await;
                 }
             }
             next = next.min(*due);

@@ -25,7 +25,6 @@ mod probe;
 mod proof;
 mod reconcile;
 mod sizes;
-mod suspicions;
 mod throttle;
 mod updates;
 

@@ -7,7 +7,6 @@ use crate::service::Placement;
 use consensus::Role;
 use controller::Host;
 use controller::liveness::ProbeOutcome;
-use data_path::members::features::Gate;
 use futures::future::BoxFuture;
 use placement_model::entity::{ClusterId, Millis, NodeKey, Symptom};
 use placement_model::{Command, CrashEvidence, Recovery, Session, State};
@@ -55,7 +54,6 @@ pub fn run_controller(
 /// Reconciles after every change, and at least once in each [`RECONCILE_INTERVAL`].
 async fn run_passes(placement: &Placement) -> ! {
     let controller = &placement.controller;
-    let mut enabling = JoinSet::new();
     let mut changes = controller.core.host.placement.subscribe();
     let mut probes = JoinSet::new();
     let mut pause = Duration::ZERO;
@@ -68,22 +66,14 @@ async fn run_passes(placement: &Placement) -> ! {
             Ok(()) = changes.changed() => {}
         }
         changes.mark_unchanged();
-        pause = PAUSE_FACTOR
-            * controller
-                .reconcile(&mut probes, &placement.gate, &mut enabling)
-                .await;
+        pause = PAUSE_FACTOR * controller.reconcile(&mut probes).await;
     }
 }
 
 impl Controller {
     /// Runs passes and proposes their commands until no follow-up work remains. Returns the longest time that a pass
     /// locked the placement state.
-    async fn reconcile(
-        &self,
-        probes: &mut JoinSet<()>,
-        gate: &Arc<Gate>,
-        enabling: &mut JoinSet<()>,
-    ) -> Duration {
+    async fn reconcile(&self, probes: &mut JoinSet<()>) -> Duration {
         while probes.try_join_next().is_some() {}
         let Some(term) = self.follow_leadership().await else {
             return Duration::ZERO;
@@ -96,14 +86,13 @@ impl Controller {
                 Some((core.pass(term)?, started.elapsed()))
             });
             // Leadership was lost, or the pass panicked; the next call retries.
-            let Some(Some((mut result, took))) = pass.await else {
+            let Some(Some((result, took))) = pass.await else {
                 return lock_time;
             };
             let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
             self.counters.passes.fetch_add(1, Relaxed);
             self.counters.pass_micros.fetch_add(micros, Relaxed);
             lock_time = lock_time.max(took);
-            super::suspicions::admit(&mut result, gate, enabling);
             self.probe(result.probes, probes);
             self.probe_crashes(result.crash_probes, probes);
             let mut commands = result.commands;

@@ -5,10 +5,10 @@ use crate::service::brokers::{BrokerChange, BrokerInfo};
 use crate::service::names::broker_id;
 use crate::service::{Result, Services, WEIGHT};
 use data_path::error::ServiceError;
-use native_api::*;
 use placement_model::Registration;
 use placement_model::entity::{IdentityClaim, NodeId, Run};
 use placement_model::unlogged::edit::BrokerEdit;
+use protocol::placement::v1::*;
 
 pub(super) async fn register_node(
     services: Services<'_>,

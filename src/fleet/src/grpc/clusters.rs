@@ -4,14 +4,16 @@ use super::translate::{self, cluster_from, narrow};
 use crate::service::names::any_broker;
 use crate::service::{Result, Services};
 use data_path::error::ServiceError;
-use native_api::*;
+use protocol::placement::v1::*;
 use std::collections::BTreeMap;
 
 pub(super) async fn get_api_level(
     _: Services<'_>,
     _: GetApiLevelRequest,
 ) -> Result<GetApiLevelResponse> {
-    Ok(GetApiLevelResponse { level: API_LEVEL })
+    Ok(GetApiLevelResponse {
+        level: protocol::API_LEVEL,
+    })
 }
 
 pub(super) async fn create_cluster(

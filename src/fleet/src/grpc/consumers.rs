@@ -8,9 +8,9 @@ use crate::service::names::{ConsumerGroupName, any_broker};
 use crate::service::{Result, Services};
 use data_path::error::{Outcome, ServiceError};
 use futures::future::join_all;
-use native_api::*;
 use placement_model::entity;
 use placement_model::unlogged::offsets::{Extent, LATEST, Offsets};
+use protocol::placement::v1::*;
 use tonic::Code;
 
 const PARTS_MAX: usize = 1_000;

@@ -1,10 +1,10 @@
 //! The RPCs that fields of other RPCs have replaced.
 
+use super::groups;
 use super::translate::cluster_from;
-use super::{groups, load, plans};
 use crate::service::{Result, Services};
 use data_path::error::ServiceError;
-use native_api::*;
+use protocol::placement::v1::*;
 
 pub(super) async fn create_group_with_rules(
     services: Services<'_>,
@@ -48,24 +48,4 @@ pub(super) async fn set_rules(
         .set_rules(&cluster, &request.group, rules)
         .await?;
     Ok(SetRulesResponse { revision })
-}
-
-pub(super) async fn get_plan_load(
-    services: Services<'_>,
-    request: GetPlanRequest,
-) -> Result<LoadEffect> {
-    let missing = ServiceError::NotFound(format!("plan {} does not balance load", request.id));
-    let response = plans::get_plan(services, request).await?;
-    response.plan.and_then(|plan| plan.load).ok_or(missing)
-}
-
-pub(super) async fn simulate_load(
-    services: Services<'_>,
-    request: SimulateRequest,
-) -> Result<LoadEffect> {
-    let events = plans::simulation_from(request.spread, request.events)?;
-    let cluster = cluster_from(request.cluster)?;
-    Ok(load::effect(
-        &services.load().simulate(&cluster, events).await?,
-    ))
 }

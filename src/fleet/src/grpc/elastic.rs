@@ -3,7 +3,7 @@
 use super::translate::{cluster_from, session_from, shard_from, shard_id_from};
 use crate::service::elastic::Led;
 use crate::service::{Result, Services};
-use native_api::*;
+use protocol::placement::v1::*;
 use rest::elastic::Resharding;
 
 fn led_from(led: LedShard) -> Result<Led> {

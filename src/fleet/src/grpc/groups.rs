@@ -5,9 +5,9 @@ use crate::service::names::any_broker;
 use crate::service::{Result, Services};
 use data_path::error::Outcome;
 use data_path::error::ServiceError;
-use native_api::*;
 use placement_model::State;
 use placement_model::entity::{self, NodeId};
+use protocol::placement::v1::*;
 use rest::groups::{Creation, PolicyPatch, Update};
 
 pub(super) async fn create_group(

@@ -9,9 +9,9 @@ use data_path::error::{Outcome, ServiceError};
 use data_path::raft::Deadline;
 use data_path::server::grpc::call::Call;
 use futures::{Stream, StreamExt, stream};
-use native_api::{HeartbeatRequest, HeartbeatResponse};
 use placement_model::Session;
 use placement_model::unlogged::liveness::Heartbeat;
+use protocol::placement::v1::{self, HeartbeatRequest, HeartbeatResponse};
 use state::auth;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -105,7 +105,7 @@ impl HeartbeatStream {
         };
         let deadline = Deadline::after(self.placement.raft.limits.request_timeout);
         let services = self.placement.services(deadline);
-        let is_same = |(named, known): (&native_api::Session, Session)| named.epoch == known.epoch;
+        let is_same = |(named, known): (&v1::Session, Session)| named.epoch == known.epoch;
         let keeps_session = is_loading
             && request
                 .session

@@ -7,20 +7,20 @@ use data_path::error::ServiceError;
 use placement_model::State;
 use placement_model::entity::*;
 use placement_model::unlogged::load::Report;
+use protocol::placement::v1;
 use scheduler::load::{HOTTEST_MAX, REPORT_SHARDS_MAX};
 
 pub(super) async fn report_load(
     services: Services<'_>,
-    mut request: native_api::ReportLoadRequest,
-) -> Result<native_api::ReportLoadResponse> {
+    mut request: v1::ReportLoadRequest,
+) -> Result<v1::ReportLoadResponse> {
     let report = report_from(&mut request)?;
     let session = translate::session_from(request.session)?;
     let receipt = services.load().report(&session, report).await?;
-    Ok(native_api::ReportLoadResponse {
+    Ok(v1::ReportLoadResponse {
         interval_ms: translate::narrow(receipt.interval),
         needs_full: receipt.needs_full,
-        recorded: receipt
-            .recorded
+        recorded: Resource::ALL
             .iter()
             .map(|resource| resource.name().to_owned())
             .collect(),
@@ -29,8 +29,8 @@ pub(super) async fn report_load(
 
 pub(super) async fn get_load(
     services: Services<'_>,
-    request: native_api::GetLoadRequest,
-) -> Result<native_api::GetLoadResponse> {
+    request: v1::GetLoadRequest,
+) -> Result<v1::GetLoadResponse> {
     let hottest = match request.limit as usize {
         0 => None,
         limit @ ..=HOTTEST_MAX => Some(limit),
@@ -42,15 +42,15 @@ pub(super) async fn get_load(
 
 pub(super) async fn set_load_settings(
     services: Services<'_>,
-    request: native_api::SetLoadSettingsRequest,
-) -> Result<native_api::SetLoadSettingsResponse> {
+    request: v1::SetLoadSettingsRequest,
+) -> Result<v1::SetLoadSettingsResponse> {
     let settings = (request.settings).ok_or(ServiceError::Invalid("settings are required"))?;
     let (cluster, change) = (cluster_from(request.cluster)?, settings_from(settings));
     let revision = services.load().change_settings(&cluster, change).await?;
-    Ok(native_api::SetLoadSettingsResponse { revision })
+    Ok(v1::SetLoadSettingsResponse { revision })
 }
 
-fn report_from(request: &mut native_api::ReportLoadRequest) -> Result<Report> {
+fn report_from(request: &mut v1::ReportLoadRequest) -> Result<Report> {
     let capacity = request
         .capacity
         .ok_or(ServiceError::Invalid("capacity is required"))?;
@@ -62,7 +62,7 @@ fn report_from(request: &mut native_api::ReportLoadRequest) -> Result<Report> {
     }
     let mut shards = Vec::with_capacity(count);
     for group in &mut request.groups {
-        let columns = native_api::columns(group).map(std::mem::take);
+        let columns = protocol::resource::columns(group).map(std::mem::take);
         if columns
             .iter()
             .any(|column| !column.is_empty() && column.len() != group.numbers.len())
@@ -84,7 +84,9 @@ fn report_from(request: &mut native_api::ReportLoadRequest) -> Result<Report> {
         }));
     }
     Ok(Report {
-        capacity: Resources::from_fn(|resource| native_api::amounts(capacity)[resource as usize]),
+        capacity: Resources::from_fn(|resource| {
+            protocol::resource::amounts(capacity)[resource as usize]
+        }),
         used: Resources {
             disk: request.disk_used_bytes,
             memory: request.memory_used_bytes,
@@ -95,13 +97,13 @@ fn report_from(request: &mut native_api::ReportLoadRequest) -> Result<Report> {
     })
 }
 
-fn resources(amount: Resources) -> Option<native_api::Resources> {
-    Some(native_api::resources(
+fn resources(amount: Resources) -> Option<v1::Resources> {
+    Some(protocol::resource::resources(
         Resource::ALL.map(|resource| amount[resource]),
     ))
 }
 
-fn settings_from(settings: native_api::LoadSettings) -> LoadSettingsChange {
+fn settings_from(settings: v1::LoadSettings) -> LoadSettingsChange {
     LoadSettingsChange {
         enabled: settings.enabled,
         low_watermark_percent: settings.low_watermark_percent,
@@ -115,8 +117,8 @@ fn settings_from(settings: native_api::LoadSettings) -> LoadSettingsChange {
     }
 }
 
-fn settings(settings: LoadSettings) -> native_api::LoadSettings {
-    native_api::LoadSettings {
+fn settings(settings: LoadSettings) -> v1::LoadSettings {
+    v1::LoadSettings {
         enabled: Some(settings.enabled),
         low_watermark_percent: Some(settings.low_watermark_percent),
         high_watermark_percent: Some(settings.high_watermark_percent),
@@ -129,15 +131,15 @@ fn settings(settings: LoadSettings) -> native_api::LoadSettings {
     }
 }
 
-fn summary(_: &State, LoadStatus { load, summary, .. }: LoadStatus) -> native_api::GetLoadResponse {
-    let nodes = summary.nodes.iter().map(|usage| native_api::NodeUsage {
+fn summary(_: &State, LoadStatus { load, summary, .. }: LoadStatus) -> v1::GetLoadResponse {
+    let nodes = summary.nodes.iter().map(|usage| v1::NodeUsage {
         node: usage.node.0,
         reports: usage.reports.name().to_owned(),
         watermark: usage.watermark.name().to_owned(),
         capacity: resources(usage.capacity),
         used: resources(usage.used),
     });
-    let hottest = summary.hottest.iter().map(|hot| native_api::HotShard {
+    let hottest = summary.hottest.iter().map(|hot| v1::HotShard {
         shard: Some(shard_id(hot.shard)),
         leader: hot.leader.0,
         load: resources(hot.load),
@@ -145,7 +147,7 @@ fn summary(_: &State, LoadStatus { load, summary, .. }: LoadStatus) -> native_ap
         permille: hot.permille,
         too_hot: hot.too_hot,
     });
-    native_api::GetLoadResponse {
+    v1::GetLoadResponse {
         by_load: load.by_load,
         peak_permille: summary.peak_permille,
         lower_bound_permille: summary.lower_bound_permille,
@@ -156,14 +158,14 @@ fn summary(_: &State, LoadStatus { load, summary, .. }: LoadStatus) -> native_ap
     }
 }
 
-pub(super) fn effect(effect: &LoadEffect) -> native_api::LoadEffect {
-    let nodes = effect.nodes.iter().map(|broker| native_api::NodeEffect {
+pub(super) fn effect(effect: &LoadEffect) -> v1::LoadEffect {
+    let nodes = effect.nodes.iter().map(|broker| v1::NodeEffect {
         node: broker.node.map_or(0, |node| node.0),
         capacity: resources(broker.capacity),
         before: resources(broker.before),
         after: resources(broker.after),
     });
-    native_api::LoadEffect {
+    v1::LoadEffect {
         before_permille: effect.before_permille,
         after_permille: effect.after_permille,
         lower_bound_permille: effect.lower_bound_permille,
@@ -179,7 +181,7 @@ mod tests {
 
     #[test]
     fn the_wire_lists_the_resources_in_the_order_of_the_model() {
-        let on_wire: Vec<_> = native_api::Resource::ALL
+        let on_wire: Vec<_> = protocol::resource::Resource::ALL
             .iter()
             .map(|resource| resource.name())
             .collect();

@@ -11,7 +11,7 @@ use crate::service::{Placement, Result, Services};
 use data_path::error::ServiceError;
 use data_path::server::grpc::feed::Source;
 use futures::StreamExt;
-use native_api::*;
+use protocol::placement::v1::*;
 use std::sync::Arc;
 use tonic::Streaming;
 

@@ -26,12 +26,14 @@ use data_path::server::grpc::rpc::Rpc;
 use data_path::server::grpc::streaming::Streamed;
 use futures::StreamExt;
 use heartbeats::Heartbeats;
-use native_api::consumer_service_server::{ConsumerService, ConsumerServiceServer};
-use native_api::placement_service_server::{PlacementService, PlacementServiceServer};
-use native_api::scheduling_service_server::{SchedulingService, SchedulingServiceServer};
-use native_api::shard_service_server::{ShardService, ShardServiceServer};
-use native_api::*;
 use protocol::Encoded;
+use protocol::placement::v1::consumer_service_server::{ConsumerService, ConsumerServiceServer};
+use protocol::placement::v1::placement_service_server::{PlacementService, PlacementServiceServer};
+use protocol::placement::v1::scheduling_service_server::{
+    SchedulingService, SchedulingServiceServer,
+};
+use protocol::placement::v1::shard_service_server::{ShardService, ShardServiceServer};
+use protocol::placement::v1::*;
 use std::sync::Arc;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
@@ -148,8 +150,6 @@ native_service! {
         ReportLoad: load::report_load(ReportLoadRequest) -> ReportLoadResponse;
         GetLoad: load::get_load(GetLoadRequest) -> GetLoadResponse;
         SetLoadSettings: load::set_load_settings(SetLoadSettingsRequest) -> SetLoadSettingsResponse;
-        GetPlanLoad: deprecated::get_plan_load(GetPlanRequest) -> LoadEffect;
-        SimulateLoad: deprecated::simulate_load(SimulateRequest) -> LoadEffect;
     }
 }
 

@@ -6,11 +6,11 @@ use crate::service::names::broker_id;
 use crate::service::planning::{EVENTS_MAX, PlanResult, Simulation};
 use crate::service::{Result, Services, WEIGHT};
 use data_path::error::ServiceError;
-use native_api::*;
 use placement_model::State;
 use placement_model::entity::{self, OperatorId, PlanId, PlanState};
 use placement_model::unlogged::what_if::WhatIf as Event;
 use planner::{self, Score};
+use protocol::placement::v1::*;
 use scheduler::PlannerInput;
 
 pub(super) async fn move_replica(

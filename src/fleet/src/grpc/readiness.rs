@@ -8,6 +8,7 @@ use placement_model::NewAddress;
 use placement_model::entity::{NodeId, ShardId};
 use placement_model::unlogged::crashes::CrashedPeer;
 use placement_model::unlogged::health::{CopyProgress, ShardReport, ShardState, ShardStatus};
+use protocol::placement::v1;
 
 const DETAIL_BYTES_MAX: usize = 1_024;
 const ADDRESS_BYTES_MAX: usize = 256;
@@ -15,8 +16,8 @@ const CRASHED_MAX: usize = 1_024;
 
 pub(super) async fn report_shards(
     services: Services<'_>,
-    mut request: native_api::ReportShardsRequest,
-) -> Result<native_api::ReportShardsResponse> {
+    mut request: v1::ReportShardsRequest,
+) -> Result<v1::ReportShardsResponse> {
     let addresses = request
         .shards
         .iter_mut()
@@ -74,7 +75,7 @@ pub(super) async fn report_shards(
             .record_outage(&session, request.served_without_center_ms)
             .await?;
     }
-    Ok(native_api::ReportShardsResponse {
+    Ok(v1::ReportShardsResponse {
         needs_full,
         time_ms: services.store().raft.handle.wall_ms(),
     })
@@ -82,8 +83,8 @@ pub(super) async fn report_shards(
 
 pub(super) async fn report_crashes(
     services: Services<'_>,
-    request: native_api::ReportCrashesRequest,
-) -> Result<native_api::ReportCrashesResponse> {
+    request: v1::ReportCrashesRequest,
+) -> Result<v1::ReportCrashesResponse> {
     let crashed = peers_from(&request.crashed)?;
     let silent = request.silent.map(|silent| peers_from(&silent.brokers));
     let session = translate::session_from(request.session)?;
@@ -91,10 +92,10 @@ pub(super) async fn report_crashes(
         .readiness()
         .report_crashes(&session, request.revision, crashed, silent.transpose()?)
         .await?;
-    Ok(native_api::ReportCrashesResponse {})
+    Ok(v1::ReportCrashesResponse {})
 }
 
-fn peers_from(brokers: &[native_api::CrashedBroker]) -> Result<Vec<CrashedPeer>> {
+fn peers_from(brokers: &[v1::CrashedBroker]) -> Result<Vec<CrashedPeer>> {
     if brokers.len() > CRASHED_MAX {
         return Err(ServiceError::Invalid(
             "a report has at most 1024 crashed brokers, and as many silent ones",
@@ -109,7 +110,7 @@ fn peers_from(brokers: &[native_api::CrashedBroker]) -> Result<Vec<CrashedPeer>>
 }
 
 /// Takes the address out of a status. A bad one fails only its shard: the others depend on the same report.
-fn address_from(status: &mut native_api::ShardStatus) -> Result<NewAddress> {
+fn address_from(status: &mut v1::ShardStatus) -> Result<NewAddress> {
     let mut address = std::mem::take(&mut status.address);
     let checked = match address.len() {
         0 => Ok(()),
@@ -117,7 +118,7 @@ fn address_from(status: &mut native_api::ShardStatus) -> Result<NewAddress> {
         _ => Err("it has more than 256 bytes"),
     };
     if let Err(reason) = checked {
-        status.set_state(native_api::ShardState::Failing);
+        status.set_state(v1::ShardState::Failing);
         status.detail = format!("cannot publish the address {address:.64}: {reason}");
         address.clear();
     }
@@ -128,16 +129,16 @@ fn address_from(status: &mut native_api::ShardStatus) -> Result<NewAddress> {
     })
 }
 
-fn status_from(status: native_api::ShardStatus) -> Result<(ShardId, ShardStatus)> {
+fn status_from(status: v1::ShardStatus) -> Result<(ShardId, ShardStatus)> {
     let state = match status.state() {
-        native_api::ShardState::Unspecified => {
+        v1::ShardState::Unspecified => {
             return Err(ServiceError::Invalid(
                 "a shard's state must be starting, ready or failing",
             ));
         }
-        native_api::ShardState::Starting => ShardState::Starting,
-        native_api::ShardState::Ready => ShardState::Ready,
-        native_api::ShardState::Failing => ShardState::Failing,
+        v1::ShardState::Starting => ShardState::Starting,
+        v1::ShardState::Ready => ShardState::Ready,
+        v1::ShardState::Failing => ShardState::Failing,
     };
     if status.detail.len() > DETAIL_BYTES_MAX {
         return Err(ServiceError::Invalid(

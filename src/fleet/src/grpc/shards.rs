@@ -8,8 +8,8 @@ use crate::service::shard_problems::ShardProblem;
 use crate::service::shards::{Cursor, Selection};
 use crate::service::{Result, Services};
 use data_path::error::ServiceError;
-use native_api::*;
 use placement_model::{Command, IsrReport, ReplicaReport, State, entity};
+use protocol::placement::v1::*;
 
 fn view(_: &State, id: entity::ShardId, shard: &entity::Shard) -> Shard {
     translate::shard(id, shard)

@@ -5,10 +5,11 @@ use crate::service::names::{ClusterName, SessionName, ShardName, broker_id};
 use bytes::Bytes;
 use data_path::error::ServiceError;
 use data_path::raft::Caller;
-use native_api::Unclean as WireUnclean;
 use placement_model::State;
 use placement_model::entity::*;
 use placement_model::unlogged::liveness::{LastHeartbeat, Load};
+use protocol::placement::v1;
+use protocol::placement::v1::Unclean as WireUnclean;
 use rest::groups::PolicyPatch;
 use sha2::{Digest, Sha256};
 
@@ -41,17 +42,17 @@ pub(super) fn narrow(count: impl TryInto<u32>) -> u32 {
 }
 
 /// The kind and the name of a required cluster.
-pub(super) fn cluster_parts(cluster: Option<native_api::ClusterName>) -> Result<(String, String)> {
+pub(super) fn cluster_parts(cluster: Option<v1::ClusterName>) -> Result<(String, String)> {
     let cluster = cluster.ok_or(ServiceError::Invalid("cluster is required"))?;
     Ok((cluster.kind, cluster.name))
 }
 
-pub fn cluster_from(cluster: Option<native_api::ClusterName>) -> Result<ClusterName> {
+pub fn cluster_from(cluster: Option<v1::ClusterName>) -> Result<ClusterName> {
     let (kind, name) = cluster_parts(cluster)?;
     ClusterName::full(kind, name)
 }
 
-pub fn session_from(session: Option<native_api::Session>) -> Result<SessionName> {
+pub fn session_from(session: Option<v1::Session>) -> Result<SessionName> {
     let session = session.ok_or(ServiceError::Invalid("session is required"))?;
     Ok(SessionName {
         broker: broker_id(session.node)?,
@@ -61,7 +62,7 @@ pub fn session_from(session: Option<native_api::Session>) -> Result<SessionName>
 }
 
 pub(super) fn shard_from(
-    cluster: Option<native_api::ClusterName>,
+    cluster: Option<v1::ClusterName>,
     group: String,
     number: u32,
 ) -> Result<ShardName> {
@@ -73,8 +74,8 @@ pub(super) fn shard_from(
     })
 }
 
-pub(super) fn limits(limits: &Limits) -> native_api::Limits {
-    native_api::Limits {
+pub(super) fn limits(limits: &Limits) -> v1::Limits {
+    v1::Limits {
         node_in: limits.node_in,
         node_out: limits.node_out,
         rack_in: limits.rack_in,
@@ -84,7 +85,7 @@ pub(super) fn limits(limits: &Limits) -> native_api::Limits {
     }
 }
 
-pub(super) fn limits_from(limits: &native_api::Limits) -> Limits {
+pub(super) fn limits_from(limits: &v1::Limits) -> Limits {
     Limits {
         node_in: limits.node_in,
         node_out: limits.node_out,
@@ -95,7 +96,7 @@ pub(super) fn limits_from(limits: &native_api::Limits) -> Limits {
     }
 }
 
-pub(super) fn labels_from(labels: native_api::Labels) -> Labels {
+pub(super) fn labels_from(labels: v1::Labels) -> Labels {
     Labels {
         rack: labels.rack,
         zone: labels.zone,
@@ -104,41 +105,41 @@ pub(super) fn labels_from(labels: native_api::Labels) -> Labels {
     }
 }
 
-pub(super) fn caps_from(caps: native_api::Caps) -> Caps {
+pub(super) fn caps_from(caps: v1::Caps) -> Caps {
     Caps {
         replicas: caps.replicas,
         leaders: caps.leaders,
     }
 }
 
-pub(super) fn node_state(state: NodeState) -> native_api::NodeState {
+pub(super) fn node_state(state: NodeState) -> v1::NodeState {
     match state {
-        NodeState::Registered => native_api::NodeState::Registered,
-        NodeState::Serving => native_api::NodeState::Serving,
-        NodeState::Draining => native_api::NodeState::Draining,
-        NodeState::Fenced => native_api::NodeState::Fenced,
-        NodeState::Removed => native_api::NodeState::Removed,
+        NodeState::Registered => v1::NodeState::Registered,
+        NodeState::Serving => v1::NodeState::Serving,
+        NodeState::Draining => v1::NodeState::Draining,
+        NodeState::Fenced => v1::NodeState::Fenced,
+        NodeState::Removed => v1::NodeState::Removed,
     }
 }
 
-pub(super) fn liveness(liveness: Liveness) -> native_api::NodeState {
+pub(super) fn liveness(liveness: Liveness) -> v1::NodeState {
     match liveness {
-        Liveness::Registered => native_api::NodeState::Registered,
-        Liveness::Serving => native_api::NodeState::Serving,
-        Liveness::Fenced => native_api::NodeState::Fenced,
-        Liveness::Removed => native_api::NodeState::Removed,
+        Liveness::Registered => v1::NodeState::Registered,
+        Liveness::Serving => v1::NodeState::Serving,
+        Liveness::Fenced => v1::NodeState::Fenced,
+        Liveness::Removed => v1::NodeState::Removed,
     }
 }
 
 /// Converts a broker. The caller adds its load and last heartbeat.
-pub(super) fn node(node: &Node) -> native_api::Node {
+pub(super) fn node(node: &Node) -> v1::Node {
     let Labels {
         rack,
         zone,
         host,
         others,
     } = node.labels.clone();
-    native_api::Node {
+    v1::Node {
         id: node.id.0,
         alias: node.alias.clone(),
         epoch: node.epoch,
@@ -146,14 +147,14 @@ pub(super) fn node(node: &Node) -> native_api::Node {
         addresses: node.addresses.clone(),
         peer_key: node.peer_key.clone(),
         listeners: node.listeners.clone().into_iter().collect(),
-        labels: Some(native_api::Labels {
+        labels: Some(v1::Labels {
             rack,
             zone,
             host,
             others: others.into_iter().collect(),
         }),
         weight: node.weight,
-        caps: Some(native_api::Caps {
+        caps: Some(v1::Caps {
             replicas: node.caps.replicas,
             leaders: node.caps.leaders,
         }),
@@ -169,7 +170,7 @@ pub(super) fn node(node: &Node) -> native_api::Node {
         process_id: node.run.process_id,
         started_ms: node.run.started,
         hidden: node.run.hidden,
-        ..native_api::Node::default()
+        ..v1::Node::default()
     }
 }
 
@@ -181,7 +182,7 @@ fn incarnation_digest(incarnation: Incarnation) -> Bytes {
 }
 
 /// Adds the broker's last heartbeat.
-pub(super) fn add_contact(node: &mut native_api::Node, contact: &LastHeartbeat) {
+pub(super) fn add_contact(node: &mut v1::Node, contact: &LastHeartbeat) {
     node.last_contact_ms = Some(narrow(contact.silent_ms));
     node.applied_revision = contact.heartbeat.applied_revision;
     node.config_version = contact.heartbeat.config_version;
@@ -192,7 +193,7 @@ pub(super) fn add_contact(node: &mut native_api::Node, contact: &LastHeartbeat) 
         bytes_in_per_second,
         bytes_out_per_second,
     } = contact.heartbeat.load;
-    node.load = Some(native_api::Load {
+    node.load = Some(v1::Load {
         cpu_percent,
         disk_used_bytes,
         disk_total_bytes,
@@ -201,7 +202,7 @@ pub(super) fn add_contact(node: &mut native_api::Node, contact: &LastHeartbeat) 
     });
 }
 
-pub(super) fn load_from(load: Option<native_api::Load>) -> Load {
+pub(super) fn load_from(load: Option<v1::Load>) -> Load {
     let load = load.unwrap_or_default();
     Load {
         cpu_percent: load.cpu_percent,
@@ -212,18 +213,18 @@ pub(super) fn load_from(load: Option<native_api::Load>) -> Load {
     }
 }
 
-pub(super) fn policy(policy: &Policy, mode: GroupMode) -> native_api::Policy {
+pub(super) fn policy(policy: &Policy, mode: GroupMode) -> v1::Policy {
     let spread = match policy.spread {
-        Domain::Rack => native_api::Domain::Rack,
-        Domain::Host => native_api::Domain::Host,
-        Domain::Zone => native_api::Domain::Zone,
+        Domain::Rack => v1::Domain::Rack,
+        Domain::Host => v1::Domain::Host,
+        Domain::Zone => v1::Domain::Zone,
     };
     let unclean = match policy.unclean {
         Unclean::Ask => WireUnclean::Ask,
         Unclean::Never => WireUnclean::Never,
         Unclean::Allow => WireUnclean::Allow,
     };
-    native_api::Policy {
+    v1::Policy {
         replicas: policy.replicas.into(),
         min_isr: match mode {
             GroupMode::Replicated => policy.min_isr.into(),
@@ -237,31 +238,31 @@ pub(super) fn policy(policy: &Policy, mode: GroupMode) -> native_api::Policy {
 }
 
 pub(super) fn domain_from(domain: i32) -> Result<Domain> {
-    match native_api::Domain::try_from(domain) {
-        Ok(native_api::Domain::Rack) => Ok(Domain::Rack),
-        Ok(native_api::Domain::Host) => Ok(Domain::Host),
-        Ok(native_api::Domain::Zone) => Ok(Domain::Zone),
+    match v1::Domain::try_from(domain) {
+        Ok(v1::Domain::Rack) => Ok(Domain::Rack),
+        Ok(v1::Domain::Host) => Ok(Domain::Host),
+        Ok(v1::Domain::Zone) => Ok(Domain::Zone),
         Err(_) => Err(ServiceError::Invalid("unknown failure domain")),
     }
 }
 
-pub(super) fn balance(balance: Balance) -> native_api::Balance {
+pub(super) fn balance(balance: Balance) -> v1::Balance {
     match balance {
-        Balance::Automatic => native_api::Balance::Automatic,
-        Balance::Manual => native_api::Balance::Manual,
+        Balance::Automatic => v1::Balance::Automatic,
+        Balance::Manual => v1::Balance::Manual,
     }
 }
 
 pub(super) fn balance_from(balance: i32) -> Result<Balance> {
-    match native_api::Balance::try_from(balance) {
-        Ok(native_api::Balance::Automatic) => Ok(Balance::Automatic),
-        Ok(native_api::Balance::Manual) => Ok(Balance::Manual),
+    match v1::Balance::try_from(balance) {
+        Ok(v1::Balance::Automatic) => Ok(Balance::Automatic),
+        Ok(v1::Balance::Manual) => Ok(Balance::Manual),
         Err(_) => Err(ServiceError::Invalid("balance must be automatic or manual")),
     }
 }
 
 /// Converts a policy, in which 0 selects the default.
-pub(super) fn policy_from(policy: native_api::Policy) -> Result<PolicyPatch> {
+pub(super) fn policy_from(policy: v1::Policy) -> Result<PolicyPatch> {
     let too_large = |_| ServiceError::Invalid("replicas, min_isr and priority must be at most 255");
     let byte = |number: u32| u8::try_from(number).map_err(too_large);
     Ok(PolicyPatch {
@@ -283,13 +284,13 @@ pub(super) fn policy_from(policy: native_api::Policy) -> Result<PolicyPatch> {
     })
 }
 
-pub fn group(state: &State, group: &Group) -> native_api::Group {
+pub fn group(state: &State, group: &Group) -> v1::Group {
     let mode = match group.options.mode {
-        GroupMode::Replicated => native_api::GroupMode::Replicated,
-        GroupMode::Assignment => native_api::GroupMode::Assignment,
+        GroupMode::Replicated => v1::GroupMode::Replicated,
+        GroupMode::Assignment => v1::GroupMode::Assignment,
     };
     let rules = group.options.rules.clone();
-    native_api::Group {
+    v1::Group {
         name: group.name.clone(),
         id: group.id.0,
         policy: Some(policy(&group.policy, group.options.mode)),
@@ -298,7 +299,7 @@ pub fn group(state: &State, group: &Group) -> native_api::Group {
         mode: Some(mode.into()),
         settings: group.settings.values.clone().into_iter().collect(),
         settings_version: Some(group.settings.version),
-        rules: Some(native_api::Rules {
+        rules: Some(v1::Rules {
             require: rules.require,
             forbid: rules.forbid,
             leader_zones: rules.leader_zones,
@@ -306,14 +307,14 @@ pub fn group(state: &State, group: &Group) -> native_api::Group {
     }
 }
 
-pub(crate) fn shard_id(id: ShardId) -> native_api::ShardId {
-    native_api::ShardId {
+pub(crate) fn shard_id(id: ShardId) -> v1::ShardId {
+    v1::ShardId {
         group: id.group.0,
         number: id.number,
     }
 }
 
-pub(super) fn shard_id_from(id: Option<native_api::ShardId>) -> Result<ShardId> {
+pub(super) fn shard_id_from(id: Option<v1::ShardId>) -> Result<ShardId> {
     let id = id.ok_or(ServiceError::Invalid("shard is required"))?;
     Ok(ShardId {
         group: GroupId(id.group),
@@ -321,11 +322,11 @@ pub(super) fn shard_id_from(id: Option<native_api::ShardId>) -> Result<ShardId> 
     })
 }
 
-pub fn shard(id: ShardId, shard: &Shard) -> native_api::Shard {
+pub fn shard(id: ShardId, shard: &Shard) -> v1::Shard {
     let (leader, leader_node_epoch) = shard
         .acting_leader()
         .map_or((0, 0), |leader| (leader.node.0, leader.epoch));
-    native_api::Shard {
+    v1::Shard {
         id: Some(shard_id(id)),
         replicas: numbers(shard.replicas()),
         learners: numbers(shard.learners()),
@@ -337,26 +338,26 @@ pub fn shard(id: ShardId, shard: &Shard) -> native_api::Shard {
         shard_epoch: shard.shard_epoch,
         preferred: shard.preferred.0,
         recovering: shard.recovering,
-        lineage: lineage(id, shard),
+        lineage: lineage(id, shard).map(Box::new),
     }
 }
 
-pub(super) fn range((number, KeyRange { first, last }): (u32, KeyRange)) -> native_api::KeyRange {
-    native_api::KeyRange {
+pub(super) fn range((number, KeyRange { first, last }): (u32, KeyRange)) -> v1::KeyRange {
+    v1::KeyRange {
         number,
         first,
         last,
     }
 }
 
-pub(super) fn lineage(id: ShardId, shard: &Shard) -> Option<native_api::Lineage> {
+pub(super) fn lineage(id: ShardId, shard: &Shard) -> Option<v1::Lineage> {
     let lineage = shard.lineage.as_ref()?;
     let phase = match lineage.phase {
-        Phase::Open => native_api::ShardPhase::Open,
-        Phase::Sealing(..) => native_api::ShardPhase::Sealing,
-        Phase::Sealed(_) => native_api::ShardPhase::Sealed,
+        Phase::Open => v1::ShardPhase::Open,
+        Phase::Sealing(..) => v1::ShardPhase::Sealing,
+        Phase::Sealed(_) => v1::ShardPhase::Sealed,
     };
-    Some(native_api::Lineage {
+    Some(v1::Lineage {
         range: Some(range((id.number, lineage.range))),
         parents: lineage.parents.clone(),
         phase: phase.into(),
@@ -368,15 +369,15 @@ pub(super) fn numbers(nodes: impl Iterator<Item = NodeId>) -> Vec<u32> {
     nodes.map(|node| node.0).collect()
 }
 
-pub fn config(broker: Option<NodeId>, config: &Config) -> native_api::Config {
-    native_api::Config {
+pub fn config(broker: Option<NodeId>, config: &Config) -> v1::Config {
+    v1::Config {
         node: broker.map_or(0, |broker| broker.0),
         version: config.version,
         values: config.values.clone().into_iter().collect(),
     }
 }
 
-pub(super) fn operator(operator: &Operator) -> native_api::Operator {
+pub(super) fn operator(operator: &Operator) -> v1::Operator {
     let (state, reason) = match &operator.progress {
         Progress::Running => ("running", ""),
         Progress::Done => ("done", ""),
@@ -399,7 +400,7 @@ pub(super) fn operator(operator: &Operator) -> native_api::Operator {
         Step::TransferLeader => "transfer leader",
         Step::RemoveReplica => "remove replica",
     };
-    native_api::Operator {
+    v1::Operator {
         id: operator.id.0,
         shard: Some(shard_id(operator.shard)),
         kind: kind.to_owned(),

@@ -16,10 +16,11 @@ use data_path::raft::Caller;
 use data_path::server::grpc::call::Call;
 use data_path::server::grpc::feed::{Source, feed};
 use data_path::server::grpc::streaming::Streamed;
-use native_api::change::Change;
 use placement_model::entity::{ClusterId, ConfigScope, GroupId, NodeEpoch, NodeId, NodeKey, Shard};
 use placement_model::{COPY_RATE, LAST_CRASH, LAST_OUTAGE, MOVES_PAUSED, RESTART_SOAK, State};
 use protocol::Encoded;
+use protocol::placement::v1;
+use protocol::placement::v1::change::Change;
 use response::ResponseBuilder;
 use state::auth::{self, AuthReader, ClusterAccess};
 use state::placement::{Delta, Interest, PlacementReader, Scan, Subject};
@@ -102,7 +103,7 @@ enum Stage {
 pub(super) async fn admit(
     service: &Placement,
     call: &Call,
-    request: &native_api::WatchClusterRequest,
+    request: &v1::WatchClusterRequest,
 ) -> Result<ClusterId> {
     if *service.controller.freshness.borrow() == Freshness::Frozen {
         return Err(ServiceError::Behind { leader: None });
@@ -410,7 +411,7 @@ impl WatchOptions {
                 }
             }
             Subject::Node(key) => response.add(match state.node(key) {
-                Some(node) if is_key_revoked(state, users, key) => Change::Node(native_api::Node {
+                Some(node) if is_key_revoked(state, users, key) => Change::Node(v1::Node {
                     peer_key: REVOKED_PEER_KEY.to_owned(),
                     ..translate::node(node)
                 }),

@@ -168,8 +168,8 @@ impl Brokers<'_> {
                 let sets_caps =
                     edit.caps.is_some() || edit.replica_cap.or(edit.leader_cap).is_some();
                 let revision = self
-                    .store
-                    .update(self.leader, cluster, PartialUpdate::Broker(node, edit))
+                    .leader
+                    .update(PartialUpdate::Broker(node, edit))
                     .await?;
                 if sets_caps {
                     self.store.read_at(revision, |_| ()).await?;

@@ -7,7 +7,6 @@ use super::{Result, Versioned};
 use crate::service::shard_counts::count_shards;
 use data_path::audit::{audit_change, wording};
 use data_path::error::ServiceError;
-use data_path::members::features::Feature;
 use data_path::raft::Caller;
 use data_path::server::cluster_name::check_cluster;
 use placement_model::entity::*;
@@ -69,16 +68,8 @@ impl Clusters<'_> {
         let (cluster, users) = (format!("{kind}:{name}"), store.raft.users()?);
         let opened = Some(marks::starts_open(&cluster)).filter(|mark| users.has_mark(mark));
         if is_new && opened.is_none() {
-            // Without authentication, the mark is no reason to raise the data format.
-            if users.is_enabled() {
-                store.require(Feature::CLUSTER_ACCESS).await?;
-            }
-            if users.is_enabled() || store.gate.is_soon_enabled(Feature::CLUSTER_ACCESS).await {
-                store
-                    .raft
-                    .set_mark(marks::needs_grant(&cluster), true, store.deadline)
-                    .await?;
-            }
+            let mark = marks::needs_grant(&cluster);
+            store.raft.set_mark(mark, true, store.deadline).await?;
         }
         let created = store.propose(Command::CreateCluster { name, kind }).await?;
         if let Some(mark) = opened
@@ -106,12 +97,12 @@ impl Clusters<'_> {
         audit_change(&what, creating).await
     }
 
-    /// Returns a cluster's UUID, assigning one if every member supports that; otherwise empty.
+    /// Returns a cluster's UUID, assigning one if it has none.
     pub(super) async fn ensure_uuid(self, cluster: ClusterId) -> Result<String> {
         let store = self.store;
         let uuid = |state: &State| state.cluster_uuid(cluster).to_owned();
         let known = store.local().read(uuid);
-        if !known.is_empty() || !store.allows(Feature::IDENTITIES).await {
+        if !known.is_empty() {
             return Ok(known);
         }
         let random = replica::peer::random().map_err(data_path::error::ServiceError::internal)?;
@@ -126,7 +117,6 @@ impl Clusters<'_> {
         let store = self.store;
         let deleting = async {
             let cluster = store.cluster(name).await?;
-            store.require(Feature::IDENTITIES).await?;
             let has_brokers = (store.local()).read(|state| state.nodes(cluster).next().is_some());
             let entries = (store.raft.published.registry).read(|registry| registry.size(cluster));
             // If there are brokers, the state machine rejects the command and names them.
@@ -185,8 +175,8 @@ impl Clusters<'_> {
         let what = format!("set the limits of {name} to {}", wording::value(&change));
         let changing = async {
             let cluster = self.store.cluster(name).await?;
-            self.store
-                .update(self.leader, cluster, PartialUpdate::Limits(cluster, change))
+            self.leader
+                .update(PartialUpdate::Limits(cluster, change))
                 .await
         };
         audit_change(&what, changing).await
@@ -240,10 +230,9 @@ impl Clusters<'_> {
         let changing = async {
             let cluster = self.store.cluster(name).await?;
             let scope = ConfigScope { cluster, node };
-            let mut limits_copies = false;
             for (name, value) in &values {
                 if let Some(value) = value {
-                    limits_copies |= scheduler::check_setting(node, name, value)?;
+                    scheduler::check_setting(node, name, value)?;
                 }
             }
             let command = Command::SetConfig(ConfigChange {
@@ -255,15 +244,6 @@ impl Clusters<'_> {
             if is_all_skipped {
                 self.store.dry_run(command)?;
                 return self.store.read(|state| Ok(version(state))).await;
-            }
-            // An older leader would store a pause, and go on starting moves.
-            if limits_copies && !self.store.gate.is_enabled(Feature::COPY_LIMITS) {
-                self.store.require(Feature::COPY_LIMITS).await?;
-                self.store.dry_run(command.clone())?;
-                self.store
-                    .gate
-                    .enable(Feature::COPY_LIMITS, None, self.store.deadline)
-                    .await?;
             }
             let revision = self.store.change(command).await?;
             // A later change by another client must not be reported as this one's version.

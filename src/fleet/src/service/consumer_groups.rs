@@ -8,7 +8,6 @@ use super::store::Store;
 use super::{Page, Result};
 use crate::controller::{BrokerRequest, BrokerResponse};
 use data_path::audit::audit_change;
-use data_path::members::features::Feature;
 use placement_model::entity::{GroupId, Millis, NodeId, ShardId};
 use placement_model::unlogged::offsets::{Extents, LATEST, Lookups, Offsets, TimeQuery};
 use placement_model::{Command, ConsumerGroup, ConsumptionChange, Rejection, Session, State};
@@ -20,8 +19,7 @@ use views::{Observed, shards, views};
 /// A broker learns of a lookup with its next report. The leader keeps the results for a retry.
 const LOOKUP_TIME: Duration = Duration::from_secs(4);
 const LOOKUP_PAUSE: Duration = Duration::from_millis(100);
-const NO_LOOKUP: &str =
-    "its leader has not looked up the time, which brokers and centers before 0.6.0 cannot";
+const NO_LOOKUP: &str = "its leader has not looked up the time";
 
 #[derive(Clone, Copy)]
 pub struct ConsumerGroups<'a> {
@@ -211,8 +209,6 @@ impl ConsumerGroups<'_> {
 
     /// The others get the member's shards when its lease has expired.
     pub async fn evict(self, name: &ConsumerGroupName, id: NodeId) -> Result<u64> {
-        // An older leader would go on renewing the lease.
-        self.store.require(Feature::CONSUMER_SETTINGS).await?;
         let command = |state: &State, _| {
             let member = state
                 .consumers(name.find(state)?.id)
@@ -255,19 +251,11 @@ impl ConsumerGroups<'_> {
                 .consumer_groups()
                 .any(|group| group.topic.cluster == session.node.cluster)
         });
-        let request = BrokerRequest::ReportOffsets(session, offsets.clone());
-        if let Some(BrokerResponse::Lookups(lookups)) = self.leader.ask_once(&request).await? {
-            return Ok((is_wanted, lookups));
-        }
-        if is_wanted {
-            self.leader
-                .ask::<()>(BrokerRequest::ReportExtents(session, offsets.extents))
-                .await?;
-        }
-        Ok((is_wanted, Lookups::new()))
+        let request = BrokerRequest::ReportOffsets(session, offsets);
+        Ok((is_wanted, self.leader.ask(request).await?))
     }
 
-    /// What an older leader, or none, cannot tell is left out.
+    /// Empty if no leader responds.
     async fn observed(self, groups: Vec<GroupId>) -> Result<Observed> {
         let mut observed = Observed::default();
         for request in [

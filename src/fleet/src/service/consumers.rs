@@ -9,15 +9,14 @@ use super::store::Store;
 use crate::controller::{BrokerRequest, BrokerResponse};
 use controller::Host;
 use data_path::error::ServiceError;
-use data_path::members::features::Feature;
-use native_api::JoinOptions;
-use native_api::join_options::Start;
 use placement_model::entity::{GroupId, Millis, NodeId, ShardId};
-use placement_model::unlogged::liveness::Heartbeat;
+use placement_model::unlogged::liveness::{Heartbeat, HeartbeatAck};
 use placement_model::unlogged::offsets::{Extents, LATEST};
 use placement_model::{
     Command, ConsumptionChange, NewConsumer, OffsetCommit, Rejection, Session, ShardLeader, State,
 };
+use protocol::placement::v1::JoinOptions;
+use protocol::placement::v1::join_options::Start;
 
 #[derive(Clone, Copy)]
 pub struct Consumers<'a> {
@@ -97,9 +96,6 @@ impl Consumers<'_> {
             (Ok(Start::Latest), Some(_)) => offsets_at(self.leader, topic, None, LATEST).await?,
             _ => Default::default(),
         };
-        if has_settings {
-            self.store.require(Feature::CONSUMER_SETTINGS).await?;
-        }
         if !is_member {
             self.store
                 .change(Command::JoinConsumers(NewConsumer {
@@ -123,9 +119,7 @@ impl Consumers<'_> {
             let group = state.group(state.consumer_group(topic, &name.name)?.id)?;
             (has_settings || group.consumption.is_none()).then_some(group.id)
         });
-        if let Some(group) = outdated
-            && (has_settings || self.store.gate.is_enabled(Feature::CONSUMER_SETTINGS))
-        {
+        if let Some(group) = outdated {
             self.store
                 .change(Command::SetConsumption(group, change))
                 .await
@@ -218,18 +212,8 @@ impl Consumers<'_> {
         heartbeats: Vec<Heartbeat>,
         polls: Vec<(NodeId, Millis)>,
     ) -> Result<Vec<Option<Millis>>> {
-        let acks = match self
-            .leader
-            .ask_once(&BrokerRequest::Polls(heartbeats.clone(), polls))
-            .await?
-        {
-            Some(BrokerResponse::Heartbeats(acks)) => acks,
-            _ => {
-                self.leader
-                    .ask(BrokerRequest::Heartbeats(heartbeats))
-                    .await?
-            }
-        };
+        let request = BrokerRequest::Polls(heartbeats, polls);
+        let acks: Vec<Option<HeartbeatAck>> = self.leader.ask(request).await?;
         let drift = self.leader.lease_times().drift.into();
         Ok(acks
             .into_iter()

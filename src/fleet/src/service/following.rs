@@ -149,7 +149,7 @@ pub(super) fn table_numbers(
 
 /// The error is `NotFound`, because released clients drop their table only then.
 pub(crate) fn check_ranges(state: &State, group: GroupId, reads_ranges: bool) -> Result<()> {
-    const PROBLEM: &str = "the group is elastic, so its leaders need a client of version 0.5.0, or `elastic` in the request";
+    const PROBLEM: &str = "the group is elastic, so its leaders need `elastic` in the request";
     if state.options(group).is_elastic && !reads_ranges {
         return Err(ServiceError::NotFound(PROBLEM.to_owned()));
     }

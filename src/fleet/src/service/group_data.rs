@@ -12,7 +12,6 @@ use placement_model::entity::{ClusterId, GroupId, NodeId, Resource, Resources, S
 use placement_model::unlogged::load::{Freshness, NodeUsage};
 use placement_model::unlogged::offsets::{Extent, Extents};
 use rest::groups::{GroupData, ShardData, ShardSum};
-use scheduler::load::HOTTEST_MAX;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -90,24 +89,22 @@ impl GroupReports<'_> {
         }
     }
 
-    /// A leader of version 0.6.0 tells only the load of the hottest shards, in its summary.
     async fn loads(self, cluster: ClusterId, led: &BTreeMap<ShardId, NodeId>) -> Loads {
         let mut load = self.load;
         load.leader.deadline = load.leader.deadline.no_later_than(LEADER_TIMEOUT);
-        let Ok(Some(summary)) = load.summary(cluster, HOTTEST_MAX).await else {
+        let Ok(Some(summary)) = load.summary(cluster, 0).await else {
             return Loads::default();
         };
         let mut brokers = summary.nodes;
         brokers.retain(|usage| matches!(usage.reports, Freshness::Fresh | Freshness::WarmingUp));
         let reporting = BTreeSet::from_iter(brokers.iter().map(|usage| usage.node));
         let is_reported = |id: &ShardId| led.get(id).is_some_and(|node| reporting.contains(node));
-        let hottest = summary.hottest.iter().filter(|hot| is_reported(&hot.shard));
-        let mut shards = BTreeMap::from_iter(hottest.map(|hot| (hot.shard, hot.load)));
         let reported = led.keys().copied().filter(is_reported).collect();
         let request = BrokerRequest::LeaderLoads(cluster, reported);
-        if let Ok(Some(BrokerResponse::LeaderLoads(all))) = load.leader.ask_once(&request).await {
-            shards = all;
-        }
+        let shards = match load.leader.ask_once(&request).await {
+            Ok(Some(BrokerResponse::LeaderLoads(shards))) => shards,
+            _ => BTreeMap::new(),
+        };
         Loads { shards, brokers }
     }
 }

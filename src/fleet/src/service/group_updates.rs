@@ -12,7 +12,6 @@ use crate::controller::bookings::Booking;
 use broker_contract::compaction::{self, COMPACTION};
 use data_path::audit::{Failure, audit_change, wording};
 use data_path::error::ServiceError;
-use data_path::members::features::Feature;
 use placement_model::entity::*;
 use placement_model::{
     Command, GroupChange, NewGroup, PENDING_MIN_ISR, Rejection, STATE_MACHINE, State,
@@ -44,9 +43,6 @@ impl<'a> Groups<'a> {
             let set = update.settings.iter().filter(|(_, value)| value.is_some());
             scheduler::check_setting_names(set.map(|(name, _)| name))
                 .map_err(ServiceError::from)?;
-            if update.rules.is_some() {
-                self.store.require(Feature::SCHEDULING).await?;
-            }
             if let Some(count) = update.shards {
                 let grown = |state: &State, group: &Group| {
                     (count as usize > state.shards(group.id).len()).then_some(group.cluster)
@@ -120,7 +116,6 @@ impl<'a> Groups<'a> {
                 GroupChange::of_rules(group.id, keeping_wait(group, rules))
             };
             let (change, _) = self.get(cluster, name, change).await?;
-            self.store.require(Feature::SCHEDULING).await?;
             self.store.change(Command::UpdateGroup(change)).await
         };
         audit_change(&what, changing).await
@@ -150,9 +145,6 @@ impl<'a> Groups<'a> {
         let Some((has, added)) = added else {
             return Ok(None);
         };
-        if !self.store.allows(Feature::COMBINED_GROUP_CHANGES).await {
-            return Ok(None);
-        }
         let booking = self.place_by_load(&added).await?;
         change.assignment = booking
             .as_ref()

@@ -14,11 +14,10 @@ use super::{Page, Placement, Result, Versioned};
 use crate::controller::bookings::Booking;
 use data_path::audit::audit_change;
 use data_path::error::ServiceError;
-use data_path::members::features::Feature;
 use data_path::raft::reply::FromReply;
 use placement_model::entity::*;
 use placement_model::unlogged::health::ShardCounts;
-use placement_model::{Command, GroupChange, NewGroup, Origin, Rejection, Reply, State, counted};
+use placement_model::{Command, NewGroup, Origin, Rejection, Reply, State, counted};
 use rest::groups::Creation;
 use state::placement::Scan;
 
@@ -101,17 +100,13 @@ impl<'a> Groups<'a> {
             self.store.local().read(bind);
             policy = group.policy.clone();
             self.await_old_owners(&mut group).await?;
-            if has_options {
-                self.store.require(Feature::SCHEDULING).await?;
-            }
             if origin != Origin::Empty {
                 self.store.authorize_takeover(group.cluster)?;
             }
             match origin {
                 Origin::Empty => self.create_empty(group).await,
-                Origin::Adopted(source) => self.adopt(group, source).await,
+                Origin::Adopted(_) => self.propose(group).await,
                 Origin::Recovered(id) => {
-                    self.store.require(Feature::IDENTITIES).await?;
                     check_recovered_id(self.store, self.leader, &group, id).await?;
                     let exists = self.store.local().read(|state| state.group(id).is_some());
                     match self.propose(group).await {
@@ -136,13 +131,7 @@ impl<'a> Groups<'a> {
     async fn cluster_for(self, cluster: &ClusterName, group: &NewGroup) -> Result<ClusterId> {
         match (self.store.cluster(cluster).await, cluster.parts()) {
             (Err(ServiceError::NotFound(_)), Some((kind, name)))
-                if group.options.is_assignment()
-                    && group.assignment.is_none()
-                    && self
-                        .store
-                        .gate
-                        .is_soon_enabled(Feature::INCOMPLETE_GROUPS)
-                        .await =>
+                if group.options.is_assignment() && group.assignment.is_none() =>
             {
                 group.validated(0)?;
                 let id = self
@@ -183,33 +172,6 @@ impl<'a> Groups<'a> {
         self.propose(group).await
     }
 
-    /// Adopts in one command, or in two while a member may run a version without that command.
-    async fn adopt(self, group: NewGroup, source: NodeId) -> Result<Versioned<GroupId>> {
-        let alone = group.clone().into_single_replica(source)?;
-        if alone.policy == group.policy {
-            return self.propose(alone).await;
-        }
-        if self.store.allows(Feature::ATOMIC_ADOPTION).await {
-            return self.propose(group).await;
-        }
-        let expected = Some(alone.policy.clone());
-        let (id, _) = self.propose(alone).await?;
-        let change = GroupChange {
-            group: id,
-            expected,
-            policy: Some(group.policy),
-            ..GroupChange::default()
-        };
-        match self.store.change(Command::UpdateGroup(change)).await {
-            Ok(revision) => Ok((id, revision)),
-            Err(error) => Err(ServiceError::from(Rejection::Waiting(format!(
-                "the group was created with one replica, but adding the others failed \
-                 ({error}): update its replicas and min ISR"
-            )))
-            .after_changes()),
-        }
-    }
-
     /// See [`scheduler::place_by_load`]. Later placements count the result until the booking is dropped.
     pub(super) async fn place_by_load(self, group: &NewGroup) -> Result<Option<Booking<'a>>> {
         let (cluster, local) = (group.cluster, self.store.local());
@@ -236,8 +198,7 @@ impl<'a> Groups<'a> {
         self.add_shards(Command::CreateGroup(group), pool).await
     }
 
-    /// Proposes a command that may add some assignment shards to a `pool`. Its caps are enforced only for a valid
-    /// command, because that can raise the data format.
+    /// Proposes a command that may add some assignment shards to a `pool`.
     pub(super) async fn add_shards<T: FromReply<Reply, Placement>>(
         self,
         command: Command,
@@ -283,20 +244,6 @@ impl<'a> Groups<'a> {
             }
             Command::UpdateGroup(change) => change.completes_later = true,
             _ => return Err(rejection.into()),
-        }
-        // Released scripts repeat this request until their brokers are up, which must not end downgrades.
-        if !self
-            .store
-            .gate
-            .is_soon_enabled(Feature::INCOMPLETE_GROUPS)
-            .await
-        {
-            self.store.dry_run(command)?;
-            return Err(Rejection::Waiting(format!(
-                "{rejection}; doing without absent brokers needs `placement-ctl data-format \
-                 raise 4`"
-            ))
-            .into());
         }
         self.store.propose(command).await
     }

@@ -2,6 +2,7 @@
 
 use super::Placement;
 use super::Result;
+use super::store::accepted;
 use crate::controller::{BrokerRequest, BrokerResponse, Controller};
 use config::PlacementConfig;
 use controller::Host;
@@ -14,13 +15,13 @@ use placement_model::entity::{ClusterId, Liveness, Node, NodeEpoch, NodeId, Node
 use placement_model::unlogged::edit::PartialUpdate;
 use placement_model::unlogged::health::Readiness;
 use placement_model::unlogged::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
-use placement_model::unlogged::offsets::{Extents, Offsets};
+use placement_model::unlogged::offsets::{Extents, Lookups, Offsets};
 use placement_model::unlogged::settings::Freeze;
 use placement_model::{LogReport, Rejection, State};
 use scheduler::DownNodes;
 use state::machine::decode_reply;
-use state::placement::{PlacementReply, decode_peer_message, encode_peer_message};
-use std::collections::BTreeMap;
+use state::placement::{decode_peer_message, encode_peer_message};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -34,6 +35,7 @@ replies! { BrokerResponse, Placement:
     Vec<ExpiredLease> { BrokerResponse::ExpiredLeases(expired) => expired }
     Extents { BrokerResponse::Extents(extents) => extents }
     Offsets { BrokerResponse::Offsets(offsets) => offsets }
+    Lookups { BrokerResponse::Lookups(lookups) => lookups }
     Option<String> { BrokerResponse::ScalingStatus(text) => text }
     String { BrokerResponse::Awaited(text) => text }
     u64 { BrokerResponse::NewerBytes(bytes) => bytes }
@@ -97,75 +99,33 @@ impl Leader<'_> {
     }
 
     pub async fn expired_leases(self, cluster: ClusterId) -> Result<ExpiredLeases> {
-        let request = BrokerRequest::ExpiredLeases(cluster);
-        if let Some(expired) = self
-            .ask_if_supported::<Vec<ExpiredLease>>(cluster, request)
-            .await?
-        {
-            return Ok(ExpiredLeases::new(self.controller, cluster, expired));
-        }
-        // The leader runs version 0.1.0: estimate instead.
-        let contacts = self.contacts(cluster).await?.0.into_values();
-        let overdue =
-            contacts.filter(|contact| contact.silent_ms >= self.lease_times().lease.into());
-        let overdue = overdue.map(|contact| ExpiredLease {
-            session: contact.heartbeat.session,
-            frozen: false,
-        });
-        Ok(ExpiredLeases::new(self.controller, cluster, overdue))
+        let expired: Vec<ExpiredLease> = self.ask(BrokerRequest::ExpiredLeases(cluster)).await?;
+        Ok(ExpiredLeases::new(self.controller, cluster, expired))
     }
 
     /// What the brokers report about their shards. A new leader waits for their first reports if the result must be
     /// `complete`.
     pub(super) async fn readiness(self, cluster: ClusterId, complete: bool) -> Result<Readiness> {
-        let request = BrokerRequest::ReadinessWithRuns { cluster, complete };
-        if let Some(readiness) = self.ask_if_supported(cluster, request).await? {
-            return Ok(readiness);
-        }
-        let request = BrokerRequest::Readiness { cluster, complete };
-        Ok(self
-            .ask_if_supported(cluster, request)
-            .await?
-            .unwrap_or_default())
+        self.ask(BrokerRequest::ReadinessWithRuns { cluster, complete })
+            .await
     }
 
-    /// Like [`Leader::ask`]; `None` if the leader is of a version that does not know the request.
-    pub(super) async fn ask_if_supported<T: FromReply<BrokerResponse, Placement>>(
-        self,
-        cluster: ClusterId,
-        request: BrokerRequest,
-    ) -> Result<Option<T>> {
-        if let Some(response) = self.ask_once(&request).await? {
-            return typed(response).map(Some);
-        }
-        // Every version knows this request, so it waits for a leader.
-        self.contacts(cluster).await?;
-        self.ask_once(&request).await?.map(typed).transpose()
-    }
-
-    /// Lets the leader propose an update; `None` if it is of a version that cannot.
-    pub(super) async fn update(
-        self,
-        cluster: ClusterId,
-        update: &PartialUpdate,
-    ) -> Result<Option<PlacementReply>> {
-        let request = BrokerRequest::Update(Box::new(update.clone()), self.raft.signature());
+    /// Lets the leader propose a partial update, and returns its revision.
+    pub(super) async fn update(self, update: PartialUpdate) -> Result<u64> {
+        let request = BrokerRequest::Update(Box::new(update), self.raft.signature());
         let leader_deadline = self.deadline.no_later_than(self.raft.leader_wait);
-        // Asked first, because a missing response to the update itself may also mean that it was applied.
-        while let Some(()) = self
-            .ask_if_supported(cluster, BrokerRequest::TakesUpdates)
-            .await?
-        {
+        loop {
+            // This waits for a leader, because a missing response to the update may also mean that it was applied.
+            let () = self.ask(BrokerRequest::TakesUpdates).await?;
             let reply = match self.ask_once(&request).await {
                 Ok(Some(BrokerResponse::Updated(reply))) => decode_reply(reply.into()).ok(),
                 _ => None,
             };
             match reply.ok_or(ServiceError::TimedOut(Outcome::Unknown))? {
                 Err(error) if is_between_leaders(&error) => self.pause(leader_deadline).await?,
-                reply => return typed(permitted(reply?)?).map(Some),
+                reply => return Ok(accepted::<()>(typed(permitted(reply?)?)?)?.1),
             }
         }
-        Ok(None)
     }
 
     /// The log ends reported for a leaderless shard.
@@ -248,8 +208,7 @@ impl Contacts {
 #[derive(Debug)]
 pub struct ExpiredLeases {
     cluster: ClusterId,
-    /// Per expired session, whether a leader of version 0.3.0 or older is holding back its fence.
-    expired: BTreeMap<(NodeId, NodeEpoch), bool>,
+    expired: BTreeSet<(NodeId, NodeEpoch)>,
     freeze: Freeze,
     /// See [`scheduler::frozen_brokers`].
     frozen: Vec<NodeId>,
@@ -264,7 +223,7 @@ impl ExpiredLeases {
         cluster: ClusterId,
         leases: impl IntoIterator<Item = ExpiredLease>,
     ) -> ExpiredLeases {
-        let entry = |ExpiredLease { session, frozen }| ((session.node.node, session.epoch), frozen);
+        let entry = |ExpiredLease { session, .. }| (session.node.node, session.epoch);
         let expired = leases.into_iter().map(entry).collect();
         let host = &controller.core.host;
         let freeze = controller.core.settings.freeze;
@@ -290,8 +249,7 @@ impl ExpiredLeases {
 
     /// Whether the lease of a broker has expired and it is not fenced yet.
     pub fn is_expired(&self, broker: &Node) -> bool {
-        broker.liveness == Liveness::Serving
-            && self.expired.contains_key(&(broker.id, broker.epoch))
+        broker.liveness == Liveness::Serving && self.expired.contains(&(broker.id, broker.epoch))
     }
 
     /// Whether a broker that is marked as stopping has crashed, and so has not stopped in order.
@@ -302,8 +260,6 @@ impl ExpiredLeases {
     /// Whether the broker is down, and `fence_percent` delays the replacement of its replicas.
     pub fn is_frozen(&self, broker: &Node) -> bool {
         self.frozen.binary_search(&broker.id).is_ok()
-            || self.is_expired(broker)
-                && self.expired.get(&(broker.id, broker.epoch)) == Some(&true)
     }
 
     pub fn down(&self, state: &State) -> DownNodes {

@@ -7,15 +7,13 @@ use super::names::{ClusterName, SessionName};
 use super::store::Store;
 use crate::controller::{BrokerRequest, BrokerResponse, LoadRequest, LoadResponse, no_reports};
 use data_path::audit::{audit_change, wording};
-use data_path::members::features::Feature;
 use data_path::raft::reply::{FromReply, replies, typed};
 use placement_model::entity::*;
 use placement_model::unlogged::intents::Intent;
 use placement_model::unlogged::load::{LoadExplanation, Report, Summary};
 use placement_model::unlogged::what_if::WhatIf;
-use placement_model::{Command, NewPlan, Session, State};
+use placement_model::{Command, NewPlan, State};
 use scheduler::load::Figures;
-use state::placement::added_format;
 use std::time::Duration;
 
 /// Hottest shards in a summary, unless the request gives a number.
@@ -39,8 +37,6 @@ pub struct Receipt {
     pub needs_full: bool,
     /// The time between reports.
     pub interval: Millis,
-    /// The other resources were ignored.
-    pub recorded: Vec<Resource>,
 }
 
 /// The load of a cluster with its replicated settings.
@@ -68,36 +64,6 @@ impl Load<'_> {
                 .await?;
             self.store.read_at(revision, |_| ()).await?;
         }
-        let format = self.store.gate.format()?;
-        let total = report
-            .shards
-            .iter()
-            .fold(report.capacity + report.used, |total, (_, load)| {
-                total + *load
-            });
-        if added_format(&total) <= Some(format) {
-            return self.record(session, report, format).await;
-        }
-        // Recorded first, so that a report with a stale session raises no format.
-        let receipt = self.record(session, report.clone(), format).await?;
-        if !self.store.enable(Feature::CPU_AND_MEMORY).await {
-            return Ok(receipt);
-        }
-        self.record(session, report, self.store.gate.format()?)
-            .await
-    }
-
-    /// Records the resources that a data format has. Others must not reach the leader, whose plans and responses
-    /// would then be unreadable for older members.
-    async fn record(self, session: Session, mut report: Report, format: u8) -> Result<Receipt> {
-        let cluster = session.node.cluster;
-        let mut recorded = Resource::ALL.to_vec();
-        recorded.retain(|resource| added_format(resource) <= Some(format));
-        let is_known = Resource::ALL.map(|resource| recorded.contains(&resource));
-        let loads = report.shards.iter_mut().map(|(_, load)| load);
-        for amounts in loads.chain([&mut report.capacity, &mut report.used]) {
-            *amounts = amounts.only(|resource| is_known[resource as usize]);
-        }
         let is_recorded = self
             .ask(cluster, LoadRequest::Report(session, report))
             .await?;
@@ -108,7 +74,6 @@ impl Load<'_> {
         Ok(Receipt {
             needs_full: is_recorded != Some(true),
             interval: settings.report_interval_ms,
-            recorded,
         })
     }
 
@@ -129,7 +94,6 @@ impl Load<'_> {
     }
 
     async fn store_settings(self, cluster: ClusterId, change: LoadSettingsChange) -> Result<u64> {
-        self.store.require(Feature::SCHEDULING).await?;
         self.store
             .change(Command::SetLoadSettings(cluster, change))
             .await
@@ -174,7 +138,7 @@ impl Load<'_> {
     }
 
     /// The cluster's intents as the Raft leader sees them, which knows whether a replica fits anywhere, and whether
-    /// balancing is paused. `None` if the leader runs version 0.2.0.
+    /// balancing is paused. `None` if no leader responds.
     pub(super) async fn intents(self, cluster: ClusterId) -> Result<Option<Vec<Intent>>> {
         let request = LoadRequest::Intents(cluster, self.store.local().revision());
         Ok(

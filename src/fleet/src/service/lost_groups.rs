@@ -91,12 +91,7 @@ pub(super) async fn check_not_lost(
     };
     let began = Instant::now();
     loop {
-        let reported: Option<Readiness> = leader
-            .ask_if_supported(cluster, BrokerRequest::LostShards(cluster))
-            .await?;
-        let Some(reported) = reported else {
-            return Ok(());
-        };
+        let reported: Readiness = leader.ask(BrokerRequest::LostShards(cluster)).await?;
         let is_hidden = |lost: &&LostGroup| {
             lost.name == name && !local.read(|state| has_later_namesake(state, cluster, lost))
         };
@@ -138,10 +133,8 @@ pub(super) async fn check_recovered_id(
     if !may_hide {
         return Ok(());
     }
-    let reported: Option<Readiness> = leader
-        .ask_if_supported(cluster, BrokerRequest::LostShards(cluster))
-        .await?;
-    let mut namesakes = reported.map_or_else(Vec::new, |reported| lost_groups(&reported));
+    let reported: Readiness = leader.ask(BrokerRequest::LostShards(cluster)).await?;
+    let mut namesakes = lost_groups(&reported);
     namesakes.retain(|lost| lost.name == name);
     match namesakes.last() {
         Some(newest) if namesakes.iter().all(|lost| lost.id != id.0) => {

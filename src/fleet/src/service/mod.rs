@@ -40,7 +40,7 @@ pub mod subscription;
 use super::controller::Controller;
 use config::PlacementConfig;
 use data_path::error::ServiceError;
-use data_path::members::features::Gate;
+use data_path::members::formats::Gate;
 use data_path::raft::{Deadline, Raft};
 use std::sync::Arc;
 use tokio::sync::Semaphore;

@@ -5,18 +5,14 @@ use super::leader::Leader;
 use super::names::{ClusterName, SessionName};
 use super::store::Store;
 use crate::controller::BrokerRequest;
-use data_path::members::features::Feature;
 use futures::future::join_all;
 use placement_model::entity::{ConfigScope, GroupId, ShardId};
 use placement_model::unlogged::crashes::{CrashReport, CrashSign, CrashedPeer};
 use placement_model::unlogged::health::{Readiness, ShardReport};
 use placement_model::unlogged::offsets::Offsets;
 use placement_model::{
-    BATCH_MAX, Command, ConfigChange, GroupChange, LAST_OUTAGE, NewAddress, Rejection,
-    STATE_MACHINE, Session,
+    BATCH_MAX, Command, ConfigChange, GroupChange, LAST_OUTAGE, NewAddress, STATE_MACHINE, Session,
 };
-use std::time::Duration;
-use tokio::time::Instant;
 
 /// The most groups whose state machine one report records, so that an upgraded fleet does not crowd out other writes.
 const RECORDS_PER_REPORT_MAX: usize = 128;
@@ -32,31 +28,14 @@ impl ShardReports<'_> {
     pub async fn report(
         self,
         session: &SessionName,
-        mut report: ShardReport,
+        report: ShardReport,
         addresses: Vec<NewAddress>,
     ) -> Result<bool> {
         let session = self.store.session(session).await?;
         let limiter = report.copies.is_some().then_some(session);
         self.leader.controller.note_copy_limiters(limiter);
-        report
-            .copies
-            .take_if(|_| !self.store.gate.is_enabled(Feature::COPY_LIMITS));
-        for (_, status) in report.shards.iter_mut().flatten() {
-            if status.restarts > 0 && !self.store.gate.is_enabled(Feature::RESTART_COUNTS) {
-                status.restarts = 0;
-            }
-        }
         let request = BrokerRequest::ReportShards(session, report.clone());
-        let recorded: Option<bool> = self
-            .leader
-            .ask_if_supported(session.node.cluster, request)
-            .await?;
-        let too_old = || {
-            Rejection::Waiting(
-                "the center's leader is of a version without shard reports".to_owned(),
-            )
-        };
-        let is_recorded = recorded.ok_or_else(too_old)?;
+        let is_recorded: bool = self.leader.ask(request).await?;
         // The shards then wait for the slow one, or for the next report.
         if let Err(error) = self.finish_handovers(session, &report).await {
             log::debug!("cannot finish single handovers: {error}");
@@ -90,7 +69,7 @@ impl ShardReports<'_> {
         Ok(())
     }
 
-    /// Records that a broker replicates asynchronously, as soon as the center has the data format for that.
+    /// Records that a broker replicates asynchronously.
     pub(crate) async fn declare_asynchronous(self, session: &SessionName) -> Result<()> {
         let session = self.store.session(session).await?;
         if self.store.local().read(|state| {
@@ -100,11 +79,9 @@ impl ShardReports<'_> {
         }) {
             return Ok(());
         }
-        if self.store.enable(Feature::ASYNCHRONOUS_REPLICAS).await {
-            self.store
-                .change(Command::MarkAsynchronous(session))
-                .await?;
-        }
+        self.store
+            .change(Command::MarkAsynchronous(session))
+            .await?;
         Ok(())
     }
 
@@ -126,9 +103,6 @@ impl ShardReports<'_> {
             })
         });
         let store = self.store.briefly();
-        if groups.is_empty() || !store.enable(Feature::GROUP_SETTINGS).await {
-            return Ok(());
-        }
         let changes = groups
             .into_iter()
             .take(RECORDS_PER_REPORT_MAX)
@@ -206,19 +180,9 @@ impl ShardReports<'_> {
         let (Some(statuses), revision) = (&report.shards, report.revision) else {
             return Ok(());
         };
-        // Version 0.2.0 supports stops of up to a lease, so these must not end the way back to it.
-        let quick_ms = if self.store.gate.is_enabled(Feature::SINGLE_HANDOVERS) {
-            0
-        } else {
-            self.leader.lease_times().lease.into()
-        };
-        let stops = statuses.values().map(|status| status.stopping_ms);
-        let newest_slow = stops.filter(|stop_ms| *stop_ms > quick_ms).min();
-        let Some(began) = newest_slow
-            .and_then(|stop_ms| Instant::now().checked_sub(Duration::from_millis(stop_ms)))
-        else {
+        if statuses.values().all(|status| status.stopping_ms == 0) {
             return Ok(());
-        };
+        }
         let stopped: Vec<ShardId> = self.store.local().read(|state| {
             let pending = state.plain_handovers_from(from, revision);
             pending
@@ -226,10 +190,6 @@ impl ShardReports<'_> {
                 .collect()
         });
         for shards in stopped.chunks(BATCH_MAX).map(<[_]>::to_vec) {
-            self.store
-                .gate
-                .require_since(Feature::SINGLE_HANDOVERS, Some(began), self.store.deadline)
-                .await?;
             self.store
                 .change(Command::FinishHandovers {
                     from,
@@ -241,13 +201,10 @@ impl ShardReports<'_> {
         Ok(())
     }
 
-    /// What a shard's leader has reported; empty if the center's leader is too old to know.
+    /// What a shard's leader has reported.
     pub async fn offsets(self, cluster: &ClusterName, id: ShardId) -> Result<Offsets> {
-        let cluster = self.store.known_cluster(cluster).await?;
-        let found = self
-            .leader
-            .ask_if_supported(cluster, BrokerRequest::Offsets(id));
-        Ok(found.await?.unwrap_or_default())
+        self.store.known_cluster(cluster).await?;
+        self.leader.ask(BrokerRequest::Offsets(id)).await
     }
 
     /// What has been reported so far.

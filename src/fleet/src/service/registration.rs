@@ -8,7 +8,6 @@ use super::store::{Dependents, Store};
 use crate::controller::BrokerRequest;
 use data_path::audit::Line;
 use data_path::error::ServiceError;
-use data_path::members::features::Feature;
 use data_path::raft::Caller;
 use placement_model::entity::{
     Caps, ClusterId, IdentityClaim, Liveness, Node, NodeEpoch, NodeId, NodeKey,
@@ -99,18 +98,7 @@ impl Registration<'_> {
                 .await;
         }
         let command = Command::RegisterNode(placement_model::Registration {
-            identity: claim.filter(|_| !cluster_uuid.is_empty()).map(Box::new),
-            // Listeners raise the data format anyway.
-            compares_logs: described.compares_logs
-                && (!described.listeners.is_empty()
-                    || self.store.gate.is_enabled(Feature::COMPARED_LOGS)),
-            seals_shards: described.seals_shards
-                && (!described.listeners.is_empty()
-                    || self
-                        .store
-                        .gate
-                        .is_soon_enabled(Feature::ELASTIC_GROUPS)
-                        .await),
+            identity: claim.map(Box::new),
             ..described
         });
         let ((epoch, liveness), revision) = self.store.propose(command).await?;

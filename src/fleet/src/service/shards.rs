@@ -8,7 +8,6 @@ use super::store::Store;
 use super::{Page, Result, Versioned};
 use data_path::audit::audit_change;
 use data_path::error::ServiceError;
-use data_path::members::features::Feature;
 use placement_model::entity::{ClusterId, GroupId, Move, NodeId, NodeKey, Shard, ShardId};
 use placement_model::unlogged::health::Readiness;
 use placement_model::unlogged::load::LoadExplanation;
@@ -172,14 +171,7 @@ impl Shards<'_> {
         leader: &SessionName,
         report: impl FnOnce(Session) -> Command,
     ) -> Result<Versioned<u64>> {
-        let command = match report(self.store.session(leader).await?) {
-            Command::ReplaceIsr(report)
-                if !self.store.gate.is_enabled(Feature::VOIDED_PROPOSALS) =>
-            {
-                Command::ReportIsr(report)
-            }
-            command => command,
-        };
+        let command = report(self.store.session(leader).await?);
         self.store.propose(command).await
     }
 

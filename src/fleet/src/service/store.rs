@@ -1,17 +1,15 @@
 //! Access to the placement state. Commands go through the leader like other writes; reads use this member's state.
 
 use super::Placement;
-use super::leader::Leader;
 use super::names::{ClusterName, SessionName, ShardName};
 use super::{Result, Versioned};
 use consensus::StateMachine;
 use data_path::audit::audit_change;
 use data_path::error::{Outcome, ServiceError};
-use data_path::members::features::{Feature, Gate};
+use data_path::members::formats::Gate;
 use data_path::raft::reply::{FromReply, replies, typed};
 use data_path::raft::{Deadline, Interrupted, Raft};
 use placement_model::entity::*;
-use placement_model::unlogged::edit::PartialUpdate;
 use placement_model::{Command, Reply, Session, State};
 use state::machine::{self, Machine};
 use state::placement::{PlacementReader, PlacementReply};
@@ -117,9 +115,7 @@ impl<'a> Store<'a> {
         command: Command,
     ) -> Result<Versioned<T>> {
         self.local().read(|state| state.check_growth(&command))?;
-        if let Some(preamble) = self.local().read(|state| state.plan_preamble(&command))
-            && self.gate.is_enabled(Feature::LASTING_PLANS)
-        {
+        if let Some(preamble) = self.local().read(|state| state.plan_preamble(&command)) {
             Box::pin(
                 self.raft
                     .write(machine::encode_placement(&preamble), self.deadline),
@@ -127,10 +123,10 @@ impl<'a> Store<'a> {
             .await?;
         }
         let encoded = machine::encode_placement(&command);
-        let feature = Feature::of_format(Machine::data_format(&encoded));
-        if !self.gate.is_enabled(feature) {
-            self.require(feature).await?;
-            // Even a rejected command would raise the format and end rollbacks, so it is tried on a copy first.
+        let format = Machine::data_format(&encoded);
+        if !self.gate.is_open_for(format) {
+            Box::pin(self.gate.require(format, self.deadline)).await?;
+            // Even a rejected command would raise the format and end downgrades, so it is tried on a copy first.
             self.dry_run(command)?;
         }
         accepted(self.raft.propose(encoded, self.deadline).await?)
@@ -145,22 +141,6 @@ impl<'a> Store<'a> {
         }
     }
 
-    /// Makes a partial update, and returns its revision. It is atomic unless the leader runs version 0.3.0 or older.
-    pub(super) async fn update(
-        self,
-        leader: Leader<'_>,
-        cluster: ClusterId,
-        update: PartialUpdate,
-    ) -> Result<u64> {
-        match leader.update(cluster, &update).await? {
-            Some(reply) => Ok(accepted::<()>(reply)?.1),
-            None => {
-                let (command, _) = self.read(|state| Ok(update.command(state)?)).await?;
-                self.change(command).await
-            }
-        }
-    }
-
     /// Makes assignment shards wait for room, if they could exceed a cap once there are `added` more. If that fails,
     /// the request goes on, and the next one tries again.
     pub(super) async fn enforce_caps(self, cluster: ClusterId, added: u32) {
@@ -170,11 +150,7 @@ impl<'a> Store<'a> {
         {
             return;
         }
-        let store = self.briefly();
-        let enforcing = async {
-            store.require(Feature::ENFORCED_CAPS).await?;
-            store.change(Command::EnforceCaps(cluster)).await
-        };
+        let enforcing = self.briefly().change(Command::EnforceCaps(cluster));
         if let Err(reason) = Box::pin(enforcing).await {
             log::warn!(
                 "failovers in cluster {} can exceed caps: {reason}",
@@ -226,24 +202,11 @@ impl<'a> Store<'a> {
             Interrupted::Stopping => ServiceError::Stopping(Outcome::Unknown),
         })
     }
-
-    /// See [`Gate::require`].
-    pub async fn require(self, feature: Feature) -> Result<()> {
-        self.gate.require(feature, self.deadline).await
-    }
-
-    /// See [`Gate::allows`].
-    pub async fn allows(self, feature: Feature) -> bool {
-        self.gate.allows(feature, self.deadline).await
-    }
-
-    /// Whether [`Gate::enable`] succeeds.
-    pub(super) async fn enable(self, feature: Feature) -> bool {
-        self.gate.enable(feature, None, self.deadline).await.is_ok()
-    }
 }
 
-fn accepted<T: FromReply<Reply, Placement>>(placed: PlacementReply) -> Result<Versioned<T>> {
+pub(super) fn accepted<T: FromReply<Reply, Placement>>(
+    placed: PlacementReply,
+) -> Result<Versioned<T>> {
     match placed.reply {
         Reply::Refused(rejection) => Err(rejection.into()),
         reply => Ok((typed(reply)?, placed.revision)),

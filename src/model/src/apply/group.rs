@@ -413,7 +413,7 @@ impl NewGroup {
     ///
     /// # Errors
     /// When the policy or the shard count is invalid.
-    pub fn into_single_replica(self, source: NodeId) -> Result<NewGroup, Rejection> {
+    fn into_single_replica(self, source: NodeId) -> Result<NewGroup, Rejection> {
         if self.options.is_elastic {
             return Err(Rejection::Invalid(
                 "an elastic group starts empty, and cannot adopt data".to_owned(),

@@ -147,7 +147,7 @@ impl State {
         }
     }
 
-    /// Checks a command before it is proposed, because version 0.5.0 would apply it anyway.
+    /// Checks a command before it is proposed, because `apply` must accept what old logs contain.
     ///
     /// # Errors
     /// If it gives the consumer groups of a topic too many shards.

@@ -40,11 +40,6 @@ impl Identities {
 }
 
 impl State {
-    /// Whether any cluster has an identity. If so, every member of the center understands these records.
-    pub fn has_identities(&self) -> bool {
-        !self.identities.clusters.is_empty()
-    }
-
     /// The identity of a cluster.
     pub fn cluster_identity(&self, id: ClusterId) -> Option<&ClusterIdentity> {
         self.identities.clusters.get(&id)

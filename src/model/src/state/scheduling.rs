@@ -37,12 +37,6 @@ impl Scheduling {
 }
 
 impl State {
-    /// Whether any load record or group option exists. If so, every member of the center understands them.
-    pub fn has_scheduling_records(&self) -> bool {
-        !self.scheduling.clusters.is_empty()
-            || self.groups().any(|group| group.options != DEFAULT_OPTIONS)
-    }
-
     /// The mode and rules of a group; the defaults if it is unknown.
     #[inline]
     pub fn options(&self, group: GroupId) -> &GroupOptions {

@@ -12,7 +12,7 @@ pub enum CrashSign {
     Restarted(Session),
     /// A broker has lost its peers.
     Reported(CrashReport),
-    /// These are all the peers that are silent to a broker. Version 0.7.0 cannot decode this sign.
+    /// These are all the peers that are silent to a broker.
     Silent(CrashReport),
 }
 

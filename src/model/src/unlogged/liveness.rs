@@ -59,6 +59,6 @@ pub struct LastHeartbeat {
 pub struct ExpiredLease {
     /// The broker.
     pub session: Session,
-    /// Whether `fence_percent` is holding back the broker's fence. Only Raft leaders of version 0.3.0 or older do that.
+    /// Always false. The layout of the message between members has it.
     pub frozen: bool,
 }

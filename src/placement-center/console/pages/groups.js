@@ -22,17 +22,6 @@ import { dataFigures, loadData, partitionSection, sizeColumn } from './topic.js'
 /** Shards of an assignment group whose owners its panel names. */
 const OWNERS_LISTED = 12;
 
-/** Calls `read` with `parameters`, and again without them if a member older than 0.8.0 refuses them. */
-async function withNewer(parameters, read) {
-    try {
-        const answer = await read(parameters);
-        if (answer.error?.code !== 'bad_request') return answer;
-    } catch (error) {
-        if (error.code !== 'bad_request') throw error;
-    }
-    return read('');
-}
-
 export default {
     title: 'Topics',
     ofBrokers: true,
@@ -43,8 +32,8 @@ export default {
         const readAll = (more) => visit.all(`${visit.cluster}/groups${more}`, 'groups');
         const readChosen = (more) => visit.look(`${visit.cluster}${path`/groups/${group}`}?data=true${more}`);
         const [groups, chosen, { intents = [] }] = await Promise.all([
-            group ? readAll('') : withNewer('?size=true', readAll),
-            group && withNewer('&warnings=true', readChosen),
+            readAll(group ? '' : '?size=true'),
+            group && readChosen('&warnings=true'),
             visit.look(`${visit.cluster}/intents`),
         ]);
         if (chosen?.mode === 'assignment') {

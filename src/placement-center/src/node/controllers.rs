@@ -23,21 +23,10 @@ pub(super) fn spawn_controllers(services: &Services, tasks: &mut Tasks, stop: &C
         ),
     );
     tasks.spawn("lease checkpoints", write_checkpoints(leases, stop.clone()));
-    tasks.spawn(
-        "balance",
-        run_balancer(
-            Arc::clone(&brokers),
-            Arc::clone(&services.members.gate),
-            stop.clone(),
-        ),
-    );
+    tasks.spawn("balance", run_balancer(Arc::clone(&brokers), stop.clone()));
     tasks.spawn(
         "load",
-        run_load_balancer(
-            Arc::clone(&brokers),
-            Arc::clone(&services.members.gate),
-            stop.clone(),
-        ),
+        run_load_balancer(Arc::clone(&brokers), stop.clone()),
     );
     tasks.spawn(
         "proof of leadership",

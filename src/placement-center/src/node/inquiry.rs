@@ -1,7 +1,7 @@
 //! What the servers of a set ask each other over the peer port, and how a running member responds.
 //!
 //! An inquiry travels as JSON in a join call, which needs the cluster token but neither a membership nor the cluster's
-//! id. No JSON text is a valid join request, so version 0.3.0 refuses an inquiry without acting on it.
+//! id. No JSON text is a valid join request.
 
 use bytes::Bytes;
 use control_plane::Http;

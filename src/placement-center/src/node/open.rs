@@ -41,7 +41,7 @@ pub(super) async fn open(
     let (directory, stores) = blocking(config.clone(), |config| {
         let (directory, stores) = open_stores(&config)?;
         if config.force_new_cluster {
-            consensus::force_new_cluster_with_command(
+            consensus::force_new_cluster(
                 config.node_id,
                 &directory,
                 &stores,
@@ -103,8 +103,9 @@ fn open_stores(config: &Config) -> Result<(DataDir, Stores), StartError> {
         state_families: machine::FAMILIES,
         block_cache_bytes: config.storage.block_cache_bytes,
         write_buffer_bytes: config.storage.write_buffer_bytes,
+        open_files_max: config.storage.open_files_max,
     };
-    DataDir::open_with_file_limit(&config.data_path, &options, config.storage.open_files_max)
+    DataDir::open(&config.data_path, &options)
         .and_then(|(directory, stores)| {
             // A restored directory has an identity.
             if directory.identity().is_none() {

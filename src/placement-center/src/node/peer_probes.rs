@@ -128,14 +128,13 @@ async fn probe(raft: &Raft, member: u64) -> Option<(Reading, Duration)> {
     raft.peers.request(member, CLOCK, &[]).await.ok()?.ok()?;
     let sent = Instant::now();
     let response = raft.peers.request(member, CLOCK, &[]).await.ok()?.ok()?;
-    // A release before 0.3.0 responds with nothing, and is assumed to agree.
     let mut times = response
         .as_chunks()
         .0
         .iter()
         .copied()
         .map(u64::from_be_bytes);
-    let wall_ms = times.next();
+    let wall_ms = times.next()?;
     // Only a leader adds its log time.
     if let Some(time_ms) = times
         .next()
@@ -144,7 +143,7 @@ async fn probe(raft: &Raft, member: u64) -> Option<(Reading, Duration)> {
         raft.handle.set_leader_time(time_ms);
     }
     let reading = Reading {
-        wall_ms: wall_ms.unwrap_or_else(|| raft.handle.wall_ms()),
+        wall_ms,
         at: Instant::now(),
     };
     Some((reading, sent.elapsed()))

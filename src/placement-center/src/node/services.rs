@@ -22,10 +22,10 @@ use data_path::server::origin::Origins;
 use data_path::watch::WatchService;
 use fleet::controller::Controller;
 use fleet::service::Placement;
-use native_api::coordination_service_server::CoordinationServiceServer;
 use protocol::etcdserverpb::auth_server::AuthServer;
 use protocol::etcdserverpb::cluster_server::ClusterServer;
 use protocol::etcdserverpb::maintenance_server::MaintenanceServer;
+use protocol::placement::v1::coordination_service_server::CoordinationServiceServer;
 use state::watch::Hub;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -65,7 +65,7 @@ impl Services {
             config,
         ));
         let auth = Arc::new(AuthService {
-            gate: Arc::clone(&members.gate),
+            admin: Arc::clone(&parts.admin),
             raft: raft(),
             passwords: Passwords::default(),
             jwt: parts.jwt,
@@ -78,7 +78,6 @@ impl Services {
         });
         let kv = Arc::new(KvService {
             raft: raft(),
-            gate: Arc::clone(&members.gate),
             leases: Arc::clone(&lease),
         });
         let placement = Arc::new(Placement {

@@ -196,7 +196,7 @@ fn serve(
     );
     tasks.spawn("promotion", promoting);
     tasks.spawn(
-        "feature gate",
+        "initial data format",
         Arc::clone(&services.members.gate).run(stop.clone()),
     );
     spawn_controllers(&services, &mut tasks, &stop);
@@ -438,7 +438,7 @@ fn cluster(
         heartbeat: config.raft.heartbeat,
         started: tokio::time::Instant::now(),
         watches: OnceLock::new(),
-        initial_format: data_path::members::features::initial_format(config),
+        initial_format: config.storage.initial_format,
         removed: CancellationToken::new(),
         formed: CancellationToken::new(),
         is_peer_port_open: !config.cluster_token.is_required() && !config.tls.peer.is_set(),

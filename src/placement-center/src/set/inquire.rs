@@ -1,7 +1,7 @@
 //! Asks the other servers of the set over their peer ports.
 
+use super::SetMember;
 use super::decide::Peer;
-use super::{SetMember, notices};
 use crate::node::inquiry::{Inquiry, Report, ServerState, encode};
 use anyhow::{Context, Result, bail, ensure};
 use futures::future::join_all;
@@ -44,10 +44,7 @@ impl SetMember {
     }
 
     async fn state_of(&self, settings: &Settings, address: &str) -> Result<Peer> {
-        let Some(report) = call(settings, address, None).await? else {
-            ensure!(self.pod.is_some(), "its version is older than 0.4.0");
-            return Ok(notices::state_of(address).await);
-        };
+        let report = call(settings, address, None).await?;
         Ok(match report.state {
             ServerState::Empty { first } if first == self.config.set.members[0] => {
                 report.refusal.map_or(Peer::Empty, |_| Peer::BackedUp)
@@ -67,32 +64,12 @@ impl SetMember {
         settings: &Settings,
         through: &str,
     ) -> Result<()> {
-        match call(settings, through, Some(self.address.clone())).await? {
-            Some(Report {
-                refusal: Some(reason),
-                ..
-            }) => bail!(reason),
-            Some(_) => {}
-            // The join may work all the same, because there may be no predecessor.
-            None => {
-                if let Err(error) = notices::remove_member(through, &self.address).await {
-                    let alias = &self.config.node_alias;
-                    log::warn!(
-                        "{error:#}; if the join is refused, run: placement-ctl member remove {alias}"
-                    );
-                }
-            }
-        }
-        Ok(())
+        let report = call(settings, through, Some(self.address.clone())).await?;
+        report.refusal.map_or(Ok(()), |reason| bail!(reason))
     }
 }
 
-/// Returns `None` if the server proves the token but predates inquiries.
-async fn call(
-    settings: &Settings,
-    address: &str,
-    replaces: Option<String>,
-) -> Result<Option<Report>> {
+async fn call(settings: &Settings, address: &str, replaces: Option<String>) -> Result<Report> {
     let time = if replaces.is_some() {
         REMOVAL_TIME
     } else {
@@ -104,9 +81,7 @@ async fn call(
     });
     let sockets = network::lookup(address).await.context("not in DNS")?;
     let response = timeout(time, Box::pin(peer::inquire(settings, &sockets, inquiry))).await;
-    let Ok(report) = serde_json::from_slice::<Report>(&response.context("no response")??) else {
-        return Ok(None);
-    };
+    let report: Report = serde_json::from_slice(&response.context("no response")??)?;
     ensure!(report.from == address, "{} responds there", report.from);
-    Ok(Some(report))
+    Ok(report)
 }

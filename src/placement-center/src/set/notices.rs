@@ -1,14 +1,11 @@
 //! What containers exchange outside the peer port, with those that cannot use inquiries: probes, the chart's prune Job
-//! and a restore have no cluster token, and pods of version 0.3.0 know only plain HTTP. Those pods compare the texts of
-//! the notices, which therefore cannot change. No notice can make this version bootstrap a cluster.
+//! and a restore have no cluster token. No notice can make a server bootstrap a cluster.
 
 use super::SetMember;
-use super::decide::{Peer, Presence};
-use super::pod::{GRPC_PORT, METRICS_PORT};
-use anyhow::{Context, Result, ensure};
+use super::decide::Presence;
+use super::pod::METRICS_PORT;
 use bytes::Bytes;
 use config::host_of;
-use control_plane::members::MembersView;
 use futures::future::join_all;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Empty, Full, Limited};
@@ -20,7 +17,6 @@ use parking_lot::Mutex;
 use std::future::{pending, ready};
 use std::io;
 use std::net::IpAddr;
-use std::process::Command;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::time::timeout;
@@ -85,47 +81,6 @@ async fn presence(address: &str) -> Presence {
         Some(_) if is_stopping(address).await => Presence::Stopping,
         Some(_) => Presence::Running,
     }
-}
-
-/// The state of a pod of version 0.3.0.
-pub(super) async fn state_of(address: &str) -> Peer {
-    match get(address, METRICS_PORT, "/readyz").await {
-        Some((StatusCode::OK, _)) if is_stopping(address).await => Peer::Stopping,
-        Some((StatusCode::OK, _)) => Peer::Ready,
-        _ => Peer::Unknown,
-    }
-}
-
-/// Removes the member at `address` through a pod of version 0.3.0, with the credentials of `placement-ctl`. It is
-/// removed by its id, so that a cached DNS record cannot remove a member of another cluster.
-pub(super) async fn remove_member(through: &str, address: &str) -> Result<()> {
-    let endpoint = format!("--endpoint={}:{GRPC_PORT}", host_of(through));
-    let address = address.to_owned();
-    let run = move |words: &[&str]| {
-        let output = Command::new("placement-ctl")
-            .args([&endpoint, "--output=json", "member"])
-            .args(words)
-            .output();
-        let output = output.context("run placement-ctl")?;
-        ensure!(
-            output.status.success(),
-            "{}",
-            String::from_utf8_lossy(&output.stderr).trim_end()
-        );
-        Ok(output.stdout)
-    };
-    let remove = move || {
-        let view: MembersView = serde_json::from_slice(&run(&["list"])?)?;
-        match view
-            .members
-            .iter()
-            .find(|member| member.peer_address == address)
-        {
-            Some(member) => run(&["remove", &member.id.to_string()]).map(drop),
-            None => Ok(()),
-        }
-    };
-    tokio::task::spawn_blocking(remove).await?
 }
 
 /// Responds with 503 and the text that `failure` returns for the path, or with 200 if it returns none.

@@ -15,7 +15,7 @@ use storage::DataDir;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-pub(super) const GRPC_PORT: u16 = 8871;
+const GRPC_PORT: u16 = 8871;
 const PEER_PORT: u16 = 8872;
 const HTTP_PORT: u16 = 8971;
 pub(super) const METRICS_PORT: u16 = 8973;

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use storage::DataDir;
 use tempfile::NamedTempFile;
 
-/// Holds the [`Enrollment`]. After a rollback, version 0.3.0 reads it as the server's configuration file.
+/// Holds the [`Enrollment`].
 const ENROLLMENT: &str = "member.toml";
 /// The last data directory that the cluster rejected.
 const RETIRED: &str = "retired";

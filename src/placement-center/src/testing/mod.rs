@@ -62,6 +62,7 @@ const OPEN: OpenOptions = OpenOptions {
     state_families: machine::FAMILIES,
     block_cache_bytes: 8 << 20,
     write_buffer_bytes: 8 << 20,
+    open_files_max: None,
 };
 
 pub(crate) const CLUSTER_ID: u64 = 0xc1;
@@ -152,7 +153,7 @@ impl Fixture {
             started: tokio::time::Instant::now(),
             watches: std::sync::OnceLock::new(),
             audit_log: Arc::new(FacadeLevel),
-            initial_format: storage::FORMAT_MIN,
+            initial_format: storage::FORMAT_BASE,
             removed: CancellationToken::new(),
         };
         let stop = CancellationToken::new();
@@ -220,8 +221,7 @@ impl Fixture {
             stop.child_token(),
         );
         server.spawn(async move { registry_controller.await.unwrap() });
-        let gate = Arc::clone(&services.members.gate);
-        let balancer = run_load_balancer(brokers.clone(), gate, stop.child_token());
+        let balancer = run_load_balancer(brokers.clone(), stop.child_token());
         server.spawn(async move { balancer.await.unwrap() });
         let controller = run_controller(Arc::clone(&services.placement), stop.child_token());
         server.spawn(async move { controller.await.unwrap() });

@@ -1,10 +1,11 @@
 //! Opens a connection to a member, and recognizes an address that is a client port instead of a peer port.
 
 use super::connection::{Connection, Local};
+use super::grpc::{self, ConnectError};
 use super::handshake::{HANDSHAKE_TIME, Refused};
-use super::negotiation;
+use super::outdated::OutdatedVersion;
 use super::snapshot::STALL_TIME;
-use crate::encryption::{Revocation, TlsMismatch};
+use crate::encryption::TlsMismatch;
 use crate::socket::{Socket, prepare};
 use protocol::placement::internal::v1::peer_hello::Purpose;
 use std::io;
@@ -12,9 +13,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-/// How long a handshake runs before the port is probed, and how long the probe may take.
+/// How long the probe of a port may take.
 const PROBE_TIME: Duration = Duration::from_secs(2);
 /// Both client ports respond to this, with HTTP or with a TLS alert.
 const PROBE: &[u8] = b"GET /version HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
@@ -24,6 +25,8 @@ pub(super) const WRONG_PORT: &str =
 /// The error of a node without TLS for a port that responds with a TLS alert.
 const EXPECTS_TLS: &str = "this port expects TLS: it is a gRPC or HTTP port, not a peer port, or the member has \
                            tls.peer_cert and this node does not";
+/// How the peer port of version 0.1.0, which has no gRPC, begins every connection: the length of its challenge.
+const FIRST_RELEASE_START: [u8; 4] = 35_u32.to_le_bytes();
 
 /// Looks the address up, connects, and completes the handshake.
 pub(super) async fn connect(
@@ -73,15 +76,22 @@ impl<'a> Call<'a> {
         stream: TcpStream,
     ) -> Result<(Connection, SocketAddr), Refused> {
         let socket = stream.peer_addr()?;
-        let negotiating = Box::pin(negotiation::connect(self, stream, socket));
-        match timeout(HANDSHAKE_TIME, negotiating).await {
-            Ok(Ok(connection)) => Ok((connection.counted(self.local.traffic(self.to)), socket)),
-            Ok(Err(Refused::Io(error)))
-                if error.kind() == io::ErrorKind::InvalidData && !self.is_callback =>
-            {
-                Err(self.probe(socket).await.unwrap_or(Refused::Io(error)))
+        match timeout(HANDSHAKE_TIME, Box::pin(self.greet(stream, socket))).await {
+            Ok(Ok(connection)) => {
+                self.local.outdated.remove(self.to);
+                Ok((connection.counted(self.local.traffic(self.to)), socket))
             }
-            Ok(Err(refused)) => Err(refused),
+            Ok(Err(ConnectError::NoResponse(error))) if !self.is_callback => Err(self
+                .probe(socket, &error)
+                .await
+                .unwrap_or(Refused::Io(error))),
+            Ok(Err(ConnectError::NoResponse(error))) => Err(error.into()),
+            Ok(Err(ConnectError::Refused(refused))) => {
+                if let Refused::Outdated(version) = &refused {
+                    self.local.outdated.insert(self.to, version.clone());
+                }
+                Err(refused)
+            }
             Err(_) => {
                 let reason = format!("connected, but no handshake within {HANDSHAKE_TIME:?}");
                 Err(io::Error::new(io::ErrorKind::TimedOut, reason).into())
@@ -106,29 +116,32 @@ impl<'a> Call<'a> {
         Ok(stream)
     }
 
-    /// Performs the TLS handshake if TLS is configured, and watches the member's certificate.
-    pub(super) async fn secure(&self, stream: TcpStream) -> io::Result<(Socket, Revocation)> {
+    /// Performs the TLS handshake if TLS is configured, and then that of the members.
+    async fn greet(
+        &self,
+        stream: TcpStream,
+        address: SocketAddr,
+    ) -> Result<Connection, ConnectError> {
         let settings = &self.local.settings;
         let socket = match &settings.tls {
-            Some(tls) => tls.connect(stream, self.to).await?,
+            Some(tls) => tls
+                .connect(stream, self.to)
+                .await
+                .map_err(ConnectError::NoResponse)?,
             None => Socket::Plain(stream),
         };
         let revoked = settings.revocation(&socket);
-        Ok((socket, revoked))
+        let connection = grpc::connect(socket, address, self).await?;
+        Ok(connection.until_revoked(revoked))
     }
 
-    /// Probes a port that sends no challenge of protocol 1: an HTTP or TLS port waits for a request instead. A port
-    /// that has completed a member's TLS handshake is the right one, and would log the probe as a caller without TLS.
-    pub(super) async fn probe_silent_port(&self, socket: SocketAddr) -> Option<Refused> {
-        if self.local.settings.tls.is_some() {
-            return None;
+    /// Sends an HTTP request on a second connection, after the first has ended in `failure`. Returns an error if the
+    /// response shows what the port is.
+    async fn probe(&self, socket: SocketAddr, failure: &io::Error) -> Option<Refused> {
+        // A port that speaks TLS as it should would log the request as a caller without TLS.
+        if self.local.settings.tls.is_some() && failure.kind() != io::ErrorKind::InvalidData {
+            return self.probe_certificate(socket).await;
         }
-        sleep(PROBE_TIME).await;
-        self.probe(socket).await
-    }
-
-    /// Sends an HTTP request on a second connection; returns an error if the response shows what the port is.
-    pub(super) async fn probe(&self, socket: SocketAddr) -> Option<Refused> {
         let exchange = async {
             let mut stream = TcpStream::connect(socket).await?;
             stream.write_all(PROBE).await?;
@@ -140,9 +153,23 @@ impl<'a> Call<'a> {
             io::Error::other(WRONG_PORT)
         } else if network::tls::is_alert(&start) && self.local.settings.tls.is_none() {
             io::Error::other(TlsMismatch::new(EXPECTS_TLS))
+        } else if start.starts_with(&FIRST_RELEASE_START) {
+            return Some(OutdatedVersion("0.1.0".to_owned()).into());
         } else {
             return None;
         };
         Some(error.into())
+    }
+
+    /// Returns an error if the port rejects this node's certificate. In TLS 1.3, that alert follows the handshake, and
+    /// a caller that writes first may see only a closed connection.
+    async fn probe_certificate(&self, socket: SocketAddr) -> Option<Refused> {
+        let tls = self.local.settings.tls.as_ref()?;
+        let reading = async {
+            let stream = TcpStream::connect(socket).await?;
+            tls.connect(stream, self.to).await?.read_u8().await
+        };
+        let error = timeout(PROBE_TIME, reading).await.ok()?.err()?;
+        TlsMismatch::reason_of(&error).map(|_| error.into())
     }
 }

@@ -5,7 +5,7 @@ use super::connection::Local;
 use super::handshake::{HANDSHAKE_TIME, Hello};
 use super::port::{Origin, Port};
 use super::settings::Settings;
-use super::{Answer, HandshakeRejection, Host, grpc, v1};
+use super::{Answer, HandshakeRejection, Host, grpc};
 use crate::ClusterToken;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -74,8 +74,8 @@ pub(super) fn origin() -> Arc<Origin> {
     })
 }
 
-/// Feeds the input to both sides of both protocols and to their decoders. If the first byte is 0 the rest is used raw;
-/// otherwise it is split into pieces, which each protocol puts into its frames.
+/// Feeds the input to both sides of a connection and to the decoders. If the first byte is 0 the rest is used raw;
+/// otherwise it is split into pieces, which are put into frames.
 pub fn peers(bytes: &[u8]) {
     let Some((kind, rest)) = bytes.split_first() else {
         return;
@@ -87,7 +87,6 @@ pub fn peers(bytes: &[u8]) {
         let (inbox, _group) = consensus::peer_channel();
         let (local, state) = (Local::new(settings()), storage::memory_stores(&[]).state);
         let port = Arc::new(Port::new(Arc::new(local), tripwire.clone(), inbox, state));
-        v1::fuzzing::run(&port, *kind == 0, rest).await;
         Box::pin(grpc::fuzzing::run(&port, *kind == 0, rest)).await;
     });
     let is_tripped = tripwire.0.load(Ordering::Relaxed);

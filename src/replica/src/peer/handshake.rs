@@ -1,9 +1,9 @@
-//! Both sides of the peer handshake: identification and proof of the cluster token. The protocols carry its messages.
+//! Both sides of the peer handshake: identification and proof of the cluster token. `grpc` carries its messages.
 
 use super::HandshakeRejection;
-use super::connection::Protocol;
 use super::dial::Call;
 use super::dismissal::Dismissal;
+use super::outdated::OutdatedVersion;
 use super::proof::{NONCE_BYTES, Proof};
 use super::reception::NO_MEMBER;
 use super::settings::{Settings, random};
@@ -15,6 +15,8 @@ use protocol::placement::internal::v1::{
 use std::io;
 use std::time::Duration;
 
+/// The version of the peer protocol.
+pub(super) const PROTOCOL: u32 = 2;
 /// Handshake timeout.
 pub(super) const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
 /// Maximum message size before authentication, and of a join request.
@@ -55,19 +57,12 @@ pub enum Refused {
         /// The human-readable reason.
         reason: String,
     },
+    /// The responding peer has a version that cannot run beside this one.
+    #[error("{0}")]
+    Outdated(#[from] OutdatedVersion),
     /// This side rejected the responding peer.
     #[error("{0}")]
     ByUs(String),
-    /// This side rejected an incoming peer, whose identity may be unverified.
-    #[error("node {from}: {reason}")]
-    Visitor {
-        /// The member id that it claims.
-        from: u64,
-        /// The cluster id that it claims.
-        cluster: u64,
-        /// The reason.
-        reason: String,
-    },
 }
 
 /// The error of a caller that did not authenticate in time.
@@ -78,24 +73,19 @@ pub(super) fn timed_out() -> io::Error {
 /// The connecting side of a handshake.
 pub(super) struct Greeting<'a> {
     settings: &'a Settings,
-    protocol: Protocol,
     nonce: [u8; NONCE_BYTES],
     /// The message to send.
     pub(super) proven: PeerProvenHello,
 }
 
 impl<'a> Greeting<'a> {
-    /// Responds to the accepting side's challenge. The hello offers `protocol` only.
-    pub(super) fn new(
-        call: &Call<'a>,
-        protocol: Protocol,
-        challenge: &[u8],
-    ) -> io::Result<Greeting<'a>> {
+    /// Responds to the accepting side's challenge.
+    pub(super) fn new(call: &Call<'a>, challenge: &[u8]) -> io::Result<Greeting<'a>> {
         let settings = &call.local.settings;
         let nonce = random::<NONCE_BYTES>()?;
         let hello = PeerHello {
-            protocol_min: protocol.number(),
-            protocol_max: protocol.number(),
+            protocol_min: PROTOCOL,
+            protocol_max: PROTOCOL,
             cluster_id: settings.cluster_id,
             from: settings.node_id,
             to: call.to,
@@ -108,8 +98,7 @@ impl<'a> Greeting<'a> {
         let peer_address = call.own_address.to_owned();
         let address = PeerHelloAddress { peer_address };
         let support = PeerHelloSupport {
-            grpc: call.local.supports(Protocol::Grpc),
-            callback: protocol == Protocol::Grpc && !call.is_callback,
+            callback: !call.is_callback,
         };
         let hello = [
             hello.encode_to_vec(),
@@ -124,7 +113,6 @@ impl<'a> Greeting<'a> {
         };
         Ok(Greeting {
             settings,
-            protocol,
             nonce,
             proven,
         })
@@ -137,11 +125,10 @@ impl<'a> Greeting<'a> {
             let reason = "the peer does not know the cluster token";
             return Err(Refused::ByUs(reason.to_owned()));
         }
-        if welcome.protocol != self.protocol.number() {
+        if welcome.protocol != PROTOCOL {
             let reason = format!(
-                "the member chose version {} of the peer protocol on a connection of version {}",
-                welcome.protocol,
-                self.protocol.number()
+                "the member chose version {} of the peer protocol on a connection of version {PROTOCOL}",
+                welcome.protocol
             );
             return Err(Refused::ByUs(reason));
         }
@@ -233,7 +220,6 @@ pub(super) struct Rejected {
 /// Performs the accepting side of the handshake; `admit` makes the final decision.
 pub(super) fn accept(
     settings: &Settings,
-    protocol: Protocol,
     challenge: &[u8],
     proven: &PeerProvenHello,
     admit: impl FnOnce(&PeerHello, &Hello) -> Result<(), HandshakeRejection>,
@@ -249,7 +235,7 @@ pub(super) fn accept(
         .find(|token| proof.holds(token, &proven.proof));
     let token = proven_token.unwrap_or(&settings.token);
     let checked = if proven_token.is_some() {
-        check(settings, protocol, &message).map_err(HandshakeRejection::from)
+        check(settings, &message).map_err(HandshakeRejection::from)
     } else {
         // An unauthenticated peer learns nothing else.
         Err(OTHER_TOKEN.to_owned().into())
@@ -260,16 +246,16 @@ pub(super) fn accept(
     });
     match admitted {
         Ok((hello, purpose)) => {
-            let proof = Proof::accepting(&message.nonce, &proven.hello, protocol.number());
+            let proof = Proof::accepting(&message.nonce, &proven.hello, PROTOCOL);
             let welcome = PeerWelcome {
-                protocol: protocol.number(),
+                protocol: PROTOCOL,
                 proof: proof.make(token).into(),
             };
             Ok(Accepted {
                 hello,
                 purpose,
                 advertised: address.peer_address,
-                calls_back: support.callback && protocol == Protocol::Grpc,
+                calls_back: support.callback,
                 welcome,
             })
         }
@@ -294,19 +280,11 @@ pub(super) fn accept(
     }
 }
 
-pub(super) fn check(
-    settings: &Settings,
-    protocol: Protocol,
-    message: &PeerHello,
-) -> Result<(Hello, Purpose), String> {
-    let (protocol, min, max) = (
-        protocol.number(),
-        message.protocol_min,
-        message.protocol_max,
-    );
-    if !(min..=max).contains(&protocol) {
+pub(super) fn check(settings: &Settings, message: &PeerHello) -> Result<(Hello, Purpose), String> {
+    let (min, max) = (message.protocol_min, message.protocol_max);
+    if !(min..=max).contains(&PROTOCOL) {
         return Err(format!(
-            "unsupported peer protocol versions {min} to {max}; this connection uses {protocol}"
+            "unsupported peer protocol versions {min} to {max}; this connection uses {PROTOCOL}"
         ));
     }
     let purpose = Purpose::try_from(message.purpose).unwrap_or(Purpose::Unspecified);

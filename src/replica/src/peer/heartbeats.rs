@@ -4,7 +4,7 @@
 //! heartbeat also carries the newest read request, so the copies keep elections away and reads and leases going.
 
 use super::batch;
-use super::connection::{Local, Protocol};
+use super::connection::Local;
 use super::route::Destination;
 use consensus::Message;
 use futures::{StreamExt, stream};
@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 /// The least time between two copies. Every read round causes a heartbeat, and only the newest is copied.
 const COPY_INTERVAL: Duration = Duration::from_millis(50);
-/// The pause after a failure. A member of version 0.6.0 refuses every attempt.
+/// The pause after a failure.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The state of the task that sends the copies.
@@ -35,8 +35,7 @@ impl Heartbeats {
         let stop = self.stop.clone();
         let sending = async {
             while self.newest.changed().await.is_ok() {
-                let negotiated = self.destination.negotiated();
-                if negotiated.is_some_and(|link| link.protocol == Protocol::Grpc) {
+                if self.destination.negotiated().is_some() {
                     let ended = self.send().await;
                     log::debug!(target: super::LOG_TARGET, "heartbeats to node {}: {ended}", self.node_id);
                 }

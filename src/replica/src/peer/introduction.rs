@@ -20,8 +20,6 @@ use tokio::time::{sleep, timeout};
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause before a member that does not listen is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// The extra time to find out whether a port that has stayed silent expects TLS.
-const LAST_PROBE_TIME: Duration = Duration::from_millis(500);
 
 /// How an initial member has reacted to this server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,39 +106,30 @@ pub async fn contact(settings: &Settings, to: u64, address: &str, time: Duration
     };
     let local = Local::new(settings.clone());
     let call = Call::new(&local, to, Purpose::Messages);
-    let mut connected = None;
     let greeting = async {
         loop {
             match call.open(&sockets).await {
-                Ok(stream) => {
-                    connected = stream.peer_addr().ok();
-                    return call.handshake(stream).await;
-                }
+                Ok(stream) => return call.handshake(stream).await,
                 Err(_) => sleep(RETRY_PAUSE).await,
             }
         }
     };
     let refused = match timeout(time, greeting).await {
         Ok(Ok(_)) => return Reaction::Accepted,
-        Ok(Err(refused)) => Some(refused),
-        // A TLS port waits for a caller without TLS, and the handshake probes it only after a while.
-        Err(_) => match connected.filter(|_| settings.tls.is_none()) {
-            Some(socket) => timeout(LAST_PROBE_TIME, call.probe(socket))
-                .await
-                .ok()
-                .flatten(),
-            None => None,
-        },
+        Ok(Err(refused)) => refused,
+        Err(_) => return Reaction::Unknown,
     };
     match refused {
-        Some(Refused::Dismissed { dismissal, .. }) => Reaction::Dismissed(dismissal),
-        Some(Refused::ByPeer(refusal)) if refusal.reason.starts_with(OTHER_CLUSTER) => {
+        Refused::Dismissed { dismissal, .. } => Reaction::Dismissed(dismissal),
+        Refused::ByPeer(refusal) if refusal.reason.starts_with(OTHER_CLUSTER) => {
             Reaction::OtherCluster(refusal.reason)
         }
-        Some(Refused::ByPeer(refusal)) if refusal.reason == OTHER_TOKEN => Reaction::OtherToken,
-        Some(Refused::Io(error)) => {
+        Refused::ByPeer(refusal) if refusal.reason == OTHER_TOKEN => Reaction::OtherToken,
+        // It has accepted this server before it was itself refused.
+        Refused::Outdated(_) => Reaction::Accepted,
+        Refused::Io(error) => {
             TlsMismatch::reason_of(&error).map_or(Reaction::Unknown, Reaction::OtherTls)
         }
-        Some(_) | None => Reaction::Unknown,
+        Refused::ByPeer(_) | Refused::ByUs(_) => Reaction::Unknown,
     }
 }

@@ -184,16 +184,15 @@ impl Link {
                 changed = routes.changed() => if changed.is_ok() { continue } else { return },
             };
             let (address, connected_at) = (reached.address.clone(), Instant::now());
-            let protocol = reached.negotiated.protocol.name();
             let socket = reached.socket;
             if socket.is_none() {
-                log::info!(target: LOG_TARGET, "connected to node {node_id} by a callback, since {address} does not respond ({protocol})");
+                log::info!(target: LOG_TARGET, "connected to node {node_id} by a callback, since {address} does not respond");
             } else if address == route.recorded {
                 is_confirmed = true;
-                log::info!(target: LOG_TARGET, "connected to node {node_id} at {address} ({protocol})");
+                log::info!(target: LOG_TARGET, "connected to node {node_id} at {address}");
             } else {
                 let recorded = &route.recorded;
-                log::info!(target: LOG_TARGET, "connected to node {node_id} at {address} instead of {recorded} ({protocol})");
+                log::info!(target: LOG_TARGET, "connected to node {node_id} at {address} instead of {recorded}");
             }
             self.logged.lock().clear();
             self.reached.send_replace(Some(reached));
@@ -298,14 +297,12 @@ impl Link {
                 Err(refused) => refused,
             };
             let wait = match &refused {
-                Refused::Io(_) => backoff.failed(),
+                Refused::Io(_) | Refused::Outdated(_) => backoff.failed(),
                 Refused::Dismissed { dismissal, .. } => {
                     self.dismissals.notify(*dismissal);
                     backoff.refused()
                 }
-                Refused::ByPeer(_) | Refused::ByUs(_) | Refused::Visitor { .. } => {
-                    backoff.refused()
-                }
+                Refused::ByPeer(_) | Refused::ByUs(_) => backoff.refused(),
             };
             let reason = refused.to_string();
             self.warn(address, &reason);

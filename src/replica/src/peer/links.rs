@@ -1,6 +1,6 @@
 //! This member's outgoing links. They follow the membership and are fed by the Raft driver.
 
-use super::connection::{Local, Negotiated, Protocol};
+use super::connection::{Local, Negotiated};
 use super::dismissal::{Dismissal, Dismissals};
 use super::heartbeats::Heartbeats;
 use super::link::{Link, Queue};
@@ -219,15 +219,6 @@ impl Links {
 
     pub(super) fn negotiated(&self, member: u64) -> Option<Negotiated> {
         self.entries.lock().get(&member)?.destination.negotiated()
-    }
-
-    /// Whether any link is connected with `protocol`.
-    pub(super) fn use_protocol(&self, protocol: Protocol) -> bool {
-        let entries = self.entries.lock();
-        let mut links = entries
-            .values()
-            .filter_map(|it| it.destination.negotiated());
-        links.any(|link| link.protocol == protocol)
     }
 
     /// Sends a snapshot on a connection of its own; false if the member is not known.

@@ -3,8 +3,7 @@
 //! Owns the sockets, the handshake and the per-peer resource limits. The [`Host`] interprets requests, and `consensus`
 //! interprets Raft messages.
 //!
-//! Links, requests and snapshots exchange batches and do not know the protocol. `grpc` carries the batches, or `v1` if
-//! the other member supports nothing else; `negotiation` chooses (docs/internals/decisions/0004).
+//! Links, requests and snapshots exchange batches, which `grpc` carries (docs/internals/decisions/0004).
 
 mod backoff;
 mod batch;
@@ -22,7 +21,7 @@ mod introduction;
 mod join;
 mod link;
 mod links;
-mod negotiation;
+mod outdated;
 mod port;
 mod proof;
 mod reception;
@@ -34,15 +33,15 @@ mod session;
 mod settings;
 mod snapshot;
 mod traffic;
-mod v1;
 
 pub use batch::FRAME_BYTES_MAX;
-pub use connection::{Negotiated, Protocol};
+pub use connection::Negotiated;
 pub use dismissal::Dismissal;
 pub use handshake::{Hello, OTHER_CLUSTER, Refused, Visit};
 pub use introduction::{Reaction, contact, introduce, introduce_to_all};
 pub use join::{JoinError, inquire, join};
 pub use links::{LinkState, LinkStatus, Sender};
+pub use outdated::OutdatedVersion;
 pub use reception::serve_inquiries;
 pub use requests::RequestError;
 pub use settings::{NEWCOMER_ID, Settings, random};
@@ -62,10 +61,6 @@ use storage::StateStore;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-
-// The name of version 0.1.0.
-#[doc(hidden)]
-pub use HandshakeRejection as Unwelcome;
 
 /// The log target for peer connections.
 pub(crate) const LOG_TARGET: &str = "peer";
@@ -133,10 +128,6 @@ impl Transport {
         state: StateStore,
     ) -> std::io::Result<(Transport, Sender)> {
         let port = Port::new(Arc::new(Local::new(settings)), host, inbox, state);
-        Transport::serve(port, listener)
-    }
-
-    fn serve(port: Port, listener: TcpListener) -> std::io::Result<(Transport, Sender)> {
         listener.set_nonblocking(true)?;
         let listener = tokio::net::TcpListener::from_std(listener)?;
         let transport = Transport {
@@ -169,7 +160,7 @@ impl Transport {
         self.links.status()
     }
 
-    /// The protocol of the link to `member` and that member's version; `None` unless the link is connected.
+    /// What the handshake of the link to `member` has established; `None` unless the link is connected.
     pub fn negotiated(&self, member: u64) -> Option<Negotiated> {
         self.links.negotiated(member)
     }

@@ -1,6 +1,6 @@
 //! What the connections to the peer port share: authentication, admission and the log of refusals.
 
-use super::connection::{Local, Protocol};
+use super::connection::Local;
 use super::handshake::{self, Hello, Visit};
 use super::incoming::{Incoming, Member};
 use super::links::Links;
@@ -16,7 +16,6 @@ use rustls::pki_types::CertificateDer;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use storage::StateStore;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
@@ -32,13 +31,12 @@ pub(super) struct Port {
     pub(super) local: Arc<Local>,
     pub(super) host: Arc<dyn Host>,
     group: Option<Group>,
+    /// Notified when a caller may have lost its admission.
     pub(super) members_changed: watch::Sender<()>,
     pub(super) incoming: Arc<Incoming>,
     pub(super) joining: Semaphore,
     pub(super) snapshots: Semaphore,
     pub(super) stop: CancellationToken,
-    /// A gRPC client was taken for one of protocol 1, because its first bytes were late.
-    pub(super) has_late_callers: AtomicBool,
     refusals: Refusals,
 }
 
@@ -101,15 +99,14 @@ impl Port {
 
     pub(super) fn without_group(local: Arc<Local>, host: Arc<dyn Host>) -> Port {
         Port {
+            members_changed: local.outdated.found.clone(),
             local,
             host,
             group: None,
-            members_changed: watch::Sender::new(()),
             incoming: Arc::default(),
             joining: Semaphore::new(JOINING_MAX),
             snapshots: Semaphore::new(SNAPSHOTS_MAX),
             stop: CancellationToken::new(),
-            has_late_callers: AtomicBool::new(false),
             refusals: Refusals::default(),
         }
     }
@@ -121,15 +118,20 @@ impl Port {
             .ok_or_else(|| io::Error::other(NO_MEMBER))
     }
 
-    /// Verifies a caller's response to `challenge` and decides whether to admit it. `purpose` is set if the call
-    /// already implies one.
+    /// Decides whether a member may call, or go on with a call.
+    pub(super) fn admit(&self, hello: &Hello) -> Result<(), HandshakeRejection> {
+        self.host.admit(hello)?;
+        let admitted = self.local.outdated.admit(hello.from);
+        admitted.map_err(|outdated| outdated.to_string().into())
+    }
+
+    /// Verifies a caller's response to `challenge` and decides whether to admit it. `purpose` is that of the RPC.
     pub(super) fn authenticate(
         &self,
         origin: &Origin,
-        protocol: Protocol,
         challenge: &[u8],
         proven: &PeerProvenHello,
-        purpose: Option<Purpose>,
+        purpose: Purpose,
     ) -> Result<(Session, PeerWelcome), PeerRefused> {
         // Subscribe before admission, so that a concurrent membership change triggers another check.
         let members_changes = self.members_changed.subscribe();
@@ -138,16 +140,16 @@ impl Port {
             if let Some(tls) = &settings.tls {
                 tls.check(origin.certificate.as_ref(), hello.from)?;
             }
-            if purpose.is_some_and(|purpose| purpose != message.purpose()) {
+            if purpose != message.purpose() {
                 return Err("the hello is for another RPC".to_owned().into());
             }
             match message.purpose() {
                 // A joining server is not a member yet.
                 Purpose::Join => Ok(()),
-                _ => self.host.admit(hello),
+                _ => self.admit(hello),
             }
         };
-        let accepted = handshake::accept(settings, protocol, challenge, proven, admit);
+        let accepted = handshake::accept(settings, challenge, proven, admit);
         if accepted
             .as_ref()
             .err()

@@ -1,9 +1,9 @@
 //! The listener of the peer port: accepts connections, limits unauthenticated ones, and applies TLS.
 
-use super::grpc::StandardServices;
+use super::grpc::{self, StandardServices};
 use super::handshake::{self, HANDSHAKE_TIME};
 use super::port::{Origin, Port};
-use super::{LOG_TARGET, callback, negotiation};
+use super::{LOG_TARGET, callback};
 use crate::accept_errors::accept_failed;
 use crate::socket::{Socket, prepare};
 use parking_lot::Mutex;
@@ -58,15 +58,9 @@ async fn serve(
     let (settings, deadline) = (&port.local.settings, Instant::now() + HANDSHAKE_TIME);
     prepare(&stream, settings.dead_after)?;
     let mut first = [0];
-    let peeking = stream.peek(&mut first);
-    let has_spoken = if is_callback || settings.tls.is_some() {
-        timeout_at(deadline, peeking)
-            .await
-            .map_err(|_| handshake::timed_out())?
-            .is_ok()
-    } else {
-        negotiation::speaks_first(port, peeking).await
-    };
+    let peeked = timeout_at(deadline, stream.peek(&mut first)).await;
+    // A connection that has failed is reported by whichever reads it next.
+    let _ = peeked.map_err(|_| handshake::timed_out())?;
     if first == [callback::MARKER] {
         let accepted = timeout_at(deadline, port.local.callbacks.accept(stream)).await;
         return accepted.map_err(|_| handshake::timed_out())?;
@@ -92,7 +86,7 @@ async fn serve(
         revoked: CancellationToken::new(),
     });
     tokio::select! {
-        ended = negotiation::serve(port, services, socket, Arc::clone(&origin), has_spoken) => ended,
+        ended = grpc::serve(port, services, socket, Arc::clone(&origin)) => ended,
         () = revoked => {
             origin.revoked.cancel();
             port.refused(address, *origin.member.lock(), "its certificate was revoked");

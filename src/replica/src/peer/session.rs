@@ -79,7 +79,7 @@ async fn dispatch(
     sent.map_err(|_| batch::closed())
 }
 
-/// Waits until the host no longer admits the member, and returns the reason.
+/// Waits until the member is no longer admitted, and returns the reason.
 async fn admission_revoked(
     port: &Port,
     hello: &Hello,
@@ -88,7 +88,7 @@ async fn admission_revoked(
     loop {
         // Cannot fail: the port holds the sender.
         let _ = members_changes.changed().await;
-        if let Err(rejection) = port.host.admit(hello) {
+        if let Err(rejection) = port.admit(hello) {
             return rejection.reason;
         }
     }

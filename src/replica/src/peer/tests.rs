@@ -1,4 +1,4 @@
-//! Two transports in one process, and unauthenticated peers. Tests of one protocol are in its module.
+//! Two transports in one process, and unauthenticated peers.
 
 use super::batch::{Batch, Incoming};
 use super::*;
@@ -17,7 +17,6 @@ use tokio::time::timeout;
 
 mod fuzz;
 mod hostile;
-mod negotiation;
 pub(super) mod relay;
 mod slow;
 
@@ -100,85 +99,36 @@ fn state() -> storage::StateStore {
     storage::memory_stores(&[]).state
 }
 
-/// Which of the two sides support gRPC. Member 2 is the receiver; the others call it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Pair {
-    Current,
-    OldCaller,
-    OldReceiver,
+pub(super) fn end(settings: Settings) -> End {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    end_on(settings, listener)
 }
 
-impl Pair {
-    pub(super) fn local(self, settings: Settings) -> Local {
-        let old = match settings.node_id {
-            2 => Pair::OldReceiver,
-            _ => Pair::OldCaller,
-        };
-        let mut local = Local::new(settings);
-        if self == old {
-            local.protocols = 1..=1;
-        }
-        local
-    }
-
-    pub(super) fn end(self, settings: Settings) -> End {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        self.end_on(settings, listener)
-    }
-
-    fn end_on(self, settings: Settings, listener: TcpListener) -> End {
-        let address = listener.local_addr().expect("bound").to_string();
-        let host = Arc::new(Echo::default());
-        let (handle, inbox) = peer_channel();
-        let local = Arc::new(self.local(settings));
-        let port = Port::new(local, host.clone(), handle, state());
-        let (transport, sender) = Transport::serve(port, listener).expect("the listener serves");
-        End {
-            transport,
-            sender,
-            inbox,
-            host,
-            address,
-        }
-    }
-
-    /// An authenticated connection from member `id` to member 2.
-    pub(super) async fn connect(
-        self,
-        id: u64,
-        purpose: Purpose,
-        address: &str,
-    ) -> (mpsc::Sender<Batch>, Incoming) {
-        let connected = dial::connect(address, &self.local(settings(id)), 2, purpose).await;
-        let (batches_tx, batches) = batch::channel();
-        (batches_tx, connected.expect("admitted").exchange(batches))
+fn end_on(settings: Settings, listener: TcpListener) -> End {
+    let address = listener.local_addr().expect("bound").to_string();
+    let host = Arc::new(Echo::default());
+    let (handle, inbox) = peer_channel();
+    let started = Transport::start(settings, listener, host.clone(), handle, state());
+    let (transport, sender) = started.expect("the listener serves");
+    End {
+        transport,
+        sender,
+        inbox,
+        host,
+        address,
     }
 }
 
-/// Runs each test over gRPC, and over protocol 1 with either side as the old member.
-macro_rules! on_every_pair {
-    ($($test:ident,)+) => {$(
-        mod $test {
-            use super::Pair;
-
-            #[tokio::test(flavor = "multi_thread")]
-            async fn grpc() {
-                super::$test(Pair::Current).await;
-            }
-
-            #[tokio::test(flavor = "multi_thread")]
-            async fn old_caller() {
-                super::$test(Pair::OldCaller).await;
-            }
-
-            #[tokio::test(flavor = "multi_thread")]
-            async fn old_receiver() {
-                super::$test(Pair::OldReceiver).await;
-            }
-        }
-    )+};
+/// An authenticated connection from member `id` to member 2.
+pub(super) async fn connect(
+    id: u64,
+    purpose: Purpose,
+    address: &str,
+) -> (mpsc::Sender<Batch>, Incoming) {
+    let connected = dial::connect(address, &Local::new(settings(id)), 2, purpose).await;
+    let (batches_tx, batches) = batch::channel();
+    (batches_tx, connected.expect("admitted").exchange(batches))
 }
-use on_every_pair;
 
 impl End {
     pub(super) fn knows(&self, id: u64, other: &End) {
@@ -217,8 +167,9 @@ pub(super) async fn received(end: &mut End) -> Vec<Message> {
     batch.expect("in time").expect("the transport lives")
 }
 
-async fn messages_arrive_in_order_and_in_batches(pair: Pair) {
-    let (one, mut two) = (pair.end(settings(1)), pair.end(settings(2)));
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_arrive_in_order_and_in_batches() {
+    let (one, mut two) = (end(settings(1)), end(settings(2)));
     one.knows(2, &two);
     one.link_is(|state| *state == LinkState::Connected).await;
     one.sender
@@ -233,8 +184,9 @@ async fn messages_arrive_in_order_and_in_batches(pair: Pair) {
     two.transport.shutdown().await;
 }
 
-async fn link_reconnects_when_member_returns(pair: Pair) {
-    let (one, two) = (pair.end(settings(1)), pair.end(settings(2)));
+#[tokio::test(flavor = "multi_thread")]
+async fn link_reconnects_when_member_returns() {
+    let (one, two) = (end(settings(1)), end(settings(2)));
     one.knows(2, &two);
     one.link_is(|state| *state == LinkState::Connected).await;
     let address = two.address.clone();
@@ -244,7 +196,7 @@ async fn link_reconnects_when_member_returns(pair: Pair) {
         .await;
     assert_eq!(one.request(2, "lost").await, Err(RequestError::NotSent));
     let listener = TcpListener::bind(&address).expect("the port is free again");
-    let again = pair.end_on(settings(2), listener);
+    let again = end_on(settings(2), listener);
     one.link_is(|state| *state == LinkState::Connected).await;
     assert_eq!(
         one.request(2, "kept").await.as_deref(),
@@ -254,8 +206,9 @@ async fn link_reconnects_when_member_returns(pair: Pair) {
     again.transport.shutdown().await;
 }
 
-async fn requests_arrive_in_call_order(pair: Pair) {
-    let (one, two) = (pair.end(settings(1)), pair.end(settings(2)));
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_arrive_in_call_order() {
+    let (one, two) = (end(settings(1)), end(settings(2)));
     one.knows(2, &two);
     let calls: Vec<_> = (0..500_u32)
         .map(|number| {
@@ -284,16 +237,18 @@ async fn requests_arrive_in_call_order(pair: Pair) {
     two.transport.shutdown().await;
 }
 
-async fn oversized_response_fails_only_its_request(pair: Pair) {
-    let (one, other) = (pair.end(settings(1)), pair.end(settings(2)));
+#[tokio::test(flavor = "multi_thread")]
+async fn oversized_response_fails_only_its_request() {
+    let (one, other) = (end(settings(1)), end(settings(2)));
     one.knows(2, &other);
     let (long, short) = tokio::join!(one.request(2, "at length"), one.request(2, "short"));
     assert_eq!(long.as_deref(), Ok(&b""[..]), "no answer");
     assert_eq!(short.as_deref(), Ok(&b"\x01short"[..]));
 }
 
-async fn full_queue_reserves_room_for_urgent_requests(pair: Pair) {
-    let one = pair.end(settings(1));
+#[tokio::test(flavor = "multi_thread")]
+async fn full_queue_reserves_room_for_urgent_requests() {
+    let one = end(settings(1));
     // Only the kernel accepts the connection; nothing responds.
     let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = silent.local_addr().expect("bound").to_string();
@@ -309,8 +264,8 @@ async fn full_queue_reserves_room_for_urgent_requests(pair: Pair) {
 }
 
 /// Why a link to member 2 fails when member 1 has these settings.
-async fn refusal(pair: Pair, settings_of_one: Settings) -> String {
-    let (one, mut two) = (pair.end(settings_of_one), pair.end(settings(2)));
+async fn refusal(settings_of_one: Settings) -> String {
+    let (one, mut two) = (end(settings_of_one), end(settings(2)));
     two.host.removed.lock().insert(9);
     one.knows(2, &two);
     one.link_is(|state| matches!(state, LinkState::Failed(_)))
@@ -325,32 +280,30 @@ async fn refusal(pair: Pair, settings_of_one: Settings) -> String {
     reason
 }
 
-async fn foreign_peer_is_refused_with_reason(pair: Pair) {
+#[tokio::test(flavor = "multi_thread")]
+async fn foreign_peer_is_refused_with_reason() {
     let other_token = Settings {
         token: ClusterToken::new("another-token-than-theirs").expect("a token"),
         ..settings(1)
     };
-    assert!(refusal(pair, other_token).await.contains("token"));
+    assert!(refusal(other_token).await.contains("token"));
     let no_token = Settings {
         token: ClusterToken::default(),
         ..settings(1)
     };
-    assert!(refusal(pair, no_token).await.contains("token"));
+    assert!(refusal(no_token).await.contains("token"));
     let other_cluster = Settings {
         cluster_id: 78,
         ..settings(1)
     };
-    let reason = refusal(pair, other_cluster).await;
+    let reason = refusal(other_cluster).await;
     assert!(reason.contains("cluster 000000000000004d"), "{reason}");
-    assert!(
-        refusal(pair, settings(9))
-            .await
-            .contains("node 9 was removed")
-    );
+    assert!(refusal(settings(9)).await.contains("node 9 was removed"));
 }
 
-async fn peer_must_be_the_expected_member(pair: Pair) {
-    let (one, two) = (pair.end(settings(1)), pair.end(settings(2)));
+#[tokio::test(flavor = "multi_thread")]
+async fn peer_must_be_the_expected_member() {
+    let (one, two) = (end(settings(1)), end(settings(2)));
     one.knows(3, &two);
     one.link_is(|state| matches!(state, LinkState::Failed(_)))
         .await;
@@ -363,8 +316,9 @@ async fn peer_must_be_the_expected_member(pair: Pair) {
     two.transport.shutdown().await;
 }
 
-async fn garbage_connections_are_closed_while_members_are_served(pair: Pair) {
-    let (one, mut two) = (pair.end(settings(1)), pair.end(settings(2)));
+#[tokio::test(flavor = "multi_thread")]
+async fn garbage_connections_are_closed_while_members_are_served() {
+    let (one, mut two) = (end(settings(1)), end(settings(2)));
     let mut clients = Vec::new();
     for number in 0..20_u8 {
         let mut client = TcpStream::connect(&two.address).await.expect("it listens");
@@ -389,8 +343,9 @@ async fn garbage_connections_are_closed_while_members_are_served(pair: Pair) {
     two.transport.shutdown().await;
 }
 
-async fn member_cannot_send_as_another(pair: Pair) {
-    let (one, mut two) = (pair.end(settings(1)), pair.end(settings(2)));
+#[tokio::test(flavor = "multi_thread")]
+async fn member_cannot_send_as_another() {
+    let (one, mut two) = (end(settings(1)), end(settings(2)));
     one.knows(2, &two);
     one.link_is(|state| *state == LinkState::Connected).await;
     one.sender.send_all(vec![heartbeat(3, 2, 1)]);
@@ -401,13 +356,14 @@ async fn member_cannot_send_as_another(pair: Pair) {
     two.transport.shutdown().await;
 }
 
-async fn join_request_gets_its_reply(pair: Pair) {
-    let two = pair.end(settings(2));
-    let (requests, mut responses) = pair.connect(4, Purpose::Join, &two.address).await;
+#[tokio::test(flavor = "multi_thread")]
+async fn join_request_gets_its_reply() {
+    let two = end(settings(2));
+    let (requests, mut responses) = connect(4, Purpose::Join, &two.address).await;
     requests.send(batch::single("add me")).await.expect("open");
     let reply = timeout(TIMEOUT, batch::next_single(&mut responses)).await;
     assert_eq!(reply.expect("in time").expect("a reply"), "add me");
-    let (requests, responses) = pair.connect(4, Purpose::Join, &two.address).await;
+    let (requests, responses) = connect(4, Purpose::Join, &two.address).await;
     let oversized = vec![0; handshake::HANDSHAKE_BYTES_MAX + 1];
     requests.send(batch::single(oversized)).await.expect("open");
     ended(responses).await;
@@ -420,16 +376,3 @@ pub(super) async fn ended(mut incoming: Incoming) -> String {
     let error = next.map(|batch| batch.expect_err("no batch"));
     error.map(|error| error.to_string()).unwrap_or_default()
 }
-
-on_every_pair!(
-    messages_arrive_in_order_and_in_batches,
-    link_reconnects_when_member_returns,
-    requests_arrive_in_call_order,
-    oversized_response_fails_only_its_request,
-    full_queue_reserves_room_for_urgent_requests,
-    foreign_peer_is_refused_with_reason,
-    peer_must_be_the_expected_member,
-    garbage_connections_are_closed_while_members_are_served,
-    member_cannot_send_as_another,
-    join_request_gets_its_reply,
-);

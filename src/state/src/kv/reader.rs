@@ -26,9 +26,6 @@ pub struct KvReader {
     swept: watch::Sender<i64>,
     skipped: watch::Sender<Skipped>,
     resident: ArcSwap<Resident>,
-    /// The Raft term of the last large value that was stored inline, because the data format is too old to store it
-    /// separately.
-    pub large_value_inlined: watch::Sender<u64>,
     /// Puts that this member has applied since its start.
     pub puts: AtomicU64,
     /// Auto-compactions initiated by this member.
@@ -48,7 +45,6 @@ impl KvReader {
             swept: watch::Sender::new(meta.swept),
             skipped: watch::Sender::default(),
             resident: ArcSwap::new(Arc::clone(resident)),
-            large_value_inlined: watch::Sender::new(0),
             puts: AtomicU64::new(0),
             auto_compactions: AtomicU64::new(0),
             auto_compaction_failures: AtomicU64::new(0),

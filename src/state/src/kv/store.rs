@@ -36,10 +36,6 @@ pub struct Store {
     pub(super) scratch: Scratch,
     /// Puts applied since the last publication.
     pub(super) puts: u64,
-    /// The Raft term of the request that is being applied.
-    pub(crate) term: u64,
-    /// The term of the last put since the last publication that stored a large value inline.
-    pub(super) inlined_term: Option<u64>,
 }
 
 /// A response, or the reason the request was rejected without effect.
@@ -68,8 +64,6 @@ impl Store {
             resident: Arc::new(Resident::new(meta.revision, create_delete_log::BYTES_MAX)),
             scratch: Scratch::default(),
             puts: 0,
-            term: 0,
-            inlined_term: None,
         };
         if store.counts.total() != Some(store.meta.keys) {
             return Err(Corruption {
@@ -92,9 +86,6 @@ impl Store {
         published
             .puts
             .fetch_add(puts, std::sync::atomic::Ordering::Relaxed);
-        if let Some(term) = self.inlined_term.take() {
-            published.large_value_inlined.send_replace(term);
-        }
         published.publish(&self.meta, &self.skipped, &self.resident);
     }
 

@@ -178,9 +178,6 @@ impl<'w, 'b> Writer<'w, 'b> {
             self.batch.put_shared(LARGE, &position, value.clone());
             return Ok(Value::Separate { bytes });
         }
-        if value.len() >= large::BYTES_MIN {
-            self.store.inlined_term = Some(self.store.term);
-        }
         Ok(Value::Inline(value))
     }
 

@@ -9,7 +9,7 @@ use prost::encoding::message;
 use protocol::placement::internal::v1::{Fence, ShardFence, command::Command};
 
 /// The data format of a fence on a shard, or on a command that is not about keys.
-pub const FORMAT: u8 = 4;
+const FORMAT: u8 = 4;
 
 /// Numbers of the fields of `Command`.
 const FENCE: u32 = 100;
@@ -100,7 +100,7 @@ pub fn check(state: &State, fence: &Fence) -> Result<(), Rejection> {
         .ok_or(Rejection::Deposed)
 }
 
-/// Older members that have forwarded a write of keys expect a reply of its kind.
+/// A member that has forwarded a write of keys expects a reply of its kind.
 pub(super) fn reply(command: &Command, refusal: Rejection) -> Reply {
     match command {
         Command::Put(_) => Reply::Put(Err(refusal)),

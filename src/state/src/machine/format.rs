@@ -55,7 +55,7 @@ pub(super) fn declared(command: &[u8]) -> Option<u8> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Machine, encode_registry, encode_skip};
+    use super::super::{Machine, encode_announce, encode_registry, encode_skip};
     use super::*;
     use consensus::StateMachine;
 
@@ -98,6 +98,7 @@ mod tests {
             (encode(command::Command::Registry(variant(13))), 3),
             (encode_skip(7), 1),
             (encode_raise_format(2), 2),
+            (encode_announce(Default::default()), storage::FORMAT_BASE),
         ] {
             assert_eq!(Machine::data_format(&command), format, "{command:?}");
         }

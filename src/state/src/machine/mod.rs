@@ -158,7 +158,6 @@ impl StateMachine for Machine {
         batch: &mut ApplyBatch<'_>,
     ) -> Result<Reply, MachineError> {
         self.kv.keep_changes(self.published.recent.is_watched());
-        self.kv.term = context.term;
         if bump::moves_revisions(&command) {
             return self.move_revisions(&command, context.index, batch);
         }
@@ -374,11 +373,13 @@ pub fn encode_auto_compact(revision: i64) -> Bytes {
     }))
 }
 
-/// Encodes the announcement of a member for the log.
+/// Encodes the announcement of a member for the log. It raises the data format to [`storage::FORMAT_BASE`]. That must
+/// happen at one position of the log, because the format decides how a large value is stored.
 pub fn encode_announce(member: members::MemberRecord) -> Bytes {
-    encode(command::Command::Announce(MemberAnnounce {
+    let announcement = encode(command::Command::Announce(MemberAnnounce {
         member: Some(member),
-    }))
+    }));
+    with_format(storage::FORMAT_BASE, &announcement)
 }
 
 /// Encodes a new address of a member for the log.

@@ -28,21 +28,21 @@ pub enum BrokerRequest {
     ReportLogEnds(Session, Vec<LogEnd>),
     /// See `Core::log_ends`.
     LogEnds(ShardId),
-    /// See `Core::expired_leases`. A leader of version 0.1.0 sends an empty response.
+    /// See `Core::expired_leases`.
     ExpiredLeases(ClusterId),
     /// Sent only once every member supports load reports.
     Load(LoadRequest),
-    /// See `Core::record_shards`. To this and the following requests, version 0.2.0 sends an empty response.
+    /// See `Core::record_shards`.
     ReportShards(Session, ShardReport),
     /// See `Core::readiness`; if `complete`, after `Core::reports_due_in`.
     Readiness { cluster: ClusterId, complete: bool },
-    /// The same, from a member that can decode [`Readiness::runs`].
+    /// The same, with [`Readiness::runs`].
     ReadinessWithRuns { cluster: ClusterId, complete: bool },
     /// See `Core::record_extents`.
     ReportExtents(Session, Extents),
     /// See `Core::extents`.
     Extents(BTreeSet<GroupId>),
-    /// Replaces `ReportExtents`. To this and the next five requests, version 0.5.0 sends an empty response.
+    /// Replaces `ReportExtents`.
     ReportOffsets(Session, Offsets),
     /// See `Core::offsets`.
     Offsets(ShardId),
@@ -58,25 +58,25 @@ pub enum BrokerRequest {
     ScalingStatus(ShardId),
     /// See `Core::newer_bytes`.
     NewerBytes(ClusterId, ShardId),
-    /// See `Core::awaited`. Version 0.5.0 sends an empty response.
+    /// See `Core::awaited`.
     Awaited(Session),
-    /// See `Core::lost_shards`. Version 0.6.0 sends an empty response.
+    /// See `Core::lost_shards`.
     LostShards(ClusterId),
-    /// See `Core::record_crash_sign`. Version 0.6.0 sends an empty response.
+    /// See `Core::record_crash_sign`.
     Crash(CrashSign),
-    /// See `Core::lag_statuses`. Version 0.6.0 sends an empty response.
+    /// See `Core::lag_statuses`.
     LagStatuses(Vec<GroupId>),
-    /// Asks for the registrations that obey the limits on copies. Version 0.6.0 sends an empty response.
+    /// Asks for the registrations that obey the limits on copies.
     CopyLimiters,
-    /// Asks for the load of some shards on their leaders. Version 0.6.0 sends an empty response.
+    /// Asks for the load of some shards on their leaders.
     LeaderLoads(ClusterId, Vec<ShardId>),
-    /// See `Core::setbacks`. Version 0.7.0 sends an empty response.
+    /// See `Core::setbacks`.
     Setbacks(Vec<GroupId>),
-    /// See `Core::stuck_shards`. Version 0.7.0 sends an empty response.
+    /// See `Core::stuck_shards`.
     StuckShards(GroupId),
-    /// Asks for the sizes of some groups of a cluster. Version 0.7.0 sends an empty response.
+    /// Asks for the sizes of some groups of a cluster.
     GroupSizes(ClusterId, Vec<GroupId>),
-    /// Asks whether the leader takes the next request. Version 0.3.0 sends an empty response.
+    /// Finds a leader before the next request is sent.
     TakesUpdates,
     /// Proposes a partial update, with the bytes that sign its command.
     Update(Box<PartialUpdate>, Vec<u8>),
@@ -128,7 +128,7 @@ pub enum LoadRequest {
     Simulate(ClusterId, Domain, Vec<WhatIf>),
     /// See `Core::within_watermarks`.
     WithinWatermarks(NewPlan),
-    /// See `Core::intents`; as of this revision or a later one. A leader of version 0.2.0 sends an empty response.
+    /// See `Core::intents`; as of this revision or a later one.
     Intents(ClusterId, u64),
 }
 

@@ -11,8 +11,10 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// The data format of a new directory, which every release reads.
+/// The oldest data format, which a directory has until its log raises it.
 pub const FORMAT_MIN: u8 = 1;
+/// The data format that every cluster takes when a member of this version has started.
+pub const FORMAT_BASE: u8 = 5;
 /// The newest data format that this binary reads.
 pub const FORMAT_MAX: u8 = 5;
 

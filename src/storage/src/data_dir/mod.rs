@@ -15,7 +15,7 @@ mod identity;
 mod marker;
 
 pub(crate) use format::FormatFile;
-pub use format::{FORMAT_MAX, FORMAT_MIN};
+pub use format::{FORMAT_BASE, FORMAT_MAX, FORMAT_MIN};
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use identity::fuzz_identity;
 pub use identity::{Identity, Watermark};
@@ -38,6 +38,9 @@ pub struct OpenOptions {
     pub block_cache_bytes: usize,
     /// Write buffer size of each column family of the state.
     pub write_buffer_bytes: usize,
+    /// Keeps at most about this many files open, and reopens the others to read them. With a limit, damage to a table
+    /// file may be found only by such a read.
+    pub open_files_max: Option<usize>,
 }
 
 impl OpenOptions {
@@ -47,6 +50,7 @@ impl OpenOptions {
             state_families,
             block_cache_bytes: 64 << 20,
             write_buffer_bytes: 16 << 20,
+            open_files_max: None,
         }
     }
 }
@@ -72,19 +76,10 @@ pub struct Stores {
 impl DataDir {
     /// Locks and opens the directory, creating whatever is missing. Creates nothing if the path is unusable.
     pub fn open(path: &Path, options: &OpenOptions) -> Result<(DataDir, Stores)> {
-        DataDir::open_with_file_limit(path, options, None)
-    }
-
-    /// Like [`DataDir::open`], but keeps at most about `open_files_max` files open, and reopens the others to read
-    /// them. With a limit, damage to a table file may be found only by such a read.
-    pub fn open_with_file_limit(
-        path: &Path,
-        options: &OpenOptions,
-        open_files_max: Option<usize>,
-    ) -> Result<(DataDir, Stores)> {
         let (lock, format) = files::prepare(path)?;
         let identity = IdentityFile::open(path)?;
-        let cache = block_cache(options.block_cache_bytes).with_open_files_max(open_files_max);
+        let cache =
+            block_cache(options.block_cache_bytes).with_open_files_max(options.open_files_max);
         let state_dir = StateDir::disk(
             path,
             Profile::State {

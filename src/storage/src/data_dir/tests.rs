@@ -10,6 +10,7 @@ const OPTIONS: OpenOptions = OpenOptions {
     state_families: &[Family("keys")],
     block_cache_bytes: 1 << 20,
     write_buffer_bytes: 1 << 20,
+    open_files_max: None,
 };
 
 fn root() -> tempfile::TempDir {

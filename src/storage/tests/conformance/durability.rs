@@ -148,6 +148,7 @@ fn background_flush_is_atomic_across_column_families() -> Result<()> {
         state_families: FAMILIES,
         block_cache_bytes: 1 << 20,
         write_buffer_bytes: 64 << 10,
+        open_files_max: None,
     };
     let live = root.path().join("live");
     let (_directory, mut stores) = DataDir::open(&live, &options)?;

@@ -15,6 +15,7 @@ const OPTIONS: OpenOptions = OpenOptions {
     state_families: FAMILIES,
     block_cache_bytes: 4 << 20,
     write_buffer_bytes: 1 << 20,
+    open_files_max: None,
 };
 
 pub enum Node {

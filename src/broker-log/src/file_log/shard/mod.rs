@@ -37,7 +37,7 @@ pub(crate) struct StoredShard {
     pub(super) segments: Vec<Segment>,
     #[prost(message, repeated, tag = "5")]
     pub(super) epochs: Vec<EpochStart>,
-    /// The commit offset. Version 0.5.0 ignores and drops this field.
+    /// The commit offset.
     #[prost(uint64, tag = "6")]
     pub(super) committed: u64,
     /// The encoded [`ProducerTable`]. Only a manifest of format 2 has this field.

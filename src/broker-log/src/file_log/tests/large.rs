@@ -4,7 +4,7 @@ use std::fs;
 
 use super::disk::{Disk, Image};
 use super::{ONE, OTHER, values};
-use crate::file_log::manifest::{Manifest, SPLIT_FORMAT, WRITTEN_ONCE_FORMAT};
+use crate::file_log::manifest::{Manifest, SPLIT_FORMAT, WHOLE_FORMAT};
 use crate::file_log::segment::{self, Segment};
 use crate::file_log::shard::{ShardLog, StoredShard};
 use crate::file_log::{FileLog, SplitManifest, WriteOnce};
@@ -151,10 +151,7 @@ fn split_manifest_remembers_that_batches_were_written_once() {
     drop(log);
     open(&disk.directory, SplitManifest::Always);
     open(&disk.directory, SplitManifest::Never);
-    assert_eq!(
-        Manifest::read_file(&path).unwrap().format,
-        WRITTEN_ONCE_FORMAT
-    );
+    assert_eq!(Manifest::read_file(&path).unwrap().format, WHOLE_FORMAT);
 }
 
 #[test]

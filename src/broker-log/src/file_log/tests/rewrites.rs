@@ -158,7 +158,7 @@ fn format_is_raised_only_while_a_shard_is_compacted() {
     log.sync().unwrap();
     drop(log);
     FileLog::open(&directory).unwrap();
-    assert_eq!(stored_format(&directory), 1);
+    assert_eq!(stored_format(&directory), 3);
 }
 
 #[test]

@@ -34,15 +34,15 @@ const TRIM: u8 = 3;
 const RESET: u8 = 4;
 /// The kind of change that ends a generation.
 pub(super) const LAST: u8 = 5;
-/// The kind of change that appends a batch. Version 0.5.0 rejects a log with this kind or with [`PRODUCERS`].
+/// The kind of change that appends a batch.
 const APPEND_BATCH: u8 = 6;
 const PRODUCERS: u8 = 7;
-/// The kind of change that is a [`Pointer`]. Version 0.6.0 rejects a log with this kind.
+/// The kind of change that is a [`Pointer`].
 const POINTER: u8 = 8;
-/// The kinds of change of a compacted shard. Version 0.7.0 rejects a log with either.
+/// The kinds of change of a compacted shard.
 const MARKS: u8 = 9;
 const REPLACE: u8 = 10;
-/// The kind of change that appends a command which needs a version. Version 0.7.0 rejects a log with this kind.
+/// The kind of change that appends a command which needs a version.
 const APPEND_VERSIONED: u8 = 11;
 /// The size of a change's kind, shard and number.
 const CHANGE_BYTES: usize = size_of::<u8>() + 2 * size_of::<u32>() + size_of::<u64>();

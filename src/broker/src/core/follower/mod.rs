@@ -15,7 +15,7 @@ use super::message::Position;
 use super::node::outbox::{Link, PatchTask, Queue};
 use super::shard::Traffic;
 use super::shard::assignment::Assignment;
-use super::shard::log::{RepairStep, ReplicaLog, Tip};
+use super::shard::log::{RepairStep, ReplicaLog};
 use super::shard::machine::MachineSlot;
 use super::shard::pending::PendingAppends;
 use super::timing::RETRY_MS;
@@ -36,7 +36,8 @@ pub(crate) struct Follower {
     has_reported_failure: bool,
     /// The positions up to this sequence are about a log that has been cut since.
     outdated_sequence: u64,
-    leader_start: LeaderStart,
+    /// The first offset of the leader's log, once the leader has sent it.
+    leader_start: Option<u64>,
     /// The highest end of its log that the leader has sent.
     leader_end: u64,
     /// The latest round that the leader has sent.
@@ -45,22 +46,9 @@ pub(crate) struct Follower {
     updated_ms: u64,
     /// The next position asks for the commit offset.
     awaits_commit: bool,
-    /// The end to claim in the next position. A leader of version 0.5.0 knows no patches, but then sends the corrupt
-    /// records from there on again.
-    refetch_from: Option<u64>,
     /// The disk has refused a staged log, so the replica's own log has to make room for the leader's.
     lacks_room: bool,
     copy: IncomingCopy,
-}
-
-/// The first offset of the leader's log.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum LeaderStart {
-    #[default]
-    Unknown,
-    /// The leader is of version 0.5.0, in which each replica expires its own records.
-    NotSent,
-    At(u64),
 }
 
 /// A follower at work, for the length of one call of the core.
@@ -79,11 +67,6 @@ impl Follower {
     /// Whether the leader is known to have records that this log lacks.
     pub(crate) fn is_behind(&self, log: &ReplicaLog) -> bool {
         self.leader_end > log.end()
-    }
-
-    /// Whether this follower applies the retention itself, because its leader does not send where its log starts.
-    pub(crate) fn expires_own_records(&self) -> bool {
-        self.leader_start == LeaderStart::NotSent
     }
 
     /// The progress of the copy; `None` unless this is a learner whose leader sends updates.
@@ -154,13 +137,8 @@ impl Following<'_> {
         if leader != self.assignment.shard.leader {
             return None;
         }
-        let synced = self.log.reported_tip()?;
+        let tip = self.log.reported_tip()?;
         let is_replaced = self.log.is_staging() || self.log.is_installing();
-        // The leader takes a position with epoch 0 unchecked, so it must have checked the real position.
-        let refetch_from = self.follower.refetch_from.take();
-        let refetch_from = refetch_from
-            .filter(|end| self.follower.is_matched && *end < synced.end && !is_replaced);
-        let tip = refetch_from.map_or(synced, |end| Tip { end, epoch: 0 });
         let is_throttled = self.context.copy_rate.is_limited();
         let confirms =
             self.assignment.handover.is_none() && self.context.leases.own.allows_confirmations();
@@ -170,7 +148,7 @@ impl Following<'_> {
             sequence: self.context.next_sequence(),
             end: tip.end,
             last_epoch: tip.epoch,
-            needs_response: !self.follower.is_matched || refetch_from.is_some(),
+            needs_response: !self.follower.is_matched,
             is_failing: self.log.is_failing() || self.log.is_installing(),
             is_corrupt: self.log.needs_copy() && !is_replaced,
             credit: is_throttled.then_some(self.follower.copy.credit),
@@ -216,13 +194,7 @@ impl Following<'_> {
         match self.log.advance_repair(self.context) {
             RepairStep::Wait => {}
             RepairStep::Finished => self.begin_handshake(),
-            RepairStep::RequestFrom(offset)
-                if self.follower.leader_start == LeaderStart::NotSent =>
-            {
-                self.follower.refetch_from = Some(offset);
-                self.send_position();
-            }
-            RepairStep::RequestFrom(_) => {
+            RepairStep::Request => {
                 let link = self.link();
                 self.context
                     .outboxes
@@ -234,7 +206,7 @@ impl Following<'_> {
     /// Deletes what the leader has deleted, if this broker knows of a retention or of the deletion too. A corrupt log
     /// follows in any case, because no replica could patch the records that the leader lacks.
     pub(crate) fn follow_start(&mut self) {
-        let LeaderStart::At(start) = self.follower.leader_start else {
+        let Some(start) = self.follower.leader_start else {
             return;
         };
         if start > self.log.start()

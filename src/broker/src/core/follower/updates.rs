@@ -2,10 +2,10 @@
 
 use broker_log::compaction::clip_gaps;
 
-use super::{Following, LeaderStart};
+use super::Following;
 use crate::cause::LogFault;
 use crate::core::event::Event;
-use crate::core::message::{Kind, Patch, Update};
+use crate::core::message::{Kind, Update};
 use crate::core::mutation::mutant;
 use crate::storage::{bytes_of, end_of, numbered};
 use crate::{Error, ProducerTable, Record};
@@ -28,9 +28,8 @@ impl Following<'_> {
         }
         let follower = &mut *self.follower;
         follower.leader_end = follower.leader_end.max(update.end);
-        let leader_start = update.start.map_or(LeaderStart::NotSent, LeaderStart::At);
-        let has_start_moved = leader_start > follower.leader_start;
-        follower.leader_start = follower.leader_start.max(leader_start);
+        let has_start_moved = update.start > follower.leader_start;
+        follower.leader_start = follower.leader_start.max(update.start);
         // A correction holds only for the log that its position has described.
         let fits_log = update.responds_to > follower.outdated_sequence
             && update.begin == self.log.received_end();
@@ -38,11 +37,6 @@ impl Following<'_> {
             Ok(Kind::Records | Kind::Probe) => self.receive_records(update),
             Ok(Kind::Truncate | Kind::Restart) if fits_log => self.correct_log(&update),
             Ok(Kind::RequestPosition) => self.begin_handshake(),
-            // The corrupt records have expired on the leader.
-            Ok(Kind::Restart) if self.is_refetch(&update) => {
-                self.log.delete_before(update.offset, self.context);
-                self.begin_handshake();
-            }
             Ok(Kind::Truncate | Kind::Restart) | Err(_) => {}
         }
         if has_start_moved {
@@ -51,26 +45,12 @@ impl Following<'_> {
         self.report_failure();
     }
 
-    /// Whether an update is the response of a leader of version 0.5.0 to a position that has requested corrupt records.
-    fn is_refetch(&self, update: &Update) -> bool {
-        update.start.is_none() && self.log.is_corrupt() && update.begin < self.log.end()
-    }
-
     fn receive_records(&mut self, update: Update) {
         self.follower.is_matched = true;
         if self.assignment.is_learner(self.context.me.node) {
             self.follower.copy.record(&update, self.context);
         }
-        let is_refetch = self.is_refetch(&update);
-        let patch = || Patch {
-            begin: update.begin,
-            records: update.records.clone(),
-            ..Patch::default()
-        };
-        if is_refetch && self.log.apply_patch(patch(), self.context) {
-            self.request_patches();
-        }
-        if update.kind() == Kind::Probe || is_refetch {
+        if update.kind() == Kind::Probe {
             self.send_position();
         }
         self.extend_log(update);
@@ -92,8 +72,8 @@ impl Following<'_> {
         if !mutant!(SendsWholeGaps) {
             clip_gaps(&mut records, end..u64::MAX);
         }
-        // After an unclean election, an empty log can end within a batch. And a leader of version 0.7.0 cannot
-        // complete a copy of a compacted log.
+        // After an unclean election, an empty log can end within a batch. And a leader whose log is not compacted
+        // cannot complete a copy of one that is.
         let first_batch = records.first().and_then(Record::header);
         if first_batch.is_some_and(|first| first.offset < end)
             || update.compaction.is_none() && self.log.is_partly_copied()

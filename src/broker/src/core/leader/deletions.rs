@@ -7,9 +7,7 @@ use super::Leading;
 use super::progress::Progress;
 use crate::Error;
 use crate::cause::Unavailable;
-use crate::core::message::FLOOR_LEVEL;
 use crate::core::mutation::mutant;
-use crate::core::node::settings::Settings;
 
 /// A request to delete the committed records before `offset`.
 #[derive(Clone, Copy, Debug)]
@@ -22,7 +20,7 @@ pub(crate) struct Deletion {
 }
 
 impl Progress {
-    /// Whether the follower has yet to sync `floor`. One of version 0.6.0 keeps none, and is not waited for.
+    /// Whether the follower has yet to sync `floor`.
     pub(super) fn lacks_floor(&self, floor: u64) -> bool {
         self.position.floor.is_some_and(|synced| synced < floor)
     }
@@ -31,12 +29,8 @@ impl Progress {
 impl Leading<'_> {
     /// Begins a deletion, or goes on with it. Returns whether it is complete. After an error, this call has changed
     /// nothing.
-    pub(crate) fn delete(
-        &mut self,
-        deletion: Deletion,
-        settings: &Settings,
-    ) -> Result<bool, Error> {
-        self.check_deletable(settings)?;
+    pub(crate) fn delete(&mut self, deletion: Deletion) -> Result<bool, Error> {
+        self.check_deletable()?;
         let offset = deletion.offset.min(self.committed_offsets()?.end);
         if offset > self.log.floor() {
             self.log.raise_floor(offset, self.context)?;
@@ -55,20 +49,11 @@ impl Leading<'_> {
             && (self.electable_followers().all(has_floor) || mutant!(DeletesAlone)))
     }
 
-    fn check_deletable(&self, settings: &Settings) -> Result<(), Error> {
+    fn check_deletable(&self) -> Result<(), Error> {
         if self.machine.has_state(self.log.id(), self.context) {
             return Err(Error::Invalid(
                 "only snapshots delete the records of a state machine".to_owned(),
             ));
-        }
-        let shard = &self.assignment.shard;
-        let replicas = shard.replicas.iter().chain(&shard.learners);
-        for &node in replicas.filter(|node| **node != self.context.me.node) {
-            match settings.levels.get(&node) {
-                Some(level) if *level >= FLOOR_LEVEL => {}
-                Some(_) => return Err(Error::Outdated(node)),
-                None => return Err(Unavailable::VersionUnknown { node }.error()),
-            }
         }
         // A shard whose disks are full is below its min ISR, and a deletion is what makes room.
         let mut electable = self.electable_followers();

@@ -5,7 +5,7 @@ use placement_client::cluster::IsrMember;
 use super::Leading;
 use super::progress::Control;
 use crate::Error;
-use crate::core::message::{Kind, Position, ROUNDS_LEVEL, Sender, VERSIONS_LEVEL};
+use crate::core::message::{Kind, Position, Sender};
 use crate::core::mutation::mutant;
 use crate::core::shard::log::UNREADABLE_EPOCH;
 
@@ -43,8 +43,6 @@ impl Leading<'_> {
             || progress.is_restart_pending
                 && (position.is_corrupt || progress.is_stale && position.last_epoch != 0);
         progress.lacks_batches = !sender.keeps_batches;
-        progress.lacks_rounds = sender.level < ROUNDS_LEVEL;
-        progress.lacks_versions = sender.level < VERSIONS_LEVEL;
         if position.awaits_commit {
             progress.sent.committed = 0;
         }

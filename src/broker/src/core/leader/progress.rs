@@ -34,10 +34,6 @@ pub(crate) struct Progress {
     pub(super) is_reported: bool,
     /// The follower's registration cannot keep batches.
     pub(super) lacks_batches: bool,
-    /// The follower's registration is of a version that confirms no rounds.
-    pub(super) lacks_rounds: bool,
-    /// The follower's registration does not know the commands that need a version of the builder's program.
-    pub(super) lacks_versions: bool,
     pub(super) gap_support: GapSupport,
     /// The follower's log cannot go on with this leader's compacted one, and has to start over.
     pub(super) is_stale: bool,
@@ -296,9 +292,7 @@ impl Progress {
     /// Whether the follower cannot keep the records that it needs, if its log ends at `end`. Such a follower is sent
     /// nothing, so it neither ends a copy nor joins the ISR.
     pub(super) fn is_excluded(&self, end: u64, log: &ReplicaLog, context: &Context) -> bool {
-        self.cannot_take_batches(log, context)
-            || self.cannot_take_gaps(end, log, context)
-            || self.cannot_take_versions(log, context)
+        self.cannot_take_batches(log, context) || self.cannot_take_gaps(end, log, context)
     }
 
     /// Whether the shard has had batches, which the follower cannot keep.

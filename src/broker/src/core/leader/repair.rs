@@ -43,11 +43,7 @@ impl Leader {
         }
         let deadline_ms = log.patch_deadline_ms();
         let is_patch_overdue = deadline_ms.is_some_and(|deadline_ms| context.now_ms >= deadline_ms);
-        // A follower of version 0.5.0 supplies no patch, although it may have the records.
-        let mut followers = self.followers.iter();
-        let all_would_supply =
-            followers.all(|progress| !context.contacts.is_outdated(progress.node()));
-        assignment.shard.replicas.len() == 1 || is_patch_overdue && all_would_supply
+        assignment.shard.replicas.len() == 1 || is_patch_overdue
     }
 
     /// Whether this leader may yet need records from a replica that the center is about to remove.
@@ -63,7 +59,7 @@ impl Leader {
 impl Leading<'_> {
     /// Requests the log's corrupt records from all followers, or ends the repair if none is left.
     pub(crate) fn request_patches(&mut self) {
-        if let RepairStep::RequestFrom(_) = self.log.advance_repair(self.context) {
+        if let RepairStep::Request = self.log.advance_repair(self.context) {
             for progress in &self.leader.followers {
                 let link = self.assignment.link_to(progress.node());
                 let outboxes = &mut self.context.outboxes;

@@ -140,8 +140,7 @@ impl Leading<'_> {
     fn is_witness(&self, progress: &Progress) -> bool {
         let node = progress.node();
         if self.context.authority() == Authority::LeaseAndIsr {
-            // A follower of version 0.6.0 confirms nothing, but neither does it report a crash.
-            return self.leader.is_in_maximal_isr(node, self.assignment) && !progress.lacks_rounds;
+            return self.leader.is_in_maximal_isr(node, self.assignment);
         }
         self.is_candidate(progress)
             && (!mutant!(ConfirmsWithIsrAlone) || self.assignment.is_in_isr(node))

@@ -8,7 +8,6 @@ use super::Leading;
 use crate::ProducerTable;
 use crate::core::assertions::CHECKS_BOOKKEEPING;
 use crate::core::event::Event;
-use crate::core::message::HELD_CHUNKS_LEVEL;
 use crate::core::mutation::mutant;
 use crate::core::node::admission::Append;
 use crate::core::node::settings::Settings;
@@ -199,15 +198,9 @@ impl Leading<'_> {
         ChunkOutcome::Written { ticket }
     }
 
-    /// Whether chunks can be held. A successor of version 0.6.0 would commit them.
+    /// Whether chunks can be held.
     fn may_hold(&self) -> bool {
-        let mut in_sync = self.leader.in_sync_followers(self.assignment);
         !matches!(self.leader.snapshot.hold, Hold::Released)
-            && in_sync.all(|progress| {
-                self.context
-                    .contacts
-                    .has_level(progress.node(), HELD_CHUNKS_LEVEL)
-            })
     }
 
     /// Raises the commit offset to `end`, or to the first of the held chunks that end there.

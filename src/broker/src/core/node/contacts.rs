@@ -28,8 +28,6 @@ struct Contact {
     is_probed: bool,
     /// The follower's wall clock: 0 until its first message, and `None` if its messages have no time.
     wall_ms: Option<u64>,
-    /// The follower's protocol level; `None` until its first message.
-    level: Option<u32>,
     slowness: Slowness,
 }
 
@@ -56,11 +54,10 @@ impl Contacts {
     }
 
     /// Takes the header of a follower's message.
-    pub(crate) fn record_message(&mut self, node: u32, wall_ms: Option<u64>, level: u32) {
+    pub(crate) fn record_message(&mut self, node: u32, wall_ms: Option<u64>) {
         self.0.entry(node).and_modify(|contact| {
             *contact = Contact {
                 wall_ms,
-                level: Some(level),
                 slowness: contact.slowness,
                 ..Contact::default()
             }
@@ -72,20 +69,6 @@ impl Contacts {
         self.0
             .get(&node)
             .map_or(u64::MAX, |contact| contact.unresponsive_ms)
-    }
-
-    /// Whether a follower is of version 0.5.0, which neither stays in a handover nor supplies patches.
-    pub(crate) fn is_outdated(&self, node: u32) -> bool {
-        self.0
-            .get(&node)
-            .is_some_and(|contact| contact.level == Some(0))
-    }
-
-    /// Whether a follower has sent a message of at least this protocol level.
-    pub(crate) fn has_level(&self, node: u32, level: u32) -> bool {
-        self.0
-            .get(&node)
-            .is_some_and(|contact| contact.level >= Some(level))
     }
 
     /// Takes the time that a follower took to acknowledge records, which is long if it exceeds `limit_ms`.

@@ -13,7 +13,7 @@ use crate::core::condition::Warning;
 use crate::core::message::RetentionSetting;
 
 /// What this broker has seen of the groups that have settings, and of its peers. The runtime stores this message, so
-/// its tags are never reused.
+/// its tags are never reused. Stored messages can have tag 4.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Settings {
     #[prost(btree_map = "uint32, message", tag = "1")]
@@ -24,9 +24,6 @@ pub(crate) struct Settings {
     pub(crate) keeps_batches: BTreeMap<u32, bool>,
     #[prost(message, required, tag = "3")]
     pub(crate) known_groups: KnownGroups,
-    /// The level of each broker's protocol, as it has last said.
-    #[prost(btree_map = "uint32, uint32", tag = "4")]
-    pub(crate) levels: BTreeMap<u32, u32>,
     /// The lifetime of each group's tombstones. A shorter one removes more, as a shorter retention does.
     #[prost(btree_map = "uint32, message", tag = "5")]
     compactions: BTreeMap<u32, RetentionSetting>,
@@ -68,8 +65,6 @@ impl Settings {
             return None;
         }
         self.keeps_batches
-            .retain(|node, _| layout.nodes.contains_key(node));
-        self.levels
             .retain(|node, _| layout.nodes.contains_key(node));
         self.compacts
             .retain(|node, _| layout.nodes.contains_key(node));

@@ -72,8 +72,7 @@ impl Replica {
                     && !self.log.is_failing()
                     && context.peer(context.me.node).is_live
                     && leader.in_sync_followers(&self.assignment).all(|progress| {
-                        !context.contacts.is_outdated(progress.node())
-                            && context.contacts.unresponsive_ms(progress.node()) < UNRESPONSIVE_MS
+                        context.contacts.unresponsive_ms(progress.node()) < UNRESPONSIVE_MS
                             && !progress.is_failing()
                             && !progress.has_departed
                     })

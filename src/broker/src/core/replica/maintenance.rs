@@ -186,11 +186,7 @@ impl Replica {
             && self.log.may_expire()
             && !self.machine.has_state(self.log.id(), context)
         {
-            let decides = match &self.role {
-                Role::Leader(_) => true,
-                Role::Follower(follower) => follower.expires_own_records(),
-                Role::Unassigned | Role::Idle => false,
-            };
+            let decides = matches!(self.role, Role::Leader(_));
             // A replica that deletes nothing still passes the limit on, by which the storage may size its segments.
             let keep_from = if decides || mutant!(TrustsOwnClock) {
                 self.log.committed()

@@ -33,7 +33,9 @@ impl Replica {
             return Some(Condition::Rebuilding);
         }
         if !self.assignment.is_in_isr(context.me.node) {
-            return None;
+            // A broker among outdated ones is in no ISR, and only it knows why.
+            let is_cause = |warning: &mut Warning| matches!(warning, Warning::OutdatedPeer { .. });
+            return broker_warning.take_if(is_cause).map(Condition::Warning);
         }
         let leader = self.leader();
         if leader.is_some_and(|leader| leader.needs_surplus(&self.assignment, &self.log)) {
@@ -106,13 +108,6 @@ impl Replica {
         self.leader()
             .and_then(|leader| leader.excluded_follower(&self.assignment, &self.log, context))
             .map(Warning::ExcludedFollower)
-            .or_else(|| {
-                let leader = self.leader()?;
-                let follower =
-                    leader.follower_without_versions(&self.assignment, &self.log, context)?;
-                let needed = self.log.version(context);
-                Some(Warning::OutdatedFollower { follower, needed })
-            })
             .or_else(|| self.machine.warning(self.log.bounds()))
     }
 

@@ -183,7 +183,7 @@ impl World {
                 self.fail(BROKERS, 0);
                 let mut platter = disk.0.lock();
                 platter.lacks_compaction = platter.visible.values().all(is_uncompacted);
-                "version 0.7.0"
+                "a log without compaction"
             }
             _ => {
                 self.mend_compaction();

@@ -124,9 +124,9 @@ pub(super) struct Platter {
     pub(super) durable: BTreeMap<Key, Stored>,
     unsynced: Vec<(Key, Change)>,
     pub(super) is_full: bool,
-    /// Whether the log lacks stored commit offsets, repairs and batches, like a log that was written for version 0.5.0.
+    /// Whether the log lacks stored commit offsets, repairs and batches, as a builder's own log may.
     pub(super) is_basic: bool,
-    /// Whether the log supports no compaction, like that of version 0.7.0.
+    /// Whether the log supports no compaction.
     pub(super) lacks_compaction: bool,
     /// The shard, the offset and the value of each newly committed record, if the run takes them.
     pub(super) commits: Option<Vec<(u32, u64, bytes::Bytes)>>,

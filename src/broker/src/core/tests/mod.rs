@@ -119,7 +119,6 @@ pub(crate) enum Mutation {
     AppliesNewerCommands,
     RisesWithLeaderAlone,
     RestoresWithoutVersion,
-    SendsVersionsToAnyRelease,
     PromotesOutdatedLearner,
 }
 
@@ -365,15 +364,30 @@ fn versions_never_answer_differently_in_thousands_of_seeds() {
 
 #[test]
 fn deposed_leader_commits_nothing_alone_when_the_min_isr_is_lowered() {
-    const SEED: u64 = 1_160;
+    let play = || {
+        let mut world = World::new(0);
+        world.begin(2, None)?;
+        world.run(1_000)?;
+        // Broker 1 leads shard 0. Its followers hang until they are fenced, and stay eligible without its last appends.
+        for follower in [2, 3] {
+            world.machine(follower).resumes_ms = world.now() + 60_000;
+        }
+        world.run(6_000)?;
+        let now = world.now();
+        let leader = world.machine(1).process.as_mut().expect("a process");
+        leader.stopping_ms = Some(now);
+        world.run(300)?;
+        world.set_policy(1, 3);
+        world.run(2_000)
+    };
     plant(Some(Mutation::LowersMinIsrInHandover));
-    let violation = play(SEED, Group::Versions).err().unwrap_or_default();
+    let violation = play().err().unwrap_or_default();
     plant(None);
     assert!(
         violation.contains("could be elected, and lacks"),
         "{violation}"
     );
-    assert_eq!(play(SEED, Group::Versions).err(), None);
+    assert_eq!(play(), Ok(()));
 }
 
 #[test]
@@ -440,7 +454,6 @@ fn group_for(mutant: Mutation) -> Group {
         AppliesNewerCommands
         | RisesWithLeaderAlone
         | RestoresWithoutVersion
-        | SendsVersionsToAnyRelease
         | PromotesOutdatedLearner => Group::Versions,
         _ => Group::Fixed,
     }
@@ -538,7 +551,6 @@ fn every_mutant_is_found() {
         AppliesNewerCommands,
         RisesWithLeaderAlone,
         RestoresWithoutVersion,
-        SendsVersionsToAnyRelease,
         PromotesOutdatedLearner,
     ] {
         if std::env::var("SIM_MUTANTS").is_ok_and(|names| !names.contains(&format!("{mutant:?}"))) {

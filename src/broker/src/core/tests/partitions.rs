@@ -25,7 +25,7 @@ impl World {
         let min_isr = *self.random.pick(&[1, 2, 2]);
         self.begin(min_isr, Some("7d"))?;
         self.start_producers()?;
-        // A log of version 0.5.0 would be excluded from its shards, and so could confirm nothing.
+        // A basic log would be excluded from its shards, and so could confirm nothing.
         self.upgrade_old_log();
         match self.random.below(10) {
             _ if self.is_elastic => {}

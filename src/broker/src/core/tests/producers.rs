@@ -88,7 +88,7 @@ impl World {
         Window::new(Some(self.next_serial().into()))
     }
 
-    /// Starts the producers. In some runs, an empty broker then gets a log of version 0.5.0, which cannot keep batches.
+    /// Starts the producers. In some runs, an empty broker then gets a basic log, which cannot keep batches.
     pub(super) fn start_producers(&mut self) -> Checked {
         for key in 0..PRODUCERS {
             let window = self.new_window();

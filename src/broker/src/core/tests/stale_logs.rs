@@ -82,7 +82,7 @@ impl World {
         self.await_calm()
     }
 
-    /// Moves a compacted shard to a broker of version 0.7.0, which has to be upgraded for that.
+    /// Moves a compacted shard to a broker whose log supports no compaction, and has to be replaced for that.
     fn move_to_old_broker(&mut self) -> Checked {
         self.run(5_000)?;
         self.await_calm()?;

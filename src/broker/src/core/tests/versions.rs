@@ -9,24 +9,19 @@ use placement_client::cluster::IsrMember;
 use super::Checked;
 use super::center::GROUP;
 use super::producers::{Origin, Request};
-use super::world::{BROKERS, Process, SHARDS, World};
+use super::world::{BROKERS, Process, World};
 use crate::batch::Content;
-use crate::core::message::VERSIONS_LEVEL;
 use crate::core::report::Subject;
-use crate::core::{Message, Payload, Report};
+use crate::core::{Payload, Report};
 use crate::{Log, NewBatch, ShardId};
 
 const NEWEST: u32 = 2;
 /// The prefix of a command that needs a version. The version's digit follows it.
 const NEEDS: &str = "needs ";
 
-/// What a broker runs.
+/// The version of the program that a broker runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Release {
-    /// A program on release 0.7.0 of the library, which knows no versions.
-    Unversioned,
-    Program(u32),
-}
+pub(super) struct Release(u32);
 
 /// How a run ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -52,10 +47,7 @@ pub(super) struct Versions {
 
 impl Release {
     pub(super) fn version(self) -> u32 {
-        match self {
-            Release::Unversioned => 0,
-            Release::Program(version) => version,
-        }
+        self.0
     }
 
     pub(super) fn label(self) -> Option<(String, String)> {
@@ -79,23 +71,12 @@ impl Versions {
     pub(super) fn register(&mut self, member: IsrMember, release: Release) {
         self.registered.insert(member.epoch, release);
     }
-
-    /// Makes a message look as if its sender's release had built it.
-    pub(super) fn disguise(&self, from: IsrMember, message: &mut Message) {
-        if self.registered[&from.epoch] == Release::Unversioned {
-            message.0.level = VERSIONS_LEVEL - 1;
-        }
-    }
 }
 
 impl World {
     pub(super) fn play_versions(&mut self) -> Checked {
         self.states.is_active = true;
-        let oldest = *self.random.pick(&[
-            Release::Unversioned,
-            Release::Program(0),
-            Release::Program(1),
-        ]);
+        let oldest = *self.random.pick(&[Release(0), Release(0), Release(1)]);
         self.versions.installed = (1..=BROKERS).map(|node| (node, oldest)).collect();
         self.versions.outcome = Some(match self.random.below(4) {
             0 => Outcome::Rollback(oldest),
@@ -110,32 +91,24 @@ impl World {
         table.map_or(0, |table| table.program_version())
     }
 
-    fn has_risen_log(&self, node: u32) -> bool {
-        (0..SHARDS).any(|number| self.stored_version(node, number) > 0)
-    }
-
-    /// The release with which a broker starts; `None` if that refuses the broker's directory.
-    pub(super) fn startable_release(&self, node: u32) -> Option<Release> {
-        match self.versions.installed.get(&node) {
-            Some(Release::Unversioned) if self.has_risen_log(node) => None,
-            installed => Some(installed.copied().unwrap_or(Release::Program(0))),
-        }
+    /// The release with which a broker starts.
+    pub(super) fn installed_release(&self, node: u32) -> Release {
+        let installed = self.versions.installed.get(&node);
+        installed.copied().unwrap_or(Release(0))
     }
 
     /// Plans another release for one broker, or for all brokers one after another.
     pub(super) fn disturb_versions(&mut self, node: u32) -> &'static str {
         let version = self.random.below(u64::from(NEWEST) + 1) as u32;
         if self.random.one_in(2) {
-            let release = *self
-                .random
-                .pick(&[Release::Unversioned, Release::Program(version)]);
+            let release = *self.random.pick(&[Release(0), Release(version)]);
             self.versions.planned.push((0, node, release));
             return "another release";
         }
         // The last broker begins without replicas, so it holds back no shard until one moves to it.
         for node in 1..=BROKERS - u32::from(self.random.one_in(2)) {
             let due_ms = self.now() + self.random.below(4_000);
-            let release = Release::Program(NEWEST.min(version + 1));
+            let release = Release(NEWEST.min(version + 1));
             self.versions.planned.push((due_ms, node, release));
         }
         "upgrade"
@@ -166,7 +139,7 @@ impl World {
         let release = match self.versions.outcome {
             None => return,
             Some(Outcome::Rollback(oldest)) => oldest,
-            Some(Outcome::Upgrade) => Release::Program(NEWEST),
+            Some(Outcome::Upgrade) => Release(NEWEST),
         };
         self.versions.planned = (1..=BROKERS).map(|node| (0, node, release)).collect();
     }
@@ -179,17 +152,8 @@ impl World {
 
     /// Checks what a broker has stored and reports, and may send it a command of a new version.
     pub(super) fn serve_versions(&mut self, process: &mut Process) -> Checked {
-        let (node, release) = (
-            process.member.node,
-            self.versions.registered[&process.member.epoch],
-        );
         if self.versions.outcome.is_none() {
             return Ok(());
-        }
-        if release == Release::Unversioned && self.has_risen_log(node) {
-            return Err(format!(
-                "broker {node} has got a command that its release does not know"
-            ));
         }
         let number = self.pick_shard();
         self.check_rise(process, number)?;

@@ -296,7 +296,7 @@ impl World {
         if self.outages.is_active && !self.reaches_center(node) {
             return None;
         }
-        let release = self.startable_release(node)?;
+        let release = self.installed_release(node);
         self.announce_restart(node);
         let (is_intact, mut labels) = (!self.machines[&node].is_wiped, self.outages.labels());
         labels.others.extend(release.label());
@@ -519,8 +519,7 @@ impl World {
         }
     }
 
-    fn send(&mut self, from: IsrMember, link: Link, mut message: Message, delay_ms: u64) {
-        self.versions.disguise(from, &mut message);
+    fn send(&mut self, from: IsrMember, link: Link, message: Message, delay_ms: u64) {
         self.transmit(from.node, link, delay_ms, || {
             Input::Message(from, message.clone())
         });

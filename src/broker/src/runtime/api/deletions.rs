@@ -27,7 +27,7 @@ impl Broker {
     /// # Errors
     /// Those of [`Broker::committed`], and [`Error::Unavailable`] without a lease. [`Error::Invalid`] for the shard of
     /// a state machine, or if the log drops [bits of a shard's number](crate::Log::keeps_auxiliary_logs).
-    /// [`Error::Outdated`] while a replica is of version 0.6.0. After [`Error::OutcomeUnknown`], the records may be
+    /// After [`Error::OutcomeUnknown`], the records may be
     /// gone, and may return.
     pub async fn delete_before(&self, shard: ShardId, offset: u64) -> Result<u64, Error> {
         let deletion = self.plan_deletion(shard, offset).await?;

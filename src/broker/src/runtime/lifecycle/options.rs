@@ -234,8 +234,7 @@ impl Options {
     /// `declared-version`.
     ///
     /// A shard takes a command of a new version once all its replicas have that version. Until then you can roll back.
-    /// Afterwards, a replica with an older version applies nothing and is failing, and release 0.7.0 of the library
-    /// refuses the broker's directory.
+    /// Afterwards, a replica with an older version applies nothing and is failing.
     pub fn version(mut self, version: u32) -> Options {
         self.version = version;
         self
@@ -245,7 +244,7 @@ impl Options {
     /// then keep at least the last record of each key, at its offset. Read them with [`Broker::read_batches`].
     ///
     /// Nothing is compacted until every replica of a shard has a compactor, and a log that
-    /// [supports that](crate::Log::compaction). From then on, version 0.7.0 refuses the broker's directory.
+    /// [supports that](crate::Log::compaction).
     pub fn compactor(mut self, compactor: impl Compactor) -> Options {
         self.compactor = Some(Arc::new(compactor));
         self

@@ -7,7 +7,7 @@ use std::time::Duration;
 use broker_contract::labels::{PROGRAM_VERSION, REPLICATION_LISTENER, SERVES_WITHOUT_CENTER};
 use placement_client::Client;
 use placement_client::broker::{Broker as Session, FleetCommand};
-use tokio::net::{TcpListener, TcpSocket, lookup_host};
+use tokio::net::TcpListener;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -32,10 +32,9 @@ use crate::runtime::transport::beats::Beats;
 use crate::runtime::transport::crashes;
 use crate::runtime::transport::tasks::Links;
 use crate::runtime::transport::tls::Identity;
-use crate::{Directory, Error, Log, pool};
+use crate::{Directory, Error, Log, Port, pool};
 
 const ACCEPT_BACKLOG: usize = 256;
-const LISTEN_BACKLOG: u32 = 1_024;
 /// The backoff after the center has rejected the watch for fleet commands.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
@@ -91,10 +90,7 @@ impl Broker {
             .await?,
         );
         // Until now the port has refused connections, by which the other brokers tell that the last run has ended.
-        let listener = socket
-            .map(|socket| socket.listen(LISTEN_BACKLOG))
-            .transpose()
-            .map_err(Error::cannot("listen for other brokers"))?;
+        let listener = socket.map(Port::listen).transpose()?;
         let me = session.member();
         let (opened, compactor) = (directory.clone(), options.compactor.clone());
         let core = blocking("remove the mark of the last shutdown", move || {
@@ -325,7 +321,7 @@ fn spawn_driver(
 }
 
 /// Binds the port for replication, without listening yet. `None` for a shared port.
-async fn bind(options: &Options) -> Result<Option<TcpSocket>, Error> {
+async fn bind(options: &Options) -> Result<Option<Port>, Error> {
     if options.replication.is_some() == options.shares_port {
         return Err(Error::Fatal(
             "the options need either `replication` or `shared_port`".to_owned(),
@@ -334,27 +330,7 @@ async fn bind(options: &Options) -> Result<Option<TcpSocket>, Error> {
     let Some(address) = options.bind.as_ref().or(options.replication.as_ref()) else {
         return Ok(None);
     };
-    bind_first(address)
-        .await
-        .map(Some)
-        .map_err(Error::cannot(format!("listen on {address}")))
-}
-
-/// Binds the first address of a name that can be bound.
-async fn bind_first(name: &str) -> io::Result<TcpSocket> {
-    let mut result = Err(io::Error::other("the name has no address"));
-    for address in lookup_host(name).await? {
-        result = result.or_else(|_| {
-            let socket = if address.is_ipv4() {
-                TcpSocket::new_v4()?
-            } else {
-                TcpSocket::new_v6()?
-            };
-            socket.set_reuseaddr(true)?;
-            socket.bind(address).map(|()| socket)
-        });
-    }
-    result
+    Port::reserve(address).await.map(Some)
 }
 
 async fn register(

@@ -110,7 +110,7 @@ pub(crate) async fn report(
         // The center must learn at once that a silence has ended, or it would take a broker that is back for cut off.
         let covers_silence =
             std::mem::replace(&mut has_reported_silence, !silent.is_empty()) || !silent.is_empty();
-        // Without the report, as with a center of version 0.6.0, the peers are fenced when their leases expire.
+        // Without the report, the peers are fenced when their leases expire.
         if covers_silence {
             let report = session.report_crashes_and_silence(revision, &crashed, &silent);
             let _ = timeout(REPORT_TIME, report).await;

@@ -11,11 +11,14 @@ pub(crate) const FOLLOWER_METADATA: &str = "follower-bin";
 
 /// Where the other brokers reach broker `node`.
 pub(crate) fn replication_address(layout: &Layout, node: u32) -> Option<String> {
-    let listeners = layout.listeners.get(&node);
-    let listener = listeners.and_then(|listeners| listeners.get(REPLICATION_LISTENER));
-    listener
-        .or(layout.nodes.get(&node)?.addresses.first())
-        .cloned()
+    let node = layout.nodes.get(&node)?;
+    let listener = node.listeners.get(REPLICATION_LISTENER);
+    listener.or(node.addresses.first()).cloned()
+}
+
+/// The key by which the other brokers recognize broker `node`, if it has one.
+pub(crate) fn peer_key(layout: &Layout, node: u32) -> Option<&String> {
+    Some(&layout.nodes.get(&node)?.peer_key).filter(|key| !key.is_empty())
 }
 
 /// Why the center has shut out broker `node`, if it has. A broker that is only fenced is not shut out.
@@ -23,7 +26,7 @@ pub(crate) fn exclusion(layout: &Layout, node: u32) -> Option<&'static str> {
     if layout.nodes.get(&node)?.state() == NodeState::Removed {
         return Some("it was removed from the cluster");
     }
-    (layout.peer_keys.get(&node)? == REVOKED_PEER_KEY)
+    (peer_key(layout, node)? == REVOKED_PEER_KEY)
         .then_some("its user has lost the access to the cluster, or its certificate is revoked")
 }
 
@@ -31,7 +34,7 @@ pub(crate) fn exclusion(layout: &Layout, node: u32) -> Option<&'static str> {
 pub(crate) fn is_admitted(layout: &Layout, caller: IsrMember, key: Option<&String>) -> bool {
     let node = layout.nodes.get(&caller.node);
     node.is_some_and(|node| node.epoch == caller.epoch)
-        && layout.peer_keys.get(&caller.node) == key
+        && peer_key(layout, caller.node) == key
         && exclusion(layout, caller.node).is_none()
 }
 
@@ -76,10 +79,10 @@ mod tests {
                 Node {
                     id,
                     incarnation: format!("run {id}").into(),
+                    peer_key: format!("key {id}"),
                     ..Node::default()
                 },
             );
-            layout.peer_keys.insert(id, format!("key {id}"));
         }
         let admitted = |run: &'static str, key: Option<&str>| {
             member(&layout, Some(&run.into()), key.map(str::to_owned).as_ref())

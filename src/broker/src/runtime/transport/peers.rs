@@ -1,5 +1,5 @@
 //! Replication over gRPC. A follower opens one stream to each of its leaders, which carries all their shards: positions
-//! one way, and records the other. A second connection is the bulk lane, which a leader of version 0.5.0 refuses.
+//! one way, and records the other. A second connection is the bulk lane.
 //! This module has the side that listens, where [relayed requests](super::RelayService) and beats arrive too.
 
 use std::sync::{Arc, Weak};
@@ -101,9 +101,9 @@ async fn accept(transport: Arc<Transport>, connection: std::net::TcpStream) -> R
         .driver
         .view
         .layout()
-        .peer_keys
+        .nodes
         .values()
-        .any(|known| *known == key)
+        .any(|node| node.peer_key == key)
     {
         return Ok(());
     }
@@ -223,6 +223,7 @@ async fn respond_to_beats(
     caller: Result<IsrMember, Status>,
     request: hyper::Request<Incoming>,
 ) -> hyper::Response<tonic::body::Body> {
+    // A follower relies on the code of this refusal to tell this broker from one before 0.8.0.
     let neighbor = match caller {
         Ok(neighbor) => neighbor,
         Err(status) => return status.into_http(),
@@ -268,9 +269,12 @@ fn lead(
             closed: transport.closed_streams.clone(),
         });
         while let Some(envelope) = positions.message().await? {
+            let message = Message(envelope);
+            let checked = message.check_level(follower.node);
             transport
                 .driver
-                .with(|state| state.core.receive(follower, Message(envelope)));
+                .with(|state| state.core.receive(follower, message));
+            checked.map_err(|outdated| Status::failed_precondition(outdated.to_string()))?;
         }
         Ok(())
     }]);

@@ -5,24 +5,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{StreamExt, future, stream};
+use futures::{StreamExt, stream};
 use network::Connector;
 use placement_client::cluster::{IsrMember, Layout, NodeState};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tonic::client::Grpc;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
-use tonic::{Code, Request, Status, Streaming};
+use tonic::{Code, Request, Streaming};
 use tonic_prost::ProstCodec;
 
 use super::Transport;
 use super::peer_access::{FOLLOWER_METADATA, exclusion, replication_address};
 use super::peers::{
-    BULK_METHOD, CONNECT_TIME, Failure, MESSAGE_BYTES_MAX, METHOD, PING_INTERVAL, WINDOW_BYTES,
-    outgoing,
+    BEATS_METHOD, BULK_METHOD, CONNECT_TIME, Failure, MESSAGE_BYTES_MAX, METHOD, PING_INTERVAL,
+    WINDOW_BYTES, outgoing,
 };
 use super::tls::Identity;
 use crate::backoff::Backoff;
+use crate::cause::OutdatedPeer;
 use crate::core::{Envelope, Lane, Link, Message, serves_without_center};
 use crate::runtime::driver::Driver;
 
@@ -54,7 +56,7 @@ impl Upstream {
                 epoch: node.epoch,
             },
             address: replication_address(layout, leader).unwrap_or_default(),
-            key: layout.peer_keys.get(&leader).cloned(),
+            key: super::peer_access::peer_key(layout, leader).cloned(),
             own_incarnation: layout.nodes.get(&me)?.incarnation.clone(),
         })
     }
@@ -163,6 +165,10 @@ async fn follow(transport: Arc<Transport>, leader: Upstream) -> ! {
                 }
                 (error, true)
             }
+            Err(error) if error.is::<OutdatedPeer>() => {
+                driver.with(|state| state.core.note_outdated(leader.member));
+                (error, true)
+            }
             Err(error) => (error, connected.elapsed() > WARNING_DELAY),
         };
         sleep(backoff.next_delay()).await;
@@ -188,9 +194,6 @@ async fn follow_bulk(transport: &Transport, leader: &Upstream, due: &mut Instant
     sleep_until(*due).await;
     match Box::pin(connect(transport, leader, Lane::Bulk)).await {
         Ok(updates) => receive(&transport.driver, leader, Lane::Bulk, updates).await,
-        Err(error) if error.downcast_ref().map(Status::code) == Some(Code::Unimplemented) => {
-            future::pending().await
-        }
         // The leader may count on the bulk lane by now. Returning the error reconnects the main lane, which resets
         // that.
         Err(error) => {
@@ -223,8 +226,11 @@ async fn connect(
     leader: &Upstream,
     lane: Lane,
 ) -> Result<Streaming<Envelope>, Failure> {
-    let mut grpc = tonic::client::Grpc::new(leader.open(transport.identity.as_deref()).await?)
+    let mut grpc = Grpc::new(leader.open(transport.identity.as_deref()).await?)
         .max_decoding_message_size(MESSAGE_BYTES_MAX);
+    if lane == Lane::Main {
+        timeout(PING_TIME, check_version(&mut grpc, leader.member.node)).await??;
+    }
     let link = Link::ToLeader(leader.member.node);
     let (method, positions) = match lane {
         Lane::Main => (
@@ -241,4 +247,55 @@ async fn connect(
     )
     .await??;
     Ok(response.into_inner())
+}
+
+/// Fails if broker `node` is of a release before 0.8.0. That must be known before it gets a position, for which it
+/// would add this broker to an ISR, and its commits would then wait for a follower that refuses its records.
+///
+/// Only messages have a level, and a leader sends none unasked. But the method for beats came with 0.8.0, and a broker
+/// that has it refuses a request without credentials for another reason than one that lacks it.
+async fn check_version(grpc: &mut Grpc<Channel>, node: u32) -> Result<(), Failure> {
+    grpc.ready().await?;
+    let (request, codec) = (Request::new(()), ProstCodec::<(), ()>::default());
+    match grpc.unary(request, BEATS_METHOD.parse()?, codec).await {
+        Err(status) if status.code() == Code::Unimplemented => Err(OutdatedPeer { node }.into()),
+        Err(status) if status.code() != Code::PermissionDenied => Err(status.into()),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hyper::server::conn::http2;
+    use hyper_util::rt::{TokioExecutor, TokioIo};
+    use tokio::net::TcpListener;
+    use tonic::Status;
+
+    use super::*;
+
+    /// Checks the version of a server that refuses every request with `code`.
+    async fn check_against(code: Code) -> Result<(), Failure> {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let url = format!("http://{}", listener.local_addr()?);
+        tokio::spawn(async move {
+            let (stream, _) = listener.accept().await.unwrap();
+            let refuse = hyper::service::service_fn(|_| {
+                let response = Status::new(code, "").into_http::<tonic::body::Body>();
+                futures::future::ok::<_, std::io::Error>(response)
+            });
+            let server = http2::Builder::new(TokioExecutor::new());
+            server.serve_connection(TokioIo::new(stream), refuse).await
+        });
+        let channel = Channel::from_shared(url)?.connect().await?;
+        check_version(&mut Grpc::new(channel), 2).await
+    }
+
+    #[tokio::test]
+    async fn only_a_leader_without_the_method_for_beats_is_outdated() {
+        check_against(Code::PermissionDenied).await.unwrap();
+        for (code, is_outdated) in [(Code::Unimplemented, true), (Code::Unavailable, false)] {
+            let error = check_against(code).await.unwrap_err();
+            assert_eq!(error.is::<OutdatedPeer>(), is_outdated, "{error}");
+        }
+    }
 }

@@ -171,11 +171,10 @@ pub const KEYS: &[Key] = keys! {
     /// Write buffer of each column family in MiB. A first start refuses more than 64, at which the state is flushed.
     /// A memory budget can lower the default.
     "storage.write_buffer_mib" => mib!(node.storage.write_buffer_bytes, 1..=65_536),
-    /// The data format in which a new cluster starts; an older one keeps a downgrade possible. The lowest value among
-    /// the members applies. It has no effect on an existing or restored cluster.
+    /// The data format in which a new cluster starts, and at least 5. The lowest value among the members applies. It
+    /// has no effect on an existing or restored cluster.
     "storage.initial_format" => number!(node.storage.initial_format: u8, 1..=storage::FORMAT_MAX as u64),
-    /// Raise the data format to 2 at the first value of 32 KiB or more; false keeps a downgrade to 0.2.0 possible. The
-    /// leader's value applies.
+    /// Has no effect: a value of 32 KiB or more is always stored separately.
     "storage.large_values_raise_format" => field!(Switch, node.storage.large_values_raise_format),
     /// MiB of keys and values, old versions included, above which writes that grow the store are rejected.
     "storage.quota_mib" => mib!(node.storage.quota_bytes, 1..=16_777_216),
@@ -253,8 +252,8 @@ pub const KEYS: &[Key] = keys! {
     "placement.unclean_wait_ms" => millis!(node.placement.unclean_wait, 0..=86_400_000),
     /// How long a change of leader waits for asynchronous replicas to report their positions or catch up.
     "placement.position_wait_ms" => millis!(node.placement.position_wait, 100..=600_000),
-    /// Let an upgraded center raise its data format for features that it uses on its own initiative, such as avoiding a
-    /// suspect broker. With false, it does without them. Also named placement.failover_raises_format.
+    /// Let a request raise the data format above 5, which ends downgrades. With false, such a request is refused. Also
+    /// named placement.failover_raises_format.
     "placement.auto_raise_format" => field!(Switch, node.placement.auto_raise_format),
 
     /// Address that the DNS listener binds. If not set: addr.

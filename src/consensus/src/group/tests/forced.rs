@@ -70,7 +70,7 @@ async fn survivor() -> MemoryDisk {
 
 fn force(disk: &MemoryDisk) {
     let (directory, stores) = disk.open(FAMILIES).unwrap();
-    force_new_cluster(1, &directory, &stores, CONTEXT).unwrap();
+    force_new_cluster(1, &directory, &stores, CONTEXT, None).unwrap();
 }
 
 /// Starts the survivor and checks that it serves, alone, with every command it had.
@@ -154,19 +154,19 @@ async fn members_can_be_added_after_force() {
 async fn force_rejects_empty_or_foreign_directory() {
     let disk = MemoryDisk::new();
     let (directory, stores) = disk.open(FAMILIES).unwrap();
-    let refused = force_new_cluster(1, &directory, &stores, CONTEXT);
+    let refused = force_new_cluster(1, &directory, &stores, CONTEXT, None);
     assert_matches!(refused, Err(ForceError::Empty));
     start_on(of_three(), directory, stores)
         .unwrap()
         .stop()
         .await;
     let (directory, stores) = disk.open(FAMILIES).unwrap();
-    let refused = force_new_cluster(1, &directory, &stores, CONTEXT);
+    let refused = force_new_cluster(1, &directory, &stores, CONTEXT, None);
     assert_matches!(refused, Err(ForceError::Empty));
     drop((directory, stores));
     let disk = survivor().await;
     let (directory, stores) = disk.open(FAMILIES).unwrap();
-    let refused = force_new_cluster(2, &directory, &stores, CONTEXT);
+    let refused = force_new_cluster(2, &directory, &stores, CONTEXT, None);
     assert_matches!(refused, Err(ForceError::WrongNode { .. }));
     assert_eq!(stores.log.last_index(), ENTRIES, "nothing was written");
 }

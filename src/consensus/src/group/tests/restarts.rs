@@ -394,6 +394,7 @@ const OPTIONS: OpenOptions = OpenOptions {
     state_families: FAMILIES,
     block_cache_bytes: 8 << 20,
     write_buffer_bytes: 8 << 20,
+    open_files_max: None,
 };
 
 #[tokio::test]

@@ -130,6 +130,7 @@ fn options() -> OpenOptions {
         state_families: machine::FAMILIES,
         block_cache_bytes: storage.block_cache_bytes,
         write_buffer_bytes: storage.write_buffer_bytes,
+        open_files_max: None,
     }
 }
 

@@ -23,6 +23,7 @@ fn open(path: &std::path::Path) -> (DataDir, Stores) {
         state_families: machine::FAMILIES,
         block_cache_bytes: 1 << 20,
         write_buffer_bytes: 1 << 20,
+        open_files_max: None,
     };
     DataDir::open(path, &options).expect("a directory")
 }

@@ -10,7 +10,7 @@ use data_path::server::http::reference::{Api, about};
 use rest::members::DataFormat;
 use storage::{FORMAT_MAX, FORMAT_MIN};
 
-const HINT: &str = "send {\"format\": 2}";
+const HINT: &str = "send {\"format\": 5}";
 
 /// The routes.
 pub(super) fn routes() -> Api<Shared> {

@@ -6,7 +6,7 @@ use crate::registry::service::{Registry, discovery};
 use data_path::error::ServiceError;
 use fleet::grpc::translate::{cluster_from, limit_from, session_from};
 use fleet::service::{Result, Services};
-use native_api::*;
+use protocol::placement::v1::*;
 use registry::entity::RestartMode;
 use registry::entity::{Ack, Process};
 

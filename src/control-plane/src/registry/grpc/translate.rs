@@ -6,7 +6,7 @@ use bytes::Bytes;
 use data_path::error::ServiceError;
 use data_path::raft::Caller;
 use fleet::service::names::{any_broker, broker_id};
-use native_api::{Kind, check, owner, receipt, restart};
+use protocol::placement::v1::{self, Kind, check, owner, receipt, restart};
 use registry::Event;
 use registry::entity::*;
 
@@ -40,7 +40,7 @@ pub(super) fn purpose_from(kind: i32) -> Result<Purpose, ServiceError> {
     }
 }
 
-pub(super) fn filter_from(filter: Option<native_api::Filter>) -> Result<Filter, ServiceError> {
+pub(super) fn filter_from(filter: Option<v1::Filter>) -> Result<Filter, ServiceError> {
     let filter = filter.unwrap_or_default();
     Ok(Filter {
         kinds: (filter.kinds.into_iter().map(kind_from)).collect::<Result<_, _>>()?,
@@ -50,7 +50,7 @@ pub(super) fn filter_from(filter: Option<native_api::Filter>) -> Result<Filter, 
     })
 }
 
-pub(super) fn owner_from(owner: native_api::Owner) -> Result<Owner, ServiceError> {
+pub(super) fn owner_from(owner: v1::Owner) -> Result<Owner, ServiceError> {
     match owner.owner {
         Some(owner::Owner::Node(node)) => Ok(Owner::Node(broker_id(node.node)?, node.epoch)),
         Some(owner::Owner::Lease(lease)) => Ok(Owner::Lease(lease)),
@@ -58,18 +58,18 @@ pub(super) fn owner_from(owner: native_api::Owner) -> Result<Owner, ServiceError
     }
 }
 
-fn owner(owner: Owner) -> native_api::Owner {
+fn owner(owner: Owner) -> v1::Owner {
     let owner = match owner {
-        Owner::Node(node, epoch) => owner::Owner::Node(native_api::NodeOwner {
+        Owner::Node(node, epoch) => owner::Owner::Node(v1::NodeOwner {
             node: node.0,
             epoch,
         }),
         Owner::Lease(lease) => owner::Owner::Lease(lease),
     };
-    native_api::Owner { owner: Some(owner) }
+    v1::Owner { owner: Some(owner) }
 }
 
-pub(super) fn holder_from(holder: Option<native_api::Holder>) -> Result<Holder, ServiceError> {
+pub(super) fn holder_from(holder: Option<v1::Holder>) -> Result<Holder, ServiceError> {
     let holder = holder.ok_or(ServiceError::Invalid("holder is required"))?;
     let owner = holder
         .owner
@@ -83,7 +83,7 @@ pub(super) fn holder_from(holder: Option<native_api::Holder>) -> Result<Holder, 
 }
 
 /// Converts a process identity. Its address defaults to the client's IP address.
-fn identity_from(identity: native_api::Identity) -> Result<Identity, ServiceError> {
+fn identity_from(identity: v1::Identity) -> Result<Identity, ServiceError> {
     let incarnation = incarnation_from(&identity.incarnation)?;
     let client_address = || Caller::current()?.client.address;
     let address = if identity.address.is_empty() && incarnation != 0 {
@@ -120,12 +120,12 @@ fn incarnation(incarnation: Incarnation) -> Bytes {
     }
 }
 
-fn holder(holder: &Holder) -> native_api::Holder {
-    native_api::Holder {
+fn holder(holder: &Holder) -> v1::Holder {
+    v1::Holder {
         owner: Some(owner(holder.owner)),
         id: holder.id.clone(),
         value: holder.value.clone(),
-        identity: holder.identity.is_reported().then(|| native_api::Identity {
+        identity: holder.identity.is_reported().then(|| v1::Identity {
             address: holder.identity.address.clone(),
             process_id: holder.identity.process.id,
             started_ms: holder.identity.process.started,
@@ -134,9 +134,9 @@ fn holder(holder: &Holder) -> native_api::Holder {
     }
 }
 
-pub(super) fn claim(purpose: Purpose, name: &str, claim: &Claim) -> native_api::Claim {
+pub(super) fn claim(purpose: Purpose, name: &str, claim: &Claim) -> v1::Claim {
     let waiting = claim.waiting.iter().map(|waiter| holder(&waiter.holder));
-    native_api::Claim {
+    v1::Claim {
         kind: kind(filter::Kind::Claim(purpose)),
         name: name.to_owned(),
         holder: Some(holder(&claim.holder)),
@@ -146,7 +146,7 @@ pub(super) fn claim(purpose: Purpose, name: &str, claim: &Claim) -> native_api::
     }
 }
 
-pub(super) fn check_from(check: native_api::Check) -> Result<Check, ServiceError> {
+pub(super) fn check_from(check: v1::Check) -> Result<Check, ServiceError> {
     let probe = match check.check {
         Some(check::Check::Tcp(check::Tcp {})) => Probe::Tcp,
         Some(check::Check::Http(http)) => discovery::http_probe(http.path, http.status)?,
@@ -157,10 +157,10 @@ pub(super) fn check_from(check: native_api::Check) -> Result<Check, ServiceError
     discovery::check(probe, (check.interval_ms, check.timeout_ms), thresholds)
 }
 
-fn check(check: &Check) -> native_api::Check {
+fn check(check: &Check) -> v1::Check {
     // These values arrived as `u32`, so they fit.
     let ms = |time: Millis| u32::try_from(time).unwrap_or(u32::MAX);
-    native_api::Check {
+    v1::Check {
         check: Some(match &check.probe {
             Probe::Tcp => check::Check::Tcp(check::Tcp {}),
             Probe::Http { path, status } => check::Check::Http(check::Http {
@@ -178,8 +178,8 @@ fn check(check: &Check) -> native_api::Check {
     }
 }
 
-fn service(name: &str, service: &Service) -> native_api::Service {
-    native_api::Service {
+fn service(name: &str, service: &Service) -> v1::Service {
+    v1::Service {
         name: name.to_owned(),
         check: service.check.as_ref().map(check),
         protect_percent: u32::from(service.protect),
@@ -190,13 +190,13 @@ fn service(name: &str, service: &Service) -> native_api::Service {
     }
 }
 
-fn instance(service: &str, id: &str, instance: &Instance) -> native_api::Instance {
+fn instance(service: &str, id: &str, instance: &Instance) -> v1::Instance {
     let health = match instance.health {
-        Health::Initial => native_api::Health::Initial,
-        Health::Healthy => native_api::Health::Healthy,
-        Health::Unhealthy => native_api::Health::Unhealthy,
+        Health::Initial => v1::Health::Initial,
+        Health::Healthy => v1::Health::Healthy,
+        Health::Unhealthy => v1::Health::Unhealthy,
     };
-    native_api::Instance {
+    v1::Instance {
         service: service.to_owned(),
         id: id.to_owned(),
         epoch: instance.epoch,
@@ -213,21 +213,21 @@ fn instance(service: &str, id: &str, instance: &Instance) -> native_api::Instanc
     }
 }
 
-fn broadcast(id: u64, broadcast: &Broadcast) -> native_api::Broadcast {
+fn broadcast(id: u64, broadcast: &Broadcast) -> v1::Broadcast {
     let receipts = broadcast.receipts.iter().map(|receipt| {
         let (state, error) = match &receipt.ack {
             None => (receipt::State::Pending, ""),
             Some(Ack::Applied | Ack::Answered(_)) => (receipt::State::Applied, ""),
             Some(Ack::Failed(error)) => (receipt::State::Failed, error.as_str()),
         };
-        native_api::Receipt {
+        v1::Receipt {
             node: receipt.node.0,
             state: state.into(),
             error: error.to_owned(),
             result: receipt.result().to_owned(),
         }
     });
-    native_api::Broadcast {
+    v1::Broadcast {
         id,
         subject: broadcast.subject.clone(),
         payload: broadcast.payload.clone(),
@@ -238,7 +238,7 @@ fn broadcast(id: u64, broadcast: &Broadcast) -> native_api::Broadcast {
     }
 }
 
-fn restart(id: u64, restart: &Restart) -> native_api::Restart {
+fn restart(id: u64, restart: &Restart) -> v1::Restart {
     let (state, reason) = match &restart.state {
         RestartState::Running { .. } | RestartState::Queued => (restart::State::Running, ""),
         RestartState::Done => (restart::State::Done, ""),
@@ -249,7 +249,7 @@ fn restart(id: u64, restart: &Restart) -> native_api::Restart {
         _ => (0, 0, 0),
     };
     let numbers = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
-    native_api::Restart {
+    v1::Restart {
         id,
         state: state.into(),
         reason: reason.to_owned(),
@@ -263,10 +263,10 @@ fn restart(id: u64, restart: &Restart) -> native_api::Restart {
 }
 
 /// Converts an entry together with its key.
-pub(super) fn entry(key: &Key, entry: &Entry) -> native_api::Entry {
-    use native_api::entry::Entry as Wire;
+pub(super) fn entry(key: &Key, entry: &Entry) -> v1::Entry {
+    use protocol::placement::v1::entry::Entry as Wire;
     let received = match (key, entry) {
-        (Key::Node(node), Entry::Presence(presence)) => Some(Wire::Node(native_api::Presence {
+        (Key::Node(node), Entry::Presence(presence)) => Some(Wire::Node(v1::Presence {
             node: node.0,
             epoch: presence.epoch,
             up: presence.up,
@@ -279,7 +279,7 @@ pub(super) fn entry(key: &Key, entry: &Entry) -> native_api::Entry {
         (Key::Instance(service, id), Entry::Instance(known)) => {
             Some(Wire::Instance(instance(service, id, known)))
         }
-        (Key::Counter(name), Entry::Counter(value)) => Some(Wire::Counter(native_api::Counter {
+        (Key::Counter(name), Entry::Counter(value)) => Some(Wire::Counter(v1::Counter {
             name: name.clone(),
             value: *value,
         })),
@@ -290,14 +290,14 @@ pub(super) fn entry(key: &Key, entry: &Entry) -> native_api::Entry {
         // Unreachable: the registry stores each kind of entry under its own kind of key.
         _ => None,
     };
-    native_api::Entry { entry: received }
+    v1::Entry { entry: received }
 }
 
 /// Converts a change into a watch event.
-pub(super) fn event(event: &Event) -> native_api::RegistryEvent {
-    use native_api::registry_event::Event as Wire;
+pub(super) fn event(event: &Event) -> v1::RegistryEvent {
+    use protocol::placement::v1::registry_event::Event as Wire;
     let key = &event.entry_key.key;
-    native_api::RegistryEvent {
+    v1::RegistryEvent {
         revision: event.revision,
         event: Some(match &event.after {
             Some(after) => Wire::Set(entry(key, after)),
@@ -306,8 +306,8 @@ pub(super) fn event(event: &Event) -> native_api::RegistryEvent {
     }
 }
 
-pub(super) fn entry_id(key: &Key) -> native_api::EntryId {
-    native_api::EntryId {
+pub(super) fn entry_id(key: &Key) -> v1::EntryId {
+    v1::EntryId {
         kind: kind(filter::Kind::of(key)),
         name: filter::name_of(key),
         instance: match key {
@@ -318,6 +318,6 @@ pub(super) fn entry_id(key: &Key) -> native_api::EntryId {
 }
 
 /// Parses an entry id into a key.
-pub(super) fn key_from(id: native_api::EntryId) -> Result<Key, ServiceError> {
+pub(super) fn key_from(id: v1::EntryId) -> Result<Key, ServiceError> {
     kind_from(id.kind)?.key(&id.name, &id.instance)
 }

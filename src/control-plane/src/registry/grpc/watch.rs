@@ -9,7 +9,7 @@ use data_path::error::ServiceError;
 use data_path::server::grpc::call::Call;
 use data_path::server::grpc::feed::{Source, feed};
 use data_path::server::grpc::streaming::Streamed;
-use native_api::{RegistryEvent, WatchRegistryResponse, registry_event};
+use protocol::placement::v1::{RegistryEvent, WatchRegistryResponse, registry_event};
 use registry::Event;
 use registry::entity::{ClusterId, Entry, Key, NodeId};
 use state::registry::{Follower, Part, Payload, RegistryFilter, RegistryReader};

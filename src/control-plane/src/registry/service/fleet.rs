@@ -2,7 +2,6 @@
 
 use super::{Registry, or_default};
 use data_path::audit::{audit_change, wording};
-use data_path::members::features::Feature;
 use fleet::service::names::{ClusterName, SessionName, broker_id};
 use fleet::service::{Result, Versioned};
 use placement_model::entity::{ClusterId, Liveness, NodeId, NodeKey};
@@ -59,12 +58,6 @@ impl Fleet<'_> {
     }
 
     pub async fn acknowledge(self, session: &SessionName, broadcast: u64, ack: Ack) -> Result<u64> {
-        let ack = match ack {
-            Ack::Answered(_) if !self.registry.store.allows(Feature::BROADCAST_ANSWERS).await => {
-                Ack::Applied
-            }
-            ack => ack,
-        };
         let command = |cluster| Command::Acknowledge {
             cluster,
             node: session.broker,
@@ -101,30 +94,19 @@ impl Fleet<'_> {
                 return self.queue_with_soak(cluster, nodes, timeout, soak).await;
             }
             let timeout = or_default(timeout, RESTART_MS);
-            let reason = if is_forced {
-                Some("the restart is forced".to_owned())
-            } else {
-                self.blocker(cluster, nodes.first().copied()).await?
-            };
-            let command = match reason {
-                None => Command::StartRestart {
+            let first = nodes.first().copied();
+            let command = if is_forced || self.blocker(cluster, first).await?.is_some() {
+                Command::QueueRestart {
                     cluster,
                     nodes,
                     timeout,
-                },
-                Some(_) if self.registry.store.allows(Feature::QUEUED_RESTARTS).await => {
-                    Command::QueueRestart {
-                        cluster,
-                        nodes,
-                        timeout,
-                        is_forced,
-                    }
+                    is_forced,
                 }
-                Some(reason) => {
-                    let limit = "to wait or be forced, a restart needs every member of the center upgraded and running";
-                    return Err(
-                        placement_model::Rejection::Waiting(format!("{reason}; {limit}")).into(),
-                    );
+            } else {
+                Command::StartRestart {
+                    cluster,
+                    nodes,
+                    timeout,
                 }
             };
             self.registry.propose(command).await
@@ -156,7 +138,6 @@ impl Fleet<'_> {
                 "a soak time of {soak} needs a broker timeout of at least {needed}"
             ));
         }
-        self.registry.store.require(Feature::RESTART_SOAKS).await?;
         let command = Command::QueueRestartWithSoak {
             cluster,
             nodes,

@@ -12,7 +12,6 @@ use ::fleet::service::store::Store;
 use ::fleet::service::{Result, Services, Versioned};
 use data_path::audit::audit_change;
 use data_path::error::ServiceError;
-use data_path::members::features::Feature;
 use data_path::raft::Caller;
 use data_path::raft::reply::{FromReply, replies, typed};
 use filter::{Filter, Kind, Page};
@@ -128,7 +127,10 @@ impl<'a> Registry<'a> {
         }
         let raft = self.store.raft;
         let mut encoded = machine::encode_registry(&command);
-        if self.records_user(&command).await {
+        let is_ownerless =
+            matches!(&command, Command::Register(instance) if instance.owner.is_none());
+        // From this format on, such an instance belongs to the user that registers it.
+        if is_ownerless && Caller::user().is_some() {
             encoded = machine::with_format(TAGGED_FORMAT, &encoded);
         }
         let RegistryReply { reply, revision } = raft.propose(encoded, self.store.deadline).await?;
@@ -136,13 +138,6 @@ impl<'a> Registry<'a> {
             Reply::Refused(rejection) => Err(ServiceError::Registry(rejection)),
             reply => Ok((typed(reply)?, revision)),
         }
-    }
-
-    /// Whether the command registers an instance that belongs to the caller.
-    async fn records_user(self, command: &Command) -> bool {
-        matches!(command, Command::Register(instance) if instance.owner.is_none())
-            && Caller::user().is_some()
-            && self.store.allows(Feature::INSTANCE_OWNERS).await
     }
 
     /// Proposes a command for a cluster, and audits it as `what` if that is given.

@@ -138,7 +138,7 @@ pub(super) fn across_topics(all: &ConsumerGroups) -> String {
     format!("{topics}\n\n{members}")
 }
 
-/// The old and new offsets of a reset, by topic. A center before version 0.7.0 sends none.
+/// The old and new offsets of a reset, by topic.
 pub(super) fn moves<'a>(
     heading: &str,
     topics: impl IntoIterator<Item = (&'a str, &'a MovedOffsets)>,

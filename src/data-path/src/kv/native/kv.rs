@@ -11,13 +11,13 @@ use crate::server::grpc::call::Call;
 use crate::server::grpc::rpc::Rpc;
 use crate::server::grpc::streaming::{Streamed, streamed};
 use bytes::Bytes;
-use native_api::kv_service_server::KvService as Service;
-use native_api::{
+use protocol::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse, RangeResponse};
+use protocol::placement::v1::kv_service_server::KvService as Service;
+use protocol::placement::v1::{
     DeleteRequest, DeleteResponse, ExistsRequest, ExistsResponse, GetRequest, GetResponse,
     ListPrefixRequest, ListPrefixResponse, PipelineRequest, PipelineResponse, SetRequest,
     SetResponse,
 };
-use protocol::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse, RangeResponse};
 use state::auth::AccessRequest;
 use state::kv;
 use std::sync::Arc;

@@ -4,10 +4,6 @@ use crate::error::ServiceError;
 use crate::kv::grpc::range_stream::successor;
 use crate::raft::reply::replies;
 use bytes::Bytes;
-use native_api::{
-    Consistency, DeleteRequest, DeleteResponse, ExistsRequest, ExistsResponse, GetRequest,
-    GetResponse, Item, ListPrefixRequest, ListPrefixResponse, SetRequest, SetResponse,
-};
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::response_op::Response;
@@ -16,6 +12,10 @@ use protocol::etcdserverpb::{
     ResponseHeader, TxnRequest, TxnResponse,
 };
 use protocol::mvccpb::KeyValue;
+use protocol::placement::v1::{
+    Consistency, DeleteRequest, DeleteResponse, ExistsRequest, ExistsResponse, GetRequest,
+    GetResponse, Item, ListPrefixRequest, ListPrefixResponse, SetRequest, SetResponse,
+};
 use state::kv::prefix_end;
 use state::kv::{self, PageRequest};
 use state::machine::{self, Reply};

@@ -101,7 +101,7 @@ pub(super) struct Routes(HashMap<&'static str, Route>);
 impl Routes {
     /// Resolves the table against the compiled-in descriptors.
     pub(super) fn new() -> Result<Routes, GatewayError> {
-        let pool = DescriptorPool::decode(native_api::FILE_DESCRIPTOR_SET)?;
+        let pool = DescriptorPool::decode(protocol::FILE_DESCRIPTOR_SET)?;
         let routes = TABLE.iter().map(|(path, service, method)| {
             let route = route(&pool, service, method).ok_or(GatewayError::Unserved(path));
             route.map(|route| (*path, route))
@@ -144,7 +144,7 @@ mod tests {
     fn paths_are_unique_and_cover_every_etcd_method() {
         let routes = Routes::new().expect("valid descriptors");
         assert_eq!(routes.0.len(), TABLE.len(), "a path is there twice");
-        let pool = DescriptorPool::decode(native_api::FILE_DESCRIPTOR_SET).expect("the same");
+        let pool = DescriptorPool::decode(protocol::FILE_DESCRIPTOR_SET).expect("the same");
         let etcds = pool.services().filter(|service| {
             let name = service.full_name();
             name.starts_with("etcdserverpb.") || name.starts_with("v3")
@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn unknown_method_has_no_route() {
-        let pool = DescriptorPool::decode(native_api::FILE_DESCRIPTOR_SET).expect("descriptors");
+        let pool = DescriptorPool::decode(protocol::FILE_DESCRIPTOR_SET).expect("descriptors");
         assert!(route(&pool, KV, "Range").is_some());
         assert!(route(&pool, KV, "C").is_none() && route(&pool, "a.B", "Range").is_none());
     }

@@ -85,7 +85,7 @@ mod tests {
     use tonic::Status;
 
     fn output() -> MessageDescriptor {
-        let pool = DescriptorPool::decode(native_api::FILE_DESCRIPTOR_SET).expect("descriptors");
+        let pool = DescriptorPool::decode(protocol::FILE_DESCRIPTOR_SET).expect("descriptors");
         let header = pool.get_message_by_name("etcdserverpb.ResponseHeader");
         header.expect("a message of the API")
     }

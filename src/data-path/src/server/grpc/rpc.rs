@@ -151,11 +151,9 @@ rpcs! {
         ReportLoad: BROKER, Unary;
         GetRules: READ, Unary;
         GetLoad: READ, Unary, get_load;
-        GetPlanLoad: READ, Unary;
         CreateGroupWithRules: CREATE, Unary;
         SetRules: ADMIN, Unary, set_rules;
         SetLoadSettings: ADMIN, Unary, change_load_settings;
-        SimulateLoad: ADMIN, Query;
     }
     "placement.v1.ShardService" {
         ReportShards: BROKER, Unary;
@@ -329,7 +327,7 @@ mod tests {
     fn every_rpc_has_a_row() {
         let mut count = 0;
         for set in [
-            native_api::FILE_DESCRIPTOR_SET,
+            protocol::FILE_DESCRIPTOR_SET,
             tonic_health::pb::FILE_DESCRIPTOR_SET,
             tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET,
             tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET,

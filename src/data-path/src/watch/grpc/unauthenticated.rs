@@ -45,7 +45,7 @@ pub(crate) fn refused_watch(
     })
 }
 
-/// `placement-client` 0.1.0 logs in again only when the stream fails, and would retry a refused watcher for ever with
+/// `placement-client` logs in again only when the stream fails, and would retry a refused watcher for ever with
 /// the same token. It has no user agent of its own: it is a tonic client that requires a leader.
 fn is_placement_client(headers: &HeaderMap) -> bool {
     let agent = headers.get(header::USER_AGENT);

@@ -3,11 +3,11 @@
 //! A failover sends hundreds of thousands of shards. Encoding each straight from the placement state costs a fraction
 //! of building, measuring and dropping its generated message. A test checks that both produce the same bytes.
 
-use native_api::{Change, WatchClusterResponse, change};
 use placement_model::entity::{NodeId, Shard, ShardId};
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint, message};
 use protocol::Encoded;
+use protocol::placement::v1::{Change, WatchClusterResponse, change};
 
 /// A message is full at this size. A configuration adds at most 1 MiB, and many clients accept only 4 MiB.
 const BYTES_MAX: usize = 1024 * 1024;

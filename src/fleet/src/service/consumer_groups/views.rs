@@ -12,7 +12,6 @@ use rest::consumers::{ConsumedShardView, ConsumerGroupView, ConsumerView, LagWar
 pub struct Observed {
     pub activity: ConsumerActivity,
     pub lag_statuses: LagStatuses,
-    /// Empty under a leader of version 0.7.0, whose lag statuses have only the worst setback.
     pub setbacks: Setbacks,
 }
 
@@ -70,7 +69,7 @@ pub fn views<'a>(
                     .get(&group.id)
                     .is_some_and(|all| all.contains(&setback))
         };
-        // The four warnings of version 0.6.0 come first, because its programs read only the first and know no other.
+        // The order is fixed, because a program may read only the first warning.
         let warnings = [
             // After a burst, a consumer is ahead of the reports for a moment.
             (

@@ -127,7 +127,7 @@ async fn statuses(
         && restart.state == IntentState::Progressing
     {
         let request = BrokerRequest::Awaited(broker);
-        restart.reason = load.leader.ask_if_supported(cluster, request).await?;
+        restart.reason = Some(load.leader.ask::<String>(request).await?);
         let unready = controller::health::unready_after_restart(&readiness, broker.node.node);
         if let (Some(reason), Some(unready)) = (&mut restart.reason, unready) {
             *reason += "; ";

@@ -1,4 +1,5 @@
 //! Tests over real sockets, against an in-process member.
 
+mod formats;
 mod grpc;
 mod http;

@@ -135,6 +135,7 @@ async fn leader_reports_isr_and_leadership_can_be_transferred() {
         leader_epoch: shard.leader_epoch,
         shard_epoch: shard.shard_epoch,
         isr: vec![member(shard.leader), member(follower)],
+        ..Default::default()
     };
     let reported = client
         .report_isr(report.clone())

@@ -62,7 +62,7 @@ async fn a_node_with_a_leader_is_healthy() {
 async fn health_check_knows_every_service() {
     let node = Fixture::start().await;
     let mut client = HealthClient::new(node.channel().await);
-    let api = DescriptorPool::decode(native_api::FILE_DESCRIPTOR_SET).unwrap();
+    let api = DescriptorPool::decode(protocol::FILE_DESCRIPTOR_SET).unwrap();
     assert!(api.services().len() > 10);
     for service in api.services() {
         let response = client.check(health(service.full_name())).await;
@@ -185,14 +185,8 @@ async fn per_address_limit_does_not_affect_other_addresses() {
     let mut second = TcpStream::connect(node.address).await.unwrap();
     // Either a close or a reset is fine.
     let _ = bounded(second.read_to_end(&mut Vec::new())).await;
-    assert_eq!(
-        node.services
-            .frontend
-            .metrics
-            .connections_refused
-            .load(Relaxed),
-        1
-    );
+    let refused = &node.services.frontend.metrics.connections_refused;
+    until(|| refused.load(Relaxed) == 1).await;
     let neighbour = Endpoint::from_shared(format!("http://{}", node.address))
         .unwrap()
         .local_address(Some("127.0.0.2".parse().unwrap()));

@@ -7,9 +7,10 @@ use super::{
     SEND_BUFFER_BYTES, STREAM_WINDOW_BYTES, checksum, failure, metadata,
 };
 use crate::peer::batch::{self, Outgoing, malformed};
-use crate::peer::connection::{Connection, Local, Negotiated, Protocol};
+use crate::peer::connection::{Connection, Local, Negotiated};
 use crate::peer::dial::{Call, WRONG_PORT};
 use crate::peer::handshake::{Greeting, HANDSHAKE_BYTES_MAX, Refused};
+use crate::peer::outdated;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
@@ -110,7 +111,7 @@ where
     let http2 = opened.map_err(ConnectError::NoResponse)?;
     let mut client = PeerClient::with_origin(http2.clone(), origin(address, call.local))
         .max_decoding_message_size(HANDSHAKE_BYTES_MAX);
-    // A member of protocol 1 ends the connection at once, and hyper may never fail a request that it queues just then.
+    // Another kind of server may end the connection at once, and hyper may never fail a request queued just then.
     let response = tokio::select! {
         biased;
         response = client.challenge(ChallengeRequest {}) => response,
@@ -146,7 +147,7 @@ async fn authenticate(
     call: &Call<'_>,
     challenge: Bytes,
 ) -> Result<Connection, Refused> {
-    let greeting = Greeting::new(call, Protocol::Grpc, &challenge)?;
+    let greeting = Greeting::new(call, &challenge)?;
     // The call starts without batches. They follow once the member has proved the token.
     let (outgoing_tx, outgoing_rx) = oneshot::channel::<Outgoing>();
     let batches = outgoing_rx.map(|outgoing| outgoing.unwrap_or_else(|_| stream::empty().boxed()));
@@ -176,10 +177,12 @@ async fn authenticate(
     greeting
         .verify(&welcome.ok_or_else(|| malformed("the response has no proof of the token"))?)?;
     http2.meter.authenticated();
-    let negotiated = Negotiated {
-        protocol: Protocol::Grpc,
-        version: metadata::text(response.metadata(), metadata::VERSION).map(str::to_owned),
-    };
+    let version = metadata::text(response.metadata(), metadata::VERSION);
+    let version = version
+        .ok_or_else(|| malformed("the response has no version"))?
+        .to_owned();
+    outdated::check(&version)?;
+    let negotiated = Negotiated { version };
     let incoming = checksum::verified(response.into_inner());
     Ok(Connection::new(negotiated, move |outgoing| {
         // If the call has already ended, `incoming` reports why.

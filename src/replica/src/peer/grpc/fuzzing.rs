@@ -2,7 +2,6 @@
 
 use super::client::{self, Http2};
 use super::{StandardServices, checksum, connect, metadata, serve};
-use crate::peer::connection::Protocol;
 use crate::peer::dial::Call;
 use crate::peer::fuzzing::{origin, pieces};
 use crate::peer::port::Port;
@@ -114,11 +113,7 @@ async fn present_hellos(port: &Port, pipe: DuplexStream, hellos: impl Iterator<I
 /// The decoders behind authentication.
 fn decode(port: &Port, body: Bytes) {
     if let Ok(hello) = batch::decode::<PeerHello>(body.clone()) {
-        drop(handshake::check(
-            &port.local.settings,
-            Protocol::Grpc,
-            &hello,
-        ));
+        drop(handshake::check(&port.local.settings, &hello));
     }
     if let Ok(received) = batch::decode::<Batch>(body.clone()) {
         drop(batch::decode_messages(&received.items, 2));

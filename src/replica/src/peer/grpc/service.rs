@@ -4,7 +4,6 @@ use super::meter::Meter;
 use super::server::CALLS_MAX;
 use super::{checksum, metadata};
 use crate::peer::batch::{self, Outgoing};
-use crate::peer::connection::Protocol;
 use crate::peer::handshake::HANDSHAKE_TIME;
 use crate::peer::port::{Origin, Port, Session};
 use crate::peer::proof::NONCE_BYTES;
@@ -100,7 +99,7 @@ impl Service {
                 ..PeerRefused::default()
             });
         };
-        port.authenticate(origin, Protocol::Grpc, &challenge, &proven, Some(purpose))
+        port.authenticate(origin, &challenge, &proven, purpose)
     }
 
     /// Authenticates a call, without reading its messages, and starts its session.

@@ -8,12 +8,13 @@ use crate::ClusterToken;
 use crate::peer::batch::{self, BATCH_REQUESTS_MAX, Item};
 use crate::peer::connection::Local;
 use crate::peer::dial::{self, Call};
-use crate::peer::handshake::{Greeting, HANDSHAKE_BYTES_MAX};
+use crate::peer::handshake::{Greeting, HANDSHAKE_BYTES_MAX, PROTOCOL};
 use crate::peer::proof::Proof;
 use crate::peer::tests::relay::{Relay, closed, from_elsewhere};
-use crate::peer::tests::{End, Pair, TIMEOUT, ended, heartbeat, received, settings};
-use crate::peer::{Dismissal, LinkState, Protocol, Refused, RequestError};
+use crate::peer::tests::{self, End, TIMEOUT, connect, ended, heartbeat, received, settings};
+use crate::peer::{Dismissal, LinkState, Refused, RequestError};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 use prost::Message as _;
@@ -22,9 +23,11 @@ use protocol::placement::internal::v1::{PeerHello, PeerProvenHello, PeerWelcome}
 use protocol::placement::peer::v1::peer_client::PeerClient;
 use protocol::placement::peer::v1::peer_server::{Peer, PeerServer, SERVICE_NAME};
 use protocol::placement::peer::v1::{Batch, ChallengeRequest, ChallengeResponse};
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::transport::server::TcpIncoming;
@@ -43,7 +46,7 @@ const PURPOSES: [Purpose; 4] = [
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 fn end(id: u64) -> End {
-    Pair::Current.end(settings(id))
+    tests::end(settings(id))
 }
 
 async fn open(to: &End) -> (Http2, http::Uri) {
@@ -63,7 +66,7 @@ async fn credentials(client: &mut PeerClient<Http2>, purpose: Purpose) -> Metada
     let challenge = client.challenge(ChallengeRequest {}).await;
     let nonce = challenge.expect("a challenge").into_inner().nonce;
     let local = Local::new(settings(3));
-    let greeting = Greeting::new(&Call::new(&local, 2, purpose), Protocol::Grpc, &nonce);
+    let greeting = Greeting::new(&Call::new(&local, 2, purpose), &nonce);
     let mut headers = MetadataMap::new();
     headers.insert_bin(metadata::CHALLENGE, MetadataValue::from_bytes(&nonce));
     metadata::put(
@@ -309,19 +312,38 @@ where
     }
 }
 
-/// The result of member 1's handshake with an impostor.
-async fn greet(
+/// Returns the address of an impostor, and the future that serves it.
+async fn impostor(
     respond: impl Fn(&[u8], &[u8]) -> tonic::Result<MetadataMap> + Send + Sync + 'static,
-) -> Result<(), Refused> {
+) -> (
+    String,
+    BoxFuture<'static, Result<(), tonic::transport::Error>>,
+) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound").to_string();
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     let serving = tonic::transport::Server::builder()
         .serve_with_incoming(PeerServer::new(Impostor(respond)), incoming);
+    (address, serving.boxed())
+}
+
+/// The response of a member of this version that accepts a hello.
+fn welcome_of(version: &'static str, welcome: &PeerWelcome) -> MetadataMap {
+    let mut headers = MetadataMap::new();
+    headers.insert(metadata::VERSION, MetadataValue::from_static(version));
+    metadata::put(&mut headers, metadata::WELCOME, welcome);
+    headers
+}
+
+/// The result of member 1's handshake with an impostor.
+async fn greet(
+    respond: impl Fn(&[u8], &[u8]) -> tonic::Result<MetadataMap> + Send + Sync + 'static,
+) -> Result<(), Refused> {
+    let (address, serving) = impostor(respond).await;
     let local = Local::new(settings(1));
     tokio::select! {
         connected = dial::connect(&address, &local, 2, Purpose::Messages) => connected.map(drop),
-        ended = serving.boxed() => panic!("the server ended: {ended:?}"),
+        ended = serving => panic!("the server ended: {ended:?}"),
     }
 }
 
@@ -335,13 +357,7 @@ async fn responder_must_prove_the_token() {
         greet(move |nonce, hello| {
             let nonce = if is_replayed { &[7; 32] } else { nonce };
             let proof = Proof::accepting(nonce, hello, protocol).make(&token).into();
-            let mut headers = MetadataMap::new();
-            metadata::put(
-                &mut headers,
-                metadata::WELCOME,
-                &PeerWelcome { protocol, proof },
-            );
-            Ok(headers)
+            Ok(welcome_of("0.8.0", &PeerWelcome { protocol, proof }))
         })
     };
     let token = || settings(1).token;
@@ -390,5 +406,64 @@ async fn dismissal_requires_valid_proof() {
         assert!(!is_accepted(claimed, claimed, other_token(), false).await);
         assert!(!is_accepted(claimed, claimed, token(), true).await);
         assert!(!is_accepted(claimed, other, token(), false).await);
+    }
+}
+
+/// Accepts every hello as a member of this version.
+fn member_of(version: &'static str) -> impl Fn(&[u8], &[u8]) -> tonic::Result<MetadataMap> {
+    move |nonce, hello| {
+        let proof = Proof::accepting(nonce, hello, PROTOCOL)
+            .make(&settings(1).token)
+            .into();
+        Ok(welcome_of(
+            version,
+            &PeerWelcome {
+                protocol: PROTOCOL,
+                proof,
+            },
+        ))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_members_from_0_8_0_on_are_called() {
+    for version in ["0.8.0", "0.10.0", "1.0.0-rc.1"] {
+        greet(member_of(version)).await.expect(version);
+    }
+    for version in ["0.2.0", "0.7.9", "new"] {
+        let error = greet(member_of(version))
+            .await
+            .expect_err(version)
+            .to_string();
+        assert!(
+            error.starts_with(&format!("version {version} cannot run")),
+            "{error}"
+        );
+        assert!(
+            error.contains("upgrade every member to 0.8.0 first"),
+            "{error}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_of_an_outdated_member_end_until_it_is_upgraded() {
+    let (one, two) = (end(1), end(2));
+    let (_open, earlier) = connect(1, Purpose::Requests, &two.address).await;
+    let (address, serving) = impostor(member_of("0.7.0")).await;
+    let mut tasks = JoinSet::new();
+    tasks.spawn(serving);
+    two.transport.set_members(&BTreeMap::from([(1, address)]));
+    ended(earlier).await;
+    one.knows(2, &two);
+    for end in [&one, &two] {
+        end.link_is(
+            |state| matches!(state, LinkState::Failed(reason) if reason.contains("version 0.7.0")),
+        )
+        .await;
+    }
+    two.knows(1, &one);
+    for end in [&one, &two] {
+        end.link_is(|state| *state == LinkState::Connected).await;
     }
 }

@@ -3,12 +3,13 @@
 use super::relay::Relay;
 use super::*;
 
-async fn removed_member_is_disconnected(pair: Pair) {
-    let (one, two) = (pair.end(settings(1)), pair.end(settings(2)));
+#[tokio::test(flavor = "multi_thread")]
+async fn removed_member_is_disconnected() {
+    let (one, two) = (end(settings(1)), end(settings(2)));
     one.knows(2, &two);
     one.link_is(|state| *state == LinkState::Connected).await;
-    let (_open, requests) = pair.connect(3, Purpose::Requests, &two.address).await;
-    let (_open, messages) = pair.connect(3, Purpose::Messages, &two.address).await;
+    let (_open, requests) = connect(3, Purpose::Requests, &two.address).await;
+    let (_open, messages) = connect(3, Purpose::Messages, &two.address).await;
     two.host.removed.lock().insert(3);
     two.transport.set_members(&BTreeMap::new());
     ended(requests).await;
@@ -23,11 +24,12 @@ async fn removed_member_is_disconnected(pair: Pair) {
     two.transport.shutdown().await;
 }
 
-async fn reconnect_replaces_old_connection(pair: Pair) {
-    let mut two = pair.end(settings(2));
+#[tokio::test(flavor = "multi_thread")]
+async fn reconnect_replaces_old_connection() {
+    let mut two = end(settings(2));
     let mut connections = Vec::new();
     for _ in 0..10 {
-        connections.push(pair.connect(1, Purpose::Messages, &two.address).await);
+        connections.push(connect(1, Purpose::Messages, &two.address).await);
     }
     let (last, mut responses) = connections.pop().expect("ten were made");
     for (_open, former) in connections {
@@ -44,8 +46,9 @@ async fn reconnect_replaces_old_connection(pair: Pair) {
     two.transport.shutdown().await;
 }
 
-async fn removed_member_is_dismissed(pair: Pair) {
-    let (one, two) = (pair.end(settings(1)), pair.end(settings(2)));
+#[tokio::test(flavor = "multi_thread")]
+async fn removed_member_is_dismissed() {
+    let (one, two) = (end(settings(1)), end(settings(2)));
     one.knows(2, &two);
     one.link_is(|state| *state == LinkState::Connected).await;
     two.host.removed.lock().insert(1);
@@ -56,8 +59,9 @@ async fn removed_member_is_dismissed(pair: Pair) {
     two.transport.shutdown().await;
 }
 
-async fn slow_member_queue_is_bounded(pair: Pair) {
-    let (one, two) = (pair.end(settings(1)), pair.end(settings(2)));
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_member_queue_is_bounded() {
+    let (one, two) = (end(settings(1)), end(settings(2)));
     one.knows(2, &two);
     // Nothing drains member 2's inbox: it fills, then the sockets, then member 1's queue.
     one.link_is(|state| *state == LinkState::Connected).await;
@@ -73,8 +77,9 @@ async fn slow_member_queue_is_bounded(pair: Pair) {
     two.transport.shutdown().await;
 }
 
-async fn corrupt_message_is_not_delivered(pair: Pair) {
-    let (one, mut two) = (pair.end(settings(1)), pair.end(settings(2)));
+#[tokio::test(flavor = "multi_thread")]
+async fn corrupt_message_is_not_delivered() {
+    let (one, mut two) = (end(settings(1)), end(settings(2)));
     let relay = Relay::to(&two.address);
     relay.route(&one);
     one.link_is(|state| *state == LinkState::Connected).await;
@@ -88,20 +93,12 @@ async fn corrupt_message_is_not_delivered(pair: Pair) {
     assert_eq!(received(&mut two).await, [heartbeat(1, 2, 79)]);
 }
 
-async fn token_is_never_sent(pair: Pair) {
-    let (one, two) = (pair.end(settings(1)), pair.end(settings(2)));
+#[tokio::test(flavor = "multi_thread")]
+async fn token_is_never_sent() {
+    let (one, two) = (end(settings(1)), end(settings(2)));
     let relay = Relay::to(&two.address);
     relay.route(&one);
     one.request(2, "a request").await.expect("a response");
     assert!(relay.has_carried(b"a request"));
     assert!(!relay.has_carried(settings(1).token.expose().as_bytes()));
 }
-
-on_every_pair!(
-    removed_member_is_disconnected,
-    reconnect_replaces_old_connection,
-    removed_member_is_dismissed,
-    slow_member_queue_is_bounded,
-    corrupt_message_is_not_delivered,
-    token_is_never_sent,
-);

@@ -43,8 +43,6 @@ struct Shared {
     is_stalled: watch::Sender<bool>,
     carried: Mutex<Vec<u8>>,
     replacement: Mutex<Option<(Vec<u8>, Vec<u8>)>>,
-    /// The number of further gRPC connections to close.
-    grpc_blocked: Mutex<usize>,
 }
 
 impl Relay {
@@ -84,11 +82,6 @@ impl Relay {
         *self.shared.replacement.lock() = Some((old.to_vec(), new.to_vec()));
     }
 
-    /// Closes the next `count` gRPC connections.
-    pub(super) fn block_grpc(&self, count: usize) {
-        *self.shared.grpc_blocked.lock() = count;
-    }
-
     pub(super) fn has_carried(&self, bytes: &[u8]) -> bool {
         find(&self.shared.carried.lock(), bytes).is_some()
     }
@@ -120,23 +113,17 @@ impl Shared {
             if count == 0 {
                 return to.shutdown().await;
             }
-            self.inspect(&mut buffer[..count])?;
+            self.inspect(&mut buffer[..count]);
             to.write_all(&buffer[..count]).await?;
         }
     }
 
-    fn inspect(&self, data: &mut [u8]) -> io::Result<()> {
-        let mut blocked = self.grpc_blocked.lock();
-        if *blocked > 0 && data.starts_with(b"PRI * HTTP/2") {
-            *blocked -= 1;
-            return Err(io::ErrorKind::ConnectionReset.into());
-        }
+    fn inspect(&self, data: &mut [u8]) {
         if let Some((old, new)) = &*self.replacement.lock()
             && let Some(at) = find(data, old)
         {
             data[at..at + new.len()].copy_from_slice(new);
         }
         self.carried.lock().extend_from_slice(data);
-        Ok(())
     }
 }

@@ -15,10 +15,11 @@ pub(super) fn narrow() -> TcpListener {
     listener
 }
 
-async fn snapshot_survives_receiver_stall(pair: Pair) {
-    let two = pair.end(settings(2));
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshot_survives_receiver_stall() {
+    let two = end(settings(2));
     let relay = Relay::to(&two.address);
-    let (parts, mut responses) = pair.connect(1, Purpose::Snapshot, &relay.address).await;
+    let (parts, mut responses) = connect(1, Purpose::Snapshot, &relay.address).await;
     relay.stall(true);
     // The receiver reads all of this chunk before it finds it invalid.
     let chunk = vec![3; BYTES];
@@ -38,8 +39,9 @@ async fn snapshot_survives_receiver_stall(pair: Pair) {
     assert!(taken.refused.contains("checksum"), "{taken:?}");
 }
 
-async fn blocked_requests_do_not_delay_messages(pair: Pair) {
-    let (one, mut two) = (pair.end(settings(1)), pair.end(settings(2)));
+#[tokio::test(flavor = "multi_thread")]
+async fn blocked_requests_do_not_delay_messages() {
+    let (one, mut two) = (end(settings(1)), end(settings(2)));
     one.knows(2, &two);
     one.link_is(|state| *state == LinkState::Connected).await;
     // The member reads no more requests once it has the maximum in progress.
@@ -60,12 +62,13 @@ async fn blocked_requests_do_not_delay_messages(pair: Pair) {
     assert_eq!(host.seen.lock().len(), requests::CALLS_MAX);
 }
 
-async fn large_requests_and_responses_do_not_deadlock(pair: Pair) {
+#[tokio::test(flavor = "multi_thread")]
+async fn large_requests_and_responses_do_not_deadlock() {
     let patient = |node_id| Settings {
         dead_after: Duration::from_secs(5),
         ..settings(node_id)
     };
-    let (one, two) = (pair.end(patient(1)), pair.end_on(patient(2), narrow()));
+    let (one, two) = (end(patient(1)), end_on(patient(2), narrow()));
     one.knows(2, &two);
     // Either way far more than the sockets hold.
     let request = Bytes::from(vec![7; 4 << 20]);
@@ -82,9 +85,3 @@ async fn large_requests_and_responses_do_not_deadlock(pair: Pair) {
     one.transport.shutdown().await;
     two.transport.shutdown().await;
 }
-
-on_every_pair!(
-    snapshot_survives_receiver_stall,
-    blocked_requests_do_not_delay_messages,
-    large_requests_and_responses_do_not_deadlock,
-);

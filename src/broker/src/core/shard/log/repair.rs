@@ -73,8 +73,8 @@ pub(crate) enum RepairStep {
     Wait,
     /// The last corrupt record has just been patched, or has expired.
     Finished,
-    /// Request patches. The first corrupt record is at this offset.
-    RequestFrom(u64),
+    /// Request patches.
+    Request,
 }
 
 impl ReplicaLog {
@@ -179,8 +179,8 @@ impl ReplicaLog {
         };
         repair.retry_ms = context.now_ms + RETRY_MS;
         match context.storage.damaged_ranges(self.id).first() {
-            Some(first) if repair.method == Method::Patch && repair.writing.is_none() => {
-                RepairStep::RequestFrom(first.start)
+            Some(_) if repair.method == Method::Patch && repair.writing.is_none() => {
+                RepairStep::Request
             }
             Some(_) => RepairStep::Wait,
             None => {

@@ -64,8 +64,7 @@ impl Relay {
 /// * [`Error::Unavailable`] has the last cause for which the request was not applied. [Overload](Error::is_overloaded)
 ///   is returned without a repeat.
 /// * [`Error::OutcomeUnknown`] says that a write had no response, and that no repeat could find out what became of it.
-/// * [`Error::Outdated`] names a leader whose library is too old for the request, or a replica whose
-///   [program](crate::Options::version) is.
+/// * [`Error::Outdated`] names a replica whose [program](crate::Options::version) is too old for the command.
 #[derive(Clone)]
 pub struct Anywhere {
     broker: Broker,
@@ -101,8 +100,8 @@ impl Broker {
     /// call drops the handler's future.
     ///
     /// # Errors
-    /// [`Error::NotFound`] if the cluster has no such broker, [`Error::Unavailable`] if it cannot be reached,
-    /// [`Error::Invalid`] if it has no handler, and [`Error::Outdated`] if it is of version 0.6.0.
+    /// [`Error::NotFound`] if the cluster has no such broker, [`Error::Unavailable`] if it cannot be reached, and
+    /// [`Error::Invalid`] if it has no handler.
     /// [`Error::OutcomeUnknown`] if the connection has failed or the handler has panicked.
     pub async fn call(&self, node: u32, request: impl Into<Bytes>) -> Result<Bytes, Error> {
         let request =
@@ -185,11 +184,7 @@ impl Anywhere {
     /// [`Error::NotFound`] if the shard is gone, and [`Error::Unavailable`] if no leader has responded in time.
     pub async fn common_version(&self, shard: ShardId) -> Result<u32, Error> {
         let request = Request::new(Operation::CommonVersion, shard, 0);
-        match self.request(request, Effect::Nothing).await {
-            // The leader's library has no versions.
-            Err(Error::Outdated(_)) => Ok(0),
-            result => Ok(result?.offset as u32),
-        }
+        Ok(self.request(request, Effect::Nothing).await?.offset as u32)
     }
 
     /// Like [`Broker::query`], with a question for [`StateMachine::ask`](crate::StateMachine::ask).
@@ -209,7 +204,7 @@ impl Anywhere {
     /// # Errors
     /// [`Error::Invalid`] if the question is larger than 64 KiB, or if `wake` refuses it or panics. The call goes on
     /// waiting through failovers, and returns [`Error::Unavailable`] once no leader has served it for the handle's
-    /// time, or when this broker is [stopping](Broker::stopping). [`Error::Outdated`] if the leader is too old.
+    /// time, or when this broker is [stopping](Broker::stopping).
     pub async fn wait_until(
         &self,
         shard: ShardId,

@@ -14,14 +14,14 @@ use tonic_prost::ProstCodec;
 use super::METHOD;
 use super::connections::STREAMS_MAX;
 use crate::batch::Content;
-use crate::cause::{NO_ANSWER, Unavailable, Unknown};
+use crate::cause::{NO_ANSWER, OutdatedPeer, Unavailable, Unknown};
 use crate::core::Payload;
 use crate::relay::{Operation, Request, Response, is_relay_producer};
 use crate::runtime::api::{Broker, Handle};
 use crate::runtime::driver::state::State;
 use crate::runtime::transport::RelayService;
 use crate::runtime::transport::peers::MESSAGE_BYTES_MAX;
-use crate::{Error, NewBatch, Record, ShardId, StoredBatch};
+use crate::{Error, NewBatch, ShardId};
 
 /// The service that carries out relayed requests on `broker`, without keeping that alive.
 pub(crate) fn service(broker: &Broker) -> RelayService {
@@ -109,22 +109,12 @@ impl Broker {
                 self.write_relayed(shard, batch).await?
             }
             Operation::Read => {
+                // An older release would misread thinned batches, and commands that need a version.
+                if !request.reads_new_batches {
+                    return Err(Error::Invalid(OutdatedPeer { node: caller }.to_string()));
+                }
                 let read = self.0.requests.read(shard, offset, request.bytes as usize);
-                let batch = self.with_leader(shard, read.await).await?;
-                let is_thinned =
-                    |record: &Record| StoredBatch::of(offset, record.clone()).is_thinned();
-                if !request.reads_new_batches && batch.records.iter().any(is_thinned) {
-                    let cause = "the shard is compacted, so reading it needs version 0.8.0";
-                    return Err(Error::Invalid(cause.to_owned()));
-                }
-                let is_versioned =
-                    |record: &Record| record.header().is_some_and(|header| header.version > 0);
-                if !request.reads_new_batches && batch.records.iter().any(is_versioned) {
-                    let cause =
-                        "the shard's commands have versions, so reading it needs version 0.8.0";
-                    return Err(Error::Invalid(cause.to_owned()));
-                }
-                Response::of_read(batch)
+                Response::of_read(self.with_leader(shard, read.await).await?)
             }
             Operation::OffsetAt => Response::at(self.offset_at(shard, offset).await?),
             Operation::WaitFor => {

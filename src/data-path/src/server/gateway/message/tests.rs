@@ -10,7 +10,7 @@ use protocol::etcdserverpb::{
 use protocol::mvccpb::KeyValue;
 
 fn descriptor(name: &str) -> MessageDescriptor {
-    let pool = DescriptorPool::decode(native_api::FILE_DESCRIPTOR_SET).expect("descriptors");
+    let pool = DescriptorPool::decode(protocol::FILE_DESCRIPTOR_SET).expect("descriptors");
     let found = pool.get_message_by_name(&format!("etcdserverpb.{name}"));
     found.expect("a message of the test")
 }

@@ -24,7 +24,7 @@ const DEPTH_MAX: usize = 100;
 
 /// Built for the first large message, because the descriptors take megabytes.
 static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
-    DescriptorPool::decode(native_api::FILE_DESCRIPTOR_SET)
+    DescriptorPool::decode(protocol::FILE_DESCRIPTOR_SET)
         .expect("the compiled-in descriptors are valid")
 });
 

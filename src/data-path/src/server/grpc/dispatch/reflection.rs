@@ -18,7 +18,7 @@ pub(super) fn add_to(routes: Routes) -> Routes {
 
 fn builder() -> Builder<'static> {
     Builder::configure()
-        .register_encoded_file_descriptor_set(native_api::FILE_DESCRIPTOR_SET)
+        .register_encoded_file_descriptor_set(protocol::FILE_DESCRIPTOR_SET)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
 }
 

@@ -23,7 +23,7 @@ const PUBLIC: [&str; 2] = [
 async fn every_rpc_rejects_anonymous_callers() {
     let guarded = Guarded::start().await;
     let mut client = Grpc::new(guarded.node.channel().await);
-    let pool = DescriptorPool::decode(native_api::FILE_DESCRIPTOR_SET).expect("our descriptors");
+    let pool = DescriptorPool::decode(protocol::FILE_DESCRIPTOR_SET).expect("our descriptors");
     let mut tried = 0;
     for method in pool
         .services()

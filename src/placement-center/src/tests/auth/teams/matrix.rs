@@ -169,7 +169,7 @@ pub(super) async fn status_of(teams: &Teams, user: &str, line: &str, body: &str)
 #[tokio::test]
 async fn every_rpc_admits_exactly_the_users_of_its_rule() {
     let mut teams = Teams::start().await;
-    let pool = DescriptorPool::decode(native_api::FILE_DESCRIPTOR_SET).unwrap();
+    let pool = DescriptorPool::decode(protocol::FILE_DESCRIPTOR_SET).unwrap();
     let mut wrong = Vec::new();
     for rpc in Rpc::ALL {
         let name = rpc.method();

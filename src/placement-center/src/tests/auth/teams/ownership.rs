@@ -3,9 +3,9 @@
 use super::Teams;
 use crate::testing::audit::{is_recorded, record};
 use crate::testing::bounded;
-use native_api::coordination_service_client::CoordinationServiceClient;
-use native_api::placement_service_client::PlacementServiceClient;
-use native_api::*;
+use protocol::placement::v1::coordination_service_client::CoordinationServiceClient;
+use protocol::placement::v1::placement_service_client::PlacementServiceClient;
+use protocol::placement::v1::*;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 

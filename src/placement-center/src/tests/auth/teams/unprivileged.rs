@@ -77,7 +77,7 @@ async fn is_denied_by_gateway(teams: &Teams, user: &str, path: &str, body: &str)
 /// The operations and methods that the center does not deny to this user. Checks that the JSON gateway agrees.
 async fn walk(teams: &Teams, user: &str) -> BTreeSet<String> {
     let (mut admitted, case) = (BTreeSet::new(), (1, user, "new"));
-    let pool = DescriptorPool::decode(native_api::FILE_DESCRIPTOR_SET).unwrap();
+    let pool = DescriptorPool::decode(protocol::FILE_DESCRIPTOR_SET).unwrap();
     for rpc in Rpc::ALL {
         let service = pool.get_service_by_name(rpc.service()).unwrap();
         let method = service

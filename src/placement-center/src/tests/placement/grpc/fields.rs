@@ -1,11 +1,11 @@
-//! The fields of API level 1. The other tests use the pinned messages, as released programs do.
+//! The fields of API level 1.
 
 use super::rig::{Rig, cluster};
 use crate::testing::{bounded, error_of};
-use native_api::placement_service_client::PlacementServiceClient;
-use native_api::scheduling_service_client::SchedulingServiceClient;
-use native_api::*;
 use placement_model::entity::{ClusterId, GroupId};
+use protocol::placement::v1::placement_service_client::PlacementServiceClient;
+use protocol::placement::v1::scheduling_service_client::SchedulingServiceClient;
+use protocol::placement::v1::*;
 use std::time::Duration;
 
 fn forbidding(label: &str) -> Option<Rules> {
@@ -45,9 +45,9 @@ async fn a_group_is_created_and_updated_with_its_mode_and_rules() {
         client.get_group(get).await.unwrap().into_inner().group,
         created
     );
-    for (rules, shards, format) in [
-        (forbidding("tier=b"), None, 1),
-        (forbidding("tier=c"), Some(3), 3),
+    for (rules, shards) in [
+        (forbidding("tier=b"), None),
+        (forbidding("tier=c"), Some(3)),
     ] {
         let update = UpdateGroupRequest {
             cluster: cluster(),
@@ -67,12 +67,11 @@ async fn a_group_is_created_and_updated_with_its_mode_and_rules() {
             (group.mode(), group.shards, group.rules),
             (GroupMode::Assignment, shards.unwrap_or(2), rules)
         );
-        assert_eq!(rig.fixture.raft.state.format().unwrap(), format);
     }
 }
 
 #[tokio::test]
-async fn an_adoption_is_one_change_and_a_refused_one_raises_no_format() {
+async fn an_adoption_is_one_change() {
     let rig = Rig::with_brokers(1).await;
     let mut client = PlacementServiceClient::new(rig.fixture.channel().await);
     let from = |adopt_from| CreateGroupRequest {
@@ -81,7 +80,6 @@ async fn an_adoption_is_one_change_and_a_refused_one_raises_no_format() {
     };
     let (_, text, _) = error_of(client.create_group(from(7)).await);
     assert!(text.contains("there is no broker 7"), "{text}");
-    assert_eq!(rig.fixture.raft.state.format().unwrap(), 1);
     let revision = client
         .create_group(from(1))
         .await
@@ -125,7 +123,6 @@ async fn concurrent_edits_of_single_labels_all_take_effect() {
             .len(),
         EDITS
     );
-    assert_eq!(rig.fixture.raft.state.format().unwrap(), 1);
 }
 
 #[tokio::test]

@@ -184,6 +184,7 @@ async fn policy_update_checks_the_expected_policy() {
         policy: policy(to),
         shards: None,
         expected_policy: policy(from),
+        ..Default::default()
     };
     client.update_group(update(0, 5)).await.unwrap();
     let text = "the policy of the group has changed since";

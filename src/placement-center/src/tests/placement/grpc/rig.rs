@@ -131,6 +131,7 @@ impl Rig {
             cluster: cluster(),
             after_revision: 0,
             only_node: node,
+            ..Default::default()
         };
         let mut updates = client.watch_cluster(request).await.unwrap().into_inner();
         let (serves_tx, mut serves_rx) = mpsc::channel(1);

@@ -1,5 +1,7 @@
 //! `placement.v1.SchedulingService`: rules, assignment groups and load reports.
 
+#![expect(deprecated, reason = "the clients of version 0.8.0 make these calls")]
+
 use super::rig::{Rig, cluster, group};
 use crate::testing::{bounded, error_of};
 use protocol::placement::v1::scheduling_service_client::SchedulingServiceClient;
@@ -175,11 +177,10 @@ async fn a_manual_plan_balances_the_reported_load() {
         cluster: cluster(),
         events: lose,
         spread: 0,
+        with_load: true,
     };
-    assert_eq!(
-        error_of(client.simulate_load(simulation.clone()).await).0,
-        Code::FailedPrecondition
-    );
+    let unmeasured = placement.simulate(simulation.clone()).await.unwrap();
+    assert_eq!(unmeasured.get_ref().load, None);
     let interval = |report_interval_ms| SetLoadSettingsRequest {
         cluster: cluster(),
         settings: Some(LoadSettings {
@@ -240,7 +241,13 @@ async fn a_manual_plan_balances_the_reported_load() {
         send_reports().await;
     }
 
-    let lost = client.simulate_load(simulation).await.unwrap().into_inner();
+    let lost = placement
+        .simulate(simulation)
+        .await
+        .unwrap()
+        .into_inner()
+        .load
+        .unwrap();
     assert_eq!(lost.nodes[0].after, requests(80));
     let made = placement
         .make_plan(MakePlanRequest {
@@ -249,8 +256,8 @@ async fn a_manual_plan_balances_the_reported_load() {
         })
         .await;
     let id = made.unwrap().into_inner().plan.unwrap().id;
-    let effect = client
-        .get_plan_load(GetPlanRequest {
+    let effect = placement
+        .get_plan(GetPlanRequest {
             cluster: cluster(),
             id,
         })
@@ -258,6 +265,10 @@ async fn a_manual_plan_balances_the_reported_load() {
         .unwrap();
     let after: Vec<_> = effect
         .into_inner()
+        .plan
+        .unwrap()
+        .load
+        .unwrap()
         .nodes
         .iter()
         .map(|it| it.after)

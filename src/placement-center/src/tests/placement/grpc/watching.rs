@@ -58,6 +58,7 @@ async fn watch(rig: &Rig, after: u64, only: u32) -> Streaming<WatchClusterRespon
         cluster: cluster(),
         after_revision: after,
         only_node: only,
+        ..Default::default()
     };
     let mut client = rig.client().await;
     client.watch_cluster(request).await.unwrap().into_inner()

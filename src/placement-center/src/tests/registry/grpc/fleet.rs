@@ -20,6 +20,7 @@ async fn broadcast_records_each_brokers_receipt() {
             session: Some(rig.sessions[&node].clone()),
             broadcast: id,
             error: error.to_owned(),
+            ..Default::default()
         };
         client.acknowledge(acknowledge).await.unwrap();
     }
@@ -44,6 +45,7 @@ async fn restart_proceeds_one_broker_at_a_time() {
         cluster: cluster(),
         nodes: vec![2, 1],
         node_timeout_ms: 0,
+        ..Default::default()
     };
     client.start_restart(start).await.unwrap();
     let registry = Arc::clone(&rig.fixture.raft.published.registry);

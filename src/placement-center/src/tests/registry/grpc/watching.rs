@@ -9,6 +9,7 @@ async fn watch(rig: &Rig, after: u64, filter: Filter) -> Streaming<WatchRegistry
         cluster: cluster(),
         filter: Some(filter),
         after_revision: after,
+        ..Default::default()
     };
     let mut client = rig.coordination().await;
     client.watch_registry(request).await.unwrap().into_inner()

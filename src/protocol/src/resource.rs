@@ -1,6 +1,6 @@
 //! The fields of the load messages as a list, so that no other code names each resource.
 
-use crate::{GroupLoad, Resources};
+use crate::placement::v1::{GroupLoad, Resources};
 
 /// An amount of each resource, in the order of [`Resource::ALL`].
 pub type Amounts = [u64; Resource::ALL.len()];
