@@ -1,7 +1,7 @@
 #!/bin/bash
 # Compares the Rust API of these crates with that of a release, for `make semver-test`. A crate that the release lacks
 # is not compared. The release's sources are unpacked into TARGET_DIRECTORY/semver-baseline, and ours are copied to
-# TARGET_DIRECTORY/semver-current.
+# TARGET_DIRECTORY/semver-current. Each change needs a reason in the release's api-changes.txt.
 # Usage: tests/release/semver.sh TARGET_DIRECTORY COMMIT CRATE...
 set -euo pipefail
 
@@ -42,6 +42,13 @@ packages=()
 while read -r crate; do
   [[ " ${*:3} " != *" $crate "* ]] || packages+=(--package "$crate")
 done < <(sed -nE 's/^name = "(.*)"$/\1/p' "$baseline/Cargo.lock")
-# As a minor release: between versions 0.x the tool would allow every break.
+# As a minor release: between versions 0.x the tool would allow every break. It fails for a change as for an error, so
+# the summaries show whether it has compared every crate.
+report=$1/semver-report.txt
 CARGO_TARGET_DIR=$1 "${cargo[@]}" semver-checks --manifest-path "$current/Cargo.toml" --baseline-root "$baseline" \
-  --release-type minor --default-features "${packages[@]}"
+  --release-type minor --default-features --color never "${packages[@]}" 2>&1 | tee "$report" || true
+if (($(grep -c '^ *Summary ' "$report") != ${#packages[@]} / 2)); then
+  echo "semver-test: not every crate was compared" >&2
+  exit 1
+fi
+python3 tests/release/api_changes.py "tests/release/$commit/api-changes.txt" "$report"
