@@ -302,12 +302,15 @@ fn transfers_during_snapshots_keep_the_disk_bounded() -> Result<()> {
 
 #[test]
 fn state_that_has_shrunk_frees_its_disk() -> Result<()> {
+    /// The segment that has the small snapshot stays, with the large records before the snapshot. How many those are
+    /// depends on when the earlier snapshots began.
+    const SEGMENT_MIB: u64 = 16 + 2;
     let store = Store::start()?;
     store.put(0..60, MIB)?;
     store.put(0..60, 1)?;
     for node in 1..=3 {
         wait::until("a small log", DEADLINE / 2, || {
-            (store.disk_mib(node).ok()? < 8).then_some(())
+            (store.disk_mib(node).ok()? <= SEGMENT_MIB).then_some(())
         })
         .with_context(|| format!("{:?} MiB", store.disk_mib(node)))?;
     }
