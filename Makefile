@@ -249,7 +249,7 @@ test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARG
 	@$(if $(ARGS),,SIM_SEEDS=5000 $(CARGO_TEST) --tests -- core::tests::one_leader partitions::failsafe_mode_adds \
 	    slow_consumers::every_shard consumer_statuses::warnings_ deletions::no_child)
 	@$(if $(ARGS),,$(MAKE) test ARGS="--ignore-default-filter no_offset_goes_back")
-	@$(if $(ARGS),,$(MAKE) test ARGS="--ignore-default-filter library::silence_calm::")
+	@$(if $(ARGS),,$(MAKE) test ARGS="--ignore-default-filter broker::silence_calm::")
 
 corruption-test: test-programs ## flip bytes across the files of a killed member, FLIPS per file (20); takes minutes
 	@CORRUPTION_FLIPS=$(or $(FLIPS),20) $(CARGO_TEST) --test system -- --nocapture corruption::sweep::

@@ -3,7 +3,7 @@
 //!
 //! `cargo bench --bench load` takes about a minute.
 
-#[path = "../src/controller/src/tests/fleet/mod.rs"]
+#[path = "../src/placement/controller/src/tests/fleet/mod.rs"]
 #[allow(
     dead_code,
     unused_imports,

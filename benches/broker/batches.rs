@@ -243,7 +243,7 @@ async fn state(server: &Server, fleet: Fleet) -> Result<()> {
 fn with_slow_syncs(part: &str, flags: &Flags) -> Result<()> {
     let directory = tempfile::TempDir::new_in(binary::scratch()?)?;
     let [library, settings] = ["slow_disk.so", "settings"].map(|name| directory.path().join(name));
-    binary::compile_preload("tests/placement/library/slow_disk.c", &library)?;
+    binary::compile_preload("tests/broker/slow_disk.c", &library)?;
     std::fs::write(&settings, format!("{SYNC_MS} 0 0"))?;
     let line = format!(
         "--only {part} --rounds {} --seconds {}",

@@ -36,7 +36,7 @@ impl Lone {
             ports: ports::several()?,
             agent: ureq::Agent::new_with_defaults(),
         };
-        binary::compile_preload("tests/placement/library/slow_unlink.c", &lone.preload())?;
+        binary::compile_preload("tests/broker/slow_unlink.c", &lone.preload())?;
         lone.spawn()?;
         let ctl = lone.center.ctl();
         for (topic, shards) in [("large", SHARDS), ("other", 1)] {

@@ -2,5 +2,4 @@
 
 mod brokers;
 mod disasters;
-pub(crate) mod library;
 mod scheduling;

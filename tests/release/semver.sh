@@ -16,8 +16,8 @@ read -r -a cargo <<<"${CARGO:-cargo}"
 # The tool sees no item that a crate re-exports from another one. So this makes broker-log a private module of
 # placement-broker in the sources at $1, and its items are compared under the paths that builders use.
 fold_broker_log() {
-  local broker=$1/src/broker storage=$1/src/broker-log dependency
-  [[ -d $storage ]] || return 0
+  local broker=$1/src/broker storage dependency
+  storage=$(find "$1/src" -type d -name broker-log)
   find "$broker/src" -name '*.rs' -exec sed -i -E 's/\bbroker_log::/crate::&/g' {} +
   cp -r "$storage/src" "$broker/src/broker_log"
   mv "$broker/src/broker_log/lib.rs" "$broker/src/broker_log/mod.rs"

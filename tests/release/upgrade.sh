@@ -38,7 +38,7 @@ cargo_test() {
 selects_only_the_library() {
   local name
   for name in "${selection[@]}"; do
-    [[ $name == library::* ]] || return 1
+    [[ $name == broker::* ]] || return 1
   done
 }
 
@@ -51,5 +51,5 @@ OLD=$server OLD_BROKER=$broker cargo_test --test release -- --ignored --nocaptur
 if selects_only_the_library; then
   store=$(EXAMPLE=tiny_store released_program)
   OLD=$server OLD_BROKER=$broker OLD_STORE=$store cargo_test --test system -- --ignored --nocapture \
-    "${selection[@]:-library::upgrade::}"
+    "${selection[@]:-broker::upgrade::}"
 fi

@@ -9,8 +9,8 @@ use crate::source::is_test_file;
 use crate::tree::Tree;
 
 const SERVER_CRATES: [&str; 3] = [
-    "src/data-path/src/",
-    "src/control-plane/src/",
+    "src/server/frontend/src/",
+    "src/server/admin-service/src/",
     "src/placement-center/src/",
 ];
 

@@ -59,14 +59,14 @@ fn tests_wait_for_conditions() {
     let exempt = [
         // Each suite's polling helper.
         "tests/harness/wait.rs",
-        "src/consensus/src/group/tests/fixture.rs",
+        "src/raft/consensus/src/group/tests/fixture.rs",
         "src/placement-center/src/node/tests/cluster.rs",
         "src/placement-center/src/testing/mod.rs",
-        "src/replica/src/peer/tests.rs",
+        "src/raft/replica/src/peer/tests.rs",
         // Waits until the server is idle, which no event signals.
         "src/placement-center/src/tests/kv/pipeline.rs",
         // Has a guide's function verbatim, with its backoff.
-        "tests/placement/library/guides.rs",
+        "tests/broker/guides.rs",
     ];
     none_except(&exempt, each_source(source::sleeps));
 }
@@ -108,7 +108,7 @@ fn broker_runtime_imports_only_lower_layers() {
 #[test]
 fn state_machines_are_pure() {
     // Its HashMap is only looked up by key, never iterated.
-    let exempt = ["src/state/src/kv/cache.rs"];
+    let exempt = ["src/server/state-machine/src/kv/cache.rs"];
     none_except(&exempt, each_source(purity::impure));
 }
 

@@ -7,16 +7,16 @@ use crate::source::is_test_file;
 /// Files and directories that must be pure.
 const PURE: [&str; 11] = [
     "src/broker/src/core",
-    "src/agent/src/core",
-    "src/state/src/kv/",
-    "src/state/src/machine",
-    "src/consensus/src/core",
+    "src/tools/agent/src/core",
+    "src/server/state-machine/src/kv/",
+    "src/server/state-machine/src/machine",
+    "src/raft/consensus/src/core",
     "src/placement-center/src/set/decide.rs",
-    "src/registry/src",
-    "src/planner/src",
-    "src/model/src",
-    "src/scheduler/src",
-    "src/controller/src",
+    "src/placement/registry/src",
+    "src/placement/planner/src",
+    "src/placement/model/src",
+    "src/placement/scheduler/src",
+    "src/placement/controller/src",
 ];
 
 /// A name, and why it may not appear there.
@@ -61,21 +61,42 @@ mod tests {
     fn impure_names_are_found() {
         let found = |path: &str, text: &str| impure(path, &Masked::new(text)).len();
         assert_eq!(
-            found("src/consensus/src/core/a.rs", "use std::time::Instant;"),
+            found(
+                "src/raft/consensus/src/core/a.rs",
+                "use std::time::Instant;"
+            ),
             1
         );
         for (name, _) in IMPURE_NAMES {
             let text = format!("use {name};");
-            assert_eq!(found("src/consensus/src/core/read.rs", &text), 1, "{name}");
-            assert_eq!(found("src/consensus/src/driver/mod.rs", &text), 0, "{name}");
-            assert_eq!(found("src/state/src/kv/check/tests.rs", &text), 0, "{name}");
+            assert_eq!(
+                found("src/raft/consensus/src/core/read.rs", &text),
+                1,
+                "{name}"
+            );
+            assert_eq!(
+                found("src/raft/consensus/src/driver/mod.rs", &text),
+                0,
+                "{name}"
+            );
+            assert_eq!(
+                found("src/server/state-machine/src/kv/check/tests.rs", &text),
+                0,
+                "{name}"
+            );
         }
         assert_eq!(
-            found("src/state/src/kv/txn.rs", "// a HashMap would do\n"),
+            found(
+                "src/server/state-machine/src/kv/txn.rs",
+                "// a HashMap would do\n"
+            ),
             0
         );
         assert_eq!(
-            found("src/consensus/src/core/mod.rs", "use crate::log::Entry;"),
+            found(
+                "src/raft/consensus/src/core/mod.rs",
+                "use crate::log::Entry;"
+            ),
             0
         );
     }

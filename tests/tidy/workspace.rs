@@ -6,7 +6,7 @@ use toml::{Table, Value};
 
 use crate::finding::Finding;
 use crate::source::is_test_file;
-use crate::tree::Tree;
+use crate::tree::{File, Tree};
 
 /// The workspace crates that each crate may depend on. One that may use `data-path` may also use what that does.
 const DIRECTION: &[(&str, &[&str])] = &[
@@ -147,17 +147,17 @@ const NETWORK: [&str; 5] = ["http", "hyper", "rustls", "socket2", "tonic"];
 
 /// Every crate of the workspace uses only those below it.
 pub fn dependencies(tree: &Tree) -> Vec<Finding> {
-    let root: Table = tree.text("Cargo.toml").parse().expect("Cargo has read it");
-    let members = root["workspace"]["members"]
-        .as_array()
-        .expect("Cargo has read it");
-    let manifests = members
-        .iter()
-        .filter_map(Value::as_str)
-        .filter(|member| member.starts_with("src/"))
-        .map(|member| format!("{member}/Cargo.toml"));
+    let is_manifest =
+        |file: &&File| file.path.starts_with("src/") && file.path.ends_with("/Cargo.toml");
+    let manifests = Vec::from_iter(tree.files.iter().filter(is_manifest));
+    assert_eq!(
+        manifests.len(),
+        DIRECTION.len(),
+        "each crate has a row in DIRECTION"
+    );
     manifests
-        .flat_map(|path| manifest(&path, tree.text(&path)))
+        .into_iter()
+        .flat_map(|file| manifest(&file.path, &file.text))
         .collect()
 }
 

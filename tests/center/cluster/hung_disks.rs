@@ -159,7 +159,7 @@ async fn leader_stays_while_all_disks_are_slow() -> Result<()> {
     let directory = TempDir::new_in(binary::scratch()?)?;
     let [library, settings, wrapper] =
         ["slow_disk.so", "settings", "placement-center"].map(|name| directory.path().join(name));
-    binary::compile_preload("tests/placement/library/slow_disk.c", &library)?;
+    binary::compile_preload("tests/broker/slow_disk.c", &library)?;
     let script = format!(
         "#!/bin/sh\nLD_PRELOAD={library:?} SLOW_DISK={settings:?} exec {:?} \"$@\"\n",
         binary::placement_center()?

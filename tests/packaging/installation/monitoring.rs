@@ -13,7 +13,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::printed;
-use crate::placement::library::tiny::Fleet;
+use crate::broker::tiny::Fleet;
 
 /// Prefixes of this server's metric names.
 const PREFIXES: [&str; 4] = ["etcd_", "grpc_server_", "placement_", "process_"];

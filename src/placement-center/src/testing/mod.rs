@@ -2,7 +2,7 @@
 //! gRPC listener on a free port.
 
 pub(crate) mod audit;
-#[path = "../../../data-path/src/tls/testing.rs"]
+#[path = "../../../server/frontend/src/tls/testing.rs"]
 #[allow(dead_code, reason = "the unit tests of TLS use the rest")]
 pub(crate) mod certificates;
 pub(crate) mod http_client;

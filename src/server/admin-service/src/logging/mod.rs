@@ -1,0 +1,198 @@
+//! Logging: loads log4rs.yaml with the configured directory and level, and changes the level at runtime.
+//!
+//! Adds to log4rs: a trigger on size or time ([`trigger`]), validation without side effects ([`appender`]), files that
+//! follow their path ([`reopen`]), and appenders that never block and survive a level change ([`shared`]).
+
+mod appender;
+mod audit;
+mod document;
+mod error;
+mod pattern;
+mod reopen;
+mod shared;
+mod targets;
+mod trigger;
+
+use config::settings::LogSettings;
+use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
+
+use crate::monitoring::log_level::LogLevel;
+use data_path::audit::AuditLog;
+use log::LevelFilter;
+use log4rs::Handle;
+use log4rs::append::Append;
+use log4rs::config::{Config, Logger, Root};
+
+use appender::Mode;
+use audit::LogFile;
+use config::settings::{Effective, Origin};
+use document::{Document, Level};
+use shared::SharedAppender;
+
+pub use document::fuzz_document;
+pub use error::Error;
+
+/// Built-in copy of config/log4rs.yaml, used if the default file is missing.
+const BUILT_IN: &str = include_str!("../../../../../config/log4rs.yaml");
+
+/// Name of the audit logger.
+const AUDIT: &str = "audit";
+
+/// The logging settings.
+#[derive(Clone, Debug)]
+pub struct LogOptions {
+    /// The log4rs file.
+    pub file: PathBuf,
+    /// Whether the file was set explicitly, in which case it must exist.
+    pub is_file_explicit: bool,
+    /// Directory of the logs.
+    pub path: PathBuf,
+    /// The level of root and of the loggers that follow it.
+    pub level: LevelFilter,
+    /// Whether the level was set explicitly, in which case it overrides a fixed root level in the file.
+    pub is_level_explicit: bool,
+}
+
+impl LogOptions {
+    /// The logging part of the settings.
+    pub fn from_settings(effective: &Effective) -> LogOptions {
+        let log = &effective.settings.log;
+        LogOptions {
+            file: log.config.clone(),
+            // The shipped configuration lists the default path, which does not count as explicit.
+            is_file_explicit: *effective.origin("log.log_config") != Origin::Default
+                && log.config != LogSettings::default().config,
+            path: log.path.clone(),
+            level: log.level,
+            is_level_explicit: *effective.origin("log.level") != Origin::Default,
+        }
+    }
+}
+
+/// Checks that logging could start with these settings. Creates nothing.
+///
+/// # Errors
+/// What is wrong with the file or with a path in it.
+pub fn check(options: &LogOptions) -> Result<(), Error> {
+    let document = Document::read(options)?;
+    let appenders = document.appenders(options, Mode::Check)?;
+    let level = document.root_level(options.level, options.is_level_explicit);
+    configuration(&document, &appenders, level).map(drop)
+}
+
+/// The installed logger, whose level can be changed.
+#[derive(Debug)]
+pub struct Logging {
+    document: Document,
+    appenders: Vec<SharedAppender>,
+    handle: Handle,
+    level: Mutex<LevelFilter>,
+    audit: Option<LogFile>,
+}
+
+impl Logging {
+    /// Opens the log files and makes this the logger of the process.
+    ///
+    /// # Errors
+    /// What is wrong with the file or with a path in it.
+    pub fn install(options: &LogOptions) -> Result<Logging, Error> {
+        let (logger, logging) = Logging::open(options)?;
+        log::set_max_level(logger.max_log_level());
+        log::set_boxed_logger(Box::new(targets::Renaming(logger))).map_err(|_| Error::Installed)?;
+        Ok(logging)
+    }
+
+    /// Opens the log files and returns the logger without installing it.
+    fn open(options: &LogOptions) -> Result<(log4rs::Logger, Logging), Error> {
+        let document = Document::read(options)?;
+        let appenders = document.appenders(options, Mode::Open)?;
+        let level = document.root_level(options.level, options.is_level_explicit);
+        let audit = document.file_of(AUDIT, &options.path);
+        let logger = log4rs::Logger::new(configuration(&document, &appenders, level)?);
+        let handle = logger.handle();
+        Ok((
+            logger,
+            Logging {
+                document,
+                appenders,
+                handle,
+                level: Mutex::new(level),
+                audit,
+            },
+        ))
+    }
+
+    /// Whether logged errors reach the console. If not, the caller must print them itself.
+    pub fn reaches_console(&self) -> bool {
+        self.document.root_reaches_console()
+    }
+}
+
+impl AuditLog for Logging {
+    fn newest(&self, count: usize) -> Result<Vec<String>, String> {
+        let file = self.audit.as_ref();
+        let file = file.ok_or("the audit log is not written to a file; see log.log_config")?;
+        let names = &self.document.loggers[AUDIT].appenders;
+        let is_audit =
+            |appender: &&SharedAppender| names.iter().any(|name| name == appender.lines_lost().0);
+        self.appenders
+            .iter()
+            .filter(is_audit)
+            .for_each(Append::flush);
+        let read = file.newest(count);
+        read.map_err(|error| format!("the audit log cannot be read: {error}"))
+    }
+}
+
+impl LogLevel for Logging {
+    fn level(&self) -> LevelFilter {
+        // A panic cannot leave the guarded value inconsistent.
+        *self.level.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn set_level(&self, level: LevelFilter) -> Result<(), String> {
+        let mut current = self.level.lock().unwrap_or_else(PoisonError::into_inner);
+        let config = configuration(&self.document, &self.appenders, level)
+            .map_err(|error| error.to_string())?;
+        self.handle.set_config(config);
+        *current = level;
+        Ok(())
+    }
+
+    fn lines_lost(&self) -> Vec<(&str, u64)> {
+        self.appenders
+            .iter()
+            .map(SharedAppender::lines_lost)
+            .collect()
+    }
+}
+
+/// Builds a log4rs configuration with this level for root and the loggers that follow it.
+fn configuration(
+    document: &Document,
+    appenders: &[SharedAppender],
+    level: LevelFilter,
+) -> Result<Config, Error> {
+    let root = Root::builder()
+        .appenders(document.root.appenders.clone())
+        .build(level);
+    let loggers = document.loggers.iter().map(|(name, logger)| {
+        let own = match logger.level {
+            Level::Follow => level,
+            Level::Fixed(own) => own,
+        };
+        Logger::builder()
+            .appenders(logger.appenders.clone())
+            .additive(logger.additive)
+            .build(name, own)
+    });
+    Config::builder()
+        .appenders(appenders.iter().map(SharedAppender::entry))
+        .loggers(loggers)
+        .build(root)
+        .map_err(|errors| document.inconsistent(&errors))
+}
+
+#[cfg(test)]
+mod tests;
