@@ -26,7 +26,7 @@ BINARIES := $(TARGET_DIR)/release
 else
 QUICK := $(FLAGS) --config .config/quick.toml --config 'build.build-dir="$(TARGET_DIR)"'
 # The simulator needs these features. They do nothing unless a test plants a mutant.
-RUN_FLAGS := $(QUICK) --features broker-log/mutants,consensus/mutants,state/mutants --target-dir "$(TARGET_DIR)/quick"
+RUN_FLAGS := $(QUICK) --features broker-log/mutants,consensus/mutants,state-machine/mutants --target-dir "$(TARGET_DIR)/quick"
 BINARIES := $(TARGET_DIR)/quick/release
 endif
 # The commit of the last release, whose programs must keep working.

@@ -8,14 +8,14 @@ use crate::finding::Finding;
 use crate::source::is_test_file;
 use crate::tree::{File, Tree};
 
-/// The workspace crates that each crate may depend on. One that may use `data-path` may also use what that does.
+/// The workspace crates that each crate may depend on. One that may use `frontend` may also use what that does.
 const DIRECTION: &[(&str, &[&str])] = &[
     (
         "placement-broker",
         &[
-            "broker-contract",
+            "conventions",
             "broker-log",
-            "input",
+            "host",
             "network",
             "placement-client",
         ],
@@ -28,47 +28,62 @@ const DIRECTION: &[(&str, &[&str])] = &[
     ("scheduler", &["placement-model", "planner"]),
     (
         "controller",
-        &["broker-contract", "placement-model", "planner", "scheduler"],
+        &["conventions", "placement-model", "planner", "scheduler"],
     ),
     ("network", &[]),
-    ("input", &[]),
-    ("broker-contract", &["input"]),
-    ("placement-client", &["input", "network", "protocol"]),
+    ("host", &[]),
+    ("conventions", &["host"]),
+    ("placement-client", &["host", "network", "protocol"]),
     ("registry", &["placement-model"]),
     ("consensus", &["storage"]),
     ("replica", &["consensus", "network", "protocol", "storage"]),
     (
         "config",
-        &["input", "placement-model", "replica", "state", "storage"],
+        &[
+            "host",
+            "placement-model",
+            "replica",
+            "state-machine",
+            "storage",
+        ],
     ),
     (
-        "data-path",
+        "frontend",
         &[
-            "broker-contract",
+            "conventions",
             "config",
             "consensus",
-            "input",
+            "host",
             "network",
             "placement-model",
             "protocol",
             "registry",
             "replica",
-            "rest",
-            "state",
+            "rest-types",
+            "state-machine",
             "storage",
         ],
     ),
     (
-        "fleet",
-        &["controller", "data-path", "planner", "scheduler"],
+        "placement-service",
+        &["controller", "frontend", "planner", "scheduler"],
     ),
     (
-        "control-plane",
-        &["controller", "data-path", "fleet", "planner", "scheduler"],
+        "admin-service",
+        &[
+            "controller",
+            "frontend",
+            "placement-service",
+            "planner",
+            "scheduler",
+        ],
     ),
-    ("placement-center", &["control-plane", "data-path", "fleet"]),
     (
-        "state",
+        "placement-center",
+        &["admin-service", "frontend", "placement-service"],
+    ),
+    (
+        "state-machine",
         &[
             "consensus",
             "placement-model",
@@ -80,32 +95,32 @@ const DIRECTION: &[(&str, &[&str])] = &[
     (
         "ctl",
         &[
-            "broker-contract",
-            "input",
+            "conventions",
+            "host",
             "network",
             "placement-center",
             "placement-client",
             "placement-model",
             "protocol",
-            "rest",
-            "state",
+            "rest-types",
+            "state-machine",
         ],
     ),
     (
-        "rest",
-        &["broker-contract", "placement-model", "planner", "state"],
+        "rest-types",
+        &["conventions", "placement-model", "planner", "state-machine"],
     ),
     (
         "agent",
         &[
-            "broker-contract",
-            "input",
+            "conventions",
+            "host",
             "network",
             "placement-client",
             "placement-model",
         ],
     ),
-    ("cmd", &["agent", "ctl", "input", "placement-center"]),
+    ("cmd", &["agent", "ctl", "host", "placement-center"]),
     (
         "simulator",
         &[
@@ -113,7 +128,7 @@ const DIRECTION: &[(&str, &[&str])] = &[
             "placement-model",
             "protocol",
             "registry",
-            "state",
+            "state-machine",
             "storage",
         ],
     ),
@@ -136,8 +151,8 @@ const CONFINED: [(&str, &[&str]); 5] = [
     ("raft", &["consensus"]),
     ("raft-prost", &["consensus"]),
     ("rocksdb", &["storage"]),
-    ("axum", &["control-plane", "data-path", "placement-center"]),
-    ("log4rs", &["control-plane"]),
+    ("axum", &["admin-service", "frontend", "placement-center"]),
+    ("log4rs", &["admin-service"]),
 ];
 
 /// Of one crate, without its tests. A larger one holds up the build.
@@ -211,10 +226,10 @@ fn manifest(path: &str, text: &str) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (dependency, development) in dependency_names(&table) {
         let ours = DIRECTION.iter().any(|(name, _)| *name == dependency);
-        let is_inherited = below.contains(&"data-path")
-            && DIRECTION.iter().any(|(name, crates)| {
-                *name == "data-path" && crates.contains(&dependency.as_str())
-            });
+        let is_inherited = below.contains(&"frontend")
+            && DIRECTION
+                .iter()
+                .any(|(name, crates)| *name == "frontend" && crates.contains(&dependency.as_str()));
         let is_for_tests = development
             && FOR_TESTS
                 .iter()
@@ -232,16 +247,16 @@ fn manifest(path: &str, text: &str) -> Vec<Finding> {
                 format!("`{dependency}` is confined to another crate than `{package}`"),
             ));
         }
-        if package == "state" && NETWORK.contains(&dependency.as_str()) {
+        if package == "state-machine" && NETWORK.contains(&dependency.as_str()) {
             findings.push(Finding::file(
                 path,
-                format!("`state` has no network code: `{dependency}`"),
+                format!("`state-machine` has no network code: `{dependency}`"),
             ));
         }
         // log4rs's traits return anyhow's errors, and so do the servers whose errors the broker library logs.
         let may_use_anyhow = [
             "cmd",
-            "control-plane",
+            "admin-service",
             "placement-broker",
             "placement-center",
         ]
@@ -298,7 +313,7 @@ mod tests {
         assert_eq!(found("agent", "dev-dependencies"), 0);
         assert_eq!(found("agent", "dependencies"), 1);
         assert_eq!(found("agent", "build-dependencies"), 1);
-        assert_eq!(found("state", "dev-dependencies"), 1);
+        assert_eq!(found("state-machine", "dev-dependencies"), 1);
     }
 
     #[test]

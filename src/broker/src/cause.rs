@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use broker_contract::detail::LostGroup;
+use conventions::detail::LostGroup;
 
 use crate::Error;
 
@@ -125,7 +125,7 @@ pub(crate) struct OutdatedPeer {
 
 /// A broker whose log would mistake a batch for a single record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{}", broker_contract::detail::Warning::new(&self.finding(), LacksBatches::REMEDY))]
+#[error("{}", conventions::detail::Warning::new(&self.finding(), LacksBatches::REMEDY))]
 pub(crate) struct LacksBatches {
     pub(crate) node: u32,
 }
@@ -202,7 +202,7 @@ pub(crate) enum CompactionFault {
 impl CompactionFault {
     pub(crate) fn remedy(&self) -> &'static str {
         match self {
-            CompactionFault::Malformed(_) => broker_contract::compaction::SUGGESTION,
+            CompactionFault::Malformed(_) => conventions::compaction::SUGGESTION,
             CompactionFault::UnfitGroup => "remove the setting with `placement-ctl group settings`",
             CompactionFault::Unsupported(_) | CompactionFault::Excluded(_) => {
                 "give it version 0.8.0, a compactor, and a log that supports compaction"

@@ -12,8 +12,8 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use broker_contract::detail::{self, Direction};
 pub(crate) use broker_log::clock::unix_ms;
+use conventions::detail::{self, Direction};
 
 /// Clocks agree if they are at most this far apart.
 pub(crate) const TOLERANCE_MS: u64 = 10_000;

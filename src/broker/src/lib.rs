@@ -91,7 +91,6 @@ mod state_machine;
 
 use broker_log::{auxiliary, batch, producer_table, storage};
 
-pub use broker_contract::retention::Limit as RetentionLimit;
 #[doc(inline)]
 pub use broker_log::{
     APPEND_BYTES_MAX, Appended, BATCHES_IN_FLIGHT_MAX, CompactionMarks, Directory, Extent, FileLog,
@@ -100,11 +99,12 @@ pub use broker_log::{
 };
 pub use bytes::Bytes;
 pub use compaction::{Compactor, RecordKey};
+pub use conventions::retention::Limit as RetentionLimit;
 pub use error::Error;
 #[cfg(feature = "flags")]
 pub use flags::Flags;
 #[cfg(feature = "flags")]
-pub use input::duration::{DurationError, parse_duration};
+pub use host::duration::{DurationError, parse_duration};
 pub use placement_client as client;
 pub use placement_client::cluster::{IsrMember, ShardId};
 pub use port::Port;

@@ -1,6 +1,6 @@
 //! Certificates in files, which are read again for each connection so that they can be renewed.
 
-use input::encoding;
+use host::encoding;
 use network::{ClientConfig, Renewal};
 use std::io;
 use std::path::{Path, PathBuf};

@@ -60,7 +60,7 @@ impl Login {
         let read = self
             .password_file
             .as_ref()
-            .and_then(|path| input::encoding::first_line(path, FILE_BYTES_MAX).ok());
+            .and_then(|path| host::encoding::first_line(path, FILE_BYTES_MAX).ok());
         match read.filter(|password| !password.is_empty()) {
             Some(password) => AuthenticateRequest {
                 name: self.name.clone(),

@@ -171,7 +171,7 @@ impl Options {
         name: impl Into<String>,
         password_file: &Path,
     ) -> io::Result<Options> {
-        let password = input::encoding::first_line(password_file, FILE_BYTES_MAX)?;
+        let password = host::encoding::first_line(password_file, FILE_BYTES_MAX)?;
         Ok(Options {
             login: Some(Login::new(name.into(), password).renewed_from(password_file)),
             ..self

@@ -10,6 +10,6 @@ mod testing;
 #[cfg(test)]
 mod tests;
 
+pub use admin_service::{clock, logging, maintenance, members};
 pub use config;
-pub use control_plane::{clock, logging, maintenance, members};
-pub use data_path::{VERSION, kv, tls};
+pub use frontend::{VERSION, kv, tls};

@@ -2,7 +2,7 @@
 //!
 //! The texts here are released: administrators read them in `placement-ctl health`, and their scripts may match them.
 
-use broker_contract::detail::{self, Detail};
+use conventions::detail::{self, Detail};
 use placement_client::cluster::ShardState;
 
 use crate::cause::{

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use broker_contract::labels::{PROGRAM_VERSION, SERVES_WITHOUT_CENTER};
+use conventions::labels::{PROGRAM_VERSION, SERVES_WITHOUT_CENTER};
 use placement_client::cluster::{IsrMember, Node, NodeState};
 
 use super::event::Event;

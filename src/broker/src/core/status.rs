@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use broker_contract::detail::{Detail, LostGroup};
+use conventions::detail::{Detail, LostGroup};
 use placement_client::broker::{CopyProgress, ShardOffsets};
 use placement_client::cluster::{Resources, ShardLogEnd, ShardState, ShardStatus};
 

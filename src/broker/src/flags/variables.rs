@@ -5,7 +5,7 @@ use std::ffi::OsStr;
 use clap::builder::TypedValueParser;
 use clap::error::ErrorKind;
 use clap::{Arg, Command};
-use input::kubernetes::is_service_variable;
+use host::kubernetes::is_service_variable;
 
 const PREFIX: &str = "PLACEMENT_BROKER_";
 

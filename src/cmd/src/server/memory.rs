@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 use std::{env, fs};
 
-use input::cgroup::Cgroups;
+use host::cgroup::Cgroups;
 use mimalloc::sys::{mi_option_allow_thp, mi_option_arena_purge_mult, mi_option_purge_delay};
 use placement_center::config::Config;
 use placement_center::config::settings::{Effective, Origin};

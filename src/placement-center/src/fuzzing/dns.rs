@@ -1,8 +1,8 @@
 //! Fuzzes DNS queries, and the addresses that answers are made of.
 
+use admin_service::dns::message::{Target, Transport, respond};
+use admin_service::dns::names::Zone;
 use config::DnsConfig;
-use control_plane::dns::message::{Target, Transport, respond};
-use control_plane::dns::names::Zone;
 use futures::FutureExt;
 use simple_dns::{Packet, PacketFlag};
 

@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use config::ClusterToken;
-use data_path::lease::controller;
-use data_path::raft::Deadline;
-use data_path::raft::fence;
-use data_path::raft::session;
-use fleet::controller::{BrokerRequest, BrokerResponse};
+use frontend::lease::controller;
+use frontend::raft::Deadline;
+use frontend::raft::fence;
+use frontend::raft::session;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
-use state::auth::Tokens;
-use state::placement::decode_peer_message;
+use placement_service::controller::{BrokerRequest, BrokerResponse};
+use state_machine::auth::Tokens;
+use state_machine::placement::decode_peer_message;
 use std::time::Duration;
 
 /// The headers that this module tree parses.
@@ -35,7 +35,7 @@ pub(crate) fn fuzz_headers(bytes: &[u8]) {
     };
     for name in NAMES {
         let headers = HeaderMap::from_iter([(name, value.clone())]);
-        data_path::auth::authenticate::fuzz_credentials(&headers);
+        frontend::auth::authenticate::fuzz_credentials(&headers);
         drop(fence::fence(&headers));
         drop(session::min_revision(&headers));
         let longest = Duration::from_secs(60);
@@ -47,7 +47,7 @@ pub(crate) fn fuzz_headers(bytes: &[u8]) {
 /// Decodes `bytes` as a request or response between members.
 pub(crate) fn fuzz_answers(kind: u8, bytes: Bytes) {
     match kind % 4 {
-        0 => control_plane::members::fuzz_admin_messages(&bytes),
+        0 => admin_service::members::fuzz_admin_messages(&bytes),
         1 => drop(decode_peer_message::<BrokerRequest>(&bytes)),
         2 => drop(decode_peer_message::<BrokerResponse>(&bytes)),
         _ => {

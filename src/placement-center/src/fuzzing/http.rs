@@ -1,10 +1,10 @@
 //! Fuzz target for the request parsers of the HTTP API.
 
-use control_plane::members::http::{self as members, leader};
-use control_plane::monitoring::log_level;
-use data_path::kv::http as kv;
-use data_path::server::http::decode::{AFTER, CONSISTENCY, LIMIT, Query, key_of, lenient_values};
-use data_path::server::http::reference::Parameter;
+use admin_service::members::http::{self as members, leader};
+use admin_service::monitoring::log_level;
+use frontend::kv::http as kv;
+use frontend::server::http::decode::{AFTER, CONSISTENCY, LIMIT, Query, key_of, lenient_values};
+use frontend::server::http::reference::Parameter;
 use http::Uri;
 
 /// The parameters that have their own parsers.

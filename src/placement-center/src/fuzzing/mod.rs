@@ -5,18 +5,18 @@ mod dns;
 mod grpc;
 mod http;
 
+use admin_service::logging::fuzz_document;
+use admin_service::maintenance::backup::fuzz_file;
 use bytes::Bytes;
 use config::settings::fuzz_settings;
 use consensus::{ApplyContext, StateMachine};
-use control_plane::logging::fuzz_document;
-use control_plane::maintenance::backup::fuzz_file;
-use data_path::server::gateway::fuzz_gateway;
 pub use dns::dns;
+use frontend::server::gateway::fuzz_gateway;
 use grpc::{fuzz_answers, fuzz_headers};
 use http::fuzz_request;
 use protocol::etcdserverpb::RangeRequest;
-use state::machine::{self, Machine, decode_reply, encode_reply};
-use state::{kv, watch};
+use state_machine::machine::{self, Machine, decode_reply, encode_reply};
+use state_machine::{kv, watch};
 use storage::{Applied, Family, Stores, memory_stores};
 
 /// A decoder, and the name of its corpus.

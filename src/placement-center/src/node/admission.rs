@@ -2,10 +2,10 @@
 
 use super::predecessor::Lookout;
 use super::tasks::Tasks;
+use admin_service::members::Cluster;
+use admin_service::members::formation::{self, FORMING};
 use config::Config;
-use control_plane::members::Cluster;
-use control_plane::members::formation::{self, FORMING};
-use data_path::raft::Raft;
+use frontend::raft::Raft;
 use replica::peer::Settings;
 use std::sync::Arc;
 use std::time::Duration;

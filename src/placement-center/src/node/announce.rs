@@ -1,11 +1,11 @@
 //! Announces this member's addresses and data directory id to the cluster at each start.
 
 use super::error::NotAMember;
-use data_path::error::ServiceError;
-use data_path::raft::Deadline;
-use data_path::raft::Raft;
-use state::machine::{self, Reply};
-use state::members::{Announced, MemberRecord};
+use frontend::error::ServiceError;
+use frontend::raft::Deadline;
+use frontend::raft::Raft;
+use state_machine::machine::{self, Reply};
+use state_machine::members::{Announced, MemberRecord};
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;

@@ -4,7 +4,7 @@
 use super::error::{NotAMember, StartError};
 use super::other_center::{CONTACT_TIME, OtherCenter};
 use config::Config;
-use data_path::tls::Tls;
+use frontend::tls::Tls;
 use protocol::placement::internal::v1::{JoinRequest, MemberRecord};
 use replica::peer::{self, Reaction, Settings};
 use replica::{Encryption, cluster_id};

@@ -2,10 +2,10 @@
 
 use super::services::Services;
 use super::tasks::Tasks;
-use control_plane::registry::controller::RegistryController;
-use control_plane::registry::controller::run_registry_controller;
-use data_path::lease::controller::{run_lease_expiry, write_checkpoints};
-use fleet::controller::{
+use admin_service::registry::controller::RegistryController;
+use admin_service::registry::controller::run_registry_controller;
+use frontend::lease::controller::{run_lease_expiry, write_checkpoints};
+use placement_service::controller::{
     follow_copy_limiters, run_balancer, run_controller, run_load_balancer, run_proof_renewal,
 };
 use std::sync::Arc;

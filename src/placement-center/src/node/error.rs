@@ -3,7 +3,7 @@
 use super::other_center::OtherCenter;
 use config::Invalid;
 use consensus::core::OpenError;
-use data_path::auth::jwt::KeyError;
+use frontend::auth::jwt::KeyError;
 use replica::peer::Dismissal;
 use std::error::Error;
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ pub enum StartError {
     Config(#[from] Invalid),
     /// The TLS files are unusable.
     #[error("set up TLS")]
-    Tls(#[from] data_path::tls::Error),
+    Tls(#[from] frontend::tls::Error),
     /// The JWT keys are unusable.
     #[error("read the keys of [auth]")]
     Keys(#[from] KeyError),

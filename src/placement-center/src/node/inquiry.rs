@@ -3,13 +3,13 @@
 //! An inquiry travels as JSON in a join call, which needs the cluster token but neither a membership nor the cluster's
 //! id. No JSON text is a valid join request.
 
+use admin_service::Http;
+use admin_service::members::audit::audited;
+use admin_service::members::{Admin, MemberRef, MemberRole};
+use admin_service::monitoring::Monitoring;
+use admin_service::monitoring::health::is_ready;
 use bytes::Bytes;
-use control_plane::Http;
-use control_plane::members::audit::audited;
-use control_plane::members::{Admin, MemberRef, MemberRole};
-use control_plane::monitoring::Monitoring;
-use control_plane::monitoring::health::is_ready;
-use data_path::error::admin::AdminError;
+use frontend::error::admin::AdminError;
 use parking_lot::Mutex;
 use replica::peer::{self, Settings};
 use serde::{Deserialize, Serialize};

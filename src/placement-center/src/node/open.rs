@@ -3,18 +3,18 @@
 use super::bootstrap::{self, ClusterOrigin};
 use super::error::StartError;
 use super::other_center::EvidenceFile;
+use admin_service::clock::unix_millis;
+use admin_service::members::formation::FORMING;
 use config::{Config, PlacementConfig};
 use consensus::{Group, Handle, Priority};
-use control_plane::clock::unix_millis;
-use control_plane::members::formation::FORMING;
-use data_path::lease::controller::Leases;
-use data_path::server::http;
-use data_path::tls::Tls;
-use fleet::controller::Controller;
+use frontend::lease::controller::Leases;
+use frontend::server::http;
+use frontend::tls::Tls;
+use placement_service::controller::Controller;
 use replica::peer;
 use replica::{Wire, wire};
-use state::machine::{self, Machine, Reply, StateReaders};
-use state::members::{self, MemberRecord};
+use state_machine::machine::{self, Machine, Reply, StateReaders};
+use state_machine::members::{self, MemberRecord};
 use std::net::TcpListener;
 use std::sync::Arc;
 use storage::{DataDir, LogStore, OpenOptions, StateStore, Stores};
@@ -128,7 +128,7 @@ fn open_stores(config: &Config) -> Result<(DataDir, Stores), StartError> {
 fn start_group(
     config: consensus::Config,
     placement: &PlacementConfig,
-    watches: &state::watch::Tuning,
+    watches: &state_machine::watch::Tuning,
     directory: DataDir,
     stores: Stores,
 ) -> Result<Opened, StartError> {
@@ -136,7 +136,7 @@ fn start_group(
     let (machine, published) = Machine::open_tuned(&state, watches).map_err(StartError::Machine)?;
     let (links, wire) = wire();
     let election = config.election;
-    let (handle, group) = data_path::raft::start_group(config, directory, stores, machine, links)?;
+    let (handle, group) = frontend::raft::start_group(config, directory, stores, machine, links)?;
     if handle.status().voters != [handle.status().node_id] {
         // The probes of the other members report it.
         handle.set_cluster_time(None);

@@ -2,7 +2,7 @@
 
 use super::error::StartError;
 use config::Config;
-use data_path::tls::{Renewal, Tls};
+use frontend::tls::{Renewal, Tls};
 use futures::future::join_all;
 use replica::peer::{self, Reaction, Settings};
 use serde::{Deserialize, Serialize};

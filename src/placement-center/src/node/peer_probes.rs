@@ -1,8 +1,8 @@
 //! Probes every connected member: the round trip for the metrics page, and its clocks for log time.
 
-use data_path::raft::Raft;
-use data_path::raft::peers::CLOCK;
-use data_path::server::Frontend;
+use frontend::raft::Raft;
+use frontend::raft::peers::CLOCK;
+use frontend::server::Frontend;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use replica::peer::LinkState;

@@ -4,20 +4,20 @@
 use super::error::{NotAMember, StartError};
 use super::inquiry::{Inquiry, Responder};
 use super::open::Opened;
+use admin_service::members::Cluster;
 use bytes::Bytes;
 use config::Config;
 use consensus::{Handle, Status};
-use control_plane::members::Cluster;
-use data_path::lease::controller::Leases;
-use data_path::raft::peers::{
+use frontend::lease::controller::Leases;
+use frontend::raft::peers::{
     ADMINISTRATION, BROKERS, CLOCK, COMMAND, LEASES, Requester, STRANDED_REPLY,
 };
-use data_path::raft::pending::{PendingWrite, respond_to_forwarded, respond_to_stranded};
-use data_path::tls::Tls;
-use fleet::controller::Controller;
+use frontend::raft::pending::{PendingWrite, respond_to_forwarded, respond_to_stranded};
+use frontend::tls::Tls;
+use placement_service::controller::Controller;
 use replica::peer::{self, Answer, Dismissal, HandshakeRejection, Hello, Host, Visit};
-use state::machine::Reply;
-use state::members::{self, Admission, MemberRecord, Members};
+use state_machine::machine::Reply;
+use state_machine::members::{self, Admission, MemberRecord, Members};
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::sync::Arc;

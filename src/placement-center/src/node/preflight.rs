@@ -4,12 +4,12 @@ use std::io::ErrorKind;
 
 use super::Listeners;
 use anyhow::{Context, anyhow};
-use data_path::auth::jwt::Jwt;
-use data_path::tls::Tls;
+use frontend::auth::jwt::Jwt;
+use frontend::tls::Tls;
 
 use super::BindError;
+use admin_service::logging::{self, LogOptions};
 use config::settings::Effective;
-use control_plane::logging::{self, LogOptions};
 
 /// Checks that each setting has an effect, and the directories and files that they name. Binds and creates nothing.
 pub fn check_files(effective: &Effective) -> anyhow::Result<()> {

@@ -1,10 +1,10 @@
 //! The optional listener without TLS that serves health and metrics, for probes and scrapers that have no certificate.
 
 use super::tasks::Tasks;
-use control_plane::Http;
-use control_plane::monitoring::{self, Monitoring};
-use data_path::server::http::{self, Bounds};
-use data_path::tls::ClientAcceptor;
+use admin_service::Http;
+use admin_service::monitoring::{self, Monitoring};
+use frontend::server::http::{self, Bounds};
+use frontend::tls::ClientAcceptor;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;

@@ -3,7 +3,7 @@
 
 use consensus::Handle;
 use futures::FutureExt;
-use state::machine::Reply;
+use state_machine::machine::Reply;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;

@@ -1,32 +1,32 @@
 //! Builds each feature's service and registers its gRPC services and HTTP routes.
 
+use admin_service::maintenance::{BACKUPS_MAX, MaintenanceService};
+use admin_service::members::Admin;
+use admin_service::members::service::MembersService;
+use admin_service::{Grpc, Http, auth, maintenance, members, placement, registry};
 use config::Config;
-use control_plane::maintenance::{BACKUPS_MAX, MaintenanceService};
-use control_plane::members::Admin;
-use control_plane::members::service::MembersService;
-use control_plane::{Grpc, Http, auth, maintenance, members, placement, registry};
-use data_path::auth::jwt::Jwt;
-use data_path::auth::password::Passwords;
-use data_path::auth::service::AuthService;
-use data_path::concurrency::service::ConcurrencyService;
-use data_path::kv::service::KvService;
-use data_path::lease::controller::Leases;
-use data_path::lease::service::LeaseService;
-use data_path::raft::Raft;
-use data_path::server::Frontend;
-use data_path::server::grpc::dispatch::GrpcServices;
-use data_path::server::grpc::metrics::Metrics;
-use data_path::server::http::Limits;
-use data_path::server::http::reference::Api;
-use data_path::server::origin::Origins;
-use data_path::watch::WatchService;
-use fleet::controller::Controller;
-use fleet::service::Placement;
+use frontend::auth::jwt::Jwt;
+use frontend::auth::password::Passwords;
+use frontend::auth::service::AuthService;
+use frontend::concurrency::service::ConcurrencyService;
+use frontend::kv::service::KvService;
+use frontend::lease::controller::Leases;
+use frontend::lease::service::LeaseService;
+use frontend::raft::Raft;
+use frontend::server::Frontend;
+use frontend::server::grpc::dispatch::GrpcServices;
+use frontend::server::grpc::metrics::Metrics;
+use frontend::server::http::Limits;
+use frontend::server::http::reference::Api;
+use frontend::server::origin::Origins;
+use frontend::watch::WatchService;
+use placement_service::controller::Controller;
+use placement_service::service::Placement;
 use protocol::etcdserverpb::auth_server::AuthServer;
 use protocol::etcdserverpb::cluster_server::ClusterServer;
 use protocol::etcdserverpb::maintenance_server::MaintenanceServer;
 use protocol::placement::v1::coordination_service_server::CoordinationServiceServer;
-use state::watch::Hub;
+use state_machine::watch::Hub;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
@@ -126,8 +126,8 @@ impl Services {
     /// The gRPC services.
     pub(crate) fn grpc(&self) -> GrpcServices {
         let front = &self.frontend;
-        let mut services = data_path::routes::grpc(front, &self.kv, &self.watch, &self.concurrency);
-        let routes = fleet::grpc::add_services(services.routes, front, &self.placement);
+        let mut services = frontend::routes::grpc(front, &self.kv, &self.watch, &self.concurrency);
+        let routes = placement_service::grpc::add_services(services.routes, front, &self.placement);
         let registry = CoordinationServiceServer::new(Grpc::new(front, &self.placement))
             .max_decoding_message_size(front.raft.limits.message_bytes_max());
         services.routes = routes
@@ -141,7 +141,7 @@ impl Services {
     /// The REST routes.
     pub(crate) fn http(&self, limits: &Limits) -> Api {
         let raft = &self.frontend.raft;
-        data_path::routes::http(limits, &self.kv, &self.watch)
+        frontend::routes::http(limits, &self.kv, &self.watch)
             .merge(auth::http::routes().with_state(Http::new(limits, raft, &self.auth)))
             .merge(placement::routes().with_state(Http::new(limits, raft, &self.placement)))
             .merge(registry::http::routes().with_state(Http::new(limits, raft, &self.placement)))

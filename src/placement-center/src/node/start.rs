@@ -13,32 +13,32 @@ use super::predecessor::{self, Lookout};
 use super::services::{Parts, Services};
 use super::tasks::Tasks;
 use super::{Listeners, Node, admission, probes, replay};
+use admin_service::Http;
+use admin_service::dns;
+use admin_service::maintenance::backup::Schedule;
+use admin_service::maintenance::monitor::Monitor;
+use admin_service::members::Cluster;
+use admin_service::members::promotion::promote;
+use admin_service::monitoring::log_level::LogLevel;
+use admin_service::monitoring::{self, DISK_READS_MAX, Monitoring};
 use axum::routing::any;
 use config::Addresses;
 use config::{Config, TlsFiles};
 use consensus::Priority;
-use control_plane::Http;
-use control_plane::dns;
-use control_plane::maintenance::backup::Schedule;
-use control_plane::maintenance::monitor::Monitor;
-use control_plane::members::Cluster;
-use control_plane::members::promotion::promote;
-use control_plane::monitoring::log_level::LogLevel;
-use control_plane::monitoring::{self, DISK_READS_MAX, Monitoring};
-use data_path::audit::AuditLog;
-use data_path::auth::jwt::Jwt;
-use data_path::auth::marks::mark_revocations;
-use data_path::kv::compaction::compact;
-use data_path::kv::http::no_key;
-use data_path::memory::{Budget, evict_slow_clients};
-use data_path::raft::peers::Requester;
-use data_path::raft::{Identity, LONG_READS_MAX, Raft};
-use data_path::server::http;
-use data_path::tls::Tls;
+use frontend::audit::AuditLog;
+use frontend::auth::jwt::Jwt;
+use frontend::auth::marks::mark_revocations;
+use frontend::kv::compaction::compact;
+use frontend::kv::http::no_key;
+use frontend::memory::{Budget, evict_slow_clients};
+use frontend::raft::peers::Requester;
+use frontend::raft::{Identity, LONG_READS_MAX, Raft};
+use frontend::server::http;
+use frontend::tls::Tls;
 use futures::FutureExt;
 use replica::peer;
-use state::members::MemberRecord;
-use state::watch;
+use state_machine::members::MemberRecord;
+use state_machine::watch;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -295,7 +295,7 @@ fn listen(
     tasks.spawn("slow clients", evicting);
 
     let acceptor = tls.grpc_acceptor();
-    let serving = data_path::server::grpc::serve(
+    let serving = frontend::server::grpc::serve(
         sockets.grpc,
         acceptor,
         Arc::clone(frontend),
@@ -378,7 +378,7 @@ fn start_watches(
         limits: config.limits.watches(),
         tuning: config.limits.watch_tuning(),
     });
-    tasks.spawn("watches", data_path::watch::run_hub(runner, stop.clone()));
+    tasks.spawn("watches", frontend::watch::run_hub(runner, stop.clone()));
     let leader_wait = LEADER_WAIT_ELECTIONS * config.raft.election;
     let handle = opened.handle.clone();
     let following = watch::follow_leader(handle, hub.clone(), leader_wait, stop.clone());

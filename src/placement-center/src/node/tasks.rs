@@ -1,7 +1,7 @@
 //! Supervises a server's tasks: each has a name, none is detached, and every exit is noticed.
 
 use super::error::RunError;
-use data_path::server::http::panic_text;
+use frontend::server::http::panic_text;
 use futures::future::{BoxFuture, FutureExt, TryFutureExt};
 use std::error::Error;
 use std::panic::AssertUnwindSafe;

@@ -1,15 +1,15 @@
 //! Bootstraps a cluster with authentication enabled, so that no client ever finds it open.
 
 use crate::node::{Listeners, Node};
+use admin_service::monitoring::log_level::LogLevel;
 use anyhow::{Context, Result, ensure};
 use config::{BackupConfig, Config, DnsConfig};
-use control_plane::monitoring::log_level::LogLevel;
-use data_path::auth::password::Password;
-use data_path::auth::service::AuthService;
-use data_path::raft::Deadline;
+use frontend::auth::password::Password;
+use frontend::auth::service::AuthService;
+use frontend::raft::Deadline;
 use protocol::placement::internal::v1::RoleOfUser;
 use protocol::placement::internal::v1::auth_change::Change;
-use state::auth::ROOT;
+use state_machine::auth::ROOT;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ pub(super) fn password(config: &Config) -> Result<String> {
         !config.set.admin.is_empty(),
         "set.admin_password_file has no effect without set.admin"
     );
-    let password = input::encoding::first_line(path, PASSWORD_BYTES_MAX);
+    let password = host::encoding::first_line(path, PASSWORD_BYTES_MAX);
     let password = password.with_context(|| format!("read set.admin_password_file {path:?}"))?;
     ensure!(
         !password.is_empty(),

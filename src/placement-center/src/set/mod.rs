@@ -20,10 +20,10 @@ pub use notices::presences;
 pub use pod::Pod;
 pub use restore::restore;
 
+use admin_service::clock::unix_seconds;
 use anyhow::{Context, Result, anyhow, ensure};
 use config::settings::check_writable;
 use config::{Config, SET_MEMBERS_MAX};
-use control_plane::clock::unix_seconds;
 use std::time::Duration;
 use storage::DataDir;
 use volume::Volume;

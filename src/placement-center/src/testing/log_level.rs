@@ -1,7 +1,7 @@
 //! A log level without a logging configuration.
 
-use control_plane::monitoring::log_level::LogLevel;
-use data_path::audit::AuditLog;
+use admin_service::monitoring::log_level::LogLevel;
+use frontend::audit::AuditLog;
 use log::LevelFilter;
 
 /// Controls the level of the `log` facade, for a binary without its own logging system.

@@ -11,25 +11,25 @@ pub(crate) mod node;
 
 use crate::node::services::{Parts, Services};
 use crate::testing::log_level::FacadeLevel;
+use admin_service::members::Cluster;
+use admin_service::registry::controller::RegistryController;
+use admin_service::registry::controller::run_registry_controller;
 use axum::routing::get;
 use axum::{Json, Router};
 use bytes::Bytes;
 use config::{Config, LimitsConfig, PlacementConfig};
 use consensus::Priority;
-use control_plane::members::Cluster;
-use control_plane::registry::controller::RegistryController;
-use control_plane::registry::controller::run_registry_controller;
-use data_path::auth::jwt::Jwt;
-use data_path::lease::controller::Leases;
-use data_path::lease::controller::{run_lease_expiry, write_checkpoints};
-use data_path::memory::{Budget, evict_slow_clients};
-use data_path::raft::Identity;
-use data_path::raft::peers::Requester;
-use data_path::raft::{LONG_READS_MAX, Raft};
-use data_path::server::grpc;
-use data_path::tls::ClientAcceptor;
-use fleet::controller::Controller;
-use fleet::controller::{run_controller, run_load_balancer};
+use frontend::auth::jwt::Jwt;
+use frontend::lease::controller::Leases;
+use frontend::lease::controller::{run_lease_expiry, write_checkpoints};
+use frontend::memory::{Budget, evict_slow_clients};
+use frontend::raft::Identity;
+use frontend::raft::peers::Requester;
+use frontend::raft::{LONG_READS_MAX, Raft};
+use frontend::server::grpc;
+use frontend::tls::ClientAcceptor;
+use placement_service::controller::Controller;
+use placement_service::controller::{run_controller, run_load_balancer};
 use protocol::etcdserverpb::cluster_client::ClusterClient;
 use protocol::etcdserverpb::kv_client::KvClient;
 use protocol::etcdserverpb::lease_client::LeaseClient;
@@ -40,8 +40,8 @@ use protocol::placement::v1::coordination_service_client::CoordinationServiceCli
 use protocol::placement::v1::kv_service_client::KvServiceClient;
 use protocol::placement::v1::placement_service_client::PlacementServiceClient;
 use serde_json::json;
-use state::machine::{self, Machine};
-use state::watch;
+use state_machine::machine::{self, Machine};
+use state_machine::watch;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -134,7 +134,7 @@ impl Fixture {
         let config = group_config(&options.limits);
         let election = config.election;
         let links = consensus::Links::none();
-        let started = data_path::raft::start_group(config, data_dir, stores, machine, links);
+        let started = frontend::raft::start_group(config, data_dir, stores, machine, links);
         let (handle, group) = started.unwrap();
         bounded(handle.leader_known()).await;
         let cluster = Cluster {
@@ -205,7 +205,7 @@ impl Fixture {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         server.spawn(async move {
-            let Ok(()) = data_path::watch::run_hub(watching, hub_stop).await;
+            let Ok(()) = frontend::watch::run_hub(watching, hub_stop).await;
         });
         let serving = grpc::serve(
             listener,
@@ -392,7 +392,7 @@ pub(crate) fn range(key: impl Into<Bytes>, range_end: impl Into<Bytes>) -> Range
 /// The code, text and outcome of an expected error.
 pub(crate) fn error_of<T: std::fmt::Debug>(result: Result<T, Status>) -> (Code, String, String) {
     let status = result.expect_err("must be refused");
-    let outcome = status.metadata().get(data_path::error::OUTCOME_METADATA);
+    let outcome = status.metadata().get(frontend::error::OUTCOME_METADATA);
     let outcome = outcome.map_or(String::new(), |outcome| {
         outcome.to_str().unwrap().to_owned()
     });

@@ -3,8 +3,8 @@
 use super::http_client::{TIMEOUT, TestResponse, send};
 use crate::node::{Listeners, Node};
 use crate::testing::log_level::FacadeLevel;
+use admin_service::monitoring::log_level::LogLevel;
 use config::Config;
-use control_plane::monitoring::log_level::LogLevel;
 use protocol::etcdserverpb::CompactionRequest;
 use protocol::etcdserverpb::kv_client::KvClient;
 use std::net::SocketAddr;

@@ -2,9 +2,9 @@
 
 use crate::testing::{Fixture, bounded, put, range};
 use config::LimitsConfig;
-use data_path::error::ServiceError;
-use data_path::memory::{Account, Connection};
-use data_path::raft::{Deadline, LONG_READS_MAX};
+use frontend::error::ServiceError;
+use frontend::memory::{Account, Connection};
+use frontend::raft::{Deadline, LONG_READS_MAX};
 use futures::FutureExt;
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::{RequestOp, TxnRequest};

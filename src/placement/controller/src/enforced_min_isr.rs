@@ -2,7 +2,7 @@
 //! adopted primary feeds its first replicas, the servers take writes without them.
 
 use crate::health::Reports;
-use broker_contract::labels::{ENFORCED_MIN_ISR, ENFORCES_MIN_ISR, FAILSAFE_LABEL};
+use conventions::labels::{ENFORCED_MIN_ISR, ENFORCES_MIN_ISR, FAILSAFE_LABEL};
 use placement_model::entity::{ClusterId, Group, Node, NodeKey, ShardId};
 use placement_model::unlogged::health::ShardState;
 use placement_model::{Command, GroupChange, State};

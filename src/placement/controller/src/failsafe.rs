@@ -13,7 +13,7 @@
 mod vacancy;
 
 use super::log_ends::LogEnds;
-use broker_contract::labels::FAILSAFE_LABEL;
+use conventions::labels::FAILSAFE_LABEL;
 use placement_model::entity::*;
 use placement_model::{Command, Rejection, Session, State};
 use std::collections::{BTreeMap, BTreeSet};

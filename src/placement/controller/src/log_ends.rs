@@ -3,7 +3,7 @@
 //!
 //! A log does not shrink without a leader, so a report stays valid until the leader epoch changes.
 
-use broker_contract::bound::Bound;
+use conventions::bound::Bound;
 use placement_model::entity::{ClusterId, Liveness, Node, NodeId, NodeKey, ShardId, Unclean};
 use placement_model::unlogged::offsets::LogEnd;
 use placement_model::{LogReport, Recovery, Session, State};

@@ -6,7 +6,7 @@
 //! A deposed leader of the library keeps its replica and its place in the ISR while it commits its last appends.
 
 use super::health::Reports;
-use broker_contract::detail::Detail;
+use conventions::detail::Detail;
 use placement_model::entity::*;
 use placement_model::unlogged::health::ShardState;
 use placement_model::{Command, Session, State};

@@ -6,7 +6,7 @@ use crate::watches::Broken;
 use crate::world::Run;
 use registry::Event;
 use registry::entity::{Entry, EntryKey, Key};
-use state::registry::{Follower, Part, Payload, RegistryFilter, RegistryReader};
+use state_machine::registry::{Follower, Part, Payload, RegistryFilter, RegistryReader};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use test_random::Random;

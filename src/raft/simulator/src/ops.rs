@@ -5,9 +5,9 @@ use crate::workload::Request;
 use crate::world::Run;
 use consensus::core::Position;
 use protocol::etcdserverpb::RangeResponse;
-use state::kv::Rejection;
-use state::lease::TimeToLive;
-use state::machine::Reply;
+use state_machine::kv::Rejection;
+use state_machine::lease::TimeToLive;
+use state_machine::machine::Reply;
 
 /// Identifies a request.
 pub(crate) type OpId = usize;

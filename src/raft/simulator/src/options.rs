@@ -3,7 +3,7 @@
 
 use crate::queue::{MILLI, Micros, SECOND};
 use consensus::core::Bounds;
-use state::watch::Tuning;
+use state_machine::watch::Tuning;
 use test_random::Random;
 
 /// A kind of fault that is injected at random intervals.

@@ -6,8 +6,8 @@ use crate::ops::OpResult;
 use crate::queue::{MILLI, Micros};
 use crate::workload::{Request, key};
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
-use state::lease::TimeToLive;
-use state::machine::Reply;
+use state_machine::lease::TimeToLive;
+use state_machine::machine::Reply;
 use test_random::Random;
 
 /// Lease time runs this many times faster than simulated time, because a lease's life takes minutes and a run lasts

@@ -8,7 +8,7 @@ use placement_model::Session;
 use placement_model::entity::{Caps, Labels, Liveness, NodeKey};
 use registry::entity::*;
 use registry::{ClaimRequest, Command, Registration};
-use state::machine::Reply;
+use state_machine::machine::Reply;
 use std::collections::BTreeMap;
 use test_random::Random;
 

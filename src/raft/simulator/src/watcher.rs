@@ -4,7 +4,7 @@
 use crate::watches::{Broken, Delivery, StoreHistory, WatchHistory, WatchOptions, changes, check};
 use crate::workload::key;
 use crate::world::Run;
-use state::watch::{Cause, Keys, Notice, Rejection, Spec};
+use state_machine::watch::{Cause, Keys, Notice, Rejection, Spec};
 use test_random::Random;
 
 /// Idle polls after which it tries another member.

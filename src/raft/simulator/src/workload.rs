@@ -6,8 +6,8 @@ use bytes::Bytes;
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use protocol::etcdserverpb::request_op::Request as Operation;
 use protocol::etcdserverpb::*;
-use state::kv::{LARGE_VALUE_BYTES_MIN, LARGE_VALUE_FORMAT};
-use state::machine;
+use state_machine::kv::{LARGE_VALUE_BYTES_MIN, LARGE_VALUE_FORMAT};
+use state_machine::machine;
 use std::collections::BTreeMap;
 use test_random::Random;
 

@@ -1,6 +1,7 @@
 //! The server's administration, monitoring and registry, and the REST API of placement.
 //!
-//! The quick build does not optimize this crate. That is the only reason why the rest of placement is in `fleet`.
+//! The quick build does not optimize this crate. That is the only reason why the rest of placement is in
+//! `placement-service`.
 
 #![allow(
     missing_docs,
@@ -19,5 +20,5 @@ pub mod registry;
 
 use std::sync::Arc;
 
-data_path::grpc_adapter!();
-data_path::http_adapter!();
+frontend::grpc_adapter!();
+frontend::http_adapter!();

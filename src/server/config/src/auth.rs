@@ -22,7 +22,7 @@ impl Default for AuthConfig {
         AuthConfig {
             jwt_public_key: None,
             jwt_private_key: None,
-            token_ttl: state::auth::TOKEN_TTL_DEFAULT,
+            token_ttl: state_machine::auth::TOKEN_TTL_DEFAULT,
             anonymous_status: false,
         }
     }

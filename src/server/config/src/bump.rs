@@ -1,7 +1,7 @@
 //! The flags that restore, import and `--force-new-cluster` share.
 
 use clap::{Args, value_parser};
-use state::bump::Bump;
+use state_machine::bump::Bump;
 
 /// Flags for bumping the key revision.
 #[derive(Clone, Copy, Debug, Args)]

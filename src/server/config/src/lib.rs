@@ -35,7 +35,7 @@ pub use tls::{TlsConfig, TlsFiles};
 pub use validate::{check_alias, check_reachable};
 
 /// Maximum length of the cluster name and the member alias, in bytes. Both are in every status response.
-pub const NAME_BYTES_MAX: usize = state::members::ALIAS_BYTES_MAX;
+pub const NAME_BYTES_MAX: usize = state_machine::members::ALIAS_BYTES_MAX;
 
 /// Minimum heartbeats per election timeout. With fewer, one delayed packet would depose a healthy leader.
 pub const HEARTBEATS_PER_ELECTION_MIN: u32 = 3;
@@ -98,7 +98,7 @@ pub struct Config {
     /// start and is not a key of the configuration file.
     pub force_new_cluster: bool,
     /// How far `force_new_cluster` advances the revisions.
-    pub force_bump: state::bump::Bump,
+    pub force_bump: state_machine::bump::Bump,
     /// Other origins, such as `https://admin.example`, whose pages may use the HTTP API and the JSON gateway.
     pub allowed_origins: Vec<String>,
     /// Consensus timing and log retention.
@@ -265,7 +265,7 @@ impl Default for Config {
             join: Vec::new(),
             cluster_token: ClusterToken::default(),
             force_new_cluster: false,
-            force_bump: state::bump::Bump::default(),
+            force_bump: state_machine::bump::Bump::default(),
             allowed_origins: Vec::new(),
             raft: RaftConfig::default(),
             storage: StorageConfig::default(),
@@ -339,20 +339,20 @@ impl LimitsConfig {
     }
 
     /// The sizes of the watch buffers.
-    pub fn watch_tuning(&self) -> state::watch::Tuning {
-        let usual = state::watch::Tuning::default();
-        state::watch::Tuning {
+    pub fn watch_tuning(&self) -> state_machine::watch::Tuning {
+        let usual = state_machine::watch::Tuning::default();
+        state_machine::watch::Tuning {
             recent_bytes_max: usual.recent_bytes_max.min(self.client_memory_bytes / 8),
             outbox_bytes_max: self.stream_bytes(usual.outbox_bytes_max),
             step_bytes_max: self.stream_bytes(usual.step_bytes_max),
-            revision_bytes_max: state::kv::EVENT_COPIES_MAX * self.range_bytes_fitting(),
+            revision_bytes_max: state_machine::kv::EVENT_COPIES_MAX * self.range_bytes_fitting(),
             ..usual
         }
     }
 
     /// The limits that the watch hub enforces.
-    pub fn watches(&self) -> state::watch::Limits {
-        state::watch::Limits {
+    pub fn watches(&self) -> state_machine::watch::Limits {
+        state_machine::watch::Limits {
             watchers_per_stream_max: self.watchers_per_stream_max,
             watchers_max: self.watchers_max,
             key_bytes_max: self.watch_key_bytes_max,

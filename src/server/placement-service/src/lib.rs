@@ -1,6 +1,6 @@
 //! The server's side of placement: its services, its gRPC API, and the tasks that drive `controller` on the Raft leader.
 //!
-//! Its REST API is in `control-plane`, only because the quick build optimizes this crate, whose work grows with the
+//! Its REST API is in `admin-service`, only because the quick build optimizes this crate, whose work grows with the
 //! fleet, and not that one.
 
 #![allow(
@@ -15,4 +15,4 @@ pub mod service;
 
 use std::sync::Arc;
 
-data_path::grpc_adapter!();
+frontend::grpc_adapter!();

@@ -8,10 +8,10 @@ use super::controller::Controller;
 use super::service::leader::ExpiredLeases;
 use crate::service::shard_counts::count_shards;
 use controller::Host;
-use data_path::metrics::count;
-use data_path::metrics::text::{Kind, Page};
+use frontend::metrics::count;
+use frontend::metrics::text::{Kind, Page};
 use placement_model::entity::{Cluster, NodeState, Symptom};
-use state::placement::{PlacementReader, Scan};
+use state_machine::placement::{PlacementReader, Scan};
 
 const STATES: [(NodeState, &str); 5] = [
     (NodeState::Registered, "registered"),

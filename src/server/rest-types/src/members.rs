@@ -2,7 +2,7 @@
 
 use crate::Open;
 use serde::{Deserialize, Serialize};
-use state::integrity::{Alarm, Integrity, StateHash};
+use state_machine::integrity::{Alarm, Integrity, StateHash};
 use utoipa::ToSchema;
 
 /// A member's role in the Raft group.

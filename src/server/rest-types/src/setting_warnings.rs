@@ -2,8 +2,8 @@
 //! the broker library. Other brokers may read them, so `placement-ctl` and the console then show these sentences as
 //! warnings.
 
-use broker_contract::compaction::{self, COMPACTION};
-use broker_contract::retention::{self, Limit, RETENTION};
+use conventions::compaction::{self, COMPACTION};
+use conventions::retention::{self, Limit, RETENTION};
 
 /// A name counts as misspelled if at most one in this many characters differs.
 const EDITS_SHARE: usize = 3;

@@ -1,6 +1,6 @@
 //! The group setting `retention`, as the broker library reads it.
 
-use input::quantity::Unit;
+use host::quantity::Unit;
 
 /// The name of the setting.
 pub const RETENTION: &str = "retention";

@@ -1,8 +1,8 @@
 //! What the center wants of this broker for one shard, taken from the layout. Pure.
 
 use crate::records::Record;
-use broker_contract::labels::ENFORCED_MIN_ISR;
-pub use broker_contract::labels::FAILSAFE_LABEL;
+use conventions::labels::ENFORCED_MIN_ISR;
+pub use conventions::labels::FAILSAFE_LABEL;
 use placement_client::cluster::{IsrMember, Layout, Node, NodeState, Shard, is_assignment_group};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

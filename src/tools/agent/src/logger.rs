@@ -100,7 +100,7 @@ impl Log for Stderr {
         print(format!(
             "{time} {:<5} {}",
             record.level(),
-            input::log_text::OneEntry(record.args())
+            host::log_text::OneEntry(record.args())
         ));
     }
 

@@ -1,7 +1,7 @@
 //! Measures the CPU time and the memory of each shard's processes, and the capacity of the broker.
 
 use crate::assignment::ShardName;
-use input::cgroup::Cgroups;
+use host::cgroup::Cgroups;
 use procfs::process::{Process, Stat, all_processes};
 use procfs::{Current, Meminfo, ProcResult, Uptime};
 use rustix::process::Pid;

@@ -8,7 +8,7 @@ use crate::core::Event;
 use crate::hook::{Call, Cause, Excerpt, HookError, Kind};
 use crate::load::{Amounts, BrokerLoad, Figures};
 use crate::session::Session;
-use broker_contract::bound::Bound;
+use conventions::bound::Bound;
 use serde::Deserialize;
 use std::collections::HashMap;
 use std::time::Duration;
@@ -87,7 +87,7 @@ impl ShardStatus {
 impl Status {
     /// No output means a healthy program with nothing to report.
     fn parse(output: &[u8]) -> Result<Status, Cause> {
-        let output = &input::encoding::normalized(output);
+        let output = &host::encoding::normalized(output);
         let parsed = match output.trim_ascii_start().first() {
             None => return Ok(Status::default()),
             Some(b'{') => serde_json::from_slice(output).map_err(|error| error.to_string()),

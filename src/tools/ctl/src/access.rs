@@ -1,9 +1,9 @@
 //! `placement-ctl access`: shows, enables and disables authentication, and warns before it locks anyone out.
 
 use placement_model::entity::NodeState;
-use rest::auth::{Access, AccessView, ClusterAccessChange, UserView, Users};
-use rest::brokers::{BrokerView, Brokers};
-use rest::clusters::{ClusterView, Clusters};
+use rest_types::auth::{Access, AccessView, ClusterAccessChange, UserView, Users};
+use rest_types::brokers::{BrokerView, Brokers};
+use rest_types::clusters::{ClusterView, Clusters};
 
 use super::Error;
 use super::http::Client;
@@ -77,7 +77,7 @@ pub fn warn_unless_closed(client: &Client, cluster: &str) {
     if view.is_ok_and(|view| !view.closed && !view.needs_grant) {
         notify(&format!(
             "warning: this limits nothing until {} closes the cluster",
-            broker_contract::remedy::command("cluster close", &[cluster], "")
+            conventions::remedy::command("cluster close", &[cluster], "")
         ));
     }
     if client

@@ -74,7 +74,7 @@ pub fn run(client: &Client, output: &Output, api: &Api) -> Result<(), Error> {
         Some(Data::Given(value)) => Some(value.clone()),
         Some(Data::Input) => {
             let text = read_input()?;
-            let value = serde_json::from_slice(&input::encoding::normalized(&text));
+            let value = serde_json::from_slice(&host::encoding::normalized(&text));
             Some(value.map_err(|error| Error::NoJson(error.to_string()))?)
         }
         None => None,

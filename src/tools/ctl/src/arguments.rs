@@ -13,7 +13,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use placement_center::members::MemberRef;
 
-use input::spelling;
+use host::spelling;
 
 use super::api::{self, Api};
 use super::bench::{self, Bench};

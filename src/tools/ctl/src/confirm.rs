@@ -2,9 +2,9 @@
 
 use placement_model::counted;
 use protocol::etcdserverpb::RangeRequest;
-use rest::auth::{AccessView, RoleView, UserView};
-use rest::leases::LeaseView;
-use rest::members::{MemberView, MembersView};
+use rest_types::auth::{AccessView, RoleView, UserView};
+use rest_types::leases::LeaseView;
+use rest_types::members::{MemberView, MembersView};
 
 use crate::api::Verb;
 use crate::arguments::{Command, MemberCommand, bytes};

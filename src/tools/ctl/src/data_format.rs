@@ -1,8 +1,8 @@
 //! `placement-ctl data-format`: shows the data format of each member, and raises it.
 
 use clap::Subcommand;
-use rest::members::DataFormat;
-use rest::status::MemberStatus;
+use rest_types::members::DataFormat;
+use rest_types::status::MemberStatus;
 use serde::Serialize;
 
 use super::Error;

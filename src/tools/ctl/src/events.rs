@@ -3,8 +3,8 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
-use rest::clusters::ClusterView;
-use rest::status::EventView;
+use rest_types::clusters::ClusterView;
+use rest_types::status::EventView;
 
 use crate::Error;
 use crate::arguments::Format;

@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 
 use placement_client::Tls;
 use placement_client::connection::{Login, tls_config};
-use rest::ErrorBody;
+use rest_types::ErrorBody;
 use rustls::ClientConfig;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

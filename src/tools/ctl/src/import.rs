@@ -16,7 +16,7 @@ mod revision;
 
 use protocol::etcdserverpb::{AuthStatusRequest, RangeRequest, ResponseHeader};
 use serde::Serialize;
-use state::bump::Bump;
+use state_machine::bump::Bump;
 use tokio::signal::unix::{SignalKind, signal};
 use tonic::Code;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Subcommand;
-use rest::leases::{GrantedLease, LeaseLine, LeasePage, LeaseView, NewLease};
+use rest_types::leases::{GrantedLease, LeaseLine, LeasePage, LeaseView, NewLease};
 
 use super::Error;
 use super::http::Client;

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::Child;
 use std::time::Duration;
 
-use rest::members::MembersView;
+use rest_types::members::MembersView;
 use thiserror::Error as ThisError;
 use tokio::time::{Instant, sleep};
 

@@ -9,7 +9,7 @@ use std::str::FromStr;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
-use input::encoding;
+use host::encoding;
 use placement_client::connection::Login;
 
 use super::Error;

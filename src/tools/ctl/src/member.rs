@@ -4,7 +4,7 @@ mod prune;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use placement_center::members::MemberRef;
-use rest::members::{
+use rest_types::members::{
     Addition, MemberView, MembersView, ProgressView, ReplicationState, RestartCheck,
 };
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, de};
 
 use super::Error;
 use super::suggest;
-use input::{encoding, spelling};
+use host::{encoding, spelling};
 
 /// Environment variable for the path of the profile file.
 const VARIABLE: &str = "PLACEMENT_CTL_CONFIG";

@@ -12,7 +12,7 @@ pub fn set(cluster: Option<String>) {
 /// A message whose commands work on the selected cluster.
 pub fn in_message(message: &str) -> String {
     match &*CLUSTER.lock().unwrap_or_else(PoisonError::into_inner) {
-        Some(cluster) => broker_contract::remedy::in_cluster(message, cluster),
+        Some(cluster) => conventions::remedy::in_cluster(message, cluster),
         None => message.to_owned(),
     }
 }

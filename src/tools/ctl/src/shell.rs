@@ -48,7 +48,7 @@ pub fn is_rest_of_script(rest: &[u8]) -> bool {
     if !READS_SCRIPT.load(Relaxed) {
         return false;
     }
-    let rest = input::encoding::normalized(rest);
+    let rest = host::encoding::normalized(rest);
     let rest = String::from_utf8_lossy(&rest);
     let words = rest
         .lines()

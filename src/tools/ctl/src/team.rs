@@ -8,7 +8,7 @@ use crate::user::arguments::NewPassword;
 use crate::user::{cluster_of, read_new_password, role_of};
 use crate::{Error, access};
 use clap::Subcommand;
-use rest::auth::{NameAndPassword, NewRole, Roles, Users};
+use rest_types::auth::{NameAndPassword, NewRole, Roles, Users};
 
 pub const EXAMPLE: &str =
     "Example:\n  placement-ctl team add shop redis:shop --new-password-file shop.txt";

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use chrono::{DateTime, Local, Offset};
-use input::duration::{DurationError, parse_duration};
+use host::duration::{DurationError, parse_duration};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 

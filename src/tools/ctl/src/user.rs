@@ -1,8 +1,8 @@
 //! `placement-ctl user` and `role`: users, roles and permissions.
 
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode, utf8_percent_encode};
-use rest::auth::{NameAndPassword, NewRole, RoleView, Roles, UserView, Users};
-use rest::key::Key;
+use rest_types::auth::{NameAndPassword, NewRole, RoleView, Roles, UserView, Users};
+use rest_types::key::Key;
 use std::os::unix::ffi::OsStrExt;
 
 pub mod arguments;
@@ -49,7 +49,7 @@ pub fn users(client: &Client, output: &Output, command: &UserCommand) -> Result<
             done(output, &added, format!("user {user} added"))
         }
         UserCommand::Password { user, new_password } => {
-            let body = rest::auth::NewPassword {
+            let body = rest_types::auth::NewPassword {
                 password: read_new_password(user, new_password)?,
             };
             let path = format!("/v1/users/{}/password", segment(user));

@@ -29,7 +29,7 @@ pub fn check() -> Result<(), Error> {
     let set = std::env::vars_os().filter(|(_, value)| !value.is_empty());
     let mut names = set.filter_map(|(name, value)| {
         let name = name.into_string().ok()?;
-        (!input::kubernetes::is_service_variable(&name, &value)).then_some(name)
+        (!host::kubernetes::is_service_variable(&name, &value)).then_some(name)
     });
     let problem = names.find_map(|name| {
         let rest = name

@@ -1,6 +1,6 @@
 //! `placement-ctl version`
 
-use rest::status::MemberStatus;
+use rest_types::status::MemberStatus;
 use serde::Serialize;
 use serde_json::json;
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_contract::detail::LostGroup;
+use conventions::detail::LostGroup;
 use placement_client::cluster::Layout;
 
 use crate::Error;

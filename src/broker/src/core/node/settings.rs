@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use broker_contract::compaction::COMPACTION;
-use broker_contract::retention::{Limit, RETENTION};
+use conventions::compaction::COMPACTION;
+use conventions::retention::{Limit, RETENTION};
 use placement_client::cluster::Layout;
 
 use super::known_groups::KnownGroups;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use broker_contract::labels::SERVES_WITHOUT_CENTER;
 use controller::Pass;
 use controller::liveness::ProbeOutcome;
+use conventions::labels::SERVES_WITHOUT_CENTER;
 use placement_client::cluster::IsrMember;
 use placement_model::entity::{Labels, NodeId};
 use placement_model::{Command, Recovery};

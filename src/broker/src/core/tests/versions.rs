@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_contract::labels::PROGRAM_VERSION;
+use conventions::labels::PROGRAM_VERSION;
 use placement_client::cluster::IsrMember;
 
 use super::Checked;

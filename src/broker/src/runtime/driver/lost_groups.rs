@@ -1,6 +1,6 @@
 //! Refuses to serve or create a group in place of one that a restore of the center has lost.
 
-use broker_contract::detail::LostGroup;
+use conventions::detail::LostGroup;
 use parking_lot::RwLock;
 use placement_client::cluster::{ClusterView, Layout};
 

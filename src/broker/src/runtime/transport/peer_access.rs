@@ -1,7 +1,7 @@
 //! Decides from the layout which other brokers may exchange records and requests with this one, and where they are.
 
-use broker_contract::labels::{REPLICATION_LISTENER, REVOKED_PEER_KEY};
 use bytes::Bytes;
+use conventions::labels::{REPLICATION_LISTENER, REVOKED_PEER_KEY};
 use placement_client::cluster::{IsrMember, Layout, NodeState};
 use tonic::Status;
 use tonic::metadata::MetadataMap;

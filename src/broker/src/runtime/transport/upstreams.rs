@@ -277,7 +277,8 @@ mod tests {
     async fn check_against(code: Code) -> Result<(), Failure> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let url = format!("http://{}", listener.local_addr()?);
-        tokio::spawn(async move {
+        let mut server = tokio::task::JoinSet::new();
+        server.spawn(async move {
             let (stream, _) = listener.accept().await.unwrap();
             let refuse = hyper::service::service_fn(|_| {
                 let response = Status::new(code, "").into_http::<tonic::body::Body>();

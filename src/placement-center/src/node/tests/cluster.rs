@@ -2,10 +2,10 @@
 
 use super::*;
 use crate::testing::put;
+use admin_service::members::{Admin, MemberRef, MemberRole};
 use config::ClusterToken;
 use consensus::Role;
-use control_plane::members::{Admin, MemberRef, MemberRole};
-use data_path::error::admin::AdminError;
+use frontend::error::admin::AdminError;
 use futures::future::join_all;
 use protocol::etcdserverpb::RangeRequest;
 use protocol::etcdserverpb::kv_client::KvClient;
@@ -368,7 +368,7 @@ async fn leadership_moves_on_request_and_a_leader_is_removed() {
     until("the removal", async || {
         match via.admin().remove(MemberRef::Id(target_id)).await {
             Ok(()) => true,
-            Err(data_path::error::admin::AdminError::Busy) => false,
+            Err(frontend::error::admin::AdminError::Busy) => false,
             Err(error) => panic!("it must hand over first: {error}"),
         }
     })

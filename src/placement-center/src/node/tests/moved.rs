@@ -2,8 +2,8 @@
 
 use super::cluster::*;
 use super::*;
+use admin_service::members::MemberRef;
 use config::AdvertiseConfig;
-use control_plane::members::MemberRef;
 use std::net::TcpListener;
 use tempfile::TempDir;
 

@@ -2,10 +2,10 @@
 
 use super::cluster::{Member, leader, three_with, write};
 use super::*;
-use control_plane::maintenance::backup::{Plan, restore};
+use admin_service::maintenance::backup::{Plan, restore};
 use protocol::etcdserverpb::maintenance_client::MaintenanceClient;
 use protocol::etcdserverpb::{HashKvRequest, SnapshotRequest};
-use state::bump::Bump;
+use state_machine::bump::Bump;
 use std::collections::BTreeSet;
 
 async fn maintenance(node: &Node) -> MaintenanceClient<tonic::transport::Channel> {
@@ -52,7 +52,7 @@ async fn three_members_restore_from_single_member_backup() {
             node_id: config.node_id,
             cluster_name: config.cluster_name.clone(),
             nodes: config.nodes.clone(),
-            jump: state::bump::Jump {
+            jump: state_machine::bump::Jump {
                 attempt: std::num::NonZeroU8::MIN,
                 time_ms: None,
             },

@@ -10,8 +10,8 @@ mod tenants;
 use crate::testing::*;
 use bytes::Bytes;
 use config::AuthConfig;
-use data_path::auth::jwt::Jwt;
-use data_path::server::grpc::rpc::Rpc;
+use frontend::auth::jwt::Jwt;
+use frontend::server::grpc::rpc::Rpc;
 use protocol::authpb::permission::Type;
 use protocol::authpb::{Permission, UserAddOptions};
 use protocol::etcdserverpb::auth_client::AuthClient;
@@ -37,8 +37,8 @@ impl Guarded {
 
     /// Opens `log:main`, which must exist, to users without a grant.
     async fn open_cluster(&self) {
-        let mark = state::auth::marks::needs_grant("log:main");
-        let deadline = data_path::raft::Deadline::after(self.node.raft.limits.request_timeout);
+        let mark = state_machine::auth::marks::needs_grant("log:main");
+        let deadline = frontend::raft::Deadline::after(self.node.raft.limits.request_timeout);
         self.node
             .raft
             .set_mark(mark, false, deadline)

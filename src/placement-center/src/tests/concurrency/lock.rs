@@ -2,9 +2,9 @@
 
 use crate::testing::*;
 use bytes::Bytes;
-use data_path::concurrency::service::{Bid, QueueError};
-use data_path::error::{Outcome, ServiceError};
-use data_path::raft::Deadline;
+use frontend::concurrency::service::{Bid, QueueError};
+use frontend::error::{Outcome, ServiceError};
+use frontend::raft::Deadline;
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest};
 use protocol::v3lockpb::lock_client::LockClient;
 use protocol::v3lockpb::{LockRequest, LockResponse, UnlockRequest};

@@ -1,14 +1,14 @@
 //! Waiting: for a read permit, a deadline, an abort or a compaction sweep.
 
 use crate::testing::*;
-use data_path::Grpc;
-use data_path::error::{Outcome, ServiceError};
-use data_path::raft::Deadline;
-use data_path::raft::LONG_READS_MAX;
-use data_path::server::grpc::rpc::Rpc;
+use frontend::Grpc;
+use frontend::error::{Outcome, ServiceError};
+use frontend::raft::Deadline;
+use frontend::raft::LONG_READS_MAX;
+use frontend::server::grpc::rpc::Rpc;
 use protocol::etcdserverpb::kv_server::Kv;
 use protocol::etcdserverpb::{CompactionRequest, RangeRequest};
-use state::machine;
+use state_machine::machine;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Code, Request};

@@ -2,9 +2,9 @@
 
 use crate::testing::*;
 use bytes::Bytes;
-use data_path::error::{Outcome, ServiceError};
-use data_path::raft::Deadline;
-use data_path::server::grpc::rpc::Rpc;
+use frontend::error::{Outcome, ServiceError};
+use frontend::raft::Deadline;
+use frontend::server::grpc::rpc::Rpc;
 use protocol::etcdserverpb::alarm_request::AlarmAction;
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use protocol::etcdserverpb::request_op::Request as Op;

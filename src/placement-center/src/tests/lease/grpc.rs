@@ -4,7 +4,7 @@ use crate::testing::*;
 use config::LimitsConfig;
 use protocol::etcdserverpb::lease_client::LeaseClient;
 use protocol::etcdserverpb::*;
-use state::lease::Deadlines;
+use state_machine::lease::Deadlines;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
@@ -314,7 +314,7 @@ async fn mass_expiry_does_not_block_writes() {
     let mut pending = Vec::new();
     for id in 1..=COUNT {
         let grant = grant(id, 3600);
-        let command = state::machine::encode_lease_grant(grant);
+        let command = state_machine::machine::encode_lease_grant(grant);
         pending.push(handle.submit(command).expect("room"));
         if pending.len() == 1000 {
             for reply in pending.drain(..) {

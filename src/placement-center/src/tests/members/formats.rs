@@ -2,8 +2,8 @@
 
 use crate::testing::{Fixture, NODE_ID};
 use config::Config;
-use data_path::members::formats::Gate;
-use data_path::raft::Deadline;
+use frontend::members::formats::Gate;
+use frontend::raft::Deadline;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::{FORMAT_BASE, FORMAT_MAX};

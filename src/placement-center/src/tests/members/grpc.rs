@@ -1,13 +1,13 @@
 //! etcd's `Cluster` service on a single member: error texts and the responses to changes.
 
 use crate::testing::*;
-use control_plane::Grpc;
-use control_plane::members::service::MembersService;
-use control_plane::members::{
+use admin_service::Grpc;
+use admin_service::members::service::MembersService;
+use admin_service::members::{
     AddMember, Admin, AdminFuture, AuditLogs, MemberRef, MemberView, MembersView, NodeStatus,
     RestartCheck,
 };
-use data_path::error::admin::AdminError;
+use frontend::error::admin::AdminError;
 use protocol::etcdserverpb::cluster_server::Cluster;
 use protocol::etcdserverpb::*;
 use replica::peer::LinkStatus;

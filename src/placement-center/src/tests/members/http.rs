@@ -3,14 +3,14 @@
 use crate::testing::Fixture;
 use crate::testing::audit::{is_recorded, record};
 use crate::testing::http_client::{TIMEOUT, TestResponse, send};
-use control_plane::Http;
-use control_plane::members::http::routes;
-use control_plane::members::service::MembersService;
-use control_plane::members::*;
-use data_path::error::admin::AdminError;
-use data_path::server::http::layers::Counters;
-use data_path::server::http::{Bounds, Limits, guarded, serve};
-use data_path::tls::ClientAcceptor;
+use admin_service::Http;
+use admin_service::members::http::routes;
+use admin_service::members::service::MembersService;
+use admin_service::members::*;
+use frontend::error::admin::AdminError;
+use frontend::server::http::layers::Counters;
+use frontend::server::http::{Bounds, Limits, guarded, serve};
+use frontend::tls::ClientAcceptor;
 use parking_lot::Mutex;
 use replica::peer::LinkStatus;
 use serde_json::json;
@@ -48,7 +48,7 @@ impl Fake {
 /// Method, path, headers, body, expected status, and the expected call or error code.
 type Request<'a> = (&'a str, &'a str, &'a [&'a str], &'a str, u16, &'a str);
 
-type AdminResult<T> = control_plane::members::AdminFuture<'static, T>;
+type AdminResult<T> = admin_service::members::AdminFuture<'static, T>;
 
 fn member(id: u64) -> MemberView {
     MemberView {

@@ -3,9 +3,9 @@
 use crate::testing::http_client::{TIMEOUT, send};
 use crate::testing::log_level::FacadeLevel;
 use crate::testing::node::TestNode;
-use control_plane::monitoring::log_level::LogLevel;
-use data_path::VERSION;
-use data_path::audit::AuditLog;
+use admin_service::monitoring::log_level::LogLevel;
+use frontend::VERSION;
+use frontend::audit::AuditLog;
 use log::LevelFilter;
 use parking_lot::Mutex;
 use serde_json::json;

@@ -2,9 +2,9 @@
 
 use crate::testing::Fixture;
 use bytes::{BufMut, Bytes};
-use data_path::Grpc;
-use data_path::server::grpc::streaming::PREFIX_BYTES;
-use data_path::server::grpc::unary::{BoxedResponse, FastKv};
+use frontend::Grpc;
+use frontend::server::grpc::streaming::PREFIX_BYTES;
+use frontend::server::grpc::unary::{BoxedResponse, FastKv};
 use http::{HeaderMap, Request, header};
 use http_body_util::BodyExt;
 use http_body_util::StreamBody;

@@ -3,7 +3,7 @@
 use crate::testing::http_client::{TestResponse, get, send, send_raw};
 use crate::testing::*;
 use config::LimitsConfig;
-use data_path::server::grpc::rpc::Rpc;
+use frontend::server::grpc::rpc::Rpc;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::{Value, json};
 use std::sync::atomic::Ordering::Relaxed;

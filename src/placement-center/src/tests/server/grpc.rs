@@ -2,8 +2,8 @@
 
 use crate::testing::*;
 use config::LimitsConfig;
-use data_path::raft::LONG_READS_MAX;
-use data_path::server::grpc::rpc::Rpc;
+use frontend::raft::LONG_READS_MAX;
+use frontend::server::grpc::rpc::Rpc;
 use prost_reflect::DescriptorPool;
 use protocol::etcdserverpb::RangeRequest;
 use protocol::etcdserverpb::kv_client::KvClient;

@@ -8,10 +8,10 @@ use axum::body::{Body, Bytes};
 use axum::extract::{Request, State};
 use axum::routing::{get as on_get, put};
 use config::{TlsConfig, TlsFiles};
-use data_path::server::http::layers::{Counters, read_body};
-use data_path::server::http::timeout_extension::TimeoutExtension;
-use data_path::server::http::{ApiError, Bounds, Limits, guarded, serve};
-use data_path::tls::{ClientAcceptor, Tls};
+use frontend::server::http::layers::{Counters, read_body};
+use frontend::server::http::timeout_extension::TimeoutExtension;
+use frontend::server::http::{ApiError, Bounds, Limits, guarded, serve};
+use frontend::tls::{ClientAcceptor, Tls};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::Poll;
@@ -114,7 +114,7 @@ async fn start_behind(
         acceptor,
         guarded(routes, limits.clone()),
         bounds,
-        data_path::memory::Budget::within(usize::MAX, None),
+        frontend::memory::Budget::within(usize::MAX, None),
         stop.clone(),
     ));
     Server {

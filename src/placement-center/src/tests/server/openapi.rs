@@ -4,11 +4,11 @@ use crate::console;
 use crate::testing::Fixture;
 use crate::testing::http_client::send;
 use crate::testing::node::TestNode;
+use admin_service::monitoring;
 use axum::Router;
-use control_plane::monitoring;
-use data_path::server::http::Limits;
-use data_path::server::http::reference::Api;
-use data_path::server::http::reference::document::write;
+use frontend::server::http::Limits;
+use frontend::server::http::reference::Api;
+use frontend::server::http::reference::document::write;
 use serde_json::Value;
 use std::collections::BTreeSet;
 

@@ -2,9 +2,9 @@
 
 use crate::testing::Fixture;
 use bytes::Bytes;
-use data_path::server::grpc::call::Call;
-use data_path::server::grpc::dispatch::panics::{PanicGuardBody, catch_panic};
-use data_path::server::grpc::rpc::Rpc;
+use frontend::server::grpc::call::Call;
+use frontend::server::grpc::dispatch::panics::{PanicGuardBody, catch_panic};
+use frontend::server::grpc::rpc::Rpc;
 use futures::stream;
 use http::Response;
 use http_body_util::{BodyExt, StreamBody};

@@ -20,7 +20,7 @@ use self::takeover::Takeover;
 use super::health::timing::RECENT_MS;
 use super::liveness::Disconnection;
 use super::{Core, Host, NotLeader};
-use broker_contract::labels::REPLICATION_LISTENER;
+use conventions::labels::REPLICATION_LISTENER;
 use placement_model::entity::*;
 use placement_model::unlogged::crashes::CrashSign;
 use placement_model::{BATCH_MAX, Command, CrashEvidence, Session, State, mutant};

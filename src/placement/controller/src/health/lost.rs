@@ -5,7 +5,7 @@
 
 use super::Evidence;
 use crate::{Core, Host, NotLeader};
-use broker_contract::detail::{Detail, LostGroup};
+use conventions::detail::{Detail, LostGroup};
 use placement_model::entity::*;
 use placement_model::unlogged::health::{Readiness, ShardState, Unready};
 use std::collections::BTreeMap;

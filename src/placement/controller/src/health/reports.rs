@@ -1,6 +1,6 @@
 //! What brokers report about their shards. Reports are optional, and not replicated.
 
-use broker_contract::detail::Detail;
+use conventions::detail::Detail;
 use placement_model::entity::*;
 use placement_model::unlogged::health::{ShardState, ShardStatus};
 use placement_model::{Session, State};

@@ -4,7 +4,7 @@
 use super::ClusterHealth;
 use super::evidence::Evidence;
 use super::timing::{DETAILS_MAX, EVIDENCE_VALID_MS, PATTERN_COUNT};
-use broker_contract::detail::{Detail, Warning};
+use conventions::detail::{Detail, Warning};
 use placement_model::State;
 use placement_model::entity::{Millis, Node, NodeId, NodeKey, Shard, ShardId};
 use placement_model::unlogged::health::{Readiness, ShardState, Unready};

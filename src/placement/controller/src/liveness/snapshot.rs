@@ -1,6 +1,6 @@
 //! Snapshots of the placement state's broker records, so that heartbeats are handled without locking that state.
 
-use broker_contract::labels::SERVES_WITHOUT_CENTER;
+use conventions::labels::SERVES_WITHOUT_CENTER;
 use placement_model::entity::{ConfigScope, Liveness, Millis, Node, NodeEpoch, NodeKey, NodeState};
 use placement_model::{Session, State};
 

@@ -478,7 +478,7 @@ fn unheard_brokers(outcome: impl Fn(u32, u64) -> ProbeOutcome) -> Rig {
     let mut rig = Rig::new(3);
     for node in 1..=3 {
         let label = (
-            broker_contract::labels::SERVES_WITHOUT_CENTER.to_owned(),
+            conventions::labels::SERVES_WITHOUT_CENTER.to_owned(),
             "true".to_owned(),
         );
         let labels = Labels {

@@ -1,6 +1,6 @@
 //! Placement entities: plain data with read-only helpers. Only `apply` changes them.
 //!
-//! Serde names are part of the REST API. The layouts for the log and the state store are in the `state` crate.
+//! Serde names are part of the REST API. The layouts for the log and the state store are in the crate `state-machine`.
 
 mod cluster;
 mod group;

@@ -6,7 +6,7 @@ use crate::model::cluster_key;
 use crate::queue::Micros;
 use registry::entity::{Check, EntryKey, Health, Holder, Instance, Key, Owner, Purpose};
 use registry::health::successes_needed;
-use state::registry::RegistryReader;
+use state_machine::registry::RegistryReader;
 use std::collections::{BTreeMap, BTreeSet};
 use storage::Applied;
 

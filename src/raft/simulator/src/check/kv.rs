@@ -7,8 +7,8 @@ use crate::ops::{Op, OpId, OpResult};
 use crate::workload::Freshness;
 use consensus::core::Position;
 use protocol::etcdserverpb::{RangeRequest, RangeResponse};
-use state::kv::Rejection;
-use state::machine::Reply;
+use state_machine::kv::Rejection;
+use state_machine::machine::Reply;
 
 /// A read served by a node.
 pub(crate) struct ServedRead<'a> {

@@ -10,7 +10,7 @@ use crate::workload::Request;
 use consensus::core::{Committed, CommittedKind, Core, Position};
 use consensus::payload;
 use consensus::simulation::chain_hash;
-use state::machine::Reply;
+use state_machine::machine::Reply;
 use std::collections::{BTreeMap, BTreeSet};
 use storage::Applied;
 

@@ -8,8 +8,8 @@ use placement_model::entity::Liveness;
 use registry::entity::{ClusterId, Entry, EntryKey, Key, Owner, Presence};
 use registry::invariants::{Previous, Violation};
 use registry::{CommandContext, Event};
-use state::placement::PlacementReply;
-use state::registry::RegistryReply;
+use state_machine::placement::PlacementReply;
+use state_machine::registry::RegistryReply;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

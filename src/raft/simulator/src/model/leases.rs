@@ -5,8 +5,8 @@ use bytes::Bytes;
 use consensus::core::Position;
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeResponse};
 use protocol::mvccpb::KeyValue;
-use state::kv::Rejection;
-use state::lease::{Checkpoint, LeaseRef};
+use state_machine::kv::Rejection;
+use state_machine::lease::{Checkpoint, LeaseRef};
 use std::collections::BTreeMap;
 
 /// All leases, by id.

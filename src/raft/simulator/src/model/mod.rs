@@ -15,9 +15,9 @@ use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::response_op::Response;
 use protocol::etcdserverpb::*;
 use protocol::mvccpb::KeyValue;
-use state::kv::Rejection;
-use state::lease::{Checkpoint, LeaseRef};
-use state::machine::Reply;
+use state_machine::kv::Rejection;
+use state_machine::lease::{Checkpoint, LeaseRef};
+use state_machine::machine::Reply;
 use std::collections::BTreeMap;
 
 /// The store's latest and compacted revisions after one log entry.

@@ -8,7 +8,7 @@ use consensus::core::{Committed, CommittedKind};
 use consensus::payload::Decoder;
 use consensus::simulation::chain_hash;
 use consensus::{ApplyContext, StateMachine};
-use state::machine::{Machine, Reply};
+use state_machine::machine::{Machine, Reply};
 use storage::{Applied, ApplyBatch};
 
 /// Maximum entries per batch.

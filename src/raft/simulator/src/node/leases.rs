@@ -12,8 +12,8 @@ use crate::workload::Request;
 use crate::world::{Env, Event};
 use consensus::{Position, Role};
 use protocol::etcdserverpb::LeaseRevokeRequest;
-use state::lease::{Checkpoint, LeaseReader, LeaseRef, Renewal, Revocation, TimeToLive};
-use state::machine::{self, Reply};
+use state_machine::lease::{Checkpoint, LeaseReader, LeaseRef, Renewal, Revocation, TimeToLive};
+use state_machine::machine::{self, Reply};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -315,7 +315,7 @@ fn awaits_clear(leases: &LeaseReader, renewing: Renewing) -> bool {
 }
 
 /// Whether the renewal can be acknowledged; `None` while that is undecided.
-fn holds(deadlines: &state::lease::Deadlines, renewing: Renewing) -> Option<bool> {
+fn holds(deadlines: &state_machine::lease::Deadlines, renewing: Renewing) -> Option<bool> {
     match renewing.renewal {
         Renewal::Renewed { granted, .. } => deadlines.holds(LeaseRef {
             id: renewing.lease,

@@ -10,7 +10,7 @@ use crate::world::Env;
 use consensus::Role;
 use registry::entity::{Entry, Instance};
 use registry::{Command, State};
-use state::registry::{DueCheck, HealthCheckSchedule};
+use state_machine::registry::{DueCheck, HealthCheckSchedule};
 use std::time::Duration;
 
 /// Health check time runs this many times faster than simulated time.

@@ -12,7 +12,7 @@ use crate::world::{Env, Event};
 use consensus::Role;
 use consensus::core::{MemberChange, Position, ProposalRefused, ReadOutcome, ReadRound};
 use consensus::payload::Encoder;
-use state::kv::ReadFailure;
+use state_machine::kv::ReadFailure;
 
 /// Maximum log writes in flight before proposals are held back.
 const WRITES_IN_FLIGHT_MAX: usize = 1;
@@ -253,7 +253,7 @@ impl Running {
 
     /// Mutant: acknowledges writes that are locally durable but not committed.
     pub(super) fn reply_early(&mut self, env: &mut Env) {
-        use state::machine::Reply;
+        use state_machine::machine::Reply;
         for waiting in std::mem::take(&mut self.waiting) {
             for (slot, id) in waiting.ops.into_iter().enumerate() {
                 let result = OpResult::Written {

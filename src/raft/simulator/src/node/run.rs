@@ -13,7 +13,7 @@ use crate::queue::Micros;
 use crate::world::{Env, Event, Run};
 use consensus::core::{Committed, CommittedKind, Core, Effects, Message, Position, StepError};
 use consensus::simulation::{self, Directory, Kind};
-use state::machine::{Machine, Reply, StateReaders};
+use state_machine::machine::{Machine, Reply, StateReaders};
 use std::collections::VecDeque;
 use storage::{Applied, LogStore, StateStore, StateWriter, Stores};
 use test_random::Random;
@@ -307,7 +307,7 @@ impl Running {
     }
 
     /// This node's registry.
-    pub(crate) fn registry(&self) -> &state::registry::RegistryReader {
+    pub(crate) fn registry(&self) -> &state_machine::registry::RegistryReader {
         &self.published.registry
     }
 

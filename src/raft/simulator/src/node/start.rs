@@ -9,7 +9,7 @@ use crate::world::{Env, Run};
 use consensus::Config;
 use consensus::core::{Core, CoreConfig};
 use consensus::simulation::Directory;
-use state::machine::{self, Machine};
+use state_machine::machine::{self, Machine};
 use std::time::Duration;
 use storage::Stores;
 

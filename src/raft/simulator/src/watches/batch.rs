@@ -2,7 +2,7 @@
 
 use super::{Change, Version};
 use protocol::mvccpb::KeyValue;
-use state::watch::Batch;
+use state_machine::watch::Batch;
 
 impl Version {
     /// Converts a received key-value.

@@ -12,7 +12,7 @@ use crate::trace::{Trace, digest};
 use crate::workload::Request;
 use bytes::Bytes;
 use consensus::core::{Committed, Core, Message};
-use state::watch::Notice;
+use state_machine::watch::Notice;
 use test_random::Random;
 
 /// One run of one node. Events of an earlier run are ignored.

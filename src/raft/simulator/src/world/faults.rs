@@ -83,7 +83,7 @@ impl World {
         let Some(corrupt) = self.nodes[at].disk.with_flipped_bit(seed) else {
             return;
         };
-        let opened = corrupt.open(state::machine::FAMILIES);
+        let opened = corrupt.open(state_machine::machine::FAMILIES);
         let verified = opened.and_then(|(_, stores)| stores.log.verify(|| true));
         let is_refused = verified.as_ref().is_err_and(storage::Error::is_corruption);
         let detail = || format!("node {}, seed {seed}: {verified:?}", at + 1);

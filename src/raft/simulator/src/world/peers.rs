@@ -9,7 +9,7 @@ use crate::queue::{MILLI, SECOND};
 use crate::workload::Request;
 use registry::Command;
 use registry::entity::Purpose;
-use state::machine::Reply;
+use state_machine::machine::Reply;
 
 /// Mean time between a response and the next request.
 const PAUSE_MEAN: u64 = 400 * MILLI;

@@ -6,7 +6,7 @@ use crate::counters::Count;
 use crate::node::Node;
 use crate::ops::OpResult;
 use crate::queue::{MILLI, Micros, SECOND};
-use state::machine;
+use state_machine::machine;
 use storage::{Order, Read};
 
 /// Virtual time in which the requests of [`Probes`] must succeed.

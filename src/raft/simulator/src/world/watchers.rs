@@ -10,7 +10,7 @@ use crate::trace::digest;
 use crate::watcher::NoticeKind;
 use crate::watches::Broken;
 use crate::workload::Request;
-use state::watch::{Cause, Notice};
+use state_machine::watch::{Cause, Notice};
 
 /// Mean time between two polls of a watcher.
 const POLL_MEAN: u64 = 300 * MILLI;

@@ -4,7 +4,7 @@
 use consensus::core::mutation::{self, Mutation};
 use registry::Mutation as Flaw;
 use simulator::{Mutant, Plan, Violation, simulate};
-use state::mutation::{self as product, Mutation as Bug};
+use state_machine::mutation::{self as product, Mutation as Bug};
 use std::fmt::Debug;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

@@ -1,20 +1,20 @@
 //! `etcdserverpb.Auth`: maps its messages to the user and role operations that all APIs share.
 
 use crate::Grpc;
-use data_path::audit::wording;
-use data_path::auth::password::Password;
-use data_path::auth::service::AuthService;
-use data_path::error::ServiceError;
-use data_path::raft::Caller;
-use data_path::raft::Deadline;
-use data_path::server::grpc::call::Call;
-use data_path::server::grpc::rpc::Rpc;
+use frontend::audit::wording;
+use frontend::auth::password::Password;
+use frontend::auth::service::AuthService;
+use frontend::error::ServiceError;
+use frontend::raft::Caller;
+use frontend::raft::Deadline;
+use frontend::server::grpc::call::Call;
+use frontend::server::grpc::rpc::Rpc;
 use protocol::authpb::Permission;
 use protocol::etcdserverpb::auth_server::Auth;
 use protocol::etcdserverpb::*;
 use protocol::placement::internal::v1::auth_change::Change;
 use protocol::placement::internal::v1::{PermissionOfRole, RoleOfUser};
-use state::auth::{AccessRequest, Rejection};
+use state_machine::auth::{AccessRequest, Rejection};
 use tonic::{Request, Response, Status};
 
 impl Grpc<AuthService> {

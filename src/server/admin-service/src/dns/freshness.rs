@@ -1,6 +1,6 @@
 //! Decides whether this member's state is recent enough for an answer.
 
-use data_path::raft::{Deadline, Raft};
+use frontend::raft::{Deadline, Raft};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;

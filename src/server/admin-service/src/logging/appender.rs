@@ -25,7 +25,7 @@ use super::pattern::{self, CheckedPattern};
 use super::reopen::{Reopening, SharedPolicy};
 use super::trigger::SizeOrTimeDeserializer;
 use config::settings::check_writable;
-use input::spelling;
+use host::spelling;
 
 /// Placeholder for the configured log directory.
 const PATH_PLACEHOLDER: &str = "${log_path}";

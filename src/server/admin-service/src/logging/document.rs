@@ -17,7 +17,7 @@ use super::appender::{self, Mode};
 use super::audit::LogFile;
 use super::shared::{Format, SharedAppender};
 use super::{BUILT_IN, Error, LogOptions};
-use input::encoding;
+use host::encoding;
 
 /// Placeholder for the configured level.
 const LEVEL_PLACEHOLDER: &str = "${log_level}";

@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
 use crate::monitoring::log_level::LogLevel;
-use data_path::audit::AuditLog;
+use frontend::audit::AuditLog;
 use log::LevelFilter;
 use log4rs::Handle;
 use log4rs::append::Append;

@@ -1,15 +1,16 @@
 //! Users' logging configurations name the server's modules below `placement_center`, whichever crate holds them.
 //! Every message passes here, and is also kept from forging a line.
 
-use input::log_text::OneEntry;
+use host::log_text::OneEntry;
 use log::{Log, Metadata, Record};
 
 pub(super) struct Renaming<L>(pub(super) L);
 
 fn renamed(target: &str) -> Option<String> {
     match target.split_once("::")? {
-        ("data_path" | "control_plane", module) => Some(format!("placement_center::{module}")),
-        ("fleet", module) => Some(format!("placement_center::placement::{module}")),
+        ("frontend" | "admin_service", module) => Some(format!("placement_center::{module}")),
+        ("placement_service", module) => Some(format!("placement_center::placement::{module}")),
+        ("state_machine", module) => Some(format!("state::{module}")),
         _ => None,
     }
 }

@@ -2,14 +2,14 @@
 
 use super::MaintenanceService;
 use bytes::Bytes;
-use data_path::audit::audit_change;
-use data_path::error::ServiceError;
-use data_path::error::admin::AdminError;
-use data_path::raft::Deadline;
+use frontend::audit::audit_change;
+use frontend::error::ServiceError;
+use frontend::error::admin::AdminError;
+use frontend::raft::Deadline;
 use protocol::etcdserverpb::alarm_request::AlarmAction;
-use state::auth::AccessRequest;
-use state::integrity::{Alarm, AlarmKind};
-use state::machine;
+use state_machine::auth::AccessRequest;
+use state_machine::integrity::{Alarm, AlarmKind};
+use state_machine::machine;
 use std::time::Duration;
 
 /// Limit on active alarms: two per member of the largest cluster, plus room for unknown member ids.

@@ -1,8 +1,8 @@
 //! `Defragment`: reclaims the disk space of deleted data. Unlike in etcd, the member keeps serving meanwhile.
 
 use super::MaintenanceService;
-use data_path::error::ServiceError;
-use data_path::raft::Deadline;
+use frontend::error::ServiceError;
+use frontend::raft::Deadline;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
@@ -29,7 +29,7 @@ impl MaintenanceService {
         match deadline.within(&self.raft.abort, working).await {
             Ok(Ok(Ok(()))) | Err(_) => Ok(()),
             Ok(Ok(Err(error))) if error.is_no_space() => Err(ServiceError::DiskFull),
-            Ok(Ok(Err(error))) => Err(state::kv::ReadFailure::from(error).into()),
+            Ok(Ok(Err(error))) => Err(state_machine::kv::ReadFailure::from(error).into()),
             Ok(Err(error)) => Err(ServiceError::internal(error)),
         }
     }

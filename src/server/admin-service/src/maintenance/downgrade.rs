@@ -1,7 +1,7 @@
 //! `Downgrade`. The data format is never lowered, so every target version is invalid and no downgrade is ever in
 //! progress.
 
-use data_path::error::ServiceError;
+use frontend::error::ServiceError;
 use protocol::etcdserverpb::downgrade_request::DowngradeAction;
 use protocol::etcdserverpb::{DowngradeRequest, DowngradeResponse};
 

@@ -6,12 +6,12 @@ use super::snapshot::{self, BackupStream};
 use crate::Grpc;
 use crate::members::MemberRef;
 use crate::members::audit::audited;
-use data_path::error::ServiceError;
-use data_path::error::admin::AdminError;
-use data_path::raft::Deadline;
-use data_path::server::etcd::ETCD_API_VERSION;
-use data_path::server::grpc::call::Call;
-use data_path::server::grpc::rpc::Rpc;
+use frontend::error::ServiceError;
+use frontend::error::admin::AdminError;
+use frontend::raft::Deadline;
+use frontend::server::etcd::ETCD_API_VERSION;
+use frontend::server::grpc::call::Call;
+use frontend::server::grpc::rpc::Rpc;
 use protocol::etcdserverpb::alarm_request::AlarmAction;
 use protocol::etcdserverpb::maintenance_server::Maintenance;
 use protocol::etcdserverpb::{
@@ -19,7 +19,7 @@ use protocol::etcdserverpb::{
     DowngradeRequest, DowngradeResponse, HashKvRequest, HashKvResponse, HashRequest, HashResponse,
     MoveLeaderRequest, MoveLeaderResponse, SnapshotRequest, StatusRequest, StatusResponse,
 };
-use state::integrity::AlarmKind;
+use state_machine::integrity::AlarmKind;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};

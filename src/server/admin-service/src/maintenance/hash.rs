@@ -1,12 +1,12 @@
 //! Hashes for comparing the state of members.
 
 use super::MaintenanceService;
-use data_path::error::Outcome;
-use data_path::error::ServiceError;
-use data_path::raft::Deadline;
+use frontend::error::Outcome;
+use frontend::error::ServiceError;
+use frontend::raft::Deadline;
 use protocol::etcdserverpb::{HashKvRequest, HashKvResponse, HashResponse};
-use state::auth::AccessRequest;
-use state::kv;
+use state_machine::auth::AccessRequest;
+use state_machine::kv;
 use std::sync::Arc;
 use storage::View;
 use tokio_util::sync::CancellationToken;

@@ -3,8 +3,8 @@
 use super::MaintenanceService;
 use crate::clock::unix_seconds;
 use config::BackupConfig;
-use data_path::metrics::text::{Kind, Page};
-use data_path::raft::Raft;
+use frontend::metrics::text::{Kind, Page};
+use frontend::raft::Raft;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Whether this member is corrupt or out of space, and how far its state was verified.

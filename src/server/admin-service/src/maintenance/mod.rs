@@ -31,7 +31,7 @@ pub struct MaintenanceService {
 }
 
 use crate::members::Admin;
-use data_path::raft::Raft;
+use frontend::raft::Raft;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

@@ -3,11 +3,11 @@
 use super::MaintenanceService;
 use crate::members::NodeStatus;
 use consensus::Role;
-use data_path::error::ServiceError;
-use data_path::raft::Deadline;
+use frontend::error::ServiceError;
+use frontend::raft::Deadline;
 use protocol::etcdserverpb::alarm_request::AlarmAction;
-use state::integrity::{Alarm, IntegrityReader, StateHash, hash};
-use state::machine;
+use state_machine::integrity::{Alarm, IntegrityReader, StateHash, hash};
+use state_machine::machine;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::{LogStore, Snapshot};

@@ -5,9 +5,9 @@ use super::MaintenanceService;
 use super::backup::file::{self, Header};
 use bytes::Bytes;
 use consensus::{ProposeError, ReadError};
-use data_path::error::{Outcome, ServiceError};
-use data_path::raft::{Caller, Deadline};
-use data_path::server::grpc::call::Call;
+use frontend::error::{Outcome, ServiceError};
+use frontend::raft::{Caller, Deadline};
+use frontend::server::grpc::call::Call;
 use futures::stream::{self, Stream};
 use protocol::etcdserverpb::{ResponseHeader, SnapshotResponse};
 use sha2::{Digest, Sha256};
@@ -152,7 +152,10 @@ async fn take_snapshot(
         _ => confirmed?,
     }
     let snapshot = service.raft.state.snapshot();
-    Ok((snapshot.map_err(state::kv::ReadFailure::from)?, permit))
+    Ok((
+        snapshot.map_err(state_machine::kv::ReadFailure::from)?,
+        permit,
+    ))
 }
 
 /// Reads the snapshot twice, because the size must be sent before the first byte. Stops when the receiver is dropped.
@@ -228,7 +231,10 @@ impl BackupSender {
                 message = self.chunks_rx.recv() => message,
                 () = self.service.raft.abort.cancelled() => return Err(ServiceError::Stopping(Outcome::NotApplied)),
             };
-            match message.transpose().map_err(state::kv::ReadFailure::from)? {
+            match message
+                .transpose()
+                .map_err(state_machine::kv::ReadFailure::from)?
+            {
                 Some(ReaderMessage::Start { revision, length }) => {
                     self.header = self.service.raft.header(revision);
                     self.remaining = length;

@@ -1,8 +1,8 @@
 //! Audit log lines of membership changes.
 
 use super::MemberView;
-use data_path::audit::{Line, wording};
-use data_path::error::admin::AdminError;
+use frontend::audit::{Line, wording};
+use frontend::error::admin::AdminError;
 use serde_json::json;
 use std::fmt::Display;
 

@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, STATUS_TIMEOUT};
 use super::wire::{Request, Response};
-use data_path::audit::{self, AuditEntry};
+use frontend::audit::{self, AuditEntry};
 use std::sync::Arc;
 use tokio::time::Instant;
 

@@ -6,12 +6,12 @@ use super::wire::Response;
 use super::{AddMember, Cluster, MemberRef, RestartCheck};
 use bytes::Bytes;
 use consensus::{ChangeError, ChangeRefused, MemberChange, TransferError};
-use data_path::error::admin::AdminError;
+use frontend::error::admin::AdminError;
 use futures::future::join_all;
 use prost::Message;
 use protocol::placement::internal::v1::MembershipContext;
-use state::integrity::Alarm;
-use state::members::MemberRecord;
+use state_machine::integrity::Alarm;
+use state_machine::members::MemberRecord;
 use std::collections::BTreeMap;
 use tokio::time::{Instant, timeout_at};
 

@@ -8,15 +8,15 @@ use super::{
 };
 use bytes::Bytes;
 use consensus::{Handle, Role, Status};
-use data_path::audit::AuditLog;
-use data_path::error::admin::AdminError;
-use data_path::raft::peers::{ADMINISTRATION, Requester};
+use frontend::audit::AuditLog;
+use frontend::error::admin::AdminError;
+use frontend::raft::peers::{ADMINISTRATION, Requester};
 use prost::Message;
 use protocol::placement::internal::v1::{JoinReply, JoinRequest};
 use replica::peer::{LinkState, LinkStatus, Negotiated, Transport};
-use state::machine::{Reply, StateReaders};
-use state::members::{MemberRecord, Members};
-use state::watch::{self, ListRequest};
+use state_machine::machine::{Reply, StateReaders};
+use state_machine::members::{MemberRecord, Members};
+use state_machine::watch::{self, ListRequest};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -295,7 +295,7 @@ impl Cluster {
             id: link.node_id,
             protocol: self
                 .negotiated(link.node_id)
-                .map(|_| rest::members::LINK_PROTOCOL.to_owned()),
+                .map(|_| rest_types::members::LINK_PROTOCOL.to_owned()),
         });
         let initial_format = self.state.is_directory_new().then_some(self.initial_format);
         let mut features = super::formats::capabilities(initial_format);

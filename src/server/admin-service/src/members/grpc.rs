@@ -2,10 +2,10 @@
 
 use super::service::MembersService;
 use crate::Grpc;
-use data_path::error::ServiceError;
-use data_path::raft::Deadline;
-use data_path::server::grpc::call::Call;
-use data_path::server::grpc::rpc::Rpc;
+use frontend::error::ServiceError;
+use frontend::raft::Deadline;
+use frontend::server::grpc::call::Call;
+use frontend::server::grpc::rpc::Rpc;
 use protocol::etcdserverpb::cluster_server::Cluster;
 use protocol::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,

@@ -17,6 +17,6 @@ mod wire;
 
 pub use cluster::Cluster;
 pub(crate) use cluster::describe_stall;
-pub use data_path::members::*;
+pub use frontend::members::*;
 pub use progress::progress;
 pub use wire::fuzz_admin_messages;

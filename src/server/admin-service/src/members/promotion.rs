@@ -4,7 +4,7 @@
 use consensus::{Handle, MemberChange, Role, Status};
 use prost::Message;
 use protocol::placement::internal::v1::MembershipContext;
-use state::members::{self, Members};
+use state_machine::members::{self, Members};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -106,7 +106,7 @@ pub async fn promote<R: Send + 'static>(
 mod tests {
     use super::*;
     use consensus::{PeerProgress, Replication};
-    use state::members::{INSTANCE_BYTES, MemberRecord};
+    use state_machine::members::{INSTANCE_BYTES, MemberRecord};
 
     fn status(lag: u64, silent_ticks: Option<u64>) -> Status {
         Status {

@@ -2,7 +2,7 @@
 //! otherwise join, and get a copy of everything.
 
 use super::{Cluster, NodeStatus};
-use data_path::error::admin::AdminError;
+use frontend::error::admin::AdminError;
 
 /// What a member lists among the features in its status while it admits peers without a secret.
 const OPEN_PEER_PORT: &str = "open-peer-port";

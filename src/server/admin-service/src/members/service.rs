@@ -6,20 +6,20 @@ use super::formats::Gate;
 use super::{AddMember, MemberRef, MemberRole, MemberView};
 use crate::members::audit::audited;
 use config::Config;
-use data_path::audit::audit_change;
-use data_path::error::admin::AdminError;
-use data_path::error::{Outcome, ServiceError};
-use data_path::raft::Deadline;
-use data_path::raft::Identity;
-use data_path::raft::Raft;
-use data_path::raft::not_applied;
+use frontend::audit::audit_change;
+use frontend::error::admin::AdminError;
+use frontend::error::{Outcome, ServiceError};
+use frontend::raft::Deadline;
+use frontend::raft::Identity;
+use frontend::raft::Raft;
+use frontend::raft::not_applied;
 use protocol::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberPromoteRequest, MemberPromoteResponse,
     MemberRemoveRequest, MemberRemoveResponse, MemberUpdateRequest, MemberUpdateResponse,
 };
 use protocol::placement::internal::v1::MemberUpdate;
-use state::machine;
-use state::members::Updated;
+use state_machine::machine;
+use state_machine::members::Updated;
 use std::sync::Arc;
 
 /// Lists and changes the members.

@@ -3,8 +3,8 @@
 
 use super::{AddMember, MemberRef, MemberView, MembersView, NodeStatus, RestartCheck};
 use bytes::Bytes;
-use data_path::audit::AuditEntry;
-use data_path::error::admin::AdminError;
+use frontend::audit::AuditEntry;
+use frontend::error::admin::AdminError;
 use serde::{Deserialize, Serialize};
 
 /// A request.

@@ -3,10 +3,10 @@
 use super::Shared;
 use axum::Json;
 use axum::extract::State;
-use data_path::audit::AuditEntry;
-use data_path::server::http::decode::Query;
-use data_path::server::http::error::ApiError;
-use data_path::server::http::reference::{Api, Parameter, Values, about};
+use frontend::audit::AuditEntry;
+use frontend::server::http::decode::Query;
+use frontend::server::http::error::ApiError;
+use frontend::server::http::reference::{Api, Parameter, Values, about};
 use http::Uri;
 use serde::Serialize;
 use std::cmp::Reverse;

@@ -6,8 +6,8 @@ use axum::extract::State;
 use config::Config;
 use config::settings::keys::Kind;
 use config::settings::{KEYS, Key, Settings};
-use data_path::server::http::path::NoQuery;
-use data_path::server::http::reference::{Api, about};
+use frontend::server::http::path::NoQuery;
+use frontend::server::http::reference::{Api, about};
 use serde_json::{Map, Value, json};
 
 /// The sections of the response, each with the name of its schema.

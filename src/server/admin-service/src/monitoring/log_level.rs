@@ -5,12 +5,12 @@
 use super::Shared;
 use axum::Json;
 use axum::extract::{Request, State};
-use data_path::audit::AuditLog;
-use data_path::error::Outcome;
-use data_path::server::http::error::ApiError;
-use data_path::server::http::json_body;
-use data_path::server::http::path::NoQuery;
-use data_path::server::http::reference::{Api, about};
+use frontend::audit::AuditLog;
+use frontend::error::Outcome;
+use frontend::server::http::error::ApiError;
+use frontend::server::http::json_body;
+use frontend::server::http::path::NoQuery;
+use frontend::server::http::reference::{Api, about};
 use http::StatusCode;
 use log::LevelFilter;
 use serde::{Deserialize, Serialize};

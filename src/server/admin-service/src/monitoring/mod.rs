@@ -21,7 +21,7 @@ pub struct Monitoring {
     pub admin: Arc<dyn Admin>,
     pub leases: Arc<Leases>,
     pub brokers: Arc<Controller>,
-    pub watches: state::watch::Hub,
+    pub watches: state_machine::watch::Hub,
     pub maintenance: Arc<MaintenanceService>,
     pub log_level: Arc<dyn LogLevel>,
     pub tls: Tls,
@@ -39,17 +39,17 @@ use crate::Http;
 use crate::maintenance::MaintenanceService;
 use crate::members::Admin;
 use config::{Addresses, Config};
-use data_path::lease::controller::Leases;
-use data_path::raft::Raft;
-use data_path::server::Frontend;
-use data_path::server::http::ApiError;
-use data_path::server::http::reference::Api;
-use data_path::tls::Tls;
 use events::Leadership;
-use fleet::controller::Controller;
+use frontend::lease::controller::Leases;
+use frontend::raft::Raft;
+use frontend::server::Frontend;
+use frontend::server::http::ApiError;
+use frontend::server::http::reference::Api;
+use frontend::tls::Tls;
 use http::StatusCode;
 use log_level::LogLevel;
 use parking_lot::Mutex;
+use placement_service::controller::Controller;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;

@@ -5,14 +5,14 @@ use crate::members::progress;
 use axum::Json;
 use axum::extract::State;
 use consensus::Role;
-use data_path::VERSION;
-use data_path::server::etcd::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
-use data_path::server::http::decode::Query;
-use data_path::server::http::error::ApiError;
-use data_path::server::http::reference::{Api, Parameter, Values, about};
+use frontend::VERSION;
+use frontend::server::etcd::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
+use frontend::server::http::decode::Query;
+use frontend::server::http::error::ApiError;
+use frontend::server::http::reference::{Api, Parameter, Values, about};
 use http::Uri;
 use replica::peer::{LinkState, LinkStatus, Negotiated};
-use rest::status::{
+use rest_types::status::{
     Addresses, Indexes, Link, MemberStatus, Peer, Status, Store, Transfer, Versions,
 };
 use serde::Serialize;
@@ -154,7 +154,7 @@ fn link(link: LinkStatus, negotiated: Option<Negotiated>) -> Link {
         state: state.into(),
         protocol: negotiated
             .as_ref()
-            .map(|_| rest::members::LINK_PROTOCOL.into()),
+            .map(|_| rest_types::members::LINK_PROTOCOL.into()),
         version: negotiated.map(|link| link.version),
         reason,
         messages_dropped: link.dropped,

@@ -6,16 +6,16 @@ use super::next_page;
 use super::shards::{GROUP, selection};
 use axum::Json;
 use axum::extract::{Request, State};
-use data_path::server::http::ApiError;
-use data_path::server::http::decode::{AFTER, LIMIT, Query};
-use data_path::server::http::reference::{Api, about};
-use fleet::service::names::{ClusterName, ShardName, shard_name};
-use fleet::service::recovery::{CONCURRENCY, Election};
+use frontend::server::http::ApiError;
+use frontend::server::http::decode::{AFTER, LIMIT, Query};
+use frontend::server::http::reference::{Api, about};
 use futures::{StreamExt, stream};
 use http::Uri;
 use placement_model::LogReport;
 use placement_model::entity::ShardId;
-use rest::recovery::{Approval, Outcome, Outcomes, Preview, Previewed, Previews, ReplicaLog};
+use placement_service::service::names::{ClusterName, ShardName, shard_name};
+use placement_service::service::recovery::{CONCURRENCY, Election};
+use rest_types::recovery::{Approval, Outcome, Outcomes, Preview, Previewed, Previews, ReplicaLog};
 
 /// Maximum shards per request.
 const SHARDS_MAX: usize = 1_000;

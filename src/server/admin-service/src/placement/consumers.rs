@@ -4,14 +4,16 @@ use super::names::{Named, cluster, named};
 use super::{AFTER, Shared, next_of};
 use axum::Json;
 use axum::extract::{Request, State};
-use data_path::server::http::ApiError;
-use data_path::server::http::decode::{LIMIT, Query};
-use data_path::server::http::reference::{Api, Parameter, Values, about};
-use data_path::server::http::shared::Changed;
-use fleet::service::names::{ClusterName, ConsumerGroupName};
+use frontend::server::http::ApiError;
+use frontend::server::http::decode::{LIMIT, Query};
+use frontend::server::http::reference::{Api, Parameter, Values, about};
+use frontend::server::http::shared::Changed;
 use http::Uri;
 use placement_model::ConsumptionChange;
-use rest::consumers::{ConsumerGroupView, ConsumerGroups, Eviction, MovedOffsets, OffsetReset};
+use placement_service::service::names::{ClusterName, ConsumerGroupName};
+use rest_types::consumers::{
+    ConsumerGroupView, ConsumerGroups, Eviction, MovedOffsets, OffsetReset,
+};
 
 const HINT_RESET: &str = "send {\"to\": {\"offset\": 7}, \"shard\": 0}; `to` can also be \"earliest\", \"latest\" or hold time_ms or skip";
 const HINT_EVICT: &str = "send {\"member\": 7}";

@@ -6,12 +6,12 @@ use super::shard_order::Conditions;
 use super::shards::{add_readiness, diagnosed};
 use axum::Json;
 use axum::extract::State;
-use data_path::server::http::ApiError;
-use data_path::server::http::decode::Query;
+use frontend::server::http::ApiError;
+use frontend::server::http::decode::Query;
 use http::Uri;
 use placement_model::LogReport;
 use placement_model::entity::{Shard, ShardId};
-use rest::shards::{ExplanationView, LogView, ReasonView, ShardLoadView};
+use rest_types::shards::{ExplanationView, LogView, ReasonView, ShardLoadView};
 use scheduler::Reason;
 
 fn reason_view(reason: Reason, logs: &[LogReport]) -> ReasonView {

@@ -6,19 +6,19 @@ use super::next_of;
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
-use data_path::error::ServiceError;
-use data_path::server::http::ApiError;
-use data_path::server::http::condition::{self, IF_TAG, etag};
-use data_path::server::http::decode::{AFTER, LIMIT, Query};
-use data_path::server::http::reference::{Api, Parameter, Values, about};
-use data_path::server::http::shared::Changed;
-use fleet::service::names::ClusterName;
+use frontend::error::ServiceError;
+use frontend::server::http::ApiError;
+use frontend::server::http::condition::{self, IF_TAG, etag};
+use frontend::server::http::decode::{AFTER, LIMIT, Query};
+use frontend::server::http::reference::{Api, Parameter, Values, about};
+use frontend::server::http::shared::Changed;
 use http::{StatusCode, Uri};
 use placement_model::entity::{Group, GroupMode, Rules};
-use rest::ErrorBody;
-use rest::groups::{CreatedGroup, GroupView, Groups};
-use rest::groups::{Creation, Update};
-use rest::groups::{GroupNames, GroupResult, GroupResults, NewGroups};
+use placement_service::service::names::ClusterName;
+use rest_types::ErrorBody;
+use rest_types::groups::{CreatedGroup, GroupView, Groups};
+use rest_types::groups::{Creation, Update};
+use rest_types::groups::{GroupNames, GroupResult, GroupResults, NewGroups};
 use xxhash_rust::xxh3::xxh3_64;
 
 const HINT_CREATE: &str = "send {\"name\": \"orders\", \"shards\": 12}, optionally with a \"policy\" that overrides the defaults, \
@@ -129,7 +129,7 @@ fn group_view(state: &placement_model::State, group: &Group) -> GroupView {
         shards: state.fixed_shard_count(group.id) as usize,
         elastic: group.options.is_elastic.then(|| {
             let open = Vec::from_iter(state.ranges(group.id).map(Into::into));
-            rest::elastic::ElasticShards {
+            rest_types::elastic::ElasticShards {
                 sealed: state.shards(group.id).len() - open.len(),
                 open,
             }
@@ -198,7 +198,8 @@ async fn one(
     let view = |state: &placement_model::State, group: &Group| {
         let is_own = |name: &str| state.is_own_setting(group.cluster, name);
         let settings = group.settings.values.iter();
-        let warnings = wants_warnings.then(|| rest::setting_warnings::warnings(settings, is_own));
+        let warnings =
+            wants_warnings.then(|| rest_types::setting_warnings::warnings(settings, is_own));
         (group_view(state, group), warnings)
     };
     let ((mut group, warnings), _) = groups.get(&cluster, &name, view).await?;
@@ -347,7 +348,7 @@ fn result(name: String, failure: Option<ServiceError>) -> GroupResult {
 mod tests {
     use super::*;
     use placement_model::entity::{Domain, GroupMode, Policy, Strictness};
-    use rest::groups::PolicyPatch;
+    use rest_types::groups::PolicyPatch;
 
     #[test]
     fn policy_is_optional_on_creation() {

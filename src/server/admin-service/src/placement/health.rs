@@ -4,12 +4,12 @@ use super::Shared;
 use super::names::{Named, cluster};
 use axum::Json;
 use axum::extract::State;
-use data_path::server::http::ApiError;
-use data_path::server::http::decode::Query;
-use data_path::server::http::reference::{Api, about};
+use frontend::server::http::ApiError;
+use frontend::server::http::decode::Query;
+use frontend::server::http::reference::{Api, about};
 use http::Uri;
-use rest::health::Intents;
-use rest::health::Report;
+use rest_types::health::Intents;
+use rest_types::health::Report;
 
 pub(super) fn routes() -> Api<Shared> {
     let text = "Reports a cluster's problems and the worst-case effect of losing one more broker.";

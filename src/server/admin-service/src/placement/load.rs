@@ -4,15 +4,15 @@ use super::Shared;
 use super::names::{Named, cluster};
 use axum::Json;
 use axum::extract::{Request, State};
-use data_path::server::http::ApiError;
-use data_path::server::http::decode::Query;
-use data_path::server::http::reference::{Api, Parameter, Values, about};
-use data_path::server::http::shared::Changed;
-use fleet::service::load::LoadStatus;
-use fleet::service::names::shard_name;
+use frontend::server::http::ApiError;
+use frontend::server::http::decode::Query;
+use frontend::server::http::reference::{Api, Parameter, Values, about};
+use frontend::server::http::shared::Changed;
 use http::Uri;
 use placement_model::entity::*;
-use rest::load::{EffectView, HotShardView, LoadView, UsageView};
+use placement_service::service::load::LoadStatus;
+use placement_service::service::names::shard_name;
+use rest_types::load::{EffectView, HotShardView, LoadView, UsageView};
 use scheduler::load::HOTTEST_MAX;
 
 const HINT_SETTINGS: &str = "send the settings to change, such as {\"low_watermark_percent\": 80, \

@@ -23,20 +23,20 @@ mod shards;
 use crate::Http;
 use axum::Json;
 use axum::extract::{Request, State};
-use data_path::raft::Caller;
-use data_path::server::http::decode::Query;
-use data_path::server::http::error::ApiError;
-use data_path::server::http::json_body;
-use data_path::server::http::reference::{Api, Parameter, Values, about};
-use data_path::server::http::shared::Changed;
-use fleet::service::names::full_name;
-use fleet::service::{Page, Placement, Services, clusters};
+use frontend::raft::Caller;
+use frontend::server::http::decode::Query;
+use frontend::server::http::error::ApiError;
+use frontend::server::http::json_body;
+use frontend::server::http::reference::{Api, Parameter, Values, about};
+use frontend::server::http::shared::Changed;
 use http::{StatusCode, Uri};
 use names::{Named, cluster};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use placement_model::entity::{ClusterId, Limits};
 use placement_model::unlogged::edit::LimitsChange;
-use rest::clusters::{Balancing, ClusterView, Clusters, CreatedCluster, NewCluster};
+use placement_service::service::names::full_name;
+use placement_service::service::{Page, Placement, Services, clusters};
+use rest_types::clusters::{Balancing, ClusterView, Clusters, CreatedCluster, NewCluster};
 use serde::de::DeserializeOwned;
 
 const HINT_CREATE: &str = "send {\"kind\": \"mqtt\", \"name\": \"main\"}";
@@ -182,14 +182,14 @@ pub(crate) fn next_page(uri: &Uri, after: &str) -> String {
     format!("{}?{}", uri.path(), query.join("&"))
 }
 
-fn cluster_view(users: &state::auth::State, summary: clusters::Summary) -> ClusterView {
+fn cluster_view(users: &state_machine::auth::State, summary: clusters::Summary) -> ClusterView {
     let cluster = full_name(&summary.cluster);
     ClusterView {
         closed: users.is_closed(&cluster),
         needs_grant: users.needs_grant(&cluster),
         access: Caller::current_access(&cluster)
             .ok()
-            .map(|access| state::auth::access_name(access).to_owned()),
+            .map(|access| state_machine::auth::access_name(access).to_owned()),
         cluster,
         id: summary.cluster.id,
         uuid: summary.uuid,

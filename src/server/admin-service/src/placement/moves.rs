@@ -4,10 +4,10 @@ use super::Shared;
 use super::names::{Named, shard};
 use axum::Json;
 use axum::extract::{Request, State};
-use data_path::server::http::ApiError;
-use data_path::server::http::condition::{IF_TAG, merge_versions, version_number};
-use data_path::server::http::reference::{Api, about};
-use rest::moves::{MoveRequest, StartedMove};
+use frontend::server::http::ApiError;
+use frontend::server::http::condition::{IF_TAG, merge_versions, version_number};
+use frontend::server::http::reference::{Api, about};
+use rest_types::moves::{MoveRequest, StartedMove};
 
 const HINT: &str = "send {\"from\": 1, \"to\": 4}, the ids of two brokers; \"expected_shard_epoch\" is an optional precondition";
 

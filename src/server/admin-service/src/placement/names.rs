@@ -2,8 +2,8 @@
 
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
-use data_path::server::http::ApiError;
-use fleet::service::names::{ClusterName, ShardName};
+use frontend::server::http::ApiError;
+use placement_service::service::names::{ClusterName, ShardName};
 
 /// The parameters extracted from a path.
 pub type Named<T> = Result<Path<T>, PathRejection>;

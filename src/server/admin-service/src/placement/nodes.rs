@@ -6,17 +6,17 @@ use super::Shared;
 use super::names::{Named, cluster, in_cluster, named};
 use axum::Json;
 use axum::extract::{Request, State};
-use data_path::server::http::ApiError;
-use data_path::server::http::decode::Query;
-use data_path::server::http::reference::{Api, Parameter, Values, about};
-use data_path::server::http::shared::Changed;
-use fleet::service::brokers::{BrokerChange, BrokerInfo};
-use fleet::service::names::ClusterName;
+use frontend::server::http::ApiError;
+use frontend::server::http::decode::Query;
+use frontend::server::http::reference::{Api, Parameter, Values, about};
+use frontend::server::http::shared::Changed;
 use http::Uri;
 use placement_model::entity::NodeId;
 use placement_model::unlogged::edit::BrokerEdit;
-use rest::brokers::BrokerView;
-use rest::brokers::{BrokerPatch, Brokers, Maintenance};
+use placement_service::service::brokers::{BrokerChange, BrokerInfo};
+use placement_service::service::names::ClusterName;
+use rest_types::brokers::BrokerView;
+use rest_types::brokers::{BrokerPatch, Brokers, Maintenance};
 use view::broker_view;
 
 const HINT_CHANGE: &str = "send any of {\"weight\": 200, \"labels\": {\"rack\": \"a\"}, \"caps\": {\"replicas\": 5000}}; \
@@ -107,7 +107,7 @@ async fn views(
     wanted: Option<NodeId>,
 ) -> Result<Vec<BrokerView>, ApiError> {
     let services = shared.services();
-    let intents = if data_path::raft::last_known::is_accepted() {
+    let intents = if frontend::raft::last_known::is_accepted() {
         Vec::new()
     } else {
         services.health().intents(cluster).await?

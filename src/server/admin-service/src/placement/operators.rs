@@ -5,14 +5,14 @@ use super::names::{Named, cluster, in_cluster};
 use super::{AFTER, next_of};
 use axum::Json;
 use axum::extract::{Request, State};
-use data_path::server::http::ApiError;
-use data_path::server::http::decode::{LIMIT, Query};
-use data_path::server::http::reference::{Api, Parameter, Values, about};
-use data_path::server::http::shared::Changed;
-use fleet::service::names::shard_name;
+use frontend::server::http::ApiError;
+use frontend::server::http::decode::{LIMIT, Query};
+use frontend::server::http::reference::{Api, Parameter, Values, about};
+use frontend::server::http::shared::Changed;
 use http::Uri;
 use placement_model::entity::*;
-use rest::moves::{Cancellation, OperatorView, Operators};
+use placement_service::service::names::shard_name;
+use rest_types::moves::{Cancellation, OperatorView, Operators};
 
 const HINT_CANCEL: &str = "send {\"reason\": \"too slow\"}, or no body";
 

@@ -5,13 +5,13 @@ use super::names::{Named, cluster};
 use axum::Json;
 use axum::extract::State;
 use bytes::Bytes;
-use data_path::server::http::ApiError;
-use data_path::server::http::decode::Query;
-use data_path::server::http::reference::{Api, Parameter, Values, about};
-use fleet::service::lookup::OwnerQuery;
+use frontend::server::http::ApiError;
+use frontend::server::http::decode::Query;
+use frontend::server::http::reference::{Api, Parameter, Values, about};
 use http::Uri;
+use placement_service::service::lookup::OwnerQuery;
 use planner::{OWNERS_MAX, PARTS_MAX};
-use rest::lookup::{KeyOwner, KeyOwners};
+use rest_types::lookup::{KeyOwner, KeyOwners};
 
 const KEY: Parameter = Parameter::new(
     "key",

@@ -6,16 +6,16 @@ use super::load::effect_view;
 use super::names::{Named, cluster};
 use axum::Json;
 use axum::extract::{Request, State};
-use data_path::server::http::ApiError;
-use data_path::server::http::reference::{Api, about};
-use fleet::service::names::shard_name;
-use fleet::service::planning::{EVENTS_MAX, PlanResult, Simulation};
+use frontend::server::http::ApiError;
+use frontend::server::http::reference::{Api, about};
 use http::StatusCode;
 use placement_model::entity::{Domain, LoadEffect};
 use placement_model::unlogged::what_if::WhatIf;
+use placement_service::service::names::shard_name;
+use placement_service::service::planning::{EVENTS_MAX, PlanResult, Simulation};
 use planner::{Score, Solution};
-use rest::health::WorstLoss;
-use rest::planning::{
+use rest_types::health::WorstLoss;
+use rest_types::planning::{
     Blocked, BrokerLoad, CreatedPlan, Outcome, PlacementQuality, PlanRequest, SimulationRequest,
     SimulationResult,
 };

@@ -6,14 +6,14 @@ use super::names::{Named, cluster, in_cluster};
 use super::{AFTER, next_of, planning};
 use axum::Json;
 use axum::extract::State;
-use data_path::server::http::ApiError;
-use data_path::server::http::decode::{LIMIT, Query};
-use data_path::server::http::reference::{Api, about};
-use data_path::server::http::shared::Changed;
-use fleet::service::names::shard_name;
+use frontend::server::http::ApiError;
+use frontend::server::http::decode::{LIMIT, Query};
+use frontend::server::http::reference::{Api, about};
+use frontend::server::http::shared::Changed;
 use http::{StatusCode, Uri};
 use placement_model::entity::{Move, Plan, PlanId};
-use rest::moves::{MoveView, PlanSummary, PlanView, Plans, Reverted};
+use placement_service::service::names::shard_name;
+use rest_types::moves::{MoveView, PlanSummary, PlanView, Plans, Reverted};
 
 pub(super) fn routes() -> Api<Shared> {
     Api::section("moves")

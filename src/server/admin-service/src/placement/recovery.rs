@@ -5,11 +5,11 @@ use super::names::{Named, shard};
 use super::shards::transferred;
 use axum::Json;
 use axum::extract::{Request, State};
-use data_path::server::http::ApiError;
-use data_path::server::http::reference::{Api, about};
-use fleet::service::recovery::{Candidate, Election};
-use rest::recovery::{CandidateLog, RecoveryRequest};
-use rest::shards::Transferred;
+use frontend::server::http::ApiError;
+use frontend::server::http::reference::{Api, about};
+use placement_service::service::recovery::{Candidate, Election};
+use rest_types::recovery::{CandidateLog, RecoveryRequest};
+use rest_types::shards::Transferred;
 
 const HINT: &str = "send {\"accept_loss\": true} to elect the replica with the newest reported log, or \
                     choose one: {\"copies\": [{\"node\": 3}], \"accept_loss\": true}; with several replicas, give the end of \
@@ -68,11 +68,11 @@ async fn recover(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use fleet::service::names::{ClusterName, ShardName};
     use placement_model::entity::{
         Caps, ClusterId, GroupId, Labels, NodeId, NodeKey, Policy, ShardId,
     };
     use placement_model::{Command, LogReport, NewGroup, Registration, Reply, Session, State};
+    use placement_service::service::names::{ClusterName, ShardName};
 
     const CLUSTER: ClusterId = ClusterId(1);
     const SHARD: ShardId = ShardId {

@@ -5,15 +5,15 @@ use super::names::{Named, cluster};
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
-use data_path::server::http::ApiError;
-use data_path::server::http::condition::{IF_TAG, etag, merge_versions, version_number};
-use data_path::server::http::decode::Query;
-use data_path::server::http::json_body;
-use data_path::server::http::reference::{Api, Parameter, Values, about};
-use fleet::service::names::any_broker;
+use frontend::server::http::ApiError;
+use frontend::server::http::condition::{IF_TAG, etag, merge_versions, version_number};
+use frontend::server::http::decode::Query;
+use frontend::server::http::json_body;
+use frontend::server::http::reference::{Api, Parameter, Values, about};
 use http::Uri;
 use placement_model::entity::NodeId;
-use rest::clusters::{ChangedSettings, Settings, SettingsChange};
+use placement_service::service::names::any_broker;
+use rest_types::clusters::{ChangedSettings, Settings, SettingsChange};
 
 const HINT_SET: &str = "send {\"values\": {\"retention\": \"7d\", \"old\": null}}: null removes a setting, \
                         omitted settings are unchanged; \"expected_version\" is an optional precondition";

@@ -1,17 +1,17 @@
 //! Searches and sorts the shards of a cluster, which may be too many for a client to fetch.
 
 use super::Shared;
-use data_path::error::ServiceError;
-use data_path::server::http::ApiError;
-use data_path::server::http::decode::Query;
-use data_path::server::http::reference::{Parameter, Values};
-use fleet::service::brokers::BrokerInfo;
-use fleet::service::names::ClusterName;
-use fleet::service::shards::Selection;
+use frontend::error::ServiceError;
+use frontend::server::http::ApiError;
+use frontend::server::http::decode::Query;
+use frontend::server::http::reference::{Parameter, Values};
 use placement_model::State;
 use placement_model::entity::{GroupId, Shard, ShardId};
 use placement_model::unlogged::health::{Readiness, ShardState};
-use rest::shards::WorstProblem;
+use placement_service::service::brokers::BrokerInfo;
+use placement_service::service::names::ClusterName;
+use placement_service::service::shards::Selection;
+use rest_types::shards::WorstProblem;
 use scheduler::{Availability, DownNodes};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,8 @@
 //! Metrics of the coordination registry.
 
 use super::controller;
-use data_path::metrics::text::Page;
-use state::registry::RegistryReader;
+use frontend::metrics::text::Page;
+use state_machine::registry::RegistryReader;
 
 /// Writes the number of registry entries, and of services with too few healthy instances.
 pub fn registry(page: &mut Page, published: &RegistryReader) {

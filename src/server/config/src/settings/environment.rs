@@ -27,7 +27,7 @@ pub fn read(variables: &[(OsString, OsString)]) -> Result<Vec<(&'static Key, Raw
         else {
             continue;
         };
-        if input::kubernetes::is_service_variable(name, value) {
+        if host::kubernetes::is_service_variable(name, value) {
             continue;
         }
         let origin = Origin::Environment(name.to_owned());

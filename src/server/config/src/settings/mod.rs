@@ -27,7 +27,7 @@ use std::path::PathBuf;
 use super::{Config, Invalid, short_name};
 
 pub use error::Error;
-use input::{encoding, quantity, spelling};
+use host::{encoding, quantity, spelling};
 pub use keys::{KEYS, Key};
 pub use logs::LogSettings;
 pub use paths::check_writable;
@@ -59,7 +59,7 @@ pub struct Layers {
     /// `--force-new-cluster`. Not a key, because in a file it would take effect at every start.
     pub force_new_cluster: bool,
     /// `--bump-revision` and `--mark-compacted`, which go with `--force-new-cluster`.
-    pub force_bump: state::bump::Bump,
+    pub force_bump: state_machine::bump::Bump,
 }
 
 /// Which layer a value came from.

@@ -9,7 +9,7 @@ use crate::raft::Caller;
 use denials::Denials;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use state::auth::Rejection;
+use state_machine::auth::Rejection;
 use std::fmt::Display;
 use std::sync::LazyLock;
 use tokio::time::Instant;

@@ -4,7 +4,7 @@ use protocol::authpb::Permission;
 use protocol::authpb::permission::Type;
 use serde::Serialize;
 use serde_json::Value;
-use state::kv::prefix_end;
+use state_machine::kv::prefix_end;
 
 /// A value under the names that the HTTP API uses: `weight 300, labels (rack "a")`. Unset fields are left out.
 pub fn value(value: &impl Serialize) -> String {

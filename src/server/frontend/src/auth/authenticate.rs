@@ -16,7 +16,7 @@ use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, header};
 use protocol::placement::internal::v1::Login;
 use protocol::placement::internal::v1::auth_change::Change;
-use state::auth::{Author, ClusterAccess, Rejection, Rule, SIGNED_OUT, Token};
+use state_machine::auth::{Author, ClusterAccess, Rejection, Rule, SIGNED_OUT, Token};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -174,7 +174,7 @@ impl AuthService {
             token_hash: Token::from_text(token).hash().into(),
             time_ms: self.raft.handle.wall_ms(),
         };
-        let command = state::machine::encode_auth(Change::Login(login));
+        let command = state_machine::machine::encode_auth(Change::Login(login));
         audit_change(&"log out", self.propose_everywhere(command, deadline)).await?;
         Ok(true)
     }

@@ -8,7 +8,9 @@ use crate::server::cluster_name::check_full_name;
 use placement_model::entity::{Liveness, NodeKey};
 use protocol::placement::internal::v1::ClusterGrant;
 use protocol::placement::internal::v1::cluster_auth_change::Change;
-use state::auth::{CONSUMER_SCOPE, ClusterAccess, NAME_BYTES_MAX, State, access_name, marks};
+use state_machine::auth::{
+    CONSUMER_SCOPE, ClusterAccess, NAME_BYTES_MAX, State, access_name, marks,
+};
 
 impl AuthService {
     /// Replaces a role's grant on a cluster, or on what follows [`CONSUMER_SCOPE`].
@@ -112,8 +114,11 @@ impl AuthService {
     }
 
     async fn change_cluster(&self, change: Change, deadline: Deadline) -> Result<(), ServiceError> {
-        self.propose_everywhere(state::machine::encode_cluster_change(change), deadline)
-            .await
+        self.propose_everywhere(
+            state_machine::machine::encode_cluster_change(change),
+            deadline,
+        )
+        .await
     }
 }
 

@@ -10,8 +10,8 @@ use jsonwebtoken::{
     Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, encode, get_current_timestamp,
 };
 use serde::{Deserialize, Serialize};
-use state::auth::SKEW_SECONDS;
-use state::auth::{Author, Token};
+use state_machine::auth::SKEW_SECONDS;
+use state_machine::auth::{Author, Token};
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -124,7 +124,7 @@ fn key_error(path: &Path, reason: impl ToString) -> KeyError {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, KeyError> {
-    input::encoding::read_bytes(path, FILE_BYTES_MAX).map_err(|error| key_error(path, error))
+    host::encoding::read_bytes(path, FILE_BYTES_MAX).map_err(|error| key_error(path, error))
 }
 
 /// Each key type maps to exactly one algorithm, so a forged token cannot choose it.

@@ -4,7 +4,7 @@
 //! precedes the proposal, so that every version applies the same log alike.
 
 use protocol::placement::internal::v1::auth_change::Change;
-use state::auth::{ROOT, State};
+use state_machine::auth::{ROOT, State};
 
 pub(super) const REFUSAL: &str = "invalid auth management: no other administrator could log in; \
     first grant the role root to another user, or give the user root a password";

@@ -4,7 +4,7 @@ use crate::error::ServiceError;
 use crate::raft::{Caller, Client, Deadline, Raft};
 use crate::tls::Tls;
 use protocol::placement::internal::v1::cluster_auth_change::Change;
-use state::auth::{Author, ROOT, Rule, marks};
+use state_machine::auth::{Author, ROOT, Rule, marks};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -32,7 +32,7 @@ impl Raft {
             user: ROOT.to_owned(),
             auth_revision: u64::MAX,
         });
-        let command = state::machine::encode_cluster_change(change);
+        let command = state_machine::machine::encode_cluster_change(change);
         Arc::new(root)
             .serve(Box::pin(self.propose(command, deadline)))
             .await

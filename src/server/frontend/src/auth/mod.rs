@@ -1,4 +1,4 @@
-//! Users, roles and authentication: logins, passwords and signed tokens. Permissions are checked in `state::auth`.
+//! Users, roles and authentication: logins, passwords and signed tokens. Permissions are checked in `state_machine::auth`.
 
 pub mod authenticate;
 mod clusters;

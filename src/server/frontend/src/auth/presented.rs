@@ -1,7 +1,7 @@
 //! The user that a request would have if authentication were enabled. It is only reported and grants nothing.
 
 use crate::raft::{Caller, Client};
-use state::auth::NAME_BYTES_MAX;
+use state_machine::auth::NAME_BYTES_MAX;
 use tonic::metadata::MetadataMap;
 
 /// While authentication is disabled, a client with a login has no token. It sends this prefix instead, followed by its

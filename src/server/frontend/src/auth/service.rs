@@ -12,8 +12,8 @@ use crate::raft::{Caller, Deadline};
 use bytes::Bytes;
 use protocol::placement::internal::v1::auth_change::Change;
 use protocol::placement::internal::v1::{Login, UserRecord};
-use state::auth::{Author, NAME_BYTES_MAX, Rejection, State, Token};
-use state::machine;
+use state_machine::auth::{Author, NAME_BYTES_MAX, Rejection, State, Token};
+use state_machine::machine;
 use std::sync::Arc;
 use std::time::Duration;
 

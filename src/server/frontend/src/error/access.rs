@@ -2,7 +2,7 @@
 
 use super::{ErrorInfo, HINT_FIX, HINT_RETRY, row};
 use http::StatusCode;
-use state::auth::Rejection;
+use state_machine::auth::Rejection;
 use tonic::Code;
 
 const HINT_LOG_IN: &str = "log in again: POST /v1/login, or Authenticate over gRPC";
@@ -14,7 +14,7 @@ pub(super) fn access(refusal: Rejection) -> ErrorInfo {
 }
 
 fn parts(refusal: Rejection) -> (Code, StatusCode, &'static str, &'static str) {
-    use state::auth::Rejection::*;
+    use state_machine::auth::Rejection::*;
     match refusal {
         NoRootUser | NoRootRole => (
             Code::FailedPrecondition,

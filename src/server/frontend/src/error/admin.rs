@@ -1,7 +1,7 @@
 //! Errors of administrative requests.
 
 use serde::{Deserialize, Serialize};
-use state::members::MemberRef;
+use state_machine::members::MemberRef;
 
 /// A failed administrative request. Only after `Unknown` may the request have taken effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]

@@ -21,7 +21,7 @@ mod store;
 use admin::AdminError;
 use consensus::{ProposeError, ReadError};
 use http::StatusCode;
-use state::{auth, kv};
+use state_machine::{auth, kv};
 use std::borrow::Cow;
 use std::fmt;
 use tonic::Code;

@@ -2,11 +2,11 @@
 
 use super::{ErrorInfo, HINT_FIX, row};
 use http::StatusCode;
-use state::kv;
+use state_machine::kv;
 use tonic::Code;
 
 pub(super) fn refused(refusal: kv::Rejection) -> ErrorInfo {
-    use state::kv::Rejection::*;
+    use state_machine::kv::Rejection::*;
     let (code, status, error_code, hint) = match refusal {
         EmptyKey | KeyNotFound | ValueProvided | LeaseProvided | DuplicateKey
         | InvalidSortOption => (

@@ -8,9 +8,9 @@ use crate::raft::Deadline;
 use crate::raft::reply::FromReply;
 use bytes::Bytes;
 use protocol::etcdserverpb::RangeRequest;
-use state::auth::AccessRequest;
-use state::kv::{self, Footprint, Touched};
-use state::machine::Reply;
+use state_machine::auth::AccessRequest;
+use state_machine::kv::{self, Footprint, Touched};
+use state_machine::machine::Reply;
 use storage::View;
 use tokio::sync::SemaphorePermit;
 

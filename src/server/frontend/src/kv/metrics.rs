@@ -2,7 +2,7 @@
 
 use crate::metrics::count;
 use crate::metrics::text::Page;
-use state::kv::KvReader;
+use state_machine::kv::KvReader;
 
 /// Writes the metrics of the key-value store. `disk_bytes` is `None` if it could not be measured.
 pub fn store(page: &mut Page, published: &KvReader, quota_bytes: u64, disk_bytes: Option<u64>) {

@@ -11,9 +11,9 @@ use protocol::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
     PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
 };
-use state::auth::AccessRequest;
-use state::kv::{self, Touched};
-use state::machine;
+use state_machine::auth::AccessRequest;
+use state_machine::kv::{self, Touched};
+use state_machine::machine;
 use std::sync::Arc;
 use storage::View;
 

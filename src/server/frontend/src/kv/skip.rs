@@ -5,8 +5,8 @@ use super::service::KvService;
 use crate::error::ServiceError;
 use crate::raft::Deadline;
 use protocol::etcdserverpb::CompactionResponse;
-use state::auth::AccessRequest;
-use state::machine;
+use state_machine::auth::AccessRequest;
+use state_machine::machine;
 use tonic::metadata::AsciiMetadataValue;
 
 /// Metadata key of a `Compact` call that skips to the given revision and compacts nothing.
@@ -21,7 +21,7 @@ impl KvService {
     ) -> Result<CompactionResponse, ServiceError> {
         let target = target.to_str().ok().and_then(|text| text.parse().ok());
         let target = target
-            .filter(|target| (1..=state::kv::REVISION_MAX).contains(target))
+            .filter(|target| (1..=state_machine::kv::REVISION_MAX).contains(target))
             .ok_or(ServiceError::Invalid(
                 "placement-skip-to must be a revision from 1 to 2^62",
             ))?;

@@ -13,7 +13,7 @@ use protocol::etcdserverpb::{
     LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseStatus,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, ResponseHeader,
 };
-use state::lease::TimeToLive;
+use state_machine::lease::TimeToLive;
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;

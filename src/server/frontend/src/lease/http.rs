@@ -15,10 +15,10 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
 use http::{StatusCode, Uri};
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseGrantResponse};
-use rest::key::Key;
-use rest::leases::{GrantedLease, LeaseLine, LeasePage, LeaseView, NewLease};
-use state::kv::Rejection;
-use state::lease::TimeToLive;
+use rest_types::key::Key;
+use rest_types::leases::{GrantedLease, LeaseLine, LeasePage, LeaseView, NewLease};
+use state_machine::kv::Rejection;
+use state_machine::lease::TimeToLive;
 
 const HINT_ID: &str =
     "write the id of the lease in hexadecimal, as GET /v1/leases and etcdctl print it";

@@ -2,7 +2,7 @@
 
 use crate::metrics::count;
 use crate::metrics::text::Page;
-use state::lease::LeaseReader;
+use state_machine::lease::LeaseReader;
 
 /// Writes the number of leases, their lifecycle counters and the expiry delay.
 pub fn leases(page: &mut Page, published: &LeaseReader) {

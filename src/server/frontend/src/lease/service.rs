@@ -13,10 +13,10 @@ use consensus::ReadError;
 use protocol::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeRequest, LeaseRevokeResponse,
 };
-use state::auth::{self, AccessRequest};
-use state::kv::Rejection;
-use state::lease::{self, TimeToLive};
-use state::machine;
+use state_machine::auth::{self, AccessRequest};
+use state_machine::kv::Rejection;
+use state_machine::lease::{self, TimeToLive};
+use state_machine::machine;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::View;

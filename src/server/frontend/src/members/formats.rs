@@ -123,7 +123,7 @@ impl Gate {
         if !self.is_open_for(format) {
             self.check_members(format, deadline).await?;
         }
-        let raising = state::machine::encode_raise_format(format);
+        let raising = state_machine::machine::encode_raise_format(format);
         let written = self.raft.write(raising, deadline).await;
         // The leader tells a follower no outcome of this command, but the state does.
         if self.raft.read_barrier(deadline).await.is_ok() && self.format()? >= format {

@@ -5,11 +5,11 @@ pub mod formats;
 use crate::audit::AuditEntry;
 use crate::error::admin::AdminError;
 
-pub use rest::members::{
+pub use rest_types::members::{
     LinkProtocol, MemberRole, MemberStats, MemberView, MembersView, NodeStatus, ProgressView,
     ReplicationState, RestartCheck,
 };
-pub use state::members::MemberRef;
+pub use state_machine::members::MemberRef;
 
 use replica::peer::{LinkStatus, Negotiated};
 use serde::{Deserialize, Serialize};

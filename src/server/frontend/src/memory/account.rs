@@ -117,7 +117,7 @@ impl Account {
     }
 
     /// `hub`, with the buffers of the streams that it opens charged to the current account.
-    pub fn watches(hub: &state::watch::Hub) -> state::watch::Hub {
+    pub fn watches(hub: &state_machine::watch::Hub) -> state_machine::watch::Hub {
         match Account::current() {
             Some(account) => hub.metered(Arc::new(WatchMeter(account))),
             None => hub.clone(),
@@ -341,7 +341,7 @@ impl Drop for Charge {
 #[derive(Debug)]
 struct WatchMeter(Arc<Account>);
 
-impl state::watch::Meter for WatchMeter {
+impl state_machine::watch::Meter for WatchMeter {
     fn has_room(&self) -> bool {
         self.0.budget().is_below(Level::Bulk)
     }

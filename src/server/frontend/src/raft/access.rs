@@ -6,14 +6,14 @@
 //! member on apply; this module only attaches the author.
 
 use super::Raft;
-use state::auth::Rule;
+use state_machine::auth::Rule;
 
 use super::caller::Caller;
 use crate::error::ServiceError;
 use bytes::Bytes;
-use state::auth::{AccessRequest, LeaseKeys, Need, Rejection, needs};
-use state::lease;
-use state::machine;
+use state_machine::auth::{AccessRequest, LeaseKeys, Need, Rejection, needs};
+use state_machine::lease;
+use state_machine::machine;
 use std::sync::Arc;
 use storage::View;
 
@@ -28,7 +28,7 @@ struct Claimed {
 
 impl Raft {
     /// Users and roles.
-    pub fn auth(&self) -> &state::auth::AuthReader {
+    pub fn auth(&self) -> &state_machine::auth::AuthReader {
         &self.published.auth
     }
 
@@ -41,7 +41,7 @@ impl Raft {
     ///
     /// # Errors
     /// [`Rejection::Loading`].
-    pub fn users(&self) -> Result<Arc<state::auth::State>, ServiceError> {
+    pub fn users(&self) -> Result<Arc<state_machine::auth::State>, ServiceError> {
         Ok(self.auth().state().ok_or(Rejection::Loading)?)
     }
 
@@ -78,7 +78,7 @@ impl Raft {
             .as_ref()
             .and_then(|caller| caller.author.as_ref());
         let authorized = state.permit(author, &claimed.needs, keys_of);
-        authorized.map_err(state::kv::ReadFailure::from)??;
+        authorized.map_err(state_machine::kv::ReadFailure::from)??;
         Ok(())
     }
 

@@ -7,7 +7,7 @@ use crate::error::ServiceError;
 use crate::tls::ClientName;
 use parking_lot::Mutex;
 use protocol::placement::internal::v1::Fence;
-use state::auth::{AuthReader, Author, ClusterAccess, Rejection, Rule, access_name};
+use state_machine::auth::{AuthReader, Author, ClusterAccess, Rejection, Rule, access_name};
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName};
 use percent_encoding::percent_decode_str;
 use protocol::placement::internal::v1::{Fence, ShardFence};
-use state::machine::fence::{Subject, attach};
+use state_machine::machine::fence::{Subject, attach};
 
 /// Metadata key and HTTP header for a broker session: `kind/cluster/node/epoch`. After a leading slash, the kind and the
 /// cluster are percent-encoded, because most gRPC libraries send only ASCII.

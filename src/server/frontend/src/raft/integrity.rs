@@ -2,7 +2,7 @@
 
 use super::Raft;
 use crate::error::ServiceError;
-use state::integrity;
+use state_machine::integrity;
 
 impl Raft {
     /// Alarms and the results of the corruption checks.

@@ -24,8 +24,8 @@ use crate::memory::Budget;
 use config::LimitsConfig;
 use peers::Requester;
 use protocol::etcdserverpb::ResponseHeader;
-use state::machine::{Reply, StateReaders};
-use state::members::Members;
+use state_machine::machine::{Reply, StateReaders};
+use state_machine::members::Members;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::StateStore;
@@ -118,7 +118,7 @@ pub fn start_group(
     config: consensus::Config,
     directory: storage::DataDir,
     stores: storage::Stores,
-    machine: state::machine::Machine,
+    machine: state_machine::machine::Machine,
     links: consensus::Links,
 ) -> Result<(consensus::Handle<Reply>, consensus::Group), consensus::StartError> {
     consensus::Group::start(config, directory, stores, machine, links)

@@ -3,7 +3,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use consensus::Priority;
 use replica::peer::{LinkStatus, RequestError, Transport};
-use state::machine;
+use state_machine::machine;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::oneshot;
 

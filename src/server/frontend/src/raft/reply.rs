@@ -3,7 +3,7 @@
 
 use crate::error::ServiceError;
 use protocol::etcdserverpb::*;
-use state::machine::Reply;
+use state_machine::machine::Reply;
 use std::any::type_name;
 
 /// What some variants of the reply enum `R` hold. Another crate may implement it only with a type of its own as `Owner`.
@@ -46,9 +46,9 @@ replies! { Reply, ():
     CompactionResponse { Reply::Compact(reply) => reply? }
     LeaseGrantResponse { Reply::LeaseGrant(reply) => reply? }
     LeaseRevokeResponse { Reply::LeaseRevoke(reply) => reply? }
-    state::members::Updated { Reply::UpdateMember(updated) => updated }
-    state::placement::PlacementReply { Reply::PlacementReply(applied) => applied }
-    state::registry::RegistryReply { Reply::RegistryReply(applied) => applied }
+    state_machine::members::Updated { Reply::UpdateMember(updated) => updated }
+    state_machine::placement::PlacementReply { Reply::PlacementReply(applied) => applied }
+    state_machine::registry::RegistryReply { Reply::RegistryReply(applied) => applied }
     () { Reply::Done => () }
 }
 

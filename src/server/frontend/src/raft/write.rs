@@ -9,7 +9,7 @@ use super::reply::{FromReply, typed};
 use crate::error::{Outcome, ServiceError};
 use bytes::Bytes;
 use consensus::ProposeError;
-use state::machine::{self, Reply};
+use state_machine::machine::{self, Reply};
 use std::time::Duration;
 
 /// Retry interval while there is no leader. A leader change ends it early.

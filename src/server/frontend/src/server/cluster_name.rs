@@ -6,7 +6,7 @@ use crate::error::ServiceError;
 pub(crate) fn check_full_name(cluster: &str) -> Result<(), ServiceError> {
     let parts = cluster
         .split_once(':')
-        .filter(|(_, name)| name.len() <= state::auth::NAME_BYTES_MAX);
+        .filter(|(_, name)| name.len() <= state_machine::auth::NAME_BYTES_MAX);
     let (kind, name) = parts.ok_or(ServiceError::Invalid(
         "write the cluster as KIND:NAME, with a name of at most 256 bytes",
     ))?;

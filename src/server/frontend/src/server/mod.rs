@@ -14,7 +14,7 @@ use ::http::HeaderMap;
 use futures::future::BoxFuture;
 use grpc::metrics::Metrics;
 use origin::Origins;
-use state::auth::Rule;
+use state_machine::auth::Rule;
 use std::sync::Arc;
 
 /// What the listeners need to admit and count requests.

@@ -43,7 +43,7 @@ fn read(path: Option<&PathBuf>) -> Result<Vec<u8>, Error> {
     let Some(path) = path else {
         return Ok(Vec::new());
     };
-    input::encoding::read_bytes(path, FILE_BYTES_MAX).map_err(|source| Error::Read {
+    host::encoding::read_bytes(path, FILE_BYTES_MAX).map_err(|source| Error::Read {
         path: path.clone(),
         source,
     })

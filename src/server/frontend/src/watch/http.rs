@@ -21,11 +21,11 @@ use http::{HeaderMap, StatusCode, Uri};
 use prost::Message;
 use protocol::etcdserverpb::RangeRequest;
 use protocol::mvccpb::{self, event::EventType};
-use rest::key::Key;
+use rest_types::key::Key;
 use serde_json::{Value, json};
-use state::auth::AccessRequest;
-use state::kv;
-use state::watch::{Batch, Keys, Rejection, Spec, Watch, WatchError};
+use state_machine::auth::AccessRequest;
+use state_machine::kv;
+use state_machine::watch::{Batch, Keys, Rejection, Spec, Watch, WatchError};
 use std::iter;
 use std::sync::Arc;
 

@@ -2,7 +2,7 @@
 
 use crate::metrics::count;
 use crate::metrics::text::Page;
-use state::watch::WatchMetrics;
+use state_machine::watch::WatchMetrics;
 
 /// Writes the metrics of the watches.
 pub fn watches(page: &mut Page, metrics: &WatchMetrics) {

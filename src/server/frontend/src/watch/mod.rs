@@ -1,4 +1,4 @@
-//! The APIs of watches on keys. The hub that delivers the events is in `state::watch`.
+//! The APIs of watches on keys. The hub that delivers the events is in `state_machine::watch`.
 
 pub mod grpc;
 pub mod http;
@@ -9,7 +9,7 @@ use crate::memory::{Account, Charge};
 use crate::raft::Raft;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use state::watch::{Hub, Runner};
+use state_machine::watch::{Hub, Runner};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 

@@ -2,7 +2,7 @@
 
 use super::BrokerRequest;
 use crate::service::Placement;
-use data_path::raft::Deadline;
+use frontend::raft::Deadline;
 use parking_lot::Mutex;
 use placement_model::Session;
 use placement_model::unlogged::crashes::CrashSign;

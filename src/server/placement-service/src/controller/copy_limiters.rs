@@ -4,7 +4,7 @@
 
 use super::{BrokerRequest, BrokerResponse, Controller};
 use crate::service::Placement;
-use data_path::raft::Deadline;
+use frontend::raft::Deadline;
 use futures::future::BoxFuture;
 use placement_model::entity::{ClusterId, NodeKey};
 use placement_model::{Session, State};

@@ -8,9 +8,11 @@ use futures::future::BoxFuture;
 use placement_model::Rejection;
 use placement_model::entity::ShardId;
 use placement_model::unlogged::offsets::Offsets;
-use state::machine::encode_reply;
-pub use state::placement::messages::{BrokerRequest, BrokerResponse, LoadRequest, LoadResponse};
-use state::placement::{decode_peer_message, encode_peer_message};
+use state_machine::machine::encode_reply;
+pub use state_machine::placement::messages::{
+    BrokerRequest, BrokerResponse, LoadRequest, LoadResponse,
+};
+use state_machine::placement::{decode_peer_message, encode_peer_message};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

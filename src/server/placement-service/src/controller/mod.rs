@@ -45,10 +45,10 @@ use placement_model::unlogged::settings::{Freeze, LivenessConfig, Settings};
 use placement_model::{Session, State};
 use proof::Proof;
 use registry::entity::{RestartMode, RestartState};
-use state::machine::Reply;
-use state::machine::StateReaders;
-use state::placement::PlacementReader;
-use state::registry::RegistryReader;
+use state_machine::machine::Reply;
+use state_machine::machine::StateReaders;
+use state_machine::placement::PlacementReader;
+use state_machine::registry::RegistryReader;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -191,7 +191,7 @@ impl Controller {
             handle,
             load_planning: Arc::new(Semaphore::new(1)),
             bookings: bookings::Bookings::default(),
-            bulk_changes: Semaphore::new(rest::groups::BATCH_GROUPS_MAX),
+            bulk_changes: Semaphore::new(rest_types::groups::BATCH_GROUPS_MAX),
             update_in_flight: tokio::sync::Mutex::default(),
             proof: Mutex::default(),
             lease: config.lease,

@@ -10,7 +10,7 @@ use controller::liveness::ProbeOutcome;
 use futures::future::BoxFuture;
 use placement_model::entity::{ClusterId, Millis, NodeKey, Symptom};
 use placement_model::{Command, CrashEvidence, Recovery, Session, State};
-use state::machine::{self, Reply};
+use state_machine::machine::{self, Reply};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

@@ -4,8 +4,8 @@ use super::Controller;
 use consensus::ProposeError;
 use controller::Host;
 use placement_model::unlogged::edit::PartialUpdate;
-use state::machine::{self, Reply};
-use state::placement::PlacementReply;
+use state_machine::machine::{self, Reply};
+use state_machine::placement::PlacementReply;
 
 impl Controller {
     /// Proposes an update in the name of the user whose `signature` is appended to it. Cancel-safe.

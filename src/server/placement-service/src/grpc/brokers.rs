@@ -4,7 +4,7 @@ use super::translate::{self, caps_from, cluster_from, labels_from};
 use crate::service::brokers::{BrokerChange, BrokerInfo};
 use crate::service::names::broker_id;
 use crate::service::{Result, Services, WEIGHT};
-use data_path::error::ServiceError;
+use frontend::error::ServiceError;
 use placement_model::Registration;
 use placement_model::entity::{IdentityClaim, NodeId, Run};
 use placement_model::unlogged::edit::BrokerEdit;

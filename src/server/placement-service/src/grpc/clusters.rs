@@ -3,7 +3,7 @@
 use super::translate::{self, cluster_from, narrow};
 use crate::service::names::any_broker;
 use crate::service::{Result, Services};
-use data_path::error::ServiceError;
+use frontend::error::ServiceError;
 use protocol::placement::v1::*;
 use std::collections::BTreeMap;
 

@@ -6,7 +6,7 @@ use super::translate::{
 use crate::service::consumers::{Held, Position, Progress};
 use crate::service::names::{ConsumerGroupName, any_broker};
 use crate::service::{Result, Services};
-use data_path::error::{Outcome, ServiceError};
+use frontend::error::{Outcome, ServiceError};
 use futures::future::join_all;
 use placement_model::entity;
 use placement_model::unlogged::offsets::{Extent, LATEST, Offsets};
@@ -46,7 +46,10 @@ async fn run_parts<T: Default>(
             Ok(_) => has_changed |= writes,
             Err(error) => {
                 let info = error.info();
-                let deposed = matches!(error, ServiceError::Refused(state::kv::Rejection::Deposed));
+                let deposed = matches!(
+                    error,
+                    ServiceError::Refused(state_machine::kv::Rejection::Deposed)
+                );
                 let is_final = deposed
                     || info.code == Code::InvalidArgument
                     || matches!(

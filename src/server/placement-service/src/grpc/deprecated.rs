@@ -3,7 +3,7 @@
 use super::groups;
 use super::translate::cluster_from;
 use crate::service::{Result, Services};
-use data_path::error::ServiceError;
+use frontend::error::ServiceError;
 use protocol::placement::v1::*;
 
 pub(super) async fn create_group_with_rules(

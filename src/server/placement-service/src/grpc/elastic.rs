@@ -4,7 +4,7 @@ use super::translate::{cluster_from, session_from, shard_from, shard_id_from};
 use crate::service::elastic::Led;
 use crate::service::{Result, Services};
 use protocol::placement::v1::*;
-use rest::elastic::Resharding;
+use rest_types::elastic::Resharding;
 
 fn led_from(led: LedShard) -> Result<Led> {
     Ok(Led {

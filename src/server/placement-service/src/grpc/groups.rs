@@ -3,12 +3,12 @@
 use super::translate::{self, cluster_from, policy_from};
 use crate::service::names::any_broker;
 use crate::service::{Result, Services};
-use data_path::error::Outcome;
-use data_path::error::ServiceError;
+use frontend::error::Outcome;
+use frontend::error::ServiceError;
 use placement_model::State;
 use placement_model::entity::{self, NodeId};
 use protocol::placement::v1::*;
-use rest::groups::{Creation, PolicyPatch, Update};
+use rest_types::groups::{Creation, PolicyPatch, Update};
 
 pub(super) async fn create_group(
     services: Services<'_>,

@@ -5,14 +5,14 @@
 
 use super::translate;
 use crate::service::Placement;
-use data_path::error::{Outcome, ServiceError};
-use data_path::raft::Deadline;
-use data_path::server::grpc::call::Call;
+use frontend::error::{Outcome, ServiceError};
+use frontend::raft::Deadline;
+use frontend::server::grpc::call::Call;
 use futures::{Stream, StreamExt, stream};
 use placement_model::Session;
 use placement_model::unlogged::liveness::Heartbeat;
 use protocol::placement::v1::{self, HeartbeatRequest, HeartbeatResponse};
-use state::auth;
+use state_machine::auth;
 use std::pin::Pin;
 use std::sync::Arc;
 use tonic::{Code, Status, Streaming};

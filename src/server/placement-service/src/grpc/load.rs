@@ -3,7 +3,7 @@
 use super::translate::{self, cluster_from, shard_id};
 use crate::service::load::LoadStatus;
 use crate::service::{Result, Services};
-use data_path::error::ServiceError;
+use frontend::error::ServiceError;
 use placement_model::State;
 use placement_model::entity::*;
 use placement_model::unlogged::load::Report;

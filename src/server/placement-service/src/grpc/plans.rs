@@ -5,7 +5,7 @@ use super::translate::{self, cluster_from, domain_from};
 use crate::service::names::broker_id;
 use crate::service::planning::{EVENTS_MAX, PlanResult, Simulation};
 use crate::service::{Result, Services, WEIGHT};
-use data_path::error::ServiceError;
+use frontend::error::ServiceError;
 use placement_model::State;
 use placement_model::entity::{self, OperatorId, PlanId, PlanState};
 use placement_model::unlogged::what_if::WhatIf as Event;

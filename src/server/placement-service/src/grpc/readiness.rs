@@ -3,7 +3,7 @@
 use super::translate;
 use crate::service::{Result, Services};
 use config::check_reachable;
-use data_path::error::ServiceError;
+use frontend::error::ServiceError;
 use placement_model::NewAddress;
 use placement_model::entity::{NodeId, ShardId};
 use placement_model::unlogged::crashes::CrashedPeer;

@@ -7,7 +7,7 @@ use crate::service::recovery::{Candidate, Election};
 use crate::service::shard_problems::ShardProblem;
 use crate::service::shards::{Cursor, Selection};
 use crate::service::{Result, Services};
-use data_path::error::ServiceError;
+use frontend::error::ServiceError;
 use placement_model::{Command, IsrReport, ReplicaReport, State, entity};
 use protocol::placement::v1::*;
 

@@ -3,14 +3,14 @@
 use crate::service::Result;
 use crate::service::names::{ClusterName, SessionName, ShardName, broker_id};
 use bytes::Bytes;
-use data_path::error::ServiceError;
-use data_path::raft::Caller;
+use frontend::error::ServiceError;
+use frontend::raft::Caller;
 use placement_model::State;
 use placement_model::entity::*;
 use placement_model::unlogged::liveness::{LastHeartbeat, Load};
 use protocol::placement::v1;
 use protocol::placement::v1::Unclean as WireUnclean;
-use rest::groups::PolicyPatch;
+use rest_types::groups::PolicyPatch;
 use sha2::{Digest, Sha256};
 
 pub(super) fn incarnation_from(bytes: &[u8]) -> std::result::Result<u128, ServiceError> {

@@ -3,10 +3,10 @@
 use super::labels;
 use crate::controller::Controller;
 use crate::service::consumer_groups::views::{Observed, views};
-use data_path::metrics::text::{Kind, Page};
+use frontend::metrics::text::{Kind, Page};
 use placement_model::entity::Cluster;
-use rest::consumers::ConsumerGroupView;
-use state::placement::PlacementReader;
+use rest_types::consumers::ConsumerGroupView;
+use state_machine::placement::PlacementReader;
 
 pub(super) fn write(
     page: &mut Page,

@@ -2,11 +2,11 @@
 
 use super::labels;
 use crate::controller::Controller;
-use data_path::metrics::count;
-use data_path::metrics::text::{Kind, Page};
+use frontend::metrics::count;
+use frontend::metrics::text::{Kind, Page};
 use placement_model::entity::{Cluster, NodeKey, Resource, Watermark};
 use placement_model::unlogged::load::{Freshness, Summary};
-use state::placement::PlacementReader;
+use state_machine::placement::PlacementReader;
 
 /// A gauge that is derived from a cluster's load.
 struct Gauge {

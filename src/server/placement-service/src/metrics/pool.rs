@@ -2,10 +2,10 @@
 
 use super::labels;
 use crate::controller::Controller;
-use data_path::metrics::text::{Kind, Page};
+use frontend::metrics::text::{Kind, Page};
 use placement_model::entity::{Cluster, Resource};
 use placement_model::unlogged::load::{Freshness, Summary};
-use state::placement::PlacementReader;
+use state_machine::placement::PlacementReader;
 
 pub(super) fn write(
     page: &mut Page,

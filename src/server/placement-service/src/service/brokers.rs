@@ -4,13 +4,13 @@ use super::leader::{ExpiredLeases, Leader};
 use super::names::{ClusterName, missing};
 use super::store::Store;
 use super::{Result, Versioned};
-use data_path::audit::{audit_change, wording};
-use data_path::error::ServiceError;
+use frontend::audit::{audit_change, wording};
+use frontend::error::ServiceError;
 use placement_model::entity::*;
 use placement_model::unlogged::edit::{BrokerEdit, PartialUpdate};
 use placement_model::unlogged::liveness::LastHeartbeat;
 use placement_model::{Command, NodeLoad};
-use rest::brokers::BrokerStatus;
+use rest_types::brokers::BrokerStatus;
 use serde_json::json;
 
 pub(super) fn broker_status(broker: &Node, expired: &ExpiredLeases) -> BrokerStatus {

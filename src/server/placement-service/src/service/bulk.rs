@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use futures::{StreamExt, stream};
 use placement_model::{Rejection, SHARDS_MAX};
-use rest::groups::{BATCH_GROUPS_MAX, BATCH_SHARDS_MAX};
+use rest_types::groups::{BATCH_GROUPS_MAX, BATCH_SHARDS_MAX};
 use tokio::sync::Semaphore;
 
 use super::Result;
 use super::groups::Groups;
 use super::names::ClusterName;
-use data_path::error::ServiceError;
+use frontend::error::ServiceError;
 
 /// The requests for many groups leave the other writes all but this share of `limits.proposals_count_max`.
 const PROPOSALS_DIVISOR: usize = 4;

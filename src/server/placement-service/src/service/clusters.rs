@@ -5,17 +5,17 @@ use super::names::{ClusterName, full_name};
 use super::store::Store;
 use super::{Result, Versioned};
 use crate::service::shard_counts::count_shards;
-use data_path::audit::{audit_change, wording};
-use data_path::error::ServiceError;
-use data_path::raft::Caller;
-use data_path::server::cluster_name::check_cluster;
+use frontend::audit::{audit_change, wording};
+use frontend::error::ServiceError;
+use frontend::raft::Caller;
+use frontend::server::cluster_name::check_cluster;
 use placement_model::entity::*;
 use placement_model::unlogged::edit::{LimitsChange, PartialUpdate};
 use placement_model::unlogged::health::ShardCounts;
 use placement_model::{Command, ConfigChange, Rejection, State};
-use rest::clusters::ChangedSettings;
-use state::auth::{self, marks};
-use state::placement::Scan;
+use rest_types::clusters::ChangedSettings;
+use state_machine::auth::{self, marks};
+use state_machine::placement::Scan;
 use std::collections::BTreeMap;
 
 /// A cluster with its counts.
@@ -105,7 +105,7 @@ impl Clusters<'_> {
         if !known.is_empty() {
             return Ok(known);
         }
-        let random = replica::peer::random().map_err(data_path::error::ServiceError::internal)?;
+        let random = replica::peer::random().map_err(frontend::error::ServiceError::internal)?;
         let command = Command::IdentifyCluster {
             cluster,
             uuid: format!("{:032x}", u128::from_be_bytes(random)),

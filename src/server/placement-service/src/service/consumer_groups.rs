@@ -7,11 +7,13 @@ use super::names::{ClusterName, ConsumerGroupName, SessionName, find_group, miss
 use super::store::Store;
 use super::{Page, Result};
 use crate::controller::{BrokerRequest, BrokerResponse};
-use data_path::audit::audit_change;
+use frontend::audit::audit_change;
 use placement_model::entity::{GroupId, Millis, NodeId, ShardId};
 use placement_model::unlogged::offsets::{Extents, LATEST, Lookups, Offsets, TimeQuery};
 use placement_model::{Command, ConsumerGroup, ConsumptionChange, Rejection, Session, State};
-use rest::consumers::{ConsumerGroupView, MovedOffset, MovedOffsets, OffsetReset, ResetTarget};
+use rest_types::consumers::{
+    ConsumerGroupView, MovedOffset, MovedOffsets, OffsetReset, ResetTarget,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::{Duration, Instant, sleep};
 use views::{Observed, shards, views};

@@ -8,7 +8,7 @@ use super::names::ConsumerGroupName;
 use super::store::Store;
 use crate::controller::{BrokerRequest, BrokerResponse};
 use controller::Host;
-use data_path::error::ServiceError;
+use frontend::error::ServiceError;
 use placement_model::entity::{GroupId, Millis, NodeId, ShardId};
 use placement_model::unlogged::liveness::{Heartbeat, HeartbeatAck};
 use placement_model::unlogged::offsets::{Extents, LATEST};
@@ -291,7 +291,7 @@ impl Consumers<'_> {
         let find = |state: &State| {
             let group = state.consumer_group(name.topic(state)?.id, &name.name);
             // It was deleted, perhaps with an earlier topic of this name.
-            let group = group.ok_or(state::kv::Rejection::Deposed)?;
+            let group = group.ok_or(state_machine::kv::Rejection::Deposed)?;
             Ok((group.id, state.revision()))
         };
         // An epoch is at least the revision at which its consumer group was created.
@@ -308,7 +308,7 @@ impl Consumers<'_> {
         match self.store.change(command(commit)).await {
             Err(ServiceError::Placement(
                 Rejection::StaleLeaderEpoch { .. } | Rejection::Unknown(_),
-            )) => Err(state::kv::Rejection::Deposed.into()),
+            )) => Err(state_machine::kv::Rejection::Deposed.into()),
             result => result.map(drop),
         }
     }

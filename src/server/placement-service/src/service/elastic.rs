@@ -5,12 +5,12 @@ use super::names::{ClusterName, SessionName, ShardName, find_group, missing};
 use super::store::Store;
 use super::{Result, Versioned};
 use crate::controller::BrokerRequest;
-use data_path::audit::audit_change;
-use data_path::error::{Outcome, ServiceError};
+use frontend::audit::audit_change;
+use frontend::error::{Outcome, ServiceError};
 use futures::future::try_join_all;
 use placement_model::entity::{GroupId, Lineage, Phase, Reshard, ShardId};
 use placement_model::{Command, Missing, Rejection, SealReport, Session, State, counted};
-use rest::elastic::{Resharding, STILL_HELD};
+use rest_types::elastic::{Resharding, STILL_HELD};
 use scheduler::Preparation;
 use std::time::Duration;
 

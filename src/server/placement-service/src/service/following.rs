@@ -4,11 +4,11 @@
 use super::lookup::check_listener;
 use super::names::{ClusterName, find_group};
 use super::{Placement, Result};
-use data_path::error::ServiceError;
-use data_path::raft::Deadline;
+use frontend::error::ServiceError;
+use frontend::raft::Deadline;
 use placement_model::entity::{ClusterId, GroupId, KeyRange, NodeId, NodeKey, ShardId};
 use placement_model::{CrashEvidence, ShardLeader, State};
-use state::placement::Subject;
+use state_machine::placement::Subject;
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -11,7 +11,7 @@ use placement_model::State;
 use placement_model::entity::{ClusterId, GroupId, NodeId, Resource, Resources, ShardId};
 use placement_model::unlogged::load::{Freshness, NodeUsage};
 use placement_model::unlogged::offsets::{Extent, Extents};
-use rest::groups::{GroupData, ShardData, ShardSum};
+use rest_types::groups::{GroupData, ShardData, ShardSum};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -9,14 +9,14 @@ use super::old_owners::keeping_wait;
 use super::redis_groups;
 use super::{Result, Versioned};
 use crate::controller::bookings::Booking;
-use broker_contract::compaction::{self, COMPACTION};
-use data_path::audit::{Failure, audit_change, wording};
-use data_path::error::ServiceError;
+use conventions::compaction::{self, COMPACTION};
+use frontend::audit::{Failure, audit_change, wording};
+use frontend::error::ServiceError;
 use placement_model::entity::*;
 use placement_model::{
     Command, GroupChange, NewGroup, PENDING_MIN_ISR, Rejection, STATE_MACHINE, State,
 };
-use rest::groups::{PolicyPatch, Update};
+use rest_types::groups::{PolicyPatch, Update};
 use scheduler::Hosts;
 
 /// Maximum attempts of a change that conflicts with concurrent changes.

@@ -12,14 +12,14 @@ use super::shard_counts::count_shards;
 use super::store::Store;
 use super::{Page, Placement, Result, Versioned};
 use crate::controller::bookings::Booking;
-use data_path::audit::audit_change;
-use data_path::error::ServiceError;
-use data_path::raft::reply::FromReply;
+use frontend::audit::audit_change;
+use frontend::error::ServiceError;
+use frontend::raft::reply::FromReply;
 use placement_model::entity::*;
 use placement_model::unlogged::health::ShardCounts;
 use placement_model::{Command, NewGroup, Origin, Rejection, Reply, State, counted};
-use rest::groups::Creation;
-use state::placement::Scan;
+use rest_types::groups::Creation;
+use state_machine::placement::Scan;
 
 /// A page ends after this many bytes of settings, because many clients accept only 4 MiB.
 const PAGE_SETTINGS_BYTES: usize = 1 << 20;

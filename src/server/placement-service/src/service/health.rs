@@ -15,17 +15,17 @@ use super::load::Load;
 use super::names::ClusterName;
 use super::shard_problems::{ProblemChecker, ShardProblem};
 use super::store::Store;
-use data_path::error::ServiceError;
-use data_path::raft::last_known;
+use frontend::error::ServiceError;
+use frontend::raft::last_known;
 use futures::future::BoxFuture;
 use placement_model::entity::{ClusterId, GroupId, Node, NodeId, NodeKey, Shard, ShardId};
 use placement_model::unlogged::health::{ShardCounts, ShardState};
 use placement_model::unlogged::intents::{Intent, IntentState};
 use planner::FailoverSimulator;
-use rest::brokers::BrokerStatus;
-use rest::health::{Report, WorstLoss};
+use rest_types::brokers::BrokerStatus;
+use rest_types::health::{Report, WorstLoss};
 use scheduler::{Exposure, Loss};
-use state::placement::Scan;
+use state_machine::placement::Scan;
 use std::collections::BTreeMap;
 
 /// Brokers that the forecast compares as the next owner of an assignment shard.

@@ -2,7 +2,7 @@
 
 use placement_model::entity::{ClusterId, Group, GroupOptions, Liveness};
 use placement_model::{OWN_SETTINGS, Rejection, State};
-use rest::setting_warnings::ignored;
+use rest_types::setting_warnings::ignored;
 
 /// Whether brokers of the library can hold a group. Other brokers may read any setting in their own way.
 fn is_on_library(state: &State, cluster: ClusterId, options: &GroupOptions) -> bool {

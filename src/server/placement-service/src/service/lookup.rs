@@ -5,7 +5,7 @@ use super::names::{ClusterName, find_group, missing};
 use super::store::Store;
 use super::{Result, Versioned};
 use bytes::Bytes;
-use data_path::error::ServiceError;
+use frontend::error::ServiceError;
 use placement_model::entity::{
     ClusterId, GroupId, Liveness, Node, NodeId, NodeKey, Shard, ShardId,
 };

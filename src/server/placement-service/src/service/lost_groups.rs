@@ -5,9 +5,9 @@ use super::Result;
 use super::leader::Leader;
 use super::store::Store;
 use crate::controller::BrokerRequest;
-use broker_contract::detail::LostGroup;
 use controller::Host;
 use controller::health::lost_groups;
+use conventions::detail::LostGroup;
 use placement_model::entity::{ClusterId, Group, GroupId, Liveness, Millis, Node};
 use placement_model::unlogged::health::Readiness;
 use placement_model::{NewGroup, Rejection, State};
@@ -19,9 +19,9 @@ const REPORT_POLL: Duration = Duration::from_millis(50);
 /// For how long the first report of a broker is awaited. A broker that sends none must not keep groups from being made.
 const FIRST_REPORT_MS: Millis = 10_000;
 
-/// A restore skips [`state::bump::IDS`] ids. So a group whose id is this far above that of a lost one was created after the
+/// A restore skips [`state_machine::bump::IDS`] ids. So a group whose id is this far above that of a lost one was created after the
 /// restore, and is not another lost one that was recovered.
-const RESTORE_GAP_MIN: u32 = state::bump::IDS / 2;
+const RESTORE_GAP_MIN: u32 = state_machine::bump::IDS / 2;
 
 /// The groups that brokers report as lost, by what has become of them.
 pub(super) struct LostGroups {

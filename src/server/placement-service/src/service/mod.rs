@@ -39,9 +39,9 @@ pub mod subscription;
 
 use super::controller::Controller;
 use config::PlacementConfig;
-use data_path::error::ServiceError;
-use data_path::members::formats::Gate;
-use data_path::raft::{Deadline, Raft};
+use frontend::error::ServiceError;
+use frontend::members::formats::Gate;
+use frontend::raft::{Deadline, Raft};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
@@ -51,7 +51,7 @@ pub type Result<T> = std::result::Result<T, ServiceError>;
 pub type Versioned<T> = (T, u64);
 
 /// Default weight of a broker.
-pub(crate) const WEIGHT: u32 = rest::brokers::WEIGHT;
+pub(crate) const WEIGHT: u32 = rest_types::brokers::WEIGHT;
 
 /// What the services of one member are built on.
 pub struct Placement {

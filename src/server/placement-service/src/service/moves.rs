@@ -5,8 +5,8 @@ use super::names::{ClusterName, ShardName, is_in_cluster, missing};
 use super::store::Store;
 use super::{Page, Result, Versioned};
 use controller::check_cancellation;
-use data_path::audit::audit_change;
-use data_path::raft::Caller;
+use frontend::audit::audit_change;
+use frontend::raft::Caller;
 use placement_model::entity::{Kind, Move, NodeId, Operator, OperatorId, Progress};
 use placement_model::{Command, Constraint, Missing, MoveRequest, NewPlan, Rejection, State};
 

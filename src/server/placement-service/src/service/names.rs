@@ -1,9 +1,9 @@
 //! The names by which requests refer to clusters, brokers, groups and shards. They display as in the audit log.
 
 use super::Result;
-use data_path::error::ServiceError;
-use data_path::raft::Caller;
-use data_path::server::cluster_name::check_cluster;
+use frontend::error::ServiceError;
+use frontend::raft::Caller;
+use frontend::server::cluster_name::check_cluster;
 use placement_model::entity::{Cluster, ClusterId, Group, NodeEpoch, NodeId, Shard, ShardId};
 use placement_model::{ConsumerGroup, State};
 use std::fmt;

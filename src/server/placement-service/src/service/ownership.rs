@@ -4,11 +4,11 @@
 use super::Result;
 use super::names::full_name;
 use super::store::Store;
-use data_path::error::ServiceError;
-use data_path::raft::Caller;
+use frontend::error::ServiceError;
+use frontend::raft::Caller;
 use placement_model::entity::{ClusterId, Liveness, Node, NodeKey};
 use placement_model::{Session, State};
-use state::auth::{self, ClusterAccess};
+use state_machine::auth::{self, ClusterAccess};
 
 /// Whether the user with this `name` exists, and may run brokers in `cluster`.
 fn may_run_brokers(users: &auth::State, name: &str, cluster: &str) -> bool {

@@ -2,7 +2,7 @@
 //! `apply` accepts them, so stored ones stay.
 
 use super::Result;
-use data_path::error::ServiceError;
+use frontend::error::ServiceError;
 
 /// What ends a word or a string in a shell or a configuration file, apart from white space.
 const DELIMITERS: [char; 11] = ['"', '\'', '`', '\\', '$', ';', '|', '<', '>', '(', ')'];

@@ -4,8 +4,8 @@ use super::names::ClusterName;
 use super::store::Store;
 use super::{Page, Result, Versioned};
 use controller::check_cancellation;
-use data_path::audit::audit_change;
-use data_path::error::ServiceError;
+use frontend::audit::audit_change;
+use frontend::error::ServiceError;
 use placement_model::entity::{ClusterId, Plan, PlanId};
 use placement_model::{Command, Missing, Rejection, State};
 

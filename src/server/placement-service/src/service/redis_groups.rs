@@ -1,11 +1,11 @@
 //! Decides which groups of Redis servers their min ISR binds: those that are created, or whose min ISR is set again.
 //! [`controller::enforced_min_isr`] lets it take effect.
 
-use broker_contract::labels::{ENFORCED_MIN_ISR, ENFORCES_MIN_ISR};
 use controller::enforced_min_isr::{is_redis, reached};
+use conventions::labels::{ENFORCED_MIN_ISR, ENFORCES_MIN_ISR};
 use placement_model::entity::{ClusterId, Group, GroupOptions, Liveness, Node, NodeId, NodeKey};
 use placement_model::{GroupChange, NewGroup, Origin, State};
-use rest::groups::PolicyPatch;
+use rest_types::groups::PolicyPatch;
 use std::collections::BTreeSet;
 
 /// Whether a group's shards can be on Redis servers.
@@ -90,7 +90,7 @@ pub(super) fn unbound(state: &State, cluster: ClusterId) -> Vec<String> {
 }
 
 fn setting_min_isr(group: &str, min_isr: usize) -> String {
-    broker_contract::remedy::command("group update", &[group], &format!("--min-isr {min_isr}"))
+    conventions::remedy::command("group update", &[group], &format!("--min-isr {min_isr}"))
 }
 
 /// What to do if a forced removal leaves a shard with too few servers to take writes.

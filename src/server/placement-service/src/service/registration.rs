@@ -6,9 +6,9 @@ use super::leader::Leader;
 use super::names::{ClusterName, SessionName, is_in_cluster};
 use super::store::{Dependents, Store};
 use crate::controller::BrokerRequest;
-use data_path::audit::Line;
-use data_path::error::ServiceError;
-use data_path::raft::Caller;
+use frontend::audit::Line;
+use frontend::error::ServiceError;
+use frontend::raft::Caller;
 use placement_model::entity::{
     Caps, ClusterId, IdentityClaim, Liveness, Node, NodeEpoch, NodeId, NodeKey,
 };

@@ -2,7 +2,7 @@
 
 use placement_model::unlogged::health::ShardCounts;
 use scheduler::DownNodes;
-use state::placement::{PlacementReader, Scan};
+use state_machine::placement::{PlacementReader, Scan};
 
 /// Counts the shards of a scan by availability. Commands may be applied between its steps.
 pub(crate) fn count_shards(

@@ -6,14 +6,14 @@ use super::names::{ClusterName, SessionName, ShardName, find_group};
 use super::shard_problems::{ProblemChecker, ShardProblem};
 use super::store::Store;
 use super::{Page, Result, Versioned};
-use data_path::audit::audit_change;
-use data_path::error::ServiceError;
+use frontend::audit::audit_change;
+use frontend::error::ServiceError;
 use placement_model::entity::{ClusterId, GroupId, Move, NodeId, NodeKey, Shard, ShardId};
 use placement_model::unlogged::health::Readiness;
 use placement_model::unlogged::load::LoadExplanation;
 use placement_model::{Command, LogReport, Missing, NewPlan, Rejection, Session, State};
 use scheduler::Explanation;
-use state::placement::Scan;
+use state_machine::placement::Scan;
 use std::time::Duration;
 
 /// How long a response waits for a shard's new leader to take over.
@@ -43,7 +43,7 @@ impl Selection {
         cluster: ClusterId,
     ) -> Result<(Option<GroupId>, Option<ShardId>)> {
         let id = |name: &String| {
-            Ok::<_, data_path::error::ServiceError>(find_group(state, cluster, name)?.id)
+            Ok::<_, frontend::error::ServiceError>(find_group(state, cluster, name)?.id)
         };
         let after = match &self.after {
             None => None,
@@ -217,9 +217,9 @@ impl Shards<'_> {
                         local.read(|state| failed_catch_up(state, shard, wanted.node, leader.node));
                     Err(placement_model::Rejection::Waiting(reason).into())
                 }
-                Some(_) if current.compares_logs() => Err(
-                    data_path::error::ServiceError::TimedOut(data_path::error::Outcome::Unknown),
-                ),
+                Some(_) if current.compares_logs() => Err(frontend::error::ServiceError::TimedOut(
+                    frontend::error::Outcome::Unknown,
+                )),
                 _ => Ok(((shard, current), revision)),
             }
         };

@@ -4,15 +4,15 @@ use super::Placement;
 use super::names::{ClusterName, SessionName, ShardName};
 use super::{Result, Versioned};
 use consensus::StateMachine;
-use data_path::audit::audit_change;
-use data_path::error::{Outcome, ServiceError};
-use data_path::members::formats::Gate;
-use data_path::raft::reply::{FromReply, replies, typed};
-use data_path::raft::{Deadline, Interrupted, Raft};
+use frontend::audit::audit_change;
+use frontend::error::{Outcome, ServiceError};
+use frontend::members::formats::Gate;
+use frontend::raft::reply::{FromReply, replies, typed};
+use frontend::raft::{Deadline, Interrupted, Raft};
 use placement_model::entity::*;
 use placement_model::{Command, Reply, Session, State};
-use state::machine::{self, Machine};
-use state::placement::{PlacementReader, PlacementReply};
+use state_machine::machine::{self, Machine};
+use state_machine::placement::{PlacementReader, PlacementReply};
 use std::time::Duration;
 
 /// The time for a change that a request can do without. An agent gives its whole request two seconds.

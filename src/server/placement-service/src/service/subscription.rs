@@ -14,7 +14,7 @@ use super::following::{silent_brokers, table_numbers};
 use super::lookup::check_listener;
 use super::names::ClusterName;
 use super::{Placement, Result};
-use data_path::error::ServiceError;
+use frontend::error::ServiceError;
 
 const NAMES_MAX: usize = 100_000;
 const NAME_BYTES_MAX: usize = 255;

@@ -1,7 +1,7 @@
 //! Reads the broker's labels as they were meant, and finds the input that would have no effect.
 
 use super::Config;
-use broker_contract::labels::{ENFORCES_MIN_ISR, FAILSAFE_LABEL};
+use conventions::labels::{ENFORCES_MIN_ISR, FAILSAFE_LABEL};
 use serde::Deserialize;
 use toml::{Spanned, Value};
 

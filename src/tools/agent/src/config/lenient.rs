@@ -1,7 +1,7 @@
 //! Values as the server's file accepts them: in quotes or not, and with units.
 
-use input::quantity::Unit;
-use input::spelling;
+use host::quantity::Unit;
+use host::spelling;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 use std::ops::RangeInclusive;

@@ -1,7 +1,7 @@
 //! The flags that override the file, or take its place.
 
 use super::{Config, Program, lenient};
-use input::spelling;
+use host::spelling;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{PathBuf, absolute};

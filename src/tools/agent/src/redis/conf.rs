@@ -42,7 +42,7 @@ impl Conf {
     fn include(&mut self, path: &Path, depth: usize) -> Result<(), String> {
         let failed = |problem: &dyn std::fmt::Display| format!("{}: {problem}", path.display());
         let bytes =
-            input::encoding::read_bytes(path, FILE_BYTES_MAX).map_err(|error| failed(&error))?;
+            host::encoding::read_bytes(path, FILE_BYTES_MAX).map_err(|error| failed(&error))?;
         self.files.push(path.to_owned());
         for (number, line) in (1..).zip(String::from_utf8_lossy(&bytes).lines()) {
             if line.trim_ascii().is_empty() || line.trim_ascii().starts_with('#') {

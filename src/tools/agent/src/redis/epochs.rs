@@ -24,7 +24,7 @@ use super::marks::{History, Marks, Part};
 use super::min_replicas::Raised;
 use super::persistence::{LastRun, Snapshot};
 use super::{NOWHERE, join_address};
-use broker_contract::bound::Bound;
+use conventions::bound::Bound;
 use serde::{Deserialize, Serialize};
 use std::time::SystemTime;
 

@@ -110,7 +110,7 @@ impl Launch {
     }
 
     pub fn command(&self) -> Vec<String> {
-        let server = input::spelling::expanded(Path::new(
+        let server = host::spelling::expanded(Path::new(
             self.options.server.as_deref().unwrap_or("redis-server"),
         ));
         let words = [
@@ -348,7 +348,7 @@ impl Launch {
 }
 
 pub(super) fn read_password(path: &Path) -> Result<String, String> {
-    match input::encoding::first_line(path, FILE_BYTES_MAX) {
+    match host::encoding::first_line(path, FILE_BYTES_MAX) {
         Ok(password) if password.is_empty() => {
             Err(format!("{}: it has no password", path.display()))
         }

@@ -4,7 +4,7 @@
 //! The replication stream has every byte of the file, and also pings and messages. Between two marks, the offset
 //! therefore grows by at least as much as the file.
 
-use broker_contract::bound::Bound;
+use conventions::bound::Bound;
 use serde::{Deserialize, Serialize};
 use std::time::SystemTime;
 

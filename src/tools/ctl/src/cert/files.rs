@@ -71,7 +71,7 @@ pub fn make_directory(path: &Path) -> Result<(), Error> {
 
 /// Reads a text file.
 pub fn read(path: &Path) -> Result<String, Error> {
-    input::encoding::read(path, crate::trust::PEM_BYTES_MAX).map_err(|error| match error.kind() {
+    host::encoding::read(path, crate::trust::PEM_BYTES_MAX).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => Error::Certificate(format!(
             "{} does not exist; `placement-ctl cert init` creates the CAs",
             display_path(path)

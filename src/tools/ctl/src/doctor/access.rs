@@ -2,9 +2,9 @@
 //! that every user can use.
 
 use placement_center::members::secret::{has_open_peer_port, lacks_logins};
-use rest::auth::AccessView;
-use rest::clusters::Clusters;
-use rest::members::NodeStatus;
+use rest_types::auth::AccessView;
+use rest_types::clusters::Clusters;
+use rest_types::members::NodeStatus;
 
 use super::{CheckResult, Finding};
 use crate::http::Client;

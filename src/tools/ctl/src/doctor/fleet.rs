@@ -1,10 +1,10 @@
 //! Checks of each cluster's brokers, shards, consumer groups and services.
 
-use broker_contract::remedy;
-use rest::Entries;
-use rest::consumers::{ConsumerGroupView, ConsumerGroups, LagWarning};
-use rest::health::{Report, Severity};
-use rest::services::ServiceView;
+use conventions::remedy;
+use rest_types::Entries;
+use rest_types::consumers::{ConsumerGroupView, ConsumerGroups, LagWarning};
+use rest_types::health::{Report, Severity};
+use rest_types::services::ServiceView;
 
 use super::{CheckResult, Finding};
 use crate::Error;

@@ -1,7 +1,7 @@
 //! Finds a new set that does not accept writes yet.
 
 use placement_center::members::formation::is_forming;
-use rest::members::NodeStatus;
+use rest_types::members::NodeStatus;
 
 use super::{CheckResult, Finding};
 

@@ -53,7 +53,7 @@ pub fn check(conf: Option<&Path>, ask_members: bool) -> Vec<Finding> {
         Err(error) => {
             let todo = format!(
                 "correct it; `placement-center --conf {} --check-config` checks again",
-                broker_contract::remedy::word(&file.to_string_lossy())
+                conventions::remedy::word(&file.to_string_lossy())
             );
             return vec![
                 Finding::new("configuration", CheckResult::Bad, error.to_string()).advise(todo),

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
-use rest::Open;
+use rest_types::Open;
 
-use rest::members::NodeStatus;
-use rest::status::{MemberStatus, Status};
+use rest_types::members::NodeStatus;
+use rest_types::status::{MemberStatus, Status};
 use tokio::time::sleep;
 
 use super::rotation::RevocationLists;

@@ -1,6 +1,6 @@
 //! Checks of the store's quota and of its compaction.
 
-use rest::status::Store;
+use rest_types::status::Store;
 
 use super::{CheckResult, Finding};
 

@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use std::thread;
 
 use protocol::etcdserverpb::StatusRequest;
-use rest::status::Addresses;
+use rest_types::status::Addresses;
 use serde::Deserialize;
 use tokio::runtime::Builder;
 use ureq::http::Method;

@@ -63,7 +63,7 @@ impl Flags {
         };
         let path = self
             .directory
-            .join(input::spelling::expanded(Path::new(value)));
+            .join(host::spelling::expanded(Path::new(value)));
         Some(path.canonicalize().unwrap_or(path))
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use placement_center::members::MemberRef;
 use placement_center::set::{is_surplus, presences, removable};
-use rest::members::MembersView;
+use rest_types::members::MembersView;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 

@@ -1,10 +1,10 @@
 //! The questions before placement commands that destroy data.
 
 use placement_model::counted;
-use rest::brokers::BrokerView;
-use rest::claims::ClaimView;
-use rest::clusters::ClusterView;
-use rest::groups::GroupView;
+use rest_types::brokers::BrokerView;
+use rest_types::claims::ClaimView;
+use rest_types::clusters::ClusterView;
+use rest_types::groups::GroupView;
 
 use super::arguments::{ClusterCommand, Group, GroupCommand, Node, NodeCommand, PlacementCommand};
 use super::arguments::{Shard, ShardCommand};

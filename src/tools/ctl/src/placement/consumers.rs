@@ -7,7 +7,7 @@ pub use arguments::ConsumerCommand;
 
 use placement_model::entity::NodeId;
 use placement_model::{ConsumptionChange, counted};
-use rest::consumers::{
+use rest_types::consumers::{
     ConsumerGroupView, ConsumerGroups, ConsumerView, Eviction, MovedOffsets, OffsetReset,
 };
 use serde::de::DeserializeOwned;
@@ -266,7 +266,7 @@ fn warn_of_unchecked(topic: &str, name: &str, moved: &MovedOffsets) {
         "warning: the offset could not be checked, because no leader has reported the end of shard {topic}/{}{others}; \
          an offset beyond the end skips the next records, so see {} later",
         first.shard,
-        broker_contract::remedy::command("consumer show", &[topic, name], "")
+        conventions::remedy::command("consumer show", &[topic, name], "")
     ));
 }
 

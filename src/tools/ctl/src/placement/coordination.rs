@@ -4,10 +4,10 @@ mod answers;
 pub mod arguments;
 
 use placement_model::unlogged::intents::IntentKind;
-use rest::Entries;
-use rest::claims::{ClaimView, Released};
-use rest::fleet::{BroadcastView, Message, RestartView, Start, Started, Stop};
-use rest::services::{CheckBody, InstanceView, Nothing, ServiceView, Setting};
+use rest_types::Entries;
+use rest_types::claims::{ClaimView, Released};
+use rest_types::fleet::{BroadcastView, Message, RestartView, Start, Started, Stop};
+use rest_types::services::{CheckBody, InstanceView, Nothing, ServiceView, Setting};
 use serde::de::DeserializeOwned;
 
 use super::super::Error;

@@ -1,10 +1,10 @@
 //! `cluster limits --copy-rate`, `cluster pause-moves` and `cluster resume-moves`, which change broker settings.
 
 use clap::Args;
+use host::quantity::Unit;
 use indicatif::HumanBytes;
-use input::quantity::Unit;
 use placement_model::{COPY_RATE, MOVES_PAUSED, UNLIMITED};
-use rest::clusters::{Settings, SettingsChange};
+use rest_types::clusters::{Settings, SettingsChange};
 
 use super::names::NodeName;
 use super::{ClusterApi, nodes};

@@ -5,11 +5,11 @@ use super::{ClusterApi, segment, shards};
 use crate::error::Error;
 use crate::output::{notify, printable};
 use clap::{Args, Subcommand};
-use input::quantity::Unit;
+use host::quantity::Unit;
 use placement_model::scaling::{MAX_SHARDS, MERGE_AFTER, MIN_SHARDS, TARGET_RATE};
-use rest::elastic::{RangeView, Resharded, Resharding, STILL_HELD, ShardPhase};
-use rest::groups::GroupView;
-use rest::shards::ShardView;
+use rest_types::elastic::{RangeView, Resharded, Resharding, STILL_HELD, ShardPhase};
+use rest_types::groups::GroupView;
+use rest_types::shards::ShardView;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -4,8 +4,8 @@ use indicatif::BinaryBytes;
 use placement_model::entity::{GroupId, NodeId, is_default};
 use placement_model::unlogged::intents::IntentKind;
 use placement_model::{SHARDS_MAX, counted};
-use rest::groups::{BATCH_GROUPS_MAX, BATCH_SHARDS_MAX, GroupNames, GroupResults, NewGroups};
-use rest::groups::{Creation, GroupView, Groups, ShardSum, Update};
+use rest_types::groups::{BATCH_GROUPS_MAX, BATCH_SHARDS_MAX, GroupNames, GroupResults, NewGroups};
+use rest_types::groups::{Creation, GroupView, Groups, ShardSum, Update};
 use serde_json::json;
 
 use super::super::Error;

@@ -2,7 +2,7 @@
 
 use placement_model::counted;
 use placement_model::entity::NodeId;
-use rest::health::Report;
+use rest_types::health::Report;
 use serde_json::json;
 
 use super::super::Error;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use placement_model::unlogged::intents::{IntentKind, IntentState};
-use rest::health::IntentView;
+use rest_types::health::IntentView;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::time::{Instant, sleep};

@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
 use placement_model::entity::{LoadSettingsChange, Resource, Resources, Unit, Watermark};
 use placement_model::unlogged::load::Freshness;
-use rest::load::{EffectView, HotShardView, LoadView, UsageView};
+use rest_types::load::{EffectView, HotShardView, LoadView, UsageView};
 
 use super::super::Error;
 use super::super::http::Client;

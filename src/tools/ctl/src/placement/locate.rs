@@ -1,7 +1,7 @@
 //! `placement-ctl locate` and `group leaders`: print the addresses of leaders.
 
 use crate::output::table;
-use rest::lookup::{Leader, ManyLeaders};
+use rest_types::lookup::{Leader, ManyLeaders};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
@@ -9,7 +9,7 @@ use std::os::unix::ffi::OsStrExt;
 use clap::Args;
 use clap::error::ErrorKind;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
-use rest::lookup::Location;
+use rest_types::lookup::Location;
 
 use super::{ClusterApi, segment};
 use crate::Error;
@@ -77,7 +77,7 @@ pub(super) fn run(
     };
     Err(Error::Unfinished(format!(
         "{problem}; see {}",
-        broker_contract::remedy::command("shard show", &[&shard.to_string()], "")
+        conventions::remedy::command("shard show", &[&shard.to_string()], "")
     )))
 }
 

@@ -24,7 +24,7 @@ mod simulate;
 mod typos;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use rest::clusters::{Balancing, ClusterView, Clusters};
+use rest_types::clusters::{Balancing, ClusterView, Clusters};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -188,7 +188,7 @@ async fn clusters(center: &Center, output: &Output, command: &ClusterCommand) ->
         }
         ClusterCommand::Create { name } => {
             let NewCluster { kind, name } = name;
-            let body = rest::clusters::NewCluster {
+            let body = rest_types::clusters::NewCluster {
                 kind: kind.clone(),
                 name: name.clone(),
             };

@@ -1,9 +1,9 @@
 //! `placement-ctl broker`
 
 use placement_model::unlogged::intents::{IntentKind, IntentState};
-use rest::brokers::{BrokerPatch, BrokerView, Brokers};
-use rest::health::IntentView;
-use rest::load::{LoadView, UsageView};
+use rest_types::brokers::{BrokerPatch, BrokerView, Brokers};
+use rest_types::health::IntentView;
+use rest_types::load::{LoadView, UsageView};
 
 use super::super::Error;
 use super::super::http::Client;
@@ -67,7 +67,8 @@ pub async fn run(client: &Client, output: &Output, Node { command }: &Node) -> R
             match minutes {
                 Some(minutes) => {
                     let minutes = (*minutes).into();
-                    let response = client.post(&path, &rest::brokers::Maintenance { minutes })?;
+                    let response =
+                        client.post(&path, &rest_types::brokers::Maintenance { minutes })?;
                     let accepted = format!("is under maintenance for {minutes} minutes");
                     started(response, node, &accepted, IntentKind::Maintenance, *wait).await
                 }

@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use clap::Args;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
-use rest::lookup::KeyOwners;
+use rest_types::lookup::KeyOwners;
 
 use super::super::Error;
 use super::ClusterApi;

@@ -4,8 +4,10 @@ use clap::Args;
 use placement_model::counted;
 use placement_model::entity::{PlanId, PlanState};
 use placement_model::unlogged::intents::IntentKind;
-use rest::moves::{Cancellation, OperatorView, Operators, PlanSummary, PlanView, Plans, Reverted};
-use rest::planning::{CreatedPlan, Outcome, PlanRequest};
+use rest_types::moves::{
+    Cancellation, OperatorView, Operators, PlanSummary, PlanView, Plans, Reverted,
+};
+use rest_types::planning::{CreatedPlan, Outcome, PlanRequest};
 
 use super::super::Error;
 use super::super::http::Client;

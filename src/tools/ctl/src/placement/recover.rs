@@ -5,9 +5,9 @@ use std::str::FromStr;
 
 use clap::{ArgGroup, Args};
 use placement_model::entity::{InSync, NodeId, NodeState};
-use rest::brokers::{BrokerStatus, Brokers};
-use rest::recovery::{CandidateLog, RecoveryRequest};
-use rest::shards::{ExplanationView, ReasonView};
+use rest_types::brokers::{BrokerStatus, Brokers};
+use rest_types::recovery::{CandidateLog, RecoveryRequest};
+use rest_types::shards::{ExplanationView, ReasonView};
 
 use super::super::Error;
 use super::super::output::notify;
@@ -250,7 +250,7 @@ mod tests {
     #[test]
     fn reported_log_ends_are_listed() {
         let mut far = broker(2, None);
-        far.log = Some(rest::shards::LogView {
+        far.log = Some(rest_types::shards::LogView {
             last_epoch: 7,
             end: 1200,
         });

@@ -1,7 +1,7 @@
 //! `placement-ctl shard recover --group`, `--all` and `--dry-run`.
 
 use placement_model::{counted, counted_as};
-use rest::recovery::{Approval, Outcome, Preview, Previewed, Previews};
+use rest_types::recovery::{Approval, Outcome, Preview, Previewed, Previews};
 use serde_json::json;
 
 use super::super::Error;

@@ -3,8 +3,8 @@
 use clap::ValueEnum;
 use placement_model::entity::NodeId;
 use placement_model::unlogged::intents::IntentKind;
-use rest::moves::{MoveRequest, StartedMove};
-use rest::shards::{ExplanationView, ShardView, Shards, Transfer};
+use rest_types::moves::{MoveRequest, StartedMove};
+use rest_types::shards::{ExplanationView, ShardView, Shards, Transfer};
 
 use super::super::Error;
 use super::super::http::Client;

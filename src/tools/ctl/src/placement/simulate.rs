@@ -5,7 +5,7 @@ use std::str::FromStr;
 use clap::Args;
 use placement_model::counted;
 use placement_model::entity::NodeId;
-use rest::planning::{AddedBroker, BrokerLoad, Event, SimulationRequest, SimulationResult};
+use rest_types::planning::{AddedBroker, BrokerLoad, Event, SimulationRequest, SimulationResult};
 
 use super::super::Error;
 use super::super::http::Client;

@@ -4,14 +4,14 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use broker_contract::compaction::{self, COMPACTION};
-use broker_contract::retention::{self, Limit, RETENTION};
+use conventions::compaction::{self, COMPACTION};
+use conventions::retention::{self, Limit, RETENTION};
 use placement_model::entity::{GroupMode, NodeState, Rules};
 use placement_model::{OWN_SETTINGS, PENDING_MIN_ISR, STATE_MACHINE, lists_setting};
-use rest::brokers::Brokers;
-use rest::clusters::Settings;
-use rest::groups::GroupView;
-use rest::setting_warnings;
+use rest_types::brokers::Brokers;
+use rest_types::clusters::Settings;
+use rest_types::groups::GroupView;
+use rest_types::setting_warnings;
 
 use super::settings::by_name;
 use super::{ClusterApi, cluster_names};
@@ -95,7 +95,7 @@ pub(super) fn explain_min_isr(group: &GroupView) {
         let problem = format!(
             "the min ISR stays {min_isr}, so writes stop while any replica is down; to allow \
              them, run {}",
-            broker_contract::remedy::command(
+            conventions::remedy::command(
                 "group update",
                 &[name],
                 &format!("--min-isr {}", min_isr - 1)

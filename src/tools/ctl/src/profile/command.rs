@@ -119,7 +119,7 @@ fn set_default(path: &Path, name: &str) -> io::Result<()> {
         default: Option<toml::Spanned<String>>,
     }
     let (path, value) = (path.canonicalize()?, toml::Value::from(name).to_string());
-    let mut text = input::encoding::read(&path, FILE_BYTES_MAX)?;
+    let mut text = host::encoding::read(&path, FILE_BYTES_MAX)?;
     match toml::from_str::<Head>(&text)
         .map_err(io::Error::other)?
         .default

@@ -4,9 +4,9 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use clap::Command;
-use rest::auth::{Roles, Users};
-use rest::brokers::Brokers;
-use rest::members::MembersView;
+use rest_types::auth::{Roles, Users};
+use rest_types::brokers::Brokers;
+use rest_types::members::MembersView;
 use rustyline::completion::Completer;
 use rustyline::highlight::Highlighter;
 use rustyline::hint::Hinter;

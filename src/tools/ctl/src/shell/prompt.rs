@@ -59,7 +59,7 @@ impl Prompt {
     /// Reads the next line; `None` at EOF or Ctrl-D. Ctrl-C discards the line being typed.
     pub fn read(&mut self) -> io::Result<Option<String>> {
         let Some(editor) = &mut self.editor else {
-            return input::encoding::input_line(LINE_BYTES_MAX);
+            return host::encoding::input_line(LINE_BYTES_MAX);
         };
         loop {
             match editor.readline(PROMPT) {

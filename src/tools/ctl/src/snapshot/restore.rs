@@ -6,7 +6,7 @@ use std::num::NonZeroU8;
 use placement_center::clock::unix_millis;
 use placement_center::maintenance::backup::{self, Plan};
 use serde::Serialize;
-use state::bump::{Bump, Jump};
+use state_machine::bump::{Bump, Jump};
 
 use crate::Error;
 use crate::arguments::RestoreSnapshot;

@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use rest::members::{MemberRole, NodeStatus, ProgressView};
-use rest::status::MemberStatus;
+use rest_types::members::{MemberRole, NodeStatus, ProgressView};
+use rest_types::status::MemberStatus;
 use serde::{Deserialize, Serialize};
 
 use super::centers;
@@ -228,7 +228,7 @@ fn bar(report: &MemberStatus) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rest::members::{LinkProtocol, MemberView, ReplicationState};
+    use rest_types::members::{LinkProtocol, MemberView, ReplicationState};
 
     fn report(role: MemberRole, progress: Option<ProgressView>, responds: bool) -> MemberStatus {
         let status = NodeStatus {

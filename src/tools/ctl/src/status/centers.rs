@@ -3,8 +3,8 @@
 use std::thread;
 
 use placement_center::node::OTHER_CLUSTER;
-use rest::members::{MemberView, NodeStatus};
-use rest::status::{MemberStatus, Status};
+use rest_types::members::{MemberView, NodeStatus};
+use rest_types::status::{MemberStatus, Status};
 
 use super::all::Cluster;
 use crate::http::Client;

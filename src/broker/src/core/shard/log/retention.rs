@@ -1,7 +1,7 @@
 //! Deletes the records at the start of a log. The replica's role decides how far that may go.
 
-use broker_contract::compaction::lifetime_ms;
-use broker_contract::retention::{Limit, is_unlimited};
+use conventions::compaction::lifetime_ms;
+use conventions::retention::{Limit, is_unlimited};
 
 use super::ReplicaLog;
 use crate::Retention;

@@ -4,10 +4,10 @@
 use super::{CLUSTERS, Teams, USERS};
 use crate::testing::bounded;
 use bytes::{BufMut, Bytes};
-use data_path::server::grpc::rpc::{Rpc, operation_rule};
+use frontend::server::grpc::rpc::{Rpc, operation_rule};
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, Kind, MessageDescriptor, Value};
-use state::auth::{ClusterAccess, Rule};
+use state_machine::auth::{ClusterAccess, Rule};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};

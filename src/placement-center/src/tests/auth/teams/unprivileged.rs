@@ -4,8 +4,8 @@
 use super::Teams;
 use super::matrix::{ANONYMOUS, call, example, filled, status_of};
 use crate::testing::bounded;
-use data_path::server::gateway;
-use data_path::server::grpc::rpc::Rpc;
+use frontend::server::gateway;
+use frontend::server::grpc::rpc::Rpc;
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, Value};
 use protocol::etcdserverpb::RangeRequest;

@@ -3,7 +3,7 @@
 use super::*;
 use config::LimitsConfig;
 use protocol::etcdserverpb::request_op::Request as Op;
-use state::watch::{Keys, Spec, WatchError};
+use state_machine::watch::{Keys, Spec, WatchError};
 use std::assert_matches;
 use std::time::Duration;
 use tonic::Code;

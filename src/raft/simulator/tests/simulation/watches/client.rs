@@ -2,7 +2,7 @@
 
 use super::store::KEYS;
 use simulator::watches::{Change, Delivery, WatchHistory, WatchOptions, changes};
-use state::watch::{Batch, Cause, Hub, Keys, Notice, Rejection, Spec, Subscription};
+use state_machine::watch::{Batch, Cause, Hub, Keys, Notice, Rejection, Spec, Subscription};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
 use std::task::Poll;

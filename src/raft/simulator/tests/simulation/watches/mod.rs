@@ -6,7 +6,7 @@ mod store;
 
 use client::{Client, Ending};
 use simulator::watches::check;
-use state::watch::{Hub, Limits, Parts, RevisionBuffer, Tuning};
+use state_machine::watch::{Hub, Limits, Parts, RevisionBuffer, Tuning};
 use std::sync::Arc;
 use std::time::Duration;
 use store::Store;

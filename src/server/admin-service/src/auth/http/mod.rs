@@ -5,11 +5,11 @@ pub mod roles;
 pub mod users;
 
 use crate::Http;
-use data_path::auth::service::AuthService;
-use data_path::server::http::ApiError;
-use data_path::server::http::reference::Api;
+use frontend::auth::service::AuthService;
+use frontend::server::http::ApiError;
+use frontend::server::http::reference::Api;
 use protocol::placement::internal::v1::auth_change::Change;
-use state::auth::State;
+use state_machine::auth::State;
 use std::sync::Arc;
 
 /// The state of the handlers.

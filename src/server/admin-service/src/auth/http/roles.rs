@@ -6,21 +6,21 @@ use super::users::{Deleted, Named};
 use axum::Json;
 use axum::extract::{Request, State};
 use bytes::Bytes;
-use data_path::audit::wording;
-use data_path::error::ServiceError;
-use data_path::server::http::decode::Query;
-use data_path::server::http::error::ApiError;
-use data_path::server::http::json_body;
-use data_path::server::http::path::{Names, NoQuery};
-use data_path::server::http::reference::{Api, Parameter, Values, about};
+use frontend::audit::wording;
+use frontend::error::ServiceError;
+use frontend::server::http::decode::Query;
+use frontend::server::http::error::ApiError;
+use frontend::server::http::json_body;
+use frontend::server::http::path::{Names, NoQuery};
+use frontend::server::http::reference::{Api, Parameter, Values, about};
 use http::{StatusCode, Uri};
 use protocol::authpb::permission::Type;
 use protocol::placement::internal::v1::PermissionOfRole;
 use protocol::placement::internal::v1::auth_change::Change;
-use rest::auth::{NewRole, PermissionView, RoleView, Roles};
-use rest::key::Key;
-use state::auth::{Permission, Rejection};
-use state::kv::prefix_end;
+use rest_types::auth::{NewRole, PermissionView, RoleView, Roles};
+use rest_types::key::Key;
+use state_machine::auth::{Permission, Rejection};
+use state_machine::kv::prefix_end;
 
 const HINT_KEYS: &str = "name the keys by one of ?prefix=, ?key= and ?key=&range_end=";
 const HINT_ROLE: &str = "send {\"name\": \"readers\"}";
@@ -122,7 +122,11 @@ async fn one(
     Ok(Json(role_view(&users, &role, &permissions)))
 }
 
-fn role_view(users: &state::auth::State, role: &str, permissions: &[Permission]) -> RoleView {
+fn role_view(
+    users: &state_machine::auth::State,
+    role: &str,
+    permissions: &[Permission],
+) -> RoleView {
     let permissions = permissions.iter().map(|permission| {
         let Permission { key, range_end, .. } = permission;
         let known = ACCESS

@@ -3,18 +3,18 @@
 use super::Shared;
 use axum::Json;
 use axum::extract::{Request, State};
-use data_path::auth::password::Password;
-use data_path::error::ServiceError;
-use data_path::server::http::error::ApiError;
-use data_path::server::http::json_body;
-use data_path::server::http::path::{Names, NoQuery};
-use data_path::server::http::reference::{Api, about};
+use frontend::auth::password::Password;
+use frontend::error::ServiceError;
+use frontend::server::http::error::ApiError;
+use frontend::server::http::json_body;
+use frontend::server::http::path::{Names, NoQuery};
+use frontend::server::http::reference::{Api, about};
 use http::{HeaderMap, StatusCode};
 use protocol::placement::internal::v1::RoleOfUser;
 use protocol::placement::internal::v1::auth_change::Change;
-use rest::auth::{Access, AccessView, NameAndPassword, NewPassword, UserView, Users};
+use rest_types::auth::{Access, AccessView, NameAndPassword, NewPassword, UserView, Users};
 use serde::Serialize;
-use state::auth::{Rejection, User};
+use state_machine::auth::{Rejection, User};
 use utoipa::ToSchema;
 
 const HINT_USER: &str =

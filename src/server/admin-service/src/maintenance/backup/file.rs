@@ -13,7 +13,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use sha2::{Digest, Sha256};
-use state::kv;
+use state_machine::kv;
 use std::io::{self, Read};
 use storage::{Applied, CHUNK_BYTES_MAX, FORMAT_MAX, FORMAT_MIN, Snapshot, SnapshotSequence};
 

@@ -1,14 +1,14 @@
 //! Resets what a restored cluster must not inherit: the old members and counters.
 
 use super::restore::Plan;
-use state::bump::raise_epochs;
-use state::members::MEMBERS;
+use state_machine::bump::raise_epochs;
+use state_machine::members::MEMBERS;
 use storage::{ApplyBatch, Order, Read, Result};
 
 /// Turns the old cluster's state at log `index` into the new cluster's. Returns the new key revision.
 pub(super) fn renew(batch: &mut ApplyBatch<'_>, index: u64, plan: &Plan) -> Result<i64> {
     clear_members(batch)?;
-    state::integrity::clear_alarms(batch);
+    state_machine::integrity::clear_alarms(batch);
     raise_epochs(batch, index, plan.jump)?;
     plan.bump.apply(plan.jump, batch)
 }

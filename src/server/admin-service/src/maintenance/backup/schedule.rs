@@ -8,7 +8,7 @@ use crate::maintenance::snapshot::Freshness;
 use crate::maintenance::{MaintenanceService, snapshot};
 use anyhow::{Context, Result};
 use config::Config;
-use data_path::raft::Deadline;
+use frontend::raft::Deadline;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::sync::Arc;

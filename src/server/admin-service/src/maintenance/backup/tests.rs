@@ -8,8 +8,8 @@ use bytes::Bytes;
 use consensus::{ApplyContext, StateMachine};
 use protocol::etcdserverpb::PutRequest;
 use sha2::{Digest, Sha256};
-use state::bump::Bump;
-use state::machine::{self, Machine};
+use state_machine::bump::Bump;
+use state_machine::machine::{self, Machine};
 use std::assert_matches;
 use std::collections::BTreeMap;
 use std::io::Cursor;
@@ -81,7 +81,7 @@ fn plan(path: &std::path::Path) -> Plan {
         node_id: 2,
         cluster_name: "again".to_owned(),
         nodes: BTreeMap::from([(2, "127.0.0.1:1".to_owned()), (3, "127.0.0.1:2".to_owned())]),
-        jump: state::bump::Jump {
+        jump: state_machine::bump::Jump {
             attempt: NonZeroU8::MIN,
             time_ms: None,
         },

@@ -3,11 +3,11 @@
 use super::Shared;
 use axum::Json;
 use axum::extract::{Request, State};
-use data_path::server::http::decode::Query;
-use data_path::server::http::error::ApiError;
-use data_path::server::http::json_body;
-use data_path::server::http::reference::{Api, about};
-use rest::members::DataFormat;
+use frontend::server::http::decode::Query;
+use frontend::server::http::error::ApiError;
+use frontend::server::http::json_body;
+use frontend::server::http::reference::{Api, about};
+use rest_types::members::DataFormat;
 use storage::{FORMAT_MAX, FORMAT_MIN};
 
 const HINT: &str = "send {\"format\": 5}";

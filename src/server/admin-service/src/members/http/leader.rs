@@ -5,13 +5,13 @@ use crate::members::MemberRef;
 use crate::members::audit::audited;
 use axum::Json;
 use axum::extract::{Request, State};
-use data_path::error::admin::AdminError;
-use data_path::server::http::decode::Query;
-use data_path::server::http::error::ApiError;
-use data_path::server::http::json_body;
-use data_path::server::http::reference::{Api, about};
+use frontend::error::admin::AdminError;
+use frontend::server::http::decode::Query;
+use frontend::server::http::error::ApiError;
+use frontend::server::http::json_body;
+use frontend::server::http::reference::{Api, about};
 use http::Uri;
-use rest::members::{Leader, Target, Transfer, Transferred};
+use rest_types::members::{Leader, Target, Transfer, Transferred};
 
 const HINT: &str = "send {\"to\": \"node-2\"}, {\"to\": 2}, or no body";
 

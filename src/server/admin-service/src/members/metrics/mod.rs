@@ -3,7 +3,7 @@
 pub(crate) mod snapshots;
 
 use super::{ProgressView, ReplicationState};
-use data_path::metrics::text::{Kind, Page};
+use frontend::metrics::text::{Kind, Page};
 use replica::peer::{LinkState, LinkStatus};
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
 //! Metrics of snapshots sent to lagging members and installed on this one.
 
 use consensus::{Counters, SnapshotCounters, Status};
-use data_path::metrics::count;
-use data_path::metrics::text::{Kind, Page};
+use frontend::metrics::count;
+use frontend::metrics::text::{Kind, Page};
 use replica::peer::LinkStatus;
 
 /// Writes the outcomes of snapshots and the progress of current transfers.

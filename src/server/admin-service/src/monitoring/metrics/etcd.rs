@@ -2,11 +2,11 @@
 //! in etcd.
 
 use super::grpc::latency;
-use data_path::metrics::count;
-use data_path::metrics::text::{Kind, Page};
-use data_path::raft::peers::Requester;
-use data_path::server::etcd::ETCD_API_VERSION;
-use data_path::server::grpc::metrics::Metrics;
+use frontend::metrics::count;
+use frontend::metrics::text::{Kind, Page};
+use frontend::raft::peers::Requester;
+use frontend::server::etcd::ETCD_API_VERSION;
+use frontend::server::grpc::metrics::Metrics;
 use replica::peer::{LinkState, LinkStatus, Traffic};
 
 /// Writes the metrics that have etcd's names, for the member `node_id`.

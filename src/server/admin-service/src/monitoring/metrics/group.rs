@@ -1,8 +1,8 @@
 //! Raft metrics.
 
 use consensus::{Counters, Role, Status, SyncHistogramSnapshot};
-use data_path::metrics::count;
-use data_path::metrics::text::{Observed, Page};
+use frontend::metrics::count;
+use frontend::metrics::text::{Observed, Page};
 
 /// Writes the metrics of leadership, proposals and log indexes.
 pub fn group(page: &mut Page, status: &Status, counters: &Counters) {

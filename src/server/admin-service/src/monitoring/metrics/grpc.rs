@@ -1,9 +1,9 @@
 //! Metrics of the gRPC services and their listener.
 
-use data_path::metrics::count;
-use data_path::metrics::text::{Kind, Observed, Page};
-use data_path::server::grpc::metrics::{LATENCY_BOUNDS_MICROS, Metrics, RpcMetrics};
-use data_path::server::grpc::rpc::{self, Rpc};
+use frontend::metrics::count;
+use frontend::metrics::text::{Kind, Observed, Page};
+use frontend::server::grpc::metrics::{LATENCY_BOUNDS_MICROS, Metrics, RpcMetrics};
+use frontend::server::grpc::rpc::{self, Rpc};
 use tonic::Code;
 
 const MICROS_PER_SECOND: f64 = 1e6;

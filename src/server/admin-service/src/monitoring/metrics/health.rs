@@ -1,10 +1,10 @@
 //! The result of `cluster health` as metrics.
 
 use crate::monitoring::history::History;
-use data_path::metrics::text::{Kind, Page};
-use fleet::service::names::full_name;
+use frontend::metrics::text::{Kind, Page};
 use placement_model::entity::Cluster;
-use state::placement::PlacementReader;
+use placement_service::service::names::full_name;
+use state_machine::placement::PlacementReader;
 use std::collections::BTreeSet;
 
 /// The problems that have a series while they are absent.
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn every_problem_has_a_series_and_a_remedy_in_the_manual() {
-        let schema = serde_json::to_value(rest::health::Problem::schema()).unwrap();
+        let schema = serde_json::to_value(rest_types::health::Problem::schema()).unwrap();
         let codes = schema["properties"]["code"]["description"]
             .as_str()
             .unwrap();

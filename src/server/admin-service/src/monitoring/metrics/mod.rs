@@ -15,21 +15,21 @@ use crate::registry::metrics::registry;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::IntoResponse;
-use data_path::VERSION;
-use data_path::lease::metrics::leases;
-use data_path::memory::Budget;
-use data_path::metrics::count;
-use data_path::metrics::text::{CONTENT_TYPE, Kind, Page};
-use data_path::raft::{Caller, Client};
-use data_path::server::http::reference::{Api, about};
 use etcd::{etcd, peer_traffic};
-use fleet::metrics::brokers;
-use fleet::service::names::full_name;
+use frontend::VERSION;
+use frontend::lease::metrics::leases;
+use frontend::memory::Budget;
+use frontend::metrics::count;
+use frontend::metrics::text::{CONTENT_TYPE, Kind, Page};
+use frontend::raft::{Caller, Client};
+use frontend::server::http::reference::{Api, about};
 use group::{group, syncs};
 use grpc::{grpc_listener, rpcs};
 use http::{HeaderMap, header};
 use placement_model::entity::Cluster;
-use state::auth::{self, ClusterAccess, Rule};
+use placement_service::metrics::brokers;
+use placement_service::service::names::full_name;
+use state_machine::auth::{self, ClusterAccess, Rule};
 use std::sync::Arc;
 use std::time::Duration;
 use tls::tls;
@@ -102,7 +102,7 @@ async fn metrics(
         &connections,
     );
     peer_traffic(&mut page, &shared.raft.peers, &connections);
-    data_path::watch::metrics::watches(&mut page, parts.watches.metrics());
+    frontend::watch::metrics::watches(&mut page, parts.watches.metrics());
     client_memory(&mut page, &shared.raft.memory);
     snapshots(
         &mut page,
@@ -110,7 +110,7 @@ async fn metrics(
         shared.raft.handle.counters(),
         &connections,
     );
-    data_path::kv::metrics::store(
+    frontend::kv::metrics::store(
         &mut page,
         &shared.raft.published.kv,
         parts.config.storage.quota_bytes,

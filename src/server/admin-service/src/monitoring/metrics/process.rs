@@ -1,7 +1,7 @@
 //! Memory, CPU time and open files of this process, read from `/proc/self` on each scrape. Linux only; values that
 //! cannot be read are omitted.
 
-use data_path::metrics::text::Page;
+use frontend::metrics::text::Page;
 use std::fs;
 
 /// Clock ticks per second in `/proc/self/stat`; fixed at 100 in the Linux ABI.

@@ -1,8 +1,8 @@
 //! TLS metrics: client handshakes, certificate expiry and reloads. Absent if TLS is disabled.
 
-use data_path::metrics::count;
-use data_path::metrics::text::{Kind, Page};
-use data_path::tls::Tls;
+use frontend::metrics::count;
+use frontend::metrics::text::{Kind, Page};
+use frontend::tls::Tls;
 
 /// Writes the handshake counters and the expiry of certificates and revocation lists.
 pub fn tls(page: &mut Page, tls: &Tls) {

@@ -1,9 +1,9 @@
 //! A broker as the HTTP API shows it.
 
-use fleet::service::brokers::BrokerInfo;
 use placement_model::entity::*;
 use placement_model::unlogged::intents::Intent;
-use rest::brokers::{BrokerView, SuspectView};
+use placement_service::service::brokers::BrokerInfo;
+use rest_types::brokers::{BrokerView, SuspectView};
 
 pub(super) fn broker_view(info: BrokerInfo<'_>, intents: &[Intent]) -> BrokerView {
     let BrokerInfo {

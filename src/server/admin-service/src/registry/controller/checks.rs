@@ -2,7 +2,7 @@
 
 use super::probe;
 use registry::{Command, State};
-use state::registry::{DueCheck, HealthCheckSchedule};
+use state_machine::registry::{DueCheck, HealthCheckSchedule};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 

@@ -7,16 +7,16 @@ mod checks;
 mod probe;
 mod restarts;
 
-use fleet::controller::Controller;
-use fleet::service::Placement;
+use placement_service::controller::Controller;
+use placement_service::service::Placement;
 
 use checks::Checks;
 use consensus::{Handle, Priority, Role};
 use registry::entity::{EntryKey, Key};
 use registry::{Command, State};
-use state::machine::{self, Reply};
-use state::placement;
-use state::registry::RegistryReader;
+use state_machine::machine::{self, Reply};
+use state_machine::placement;
+use state_machine::registry::RegistryReader;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,9 +2,9 @@
 
 use super::RegistryController;
 use controller::Phase;
-use fleet::service::leader::ExpiredLeases;
 use placement_model::Session;
 use placement_model::entity::{Liveness, NodeKey};
+use placement_service::service::leader::ExpiredLeases;
 use registry::Command;
 use registry::entity::{ClusterId, Restart, RestartState};
 

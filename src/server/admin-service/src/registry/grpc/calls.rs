@@ -3,9 +3,9 @@
 use super::translate::{self, holder_from, purpose_from};
 use crate::registry::service::claims::Bid;
 use crate::registry::service::{Registry, discovery};
-use data_path::error::ServiceError;
-use fleet::grpc::translate::{cluster_from, limit_from, session_from};
-use fleet::service::{Result, Services};
+use frontend::error::ServiceError;
+use placement_service::grpc::translate::{cluster_from, limit_from, session_from};
+use placement_service::service::{Result, Services};
 use protocol::placement::v1::*;
 use registry::entity::RestartMode;
 use registry::entity::{Ack, Process};

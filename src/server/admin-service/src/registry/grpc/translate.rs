@@ -3,9 +3,9 @@
 use crate::registry::service::discovery;
 use crate::registry::service::filter::{self, Filter};
 use bytes::Bytes;
-use data_path::error::ServiceError;
-use data_path::raft::Caller;
-use fleet::service::names::{any_broker, broker_id};
+use frontend::error::ServiceError;
+use frontend::raft::Caller;
+use placement_service::service::names::{any_broker, broker_id};
 use protocol::placement::v1::{self, Kind, check, owner, receipt, restart};
 use registry::Event;
 use registry::entity::*;

@@ -5,14 +5,14 @@
 
 use super::translate;
 use crate::registry::service::filter::Filter;
-use data_path::error::ServiceError;
-use data_path::server::grpc::call::Call;
-use data_path::server::grpc::feed::{Source, feed};
-use data_path::server::grpc::streaming::Streamed;
+use frontend::error::ServiceError;
+use frontend::server::grpc::call::Call;
+use frontend::server::grpc::feed::{Source, feed};
+use frontend::server::grpc::streaming::Streamed;
 use protocol::placement::v1::{RegistryEvent, WatchRegistryResponse, registry_event};
 use registry::Event;
 use registry::entity::{ClusterId, Entry, Key, NodeId};
-use state::registry::{Follower, Part, Payload, RegistryFilter, RegistryReader};
+use state_machine::registry::{Follower, Part, Payload, RegistryFilter, RegistryReader};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;

@@ -6,11 +6,11 @@ use crate::placement::names::{Named, cluster, in_cluster};
 use ::registry::entity::RestartMode;
 use axum::Json;
 use axum::extract::{Request, State};
-use data_path::server::http::ApiError;
-use data_path::server::http::reference::{Api, Parameter, Values, about};
-use data_path::server::http::shared::Changed;
+use frontend::server::http::ApiError;
+use frontend::server::http::reference::{Api, Parameter, Values, about};
+use frontend::server::http::shared::Changed;
 use http::StatusCode;
-use rest::fleet::{Message, Start, Started, Stop};
+use rest_types::fleet::{Message, Start, Started, Stop};
 
 const HINT_PUBLISH: &str =
     "send {\"subject\": \"reload\", \"payload\": \"certificates\", \"timeout_ms\": 30000}";

@@ -10,18 +10,18 @@ use super::service::Registry;
 use super::service::filter::{Filter, Kind, name_of};
 use crate::placement::names::{Named, cluster, in_cluster};
 use crate::placement::{Shared, next_page};
-use ::fleet::service::names::ClusterName;
 use axum::Json;
 use axum::extract::State;
 use axum::response::IntoResponse;
-use data_path::error::ServiceError;
-use data_path::raft::last_known;
-use data_path::server::http::ApiError;
-use data_path::server::http::condition::etag;
-use data_path::server::http::decode::{AFTER, LIMIT, Query};
-use data_path::server::http::reference::{Api, Parameter, RouteDoc, Values, about};
+use frontend::error::ServiceError;
+use frontend::raft::last_known;
+use frontend::server::http::ApiError;
+use frontend::server::http::condition::etag;
+use frontend::server::http::decode::{AFTER, LIMIT, Query};
+use frontend::server::http::reference::{Api, Parameter, RouteDoc, Values, about};
 use http::Uri;
 use placement_model::unlogged::intents::{IntentKind, IntentState};
+use placement_service::service::names::ClusterName;
 use registry::entity::{Entry, Purpose};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -84,11 +84,11 @@ pub fn routes() -> Api<Shared> {
 /// Documents the response schema of a kind: one entry, or a list in the field `list`.
 fn with_schema(kind: Kind, about: RouteDoc, list: Option<&'static str>) -> RouteDoc {
     match kind {
-        Kind::Service => about.returns_one_or_page::<rest::services::ServiceView>(list),
+        Kind::Service => about.returns_one_or_page::<rest_types::services::ServiceView>(list),
         Kind::Counter => about.returns_one_or_page::<view::CounterView>(list),
-        Kind::Broadcast => about.returns_one_or_page::<rest::fleet::BroadcastView>(list),
-        Kind::Restart => about.returns_one_or_page::<rest::fleet::RestartView>(list),
-        _ => about.returns_one_or_page::<rest::claims::ClaimView>(list),
+        Kind::Broadcast => about.returns_one_or_page::<rest_types::fleet::BroadcastView>(list),
+        Kind::Restart => about.returns_one_or_page::<rest_types::fleet::RestartView>(list),
+        _ => about.returns_one_or_page::<rest_types::claims::ClaimView>(list),
     }
 }
 

@@ -1,12 +1,12 @@
 //! Registry entries as JSON. Fields are named as in `placement.v1`; what is unset there is null here.
 
-use data_path::lease::http as leases;
-use data_path::server::http::ApiError;
-use fleet::service::names::broker_id;
+use frontend::lease::http as leases;
+use frontend::server::http::ApiError;
+use placement_service::service::names::broker_id;
 use registry::entity::*;
-use rest::claims::{ClaimView, HolderView, IdentityView, OwnerView};
-use rest::fleet::{BroadcastView, FailureView, RestartView, ResultView};
-use rest::services::{CheckView, InstanceView, ProbeView, ServiceView};
+use rest_types::claims::{ClaimView, HolderView, IdentityView, OwnerView};
+use rest_types::fleet::{BroadcastView, FailureView, RestartView, ResultView};
+use rest_types::services::{CheckView, InstanceView, ProbeView, ServiceView};
 use serde::Serialize;
 use utoipa::ToSchema;
 

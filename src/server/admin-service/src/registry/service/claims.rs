@@ -2,10 +2,10 @@
 
 use super::Registry;
 use super::filter::Kind;
-use data_path::audit::Line;
-use data_path::error::{Outcome, ServiceError};
-use fleet::service::names::ClusterName;
-use fleet::service::{Result, Versioned};
+use frontend::audit::Line;
+use frontend::error::{Outcome, ServiceError};
+use placement_service::service::names::ClusterName;
+use placement_service::service::{Result, Versioned};
 use registry::entity::{Claim, Entry, EntryKey, Holder, Key, Millis, Purpose};
 use registry::{ClaimRequest, Command};
 use std::sync::Arc;

@@ -2,9 +2,9 @@
 
 use super::filter::{Filter, Kind, Page};
 use super::{Registry, or_default};
-use data_path::error::ServiceError;
-use fleet::service::names::ClusterName;
-use fleet::service::{Result, Versioned};
+use frontend::error::ServiceError;
+use placement_service::service::names::ClusterName;
+use placement_service::service::{Result, Versioned};
 use registry::entity::{Check, ClusterId, Entry, Health, Key, Probe};
 use registry::{Command, Registration};
 

@@ -1,9 +1,9 @@
 //! Registry filters and filtered pagination.
 
-use data_path::error::ServiceError;
+use frontend::error::ServiceError;
 use registry::entity::{ClusterId, Entry, EntryKey, Key, NodeId, Purpose};
 use registry::{Event, State};
-use state::registry::RegistryFilter;
+use state_machine::registry::RegistryFilter;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Bound;

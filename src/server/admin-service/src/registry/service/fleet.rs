@@ -1,10 +1,10 @@
 //! What concerns all brokers of a cluster: counters, broadcasts and rolling restarts.
 
 use super::{Registry, or_default};
-use data_path::audit::{audit_change, wording};
-use fleet::service::names::{ClusterName, SessionName, broker_id};
-use fleet::service::{Result, Versioned};
+use frontend::audit::{audit_change, wording};
 use placement_model::entity::{ClusterId, Liveness, NodeId, NodeKey};
+use placement_service::service::names::{ClusterName, SessionName, broker_id};
+use placement_service::service::{Result, Versioned};
 use registry::entity::{Ack, Millis, RestartMode};
 use registry::{Command, TIMEOUT_MAX};
 use std::time::Duration;

@@ -6,22 +6,22 @@ pub(crate) mod discovery;
 pub mod filter;
 pub mod fleet;
 
-use ::fleet::service::leader::Leader;
-use ::fleet::service::names::{ClusterName, missing};
-use ::fleet::service::store::Store;
-use ::fleet::service::{Result, Services, Versioned};
-use data_path::audit::audit_change;
-use data_path::error::ServiceError;
-use data_path::raft::Caller;
-use data_path::raft::reply::{FromReply, replies, typed};
 use filter::{Filter, Kind, Page};
+use frontend::audit::audit_change;
+use frontend::error::ServiceError;
+use frontend::raft::Caller;
+use frontend::raft::reply::{FromReply, replies, typed};
 use placement_model::Session;
 use placement_model::entity::NodeKey;
+use placement_service::service::leader::Leader;
+use placement_service::service::names::{ClusterName, missing};
+use placement_service::service::store::Store;
+use placement_service::service::{Result, Services, Versioned};
 use registry::entity::{Claim, ClusterId, Entry, EntryKey, Key, Owner};
 use registry::{Command, Reply};
-use state::machine;
-use state::placement::TAGGED_FORMAT;
-use state::registry::{RegistryReader, RegistryReply};
+use state_machine::machine;
+use state_machine::placement::TAGGED_FORMAT;
+use state_machine::registry::{RegistryReader, RegistryReply};
 use std::sync::Arc;
 
 /// Owns the conversions below.

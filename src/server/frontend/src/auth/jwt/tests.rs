@@ -7,7 +7,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ED25519};
 use serde_json::{Value, json};
 use sha2::Sha256;
-use state::auth::Author;
+use state_machine::auth::Author;
 use std::fs;
 use std::time::Duration;
 use tempfile::TempDir;

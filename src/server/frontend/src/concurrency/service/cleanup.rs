@@ -5,7 +5,7 @@ use crate::raft::Raft;
 use bytes::Bytes;
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use protocol::etcdserverpb::{Compare, LeaseRevokeRequest};
-use state::machine;
+use state_machine::machine;
 use std::sync::Arc;
 
 /// Proposes a cleanup command on drop, unless disarmed. Nothing waits for the reply: if the command is lost, the

@@ -12,9 +12,9 @@ use http::{HeaderName, HeaderValue, StatusCode, header};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use protocol::mvccpb;
 use protocol::placement::v1::{Consistency, Item, ListPrefixRequest};
-use rest::key::{Key, text};
+use rest_types::key::{Key, text};
 use serde::Serialize;
-use state::kv::Page;
+use state_machine::kv::Page;
 use utoipa::ToSchema;
 
 /// The bytes that are percent-encoded in a query.

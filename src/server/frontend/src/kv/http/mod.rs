@@ -61,7 +61,7 @@ const SHARD: Parameter = Parameter::new(
 
 const TTL: Parameter = Parameter::new(
     "ttl",
-    Values::Number(1, state::lease::TTL_MAX.cast_unsigned()),
+    Values::Number(1, state_machine::lease::TTL_MAX.cast_unsigned()),
     "Attaches the key to a new lease of this many seconds. Excludes `lease`.",
 );
 const LEASE: Parameter = Parameter::new(

@@ -18,8 +18,8 @@ use protocol::placement::v1::{
     ListPrefixRequest, ListPrefixResponse, PipelineRequest, PipelineResponse, SetRequest,
     SetResponse,
 };
-use state::auth::AccessRequest;
-use state::kv;
+use state_machine::auth::AccessRequest;
+use state_machine::kv;
 use std::sync::Arc;
 use storage::View;
 use tonic::{Request, Response, Status, Streaming};

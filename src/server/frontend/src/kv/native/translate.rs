@@ -16,9 +16,9 @@ use protocol::placement::v1::{
     Consistency, DeleteRequest, DeleteResponse, ExistsRequest, ExistsResponse, GetRequest,
     GetResponse, Item, ListPrefixRequest, ListPrefixResponse, SetRequest, SetResponse,
 };
-use state::kv::prefix_end;
-use state::kv::{self, PageRequest};
-use state::machine::{self, Reply};
+use state_machine::kv::prefix_end;
+use state_machine::kv::{self, PageRequest};
+use state_machine::machine::{self, Reply};
 
 /// Default keys per page.
 const PAGE_KEYS_DEFAULT: u32 = 1000;

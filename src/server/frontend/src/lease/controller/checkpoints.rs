@@ -3,8 +3,8 @@
 
 use super::Leases;
 use futures::future::BoxFuture;
-use state::lease::Checkpoint;
-use state::machine::{self, Reply};
+use state_machine::lease::Checkpoint;
+use state_machine::machine::{self, Reply};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

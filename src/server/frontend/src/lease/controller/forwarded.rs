@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use prost::Message;
 use protocol::placement::internal::v1::leases_told::{Deadline, Life as Wire, life::State};
 use protocol::placement::internal::v1::{LeasesAsked, LeasesTold};
-use state::lease::TimeToLive;
+use state_machine::lease::TimeToLive;
 use std::time::Duration;
 use tokio::time::timeout;
 

@@ -12,8 +12,8 @@ pub use forwarded::{decode_response, encode_request};
 
 use consensus::{Handle, ReadError, Role};
 use protocol::placement::internal::v1::LeaseRef;
-use state::lease::{LeaseReader, Renewal, TimeToLive};
-use state::machine::Reply;
+use state_machine::lease::{LeaseReader, Renewal, TimeToLive};
+use state_machine::machine::Reply;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

@@ -8,7 +8,7 @@ use crate::memory::Account;
 use crate::raft::Deadline;
 use crate::server::Frontend;
 use http::HeaderName;
-use state::auth::{ClusterAccess, Rule};
+use state_machine::auth::{ClusterAccess, Rule};
 use std::sync::Arc;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Response, Status};

@@ -31,7 +31,7 @@ use futures::FutureExt;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Version, header};
 use hyper::body::Incoming;
 use panics::{PanicGuardBody, catch_panic};
-use state::auth::{Rejection, Rule};
+use state_machine::auth::{Rejection, Rule};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll, ready};

@@ -2,7 +2,7 @@
 //! the REST operations that do the same. Metrics are labelled from it. Tests check it against the .proto files and the
 //! routes, and whatever is not listed requires `root`.
 
-use state::auth::{ClusterAccess, Rule};
+use state_machine::auth::{ClusterAccess, Rule};
 
 const PUBLIC: Rule = Rule::Public;
 const USER: Rule = Rule::User;

@@ -6,7 +6,7 @@ use crate::error::ServiceError;
 use crate::raft::{Caller, Deadline};
 use crate::tls::warnings::Warnings;
 use http::HeaderMap;
-use state::auth::{ClusterAccess, Rule};
+use state_machine::auth::{ClusterAccess, Rule};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;

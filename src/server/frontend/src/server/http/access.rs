@@ -10,8 +10,8 @@ use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, Method, StatusCode, header};
-use state::auth::Rejection;
-use state::auth::Rule;
+use state_machine::auth::Rejection;
+use state_machine::auth::Rule;
 use std::collections::HashMap;
 use std::sync::Arc;
 

@@ -107,7 +107,7 @@ impl fmt::Display for ApiError {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        let body = Json(rest::ErrorBody {
+        let body = Json(rest_types::ErrorBody {
             code: self.code.to_owned(),
             message: self.message.to_string(),
             hint: self.hint.to_string(),

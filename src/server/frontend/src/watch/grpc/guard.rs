@@ -3,8 +3,8 @@
 
 use crate::error::ServiceError;
 use crate::raft::Raft;
-use state::auth::{self, AccessRequest};
-use state::watch::{Batch, Rejection, Spec};
+use state_machine::auth::{self, AccessRequest};
+use state_machine::watch::{Batch, Rejection, Spec};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 

@@ -22,7 +22,7 @@ use protocol::etcdserverpb::watch_request::RequestUnion;
 use protocol::etcdserverpb::watch_server::Watch;
 use protocol::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use response::Responses;
-use state::watch::{Cause, End, Keys, Notice, Spec, Subscription};
+use state_machine::watch::{Cause, End, Keys, Notice, Spec, Subscription};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
@@ -214,7 +214,7 @@ impl Drop for WatchStream {
 }
 
 /// Converts a create request into a watcher specification.
-fn spec(create: WatchCreateRequest) -> Result<Spec, state::watch::Rejection> {
+fn spec(create: WatchCreateRequest) -> Result<Spec, state_machine::watch::Rejection> {
     let filters: Vec<FilterType> = create.filters().collect();
     Ok(Spec {
         keys: Keys::new(create.key, create.range_end)?,

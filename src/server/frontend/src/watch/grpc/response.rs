@@ -6,7 +6,7 @@ use crate::watch::hold_events;
 use bytes::Bytes;
 use protocol::WatchResponse;
 use protocol::etcdserverpb::ResponseHeader;
-use state::watch::{Batch, Cause, Notice, Rejection};
+use state_machine::watch::{Batch, Cause, Notice, Rejection};
 use std::collections::VecDeque;
 use std::sync::Arc;
 

@@ -14,8 +14,8 @@ use protocol::etcdserverpb::WatchRequest;
 use protocol::etcdserverpb::watch_request::RequestUnion;
 use protocol::etcdserverpb::watch_server::Watch;
 use protocol::etcdserverpb::watch_server::WatchServer;
-use state::auth;
-use state::watch::{End, Notice, Rejection};
+use state_machine::auth;
+use state_machine::watch::{End, Notice, Rejection};
 use std::sync::Arc;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
@@ -32,7 +32,7 @@ pub(crate) fn refused_watch(
     refusal: auth::Rejection,
     headers: &HeaderMap,
 ) -> Option<Routes> {
-    use state::auth::Rejection::{InvalidToken, OldRevision, PermissionDenied, UserEmpty};
+    use state_machine::auth::Rejection::{InvalidToken, OldRevision, PermissionDenied, UserEmpty};
     let is_in_stream = matches!(
         refusal,
         InvalidToken | OldRevision | PermissionDenied | UserEmpty

@@ -4,8 +4,8 @@ use placement_model::entity::ShardId;
 use placement_model::unlogged::consumers::{ConsumerActivity, LagStatuses, Setback, Setbacks};
 use placement_model::unlogged::offsets::Extents;
 use placement_model::{ConsumerGroup, Session, State};
-use rest::Open;
-use rest::consumers::{ConsumedShardView, ConsumerGroupView, ConsumerView, LagWarning};
+use rest_types::Open;
+use rest_types::consumers::{ConsumedShardView, ConsumerGroupView, ConsumerView, LagWarning};
 
 /// What only the Raft leader knows about consumer groups.
 #[derive(Default)]

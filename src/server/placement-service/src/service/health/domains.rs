@@ -2,7 +2,7 @@
 
 use placement_model::State;
 use placement_model::entity::{Domain, NodeKey, Shard, ShardId};
-use rest::health::DomainLoss;
+use rest_types::health::DomainLoss;
 use scheduler::{Availability, DownNodes};
 use std::collections::BTreeMap;
 

@@ -5,7 +5,7 @@ use crate::service::names::shard_name;
 use placement_model::State;
 use placement_model::entity::{ClusterId, Resource};
 use placement_model::unlogged::load::{Freshness, Summary};
-use rest::health::Problem;
+use rest_types::health::Problem;
 
 /// `summary` is the last sample of the cluster's load, if there is one.
 pub(super) fn problems(

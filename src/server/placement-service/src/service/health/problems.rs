@@ -2,12 +2,12 @@
 
 use super::Outages;
 use crate::service::names::shard_name;
-use broker_contract::labels::{FAILSAFE_LABEL, SERVES_WITHOUT_CENTER};
+use conventions::labels::{FAILSAFE_LABEL, SERVES_WITHOUT_CENTER};
 use placement_model::entity::{ClusterId, GroupId, Liveness, Node, NodeId, NodeKey, ShardId};
 use placement_model::unlogged::health::{Readiness, ShardCounts, ShardState, Unready};
 use placement_model::unlogged::intents::{Intent, IntentKind, IntentState};
 use placement_model::{State, counted};
-use rest::health::{Problem, Severity};
+use rest_types::health::{Problem, Severity};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum brokers listed in one message.

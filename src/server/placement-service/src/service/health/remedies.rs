@@ -1,11 +1,11 @@
 //! Makes the commands in a cluster's remedies work on that cluster, in a center that has several.
 
 use crate::service::names::full_name;
-use broker_contract::remedy::in_cluster;
+use conventions::remedy::in_cluster;
 use placement_model::State;
 use placement_model::entity::ClusterId;
 use placement_model::unlogged::intents::Intent;
-use rest::health::Report;
+use rest_types::health::Report;
 
 fn select<'a>(state: &State, cluster: ClusterId, texts: impl Iterator<Item = &'a mut String>) {
     let cluster = state

@@ -4,11 +4,11 @@ use super::problems::{NAMED_MAX, warning};
 use crate::service::ignored_settings;
 use crate::service::lost_groups::{self, LostGroups};
 use crate::service::redis_groups;
-use broker_contract::detail::{Direction, Warning};
+use conventions::detail::{Direction, Warning};
 use placement_model::entity::{ClusterId, NodeId, NodeKey};
 use placement_model::unlogged::health::Readiness;
 use placement_model::{State, counted};
-use rest::health::Problem;
+use rest_types::health::Problem;
 
 const BROKER_WARNING: &str = "broker_warning";
 

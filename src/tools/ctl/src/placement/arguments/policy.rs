@@ -2,7 +2,7 @@
 
 use clap::{Args, ValueEnum};
 use placement_model::entity;
-use rest::groups::PolicyPatch;
+use rest_types::groups::PolicyPatch;
 
 /// The replication and placement policy of a group.
 #[derive(Debug, Args)]

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::{ArgGroup, Args, Subcommand};
 use placement_model::entity::NodeId;
-use rest::consumers::ResetTarget;
+use rest_types::consumers::ResetTarget;
 
 use crate::times::TimeError;
 use crate::{Error, times};

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use rest::consumers::{ConsumerGroupView, ConsumerGroups, ConsumerView, MovedOffset, MovedOffsets};
+use rest_types::consumers::{
+    ConsumerGroupView, ConsumerGroups, ConsumerView, MovedOffset, MovedOffsets,
+};
 
 use crate::output::printable;
 use crate::tables::{cell, listed, listed_with};

@@ -4,7 +4,7 @@ use crate::Error;
 use crate::http::response::Response;
 use crate::placement::ClusterApi;
 use crate::tables::{Column, cell, listed};
-use rest::fleet::BroadcastView;
+use rest_types::fleet::BroadcastView;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 

@@ -5,8 +5,8 @@ use placement_model::entity::{
     Caps, ClusterId, ConfigScope, GroupId, Labels, NodeId, NodeKey, Policy,
 };
 use placement_model::{Command, ConfigChange, NewGroup, Registration, Session};
-use state::machine::{StateReaders, encode_placement, encode_registry};
-use state::placement::Interest;
+use state_machine::machine::{StateReaders, encode_placement, encode_registry};
+use state_machine::placement::Interest;
 
 const CLUSTER: ClusterId = ClusterId(1);
 const SCOPE: ConfigScope = ConfigScope {
@@ -95,7 +95,7 @@ fn restore_never_reissues_tokens_or_epochs() {
         let place = parent.path().join(format!("{node_id}-{attempt}"));
         let plan = Plan {
             node_id,
-            jump: state::bump::Jump {
+            jump: state_machine::bump::Jump {
                 attempt: NonZeroU8::new(attempt).expect("it counts from one"),
                 time_ms: None,
             },

@@ -8,7 +8,7 @@ use crate::error::ServiceError;
 use bytes::Bytes;
 use consensus::{Handle, ReadError};
 use protocol::etcdserverpb::RangeRequest;
-use state::machine::Reply;
+use state_machine::machine::Reply;
 use std::collections::HashMap;
 use std::pin::Pin;
 use std::task::{Context, Poll};

@@ -12,7 +12,7 @@ use http_body_util::{BodyStream, StreamBody};
 use prost::DecodeError;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use prost_reflect::{DescriptorPool, Kind, MessageDescriptor};
-use state::kv::Rejection;
+use state_machine::kv::Rejection;
 use std::sync::LazyLock;
 use tonic::Status;
 use tonic::body::Body;

@@ -6,7 +6,7 @@ use super::{Operation, Parameter, Values};
 use crate::VERSION;
 use http::Method;
 use serde_json::{Map, Value, json};
-use state::auth::{Rule, access_name};
+use state_machine::auth::{Rule, access_name};
 use std::collections::{BTreeMap, BTreeSet};
 
 const ABOUT: &str = "The REST API of a placement center: keys and values, shard placement and administration. \
@@ -107,7 +107,7 @@ const FAILURES: [(u16, &str, &str); 15] = [
 /// The whole document.
 pub fn write(operations: &[Operation]) -> Value {
     let mut schemas = Schemas::new();
-    let failure = refer::<rest::ErrorBody>(&mut schemas);
+    let failure = refer::<rest_types::ErrorBody>(&mut schemas);
     let mut paths: BTreeMap<String, Map<String, Value>> = BTreeMap::new();
     for operation in operations {
         for refer in &operation.about.types {

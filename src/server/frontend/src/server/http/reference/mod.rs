@@ -17,7 +17,7 @@ use axum::middleware::from_fn;
 use axum::routing::{MethodRouter, delete, get, patch, post, put};
 use bytes::Bytes;
 use http::{Method, header};
-use state::auth::Rule;
+use state_machine::auth::Rule;
 use std::sync::{Arc, LazyLock};
 
 /// The path of the document.
