@@ -1,5 +1,5 @@
-//! The top-level modules of the server, and those of the broker's core and runtime, import each other in one direction
-//! only. Tests may import anything.
+//! The top-level modules of the server and the agent, and those of the broker's core and runtime, import each other in
+//! one direction only. Tests may import anything.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,6 +60,21 @@ const BROKER_RUNTIME: Layers = Layers {
     ],
 };
 
+const AGENT: Layers = Layers {
+    folder: "src/tools/agent/src/",
+    root: "crate::",
+    rows: &[
+        &["model"],
+        &["core"],
+        &["system"],
+        &["redis"],
+        &["config"],
+        &["session"],
+        &["servers"],
+        &["lifecycle"],
+    ],
+};
+
 /// The runtime's types that the crate's root exports, each with its layer.
 const RUNTIME_EXPORTS: [(&str, &str); 6] = [
     ("Anywhere", "api"),
@@ -89,6 +104,11 @@ pub fn core_layers(tree: &Tree) -> Vec<Finding> {
         &BROKER_CORE,
         &imports(BROKER_CORE.folder, BROKER_CORE.root, sources(tree)),
     )
+}
+
+/// The same for the agent.
+pub fn agent_layers(tree: &Tree) -> Vec<Finding> {
+    layered(&AGENT, &imports(AGENT.folder, AGENT.root, sources(tree)))
 }
 
 /// The same for the broker's runtime, and also the cycles among the files of each of its layers.

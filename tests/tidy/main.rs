@@ -106,6 +106,11 @@ fn broker_runtime_imports_only_lower_layers() {
 }
 
 #[test]
+fn agent_imports_only_lower_layers() {
+    none(imports::agent_layers(&Tree::load()));
+}
+
+#[test]
 fn state_machines_are_pure() {
     // Its HashMap is only looked up by key, never iterated.
     let exempt = ["src/server/state-machine/src/kv/cache.rs"];

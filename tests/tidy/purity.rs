@@ -5,13 +5,14 @@ use crate::masked::Masked;
 use crate::source::is_test_file;
 
 /// Files and directories that must be pure.
-const PURE: [&str; 11] = [
+const PURE: [&str; 12] = [
     "src/broker/src/core",
     "src/tools/agent/src/core",
     "src/server/state-machine/src/kv/",
     "src/server/state-machine/src/machine",
     "src/raft/consensus/src/core",
     "src/placement-center/src/set/decide.rs",
+    "src/server/pods/src/surplus.rs",
     "src/placement/registry/src",
     "src/placement/planner/src",
     "src/placement/model/src",

@@ -20,7 +20,19 @@ const DIRECTION: &[(&str, &[&str])] = &[
             "placement-client",
         ],
     ),
-    ("broker-log", &["placement-client"]),
+    ("broker-log", &["host", "protocol"]),
+    ("pods", &["config"]),
+    (
+        "backup",
+        &[
+            "config",
+            "consensus",
+            "host",
+            "replica",
+            "state-machine",
+            "storage",
+        ],
+    ),
     ("storage", &[]),
     ("protocol", &[]),
     ("planner", &[]),
@@ -71,6 +83,7 @@ const DIRECTION: &[(&str, &[&str])] = &[
     (
         "admin-service",
         &[
+            "backup",
             "controller",
             "frontend",
             "placement-service",
@@ -80,7 +93,13 @@ const DIRECTION: &[(&str, &[&str])] = &[
     ),
     (
         "placement-center",
-        &["admin-service", "frontend", "placement-service"],
+        &[
+            "admin-service",
+            "backup",
+            "pods",
+            "frontend",
+            "placement-service",
+        ],
     ),
     (
         "state-machine",
@@ -95,10 +114,13 @@ const DIRECTION: &[(&str, &[&str])] = &[
     (
         "ctl",
         &[
+            "backup",
+            "config",
+            "pods",
+            "replica",
             "conventions",
             "host",
             "network",
-            "placement-center",
             "placement-client",
             "placement-model",
             "protocol",
@@ -106,10 +128,7 @@ const DIRECTION: &[(&str, &[&str])] = &[
             "state-machine",
         ],
     ),
-    (
-        "rest-types",
-        &["conventions", "placement-model", "planner", "state-machine"],
-    ),
+    ("rest-types", &["conventions", "placement-model", "planner"]),
     (
         "agent",
         &[
@@ -134,9 +153,11 @@ const DIRECTION: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// The further workspace crates that a crate may have only as dev-dependencies, for its simulation.
+/// The further workspace crates that a crate may have only as dev-dependencies.
 const FOR_TESTS: &[(&str, &[&str])] = &[
     ("agent", &["controller", "scheduler"]),
+    ("backup", &["placement-model", "protocol", "registry"]),
+    ("ctl", &["frontend"]),
     (
         "placement-broker",
         &["controller", "placement-model", "scheduler"],

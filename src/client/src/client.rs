@@ -9,6 +9,7 @@ use crate::retry::{self, RetryDecision, classify};
 use crate::{Error, Options};
 use attempt_errors::AttemptErrors;
 use protocol::etcdserverpb::auth_client::AuthClient;
+use protocol::metadata::REASON_METADATA;
 use std::fmt;
 use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -450,7 +451,7 @@ pub(crate) fn hung() -> Status {
 pub(crate) fn refused(status: &Status) -> Error {
     if status
         .metadata()
-        .get("placement-reason")
+        .get(REASON_METADATA)
         .is_some_and(|reason| reason == "deposed")
     {
         return Error::Deposed;

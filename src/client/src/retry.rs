@@ -1,14 +1,8 @@
 //! Classifies failed attempts. The only place that interprets gRPC statuses. Pure.
 
+use protocol::metadata::{LEADER_ADDRESS_METADATA, OUTCOME_METADATA, RETRY_METADATA};
 use std::error::Error as _;
 use tonic::{Code, ConnectError, Status};
-
-/// Metadata key: whether a failed request was applied.
-const OUTCOME: &str = "placement-outcome";
-/// Metadata key: whether a request that was not applied is worth retrying.
-const RETRY: &str = "placement-retry";
-/// Metadata key: the URL of the leader's gRPC API.
-const LEADER: &str = "placement-leader-address";
 
 /// How to proceed after a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +19,7 @@ pub(crate) enum RetryDecision {
 
 /// Classifies a status.
 pub(crate) fn classify(status: &Status) -> RetryDecision {
-    let outcome = status.metadata().get(OUTCOME);
+    let outcome = status.metadata().get(OUTCOME_METADATA);
     match outcome.and_then(|outcome| outcome.to_str().ok()) {
         Some("not-applied") => not_applied(status),
         Some(_) => RetryDecision::Unknown,
@@ -37,7 +31,11 @@ pub(crate) fn classify(status: &Status) -> RetryDecision {
 
 /// The URL of the leader, when the status names it.
 pub(crate) fn leader(status: &Status) -> Option<&str> {
-    status.metadata().get(LEADER)?.to_str().ok()
+    status
+        .metadata()
+        .get(LEADER_ADDRESS_METADATA)?
+        .to_str()
+        .ok()
 }
 
 /// The status's root cause, such as the OS error of a failed connection.
@@ -67,7 +65,11 @@ pub fn wants_login(text: &str) -> bool {
 
 /// Classifies a status that is marked as not applied.
 pub(crate) fn not_applied(status: &Status) -> RetryDecision {
-    match status.metadata().get(RETRY).map(|value| value.as_bytes()) {
+    match status
+        .metadata()
+        .get(RETRY_METADATA)
+        .map(|value| value.as_bytes())
+    {
         Some(b"yes") => RetryDecision::NotApplied,
         Some(b"after-login") => RetryDecision::LogInAgain,
         Some(b"no") => RetryDecision::Refused,
@@ -127,7 +129,7 @@ mod tests {
 
     fn status(code: Code, message: &str, outcome: &'static str) -> Status {
         let mut metadata = MetadataMap::new();
-        metadata.insert(OUTCOME, outcome.parse().expect("ascii"));
+        metadata.insert(OUTCOME_METADATA, outcome.parse().expect("ascii"));
         Status::with_metadata(code, message, metadata)
     }
 
@@ -146,7 +148,7 @@ mod tests {
             let mut status = status(Code::ResourceExhausted, text, "not-applied");
             status
                 .metadata_mut()
-                .insert(RETRY, retry.parse().expect("ascii"));
+                .insert(RETRY_METADATA, retry.parse().expect("ascii"));
             assert_eq!(classify(&status), expected, "{retry}");
         }
     }

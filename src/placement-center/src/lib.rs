@@ -1,4 +1,4 @@
-//! The server: wires the data path, the fleet's placement and the control plane together, and starts and stops a node.
+//! The server: wires the front end and the services of placement and administration together, and starts and stops a node.
 
 mod console;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -10,6 +10,6 @@ mod testing;
 #[cfg(test)]
 mod tests;
 
-pub use admin_service::{clock, logging, maintenance, members};
+pub use admin_service::logging;
 pub use config;
-pub use frontend::{VERSION, kv, tls};
+pub use frontend::{VERSION, tls};

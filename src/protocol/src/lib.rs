@@ -14,6 +14,8 @@
 #[doc(hidden)]
 pub mod codec;
 mod encoded;
+#[doc(hidden)]
+pub mod metadata;
 pub mod resource;
 mod secret;
 mod watch;

@@ -2,7 +2,7 @@
 //! control-flow variants and on the two conditions that need an operator: corruption and a full disk.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Result of a storage operation.
 pub type Result<T> = std::result::Result<T, Error>;
@@ -193,6 +193,19 @@ impl From<rocksdb::Error> for EngineError {
             rocksdb::ErrorKind::IOError => EngineError::Io(message),
             _ => EngineError::Other(message),
         }
+    }
+}
+
+/// Turns an [`std::io::Error`] into ours, naming the operation and the path.
+pub(crate) fn file_error(
+    operation: &'static str,
+    path: &Path,
+) -> impl FnOnce(std::io::Error) -> Error {
+    let path = path.to_path_buf();
+    move |source| Error::File {
+        operation,
+        path,
+        source,
     }
 }
 

@@ -6,7 +6,7 @@ mod stamp;
 pub(crate) use stamp::Stamper;
 
 use crate::data_dir::FormatFile;
-use crate::engine::{Change, Changes, Durability, Engine, EngineView};
+use crate::engine::{Change, Changes, Durability, Engine, EngineView, LOG_FAMILY};
 use crate::{Error, Family, Order, Result};
 use bytes::Bytes;
 use std::borrow::Cow;
@@ -14,8 +14,6 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Records, by index.
-pub(crate) const LOG_FAMILY: Family = Family("log");
 /// Named values, and the index the log starts at.
 pub(crate) const META_FAMILY: Family = Family("meta");
 pub(crate) const LOG_FAMILIES: &[Family] = &[LOG_FAMILY, META_FAMILY];

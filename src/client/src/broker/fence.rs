@@ -4,6 +4,7 @@ use super::Broker;
 use crate::{Client, Error, Operation, OperationResult, Txn, TxnResult};
 use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use protocol::metadata::{SESSION_METADATA, SHARD_METADATA};
 use protocol::placement::v1;
 use std::sync::Arc;
 use tonic::Status;
@@ -97,8 +98,8 @@ impl ShardWriter {
     /// Adds the fence to a request.
     pub(crate) fn fence(&self, metadata: &mut MetadataMap) -> Result<(), Status> {
         for (name, text) in [
-            ("placement-session", &*self.origin.session),
-            ("placement-shard", &*self.shard),
+            (SESSION_METADATA, &*self.origin.session),
+            (SHARD_METADATA, &*self.shard),
         ] {
             let value = metadata_value(text)
                 .map_err(|error| Status::invalid_argument(error.to_string()))?;

@@ -11,6 +11,7 @@ use crate::retry::{RetryDecision, classify};
 use crate::{Code, Error};
 use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
+use protocol::metadata::BROKER_EPOCH_METADATA;
 use protocol::placement::v1::{HeartbeatRequest, HeartbeatResponse, Session};
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -277,6 +278,6 @@ impl Heartbeater {
 
 /// The broker's epoch that a refusal names.
 fn current_epoch(status: &Status) -> Option<u64> {
-    let value = status.metadata().get("placement-broker-epoch")?;
+    let value = status.metadata().get(BROKER_EPOCH_METADATA)?;
     value.to_str().ok()?.parse().ok()
 }

@@ -6,6 +6,7 @@ use crate::Error;
 use crate::client::CallOptions;
 use crate::cluster::{IsrMember, ShardId, ShardLogEnd, placement};
 use bytes::Bytes;
+use protocol::metadata::SESSION_METADATA;
 use protocol::placement::v1::kv_service_client::KvServiceClient;
 use protocol::placement::v1::shard_service_client::ShardServiceClient;
 use protocol::placement::v1::{
@@ -372,7 +373,7 @@ impl Broker {
             |channel, mut request| {
                 request
                     .metadata_mut()
-                    .insert("placement-session", fence.clone());
+                    .insert(SESSION_METADATA, fence.clone());
                 async move { KvServiceClient::new(channel).set(request).await }
             },
         );

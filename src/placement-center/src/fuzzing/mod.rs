@@ -6,7 +6,7 @@ mod grpc;
 mod http;
 
 use admin_service::logging::fuzz_document;
-use admin_service::maintenance::backup::fuzz_file;
+use backup::fuzz_file;
 use bytes::Bytes;
 use config::settings::fuzz_settings;
 use consensus::{ApplyContext, StateMachine};

@@ -3,7 +3,8 @@
 use super::predecessor::Lookout;
 use super::tasks::Tasks;
 use admin_service::members::Cluster;
-use admin_service::members::formation::{self, FORMING};
+use admin_service::members::formation;
+use backup::FORMING;
 use config::Config;
 use frontend::raft::Raft;
 use replica::peer::Settings;

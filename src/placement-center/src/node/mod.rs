@@ -26,7 +26,6 @@ pub(crate) use bootstrap::peer_settings;
 pub use error::{NotAMember, NotReady, RunError, StartError, is_corruption};
 pub use listeners::{BindError, Listeners};
 pub use other_center::OtherCenter;
-pub use replica::peer::OTHER_CLUSTER;
 
 use admin_service::members::{Admin, Cluster};
 use admin_service::monitoring::log_level::LogLevel;

@@ -3,13 +3,13 @@
 use super::bootstrap::{self, ClusterOrigin};
 use super::error::StartError;
 use super::other_center::EvidenceFile;
-use admin_service::clock::unix_millis;
-use admin_service::members::formation::FORMING;
+use backup::FORMING;
 use config::{Config, PlacementConfig};
 use consensus::{Group, Handle, Priority};
 use frontend::lease::controller::Leases;
 use frontend::server::http;
 use frontend::tls::Tls;
+use host::clock::unix_millis;
 use placement_service::controller::Controller;
 use replica::peer;
 use replica::{Wire, wire};

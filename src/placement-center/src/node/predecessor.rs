@@ -8,7 +8,7 @@ use super::error::{NotAMember, StartError};
 use super::inquiry::has_quorum;
 use super::open::blocking;
 use super::other_center::{CONTACT_PAUSE, CONTACT_TIME};
-use admin_service::maintenance::backup::Series;
+use backup::Series;
 use config::Config;
 use consensus::Handle;
 use frontend::tls::Tls;

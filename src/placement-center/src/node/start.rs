@@ -15,7 +15,7 @@ use super::tasks::Tasks;
 use super::{Listeners, Node, admission, probes, replay};
 use admin_service::Http;
 use admin_service::dns;
-use admin_service::maintenance::backup::Schedule;
+use admin_service::maintenance::Schedule;
 use admin_service::maintenance::monitor::Monitor;
 use admin_service::members::Cluster;
 use admin_service::members::promotion::promote;

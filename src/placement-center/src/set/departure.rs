@@ -2,12 +2,14 @@
 //! the disruption budget, and deletes a ready pod even if one with a lower ordinal is down.
 
 use super::decide::{self, Intent, Need, StopTimer};
-use super::{Pod, SURVEY_INTERVAL, SetMember, WaitLog, is_surplus, notices};
+use super::{Pod, SURVEY_INTERVAL, SetMember, WaitLog, notices};
 use crate::node::inquiry::{Responder, ServerState};
 use crate::node::{Node, peer_settings};
 use admin_service::members::audit::audited;
 use admin_service::members::{Admin, Cluster, MemberRef};
 use futures::future::BoxFuture;
+use pods::notices::presences;
+use pods::surplus::{is_surplus, removable};
 use replica::peer::Settings;
 use std::sync::Arc;
 use tokio::time::{Instant, sleep};
@@ -116,7 +118,7 @@ impl SafeStop {
             .map(|member| member.peer_address.as_str())
             .filter(|address| is_surplus(&pod.set, count, address))
             .collect();
-        let due = decide::removable(&notices::presences(&surplus).await);
+        let due = removable(&presences(&surplus).await);
         for member in members.iter() {
             if due.contains(&member.peer_address.as_str()) {
                 let what = format!(

@@ -14,16 +14,14 @@ mod pod;
 mod restore;
 mod volume;
 
-pub use decide::{Presence, is_surplus, removable};
 pub use departure::SafeStop;
-pub use notices::presences;
 pub use pod::Pod;
 pub use restore::restore;
 
-use admin_service::clock::unix_seconds;
 use anyhow::{Context, Result, anyhow, ensure};
 use config::settings::check_writable;
 use config::{Config, SET_MEMBERS_MAX};
+use host::clock::unix_seconds;
 use std::time::Duration;
 use storage::DataDir;
 use volume::Volume;

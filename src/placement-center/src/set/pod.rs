@@ -3,10 +3,11 @@
 //! DNS is the one input that still changes for a terminating pod. Its variables and mounted files do not, and it has no
 //! access to the Kubernetes API.
 
-use super::decide::{self, Intent};
+use super::decide::Intent;
 use anyhow::{Context, Result, ensure};
 use config::{SET_MEMBERS_MAX, host_of};
 use dns_lookup::{AddrInfoHints, getaddrinfo};
+use pods::notices::METRICS_PORT;
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
@@ -18,7 +19,6 @@ use tokio::time::timeout;
 const GRPC_PORT: u16 = 8871;
 const PEER_PORT: u16 = 8872;
 const HTTP_PORT: u16 = 8971;
-pub(super) const METRICS_PORT: u16 = 8973;
 const LOOKUP_TIME: Duration = Duration::from_secs(3);
 
 /// The container's place in its set.
@@ -167,7 +167,7 @@ impl Pod {
 
     /// The chart's current `replicas`. The Service `SET-last` is an alias of the last pod.
     pub(super) async fn desired_count(&self) -> Option<usize> {
-        decide::ordinal(&self.set, &self.service("last").await?)?.checked_add(1)
+        pods::surplus::ordinal(&self.set, &self.service("last").await?)?.checked_add(1)
     }
 }
 

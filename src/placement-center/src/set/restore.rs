@@ -1,10 +1,10 @@
 //! `placement-member restore`: creates a container's data directory from a backup, beside the server that waits for it.
 
-use super::pod::METRICS_PORT;
 use super::volume::{Enrollment, Volume};
 use super::{Pod, SURVEY_INTERVAL, new_id, notices};
 use anyhow::{Context, Result, ensure};
 use http::StatusCode;
+use pods::notices::METRICS_PORT;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io;
@@ -36,7 +36,8 @@ pub async fn restore(pod: &Pod, flags: &[OsString]) -> Result<ExitStatus> {
             pod.ordinal
         );
         // The server asks the others, because only it has the flags that may name the token and the certificates.
-        let reason = match notices::get("127.0.0.1", METRICS_PORT, notices::RESTORABLE).await {
+        let reason = match pods::notices::get("127.0.0.1", METRICS_PORT, notices::RESTORABLE).await
+        {
             Some((StatusCode::OK, _)) => break,
             Some((_, reason)) => reason,
             None => "`placement-member run` does not respond in this container".to_owned(),

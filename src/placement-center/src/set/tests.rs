@@ -1,4 +1,5 @@
 use super::decide::*;
+use pods::surplus::{Presence, is_surplus, removable};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;

@@ -3,7 +3,7 @@
 use crate::testing::audit::{is_recorded, record};
 use crate::testing::node::TestNode;
 use crate::testing::*;
-use admin_service::maintenance::backup::file::Reader;
+use backup::file::Reader;
 use protocol::etcdserverpb::downgrade_request::DowngradeAction;
 use protocol::etcdserverpb::*;
 use tonic::Code;

@@ -8,7 +8,7 @@ use crate::availability::DownNodes;
 use crate::checkers::plans::first_obstacle;
 use crate::disruption::stop_blocker;
 use crate::load::Figures;
-use crate::stability::is_stable;
+use crate::steady::is_stable;
 use crate::targets::Targets;
 use blockers::Blocker;
 use placement_model::constraints::{Candidate, Duty};

@@ -25,6 +25,7 @@ mod revert;
 mod setting_checks;
 mod simulate;
 mod stability;
+mod steady;
 mod strays;
 mod targets;
 

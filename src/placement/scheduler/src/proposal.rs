@@ -6,7 +6,7 @@ use placement_model::constraints::{planner_cap, planner_node, racks, racks_of};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::load::Figures;
-use crate::targets::{Obstacle, Targets};
+use crate::targets::{Obstacle, Targets, copies};
 use placement_model::constraints::{Candidate, Duty, Spare};
 use placement_model::entity::*;
 use placement_model::{MOVES_MAX, NewPlan, Rejection, State};
@@ -325,14 +325,6 @@ pub fn omitted_moves(plan: &planner::Solution) -> usize {
     };
     let moves = plan.moves.iter().filter(is_proposed).count();
     moves.saturating_sub(MOVES_MAX)
-}
-
-/// Number of moves that copy data.
-pub(crate) fn copies(moves: &[Move]) -> u64 {
-    let copies = moves
-        .iter()
-        .filter(|part| matches!(part, Move::Replica { .. }));
-    copies.count() as u64
 }
 
 /// Closes a broker of the planner to what the filters rule out. `has_preferred`: the group's zones can be kept.

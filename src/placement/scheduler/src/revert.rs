@@ -1,6 +1,6 @@
 //! Builds the plan that undoes a finished plan.
 
-use crate::proposal::copies;
+use crate::targets::copies;
 use placement_model::entity::*;
 use placement_model::{MOVES_MAX, Missing, NewPlan, Rejection, State};
 use std::collections::{BTreeMap, BTreeSet};

@@ -5,19 +5,15 @@
 use crate::checkers::{Observations, moves};
 use crate::load::Figures;
 use crate::proposal::PlannerInput;
+use crate::steady::{STABLE_PERIOD, is_stable};
 use crate::targets::Targets;
 use placement_model::entity::*;
 use placement_model::{NewPlan, NodeEntry, NodeLoad, State};
 use planner::{self, Motive};
 use std::collections::BTreeSet;
 
-/// How long the brokers must be stable before a rebalance.
-const STABLE_PERIOD: Millis = 10_000;
 /// How long unstable brokers can delay the balancing of assignment groups among the others.
 pub const OWNERS_WAIT_MAX: Millis = 2 * STABLE_PERIOD;
-
-/// Percentage of a broker's replicas that must be in sync before it counts as recovered.
-const RECOVERED_PERCENT: u64 = 99;
 
 /// The layout and loads of a cluster. While they are unchanged, planning again gives the same result.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -137,23 +133,5 @@ impl PlannerInput {
             return None;
         }
         self.proposal(&plan)
-    }
-}
-
-/// Whether the broker is serving steadily, or has been down so long that it is no longer expected back.
-pub(crate) fn is_stable(entry: &NodeEntry, cluster: &Cluster, now: Millis) -> bool {
-    let NodeEntry { node, node_load } = entry;
-    let age = now.saturating_sub(node.since);
-    let waited = age >= cluster.limits.replace_after;
-    match node.liveness {
-        Liveness::Serving => {
-            let (in_sync, replicas) = (u64::from(node_load.in_sync), u64::from(node_load.replicas));
-            let is_back = waited || in_sync * 100 >= replicas * RECOVERED_PERCENT;
-            age >= STABLE_PERIOD && is_back && !node.stopping && node.maintenance.is_none()
-        }
-        Liveness::Registered | Liveness::Fenced => {
-            node_load.replicas == 0 || waited && node.maintenance.is_none()
-        }
-        Liveness::Removed => true,
     }
 }

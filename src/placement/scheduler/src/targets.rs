@@ -7,7 +7,6 @@
 
 use crate::hosts;
 use crate::load::{BUSY, Figures, Ledger, PERCENT, Unknown};
-use crate::proposal::copies;
 use placement_model::constraints::{Candidate, Duty, Rank, TargetCheck, Usage};
 use placement_model::entity::*;
 use placement_model::{Constraint, NewPlan, NodeEntry, State, mutant};
@@ -407,4 +406,12 @@ pub(crate) fn has_capacity(usage: &Usage, state: &State, cluster: ClusterId) -> 
         candidate.if_need_be().passes(Duty::Replica)
             && usage.exceeded(state, cluster, None, to).is_none()
     })
+}
+
+/// Number of moves that copy data.
+pub(crate) fn copies(moves: &[Move]) -> u64 {
+    let copies = moves
+        .iter()
+        .filter(|part| matches!(part, Move::Replica { .. }));
+    copies.count() as u64
 }

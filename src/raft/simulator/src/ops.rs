@@ -2,7 +2,6 @@
 
 use crate::queue::Micros;
 use crate::workload::Request;
-use crate::world::Run;
 use consensus::core::Position;
 use protocol::etcdserverpb::RangeResponse;
 use state_machine::kv::Rejection;
@@ -62,4 +61,11 @@ pub(crate) struct Op {
     pub(crate) done: bool,
     /// A node reported it as not applied.
     pub(crate) refused: bool,
+}
+
+/// One run of one node. Events of an earlier run are ignored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Run {
+    pub(crate) node: usize,
+    pub(crate) boot: u64,
 }

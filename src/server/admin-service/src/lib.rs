@@ -9,7 +9,6 @@
 )]
 
 pub mod auth;
-pub mod clock;
 pub mod dns;
 pub mod logging;
 pub mod maintenance;

@@ -2,7 +2,7 @@
 
 use crate::Open;
 use serde::{Deserialize, Serialize};
-use state_machine::integrity::{Alarm, Integrity, StateHash};
+use std::fmt;
 use utoipa::ToSchema;
 
 /// A member's role in the Raft group.
@@ -144,6 +144,34 @@ pub struct NodeStatus {
     pub stall: Option<String>,
 }
 
+impl NodeStatus {
+    /// The entry of `features` while clients' writes wait for a new set to form.
+    pub const FORMING: &str = "forming";
+    /// The entry of `features` while the member admits peers without a secret.
+    pub const OPEN_PEER_PORT: &str = "open-peer-port";
+    /// The entry of `features` while authentication is disabled although the member has a `set.admin`.
+    pub const LACKS_LOGINS: &str = "lacks-logins";
+
+    /// Whether the member makes clients' writes wait.
+    pub fn is_forming(&self) -> bool {
+        self.lists(Self::FORMING)
+    }
+
+    /// Whether the member admits peers without a secret.
+    pub fn has_open_peer_port(&self) -> bool {
+        self.lists(Self::OPEN_PEER_PORT)
+    }
+
+    /// Whether the member is configured for logins, which are off.
+    pub fn lacks_logins(&self) -> bool {
+        self.lists(Self::LACKS_LOGINS)
+    }
+
+    fn lists(&self, feature: &str) -> bool {
+        self.features.iter().any(|name| name == feature)
+    }
+}
+
 /// What a connected link reports as its protocol.
 pub const LINK_PROTOCOL: &str = "grpc";
 
@@ -239,12 +267,41 @@ pub struct IntegrityView {
     pub alarms: Vec<Open<Alarm>>,
 }
 
-impl From<Integrity> for IntegrityView {
-    fn from(integrity: Integrity) -> Self {
-        IntegrityView {
-            corruption: integrity.corruption,
-            state_hash: integrity.state_hash,
-            alarms: integrity.alarms.into_iter().map(Into::into).collect(),
-        }
+/// A hash of keys, history, leases, users, placement and registry; equal on all members at the same index.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StateHash {
+    /// The applied log index that it was computed at.
+    pub index: u64,
+    /// 16 hexadecimal digits.
+    pub hash: String,
+}
+
+/// What an alarm reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum AlarmKind {
+    /// All members refuse writes that grow the store.
+    Nospace,
+    /// The member refuses client requests.
+    Corrupt,
+}
+
+/// An active alarm.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Alarm {
+    /// The member it is about; 0 for all members.
+    pub member_id: u64,
+    /// What it reports.
+    pub kind: AlarmKind,
+}
+
+/// The text that etcd's tools print for an alarm.
+impl fmt::Display for Alarm {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kind = match self.kind {
+            AlarmKind::Nospace => "NOSPACE",
+            AlarmKind::Corrupt => "CORRUPT",
+        };
+        write!(f, "memberID:{} alarm:{kind}", self.member_id)
     }
 }

@@ -4,8 +4,8 @@
 mod inspect;
 mod relocate;
 
-use super::file_error;
 use super::format::{self, FormatFile};
+use crate::error::file_error;
 use crate::{Error, Result};
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError};
 use std::io::Write;

@@ -4,8 +4,8 @@
 //! A directory starts at the first format, and is raised just before it receives a record of a later one. Until then an
 //! older release can open it.
 
-use super::file_error;
 use super::files::{create_durably, may_precede_format, sync_dir};
+use crate::error::file_error;
 use crate::{Error, Result};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};

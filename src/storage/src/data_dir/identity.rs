@@ -4,9 +4,9 @@
 //! Two slots are written alternately, each with a sequence number and a checksum, and the newest intact one wins. A
 //! crash during a write leaves the other slot intact.
 
-use super::file_error;
 use super::files::create_durably;
 use crate::engine::IdentityDevice;
+use crate::error::file_error;
 use crate::{Error, Result};
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;

@@ -1,8 +1,8 @@
 //! Empty files in a data directory, whose presence records a fact about it across restarts.
 
-use super::file_error;
 use super::files::{create_durably, sync_dir};
 use crate::Result;
+use crate::error::file_error;
 use std::fs;
 use std::path::Path;
 

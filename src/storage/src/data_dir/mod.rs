@@ -24,7 +24,7 @@ pub use marker::Marker;
 use crate::engine::{Engine, IdentityDevice, MemoryStateDir, Profile, block_cache};
 use crate::log_store::{LOG_FAMILIES, Stamper};
 use crate::state::{APPLIED_FAMILY, StateDir};
-use crate::{Error, Family, LogStore, Result, StateStore, StateWriter};
+use crate::{Family, LogStore, Result, StateStore, StateWriter};
 use bytes::Bytes;
 use identity::IdentityFile;
 use std::fs::File;
@@ -155,19 +155,6 @@ impl Stores {
             writer,
             conf_state,
         })
-    }
-}
-
-/// Turns an [`std::io::Error`] into ours, naming the operation and the path.
-pub(crate) fn file_error(
-    operation: &'static str,
-    path: &Path,
-) -> impl FnOnce(std::io::Error) -> Error {
-    let path = path.to_path_buf();
-    move |source| Error::File {
-        operation,
-        path,
-        source,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::identity::IdentityFile;
 use super::*;
+use crate::Error;
 use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

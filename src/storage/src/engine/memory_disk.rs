@@ -9,7 +9,7 @@ pub(crate) use devices::{IdentityDevice, MemoryMarker, MemoryStateDir};
 
 use super::journal::{Batch, Journal};
 use super::memory::{Image, MemoryEngine};
-use super::memory_wal::Wal;
+use super::memory_wal::{Wal, next_random};
 use super::{Change, Engine};
 use crate::data_dir::{DataDir, Stores};
 use crate::error::EngineError;
@@ -360,13 +360,4 @@ fn overwrite(file: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
         file.resize(end, 0);
     }
     file[offset..end].copy_from_slice(bytes);
-}
-
-/// SplitMix64: small, seedable, the same on every machine.
-pub(super) fn next_random(state: &mut u64) -> u64 {
-    *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let mut z = *state;
-    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
 }

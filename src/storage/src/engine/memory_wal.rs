@@ -3,7 +3,6 @@
 
 use super::journal::{Batch, Write};
 use super::memory::Image;
-use super::memory_disk::next_random;
 use crate::log_store::LOG_FAMILIES;
 use std::sync::Arc;
 
@@ -71,4 +70,13 @@ impl Wal {
         });
         Some(corrupt)
     }
+}
+
+/// SplitMix64: small, seedable, the same on every machine.
+pub(super) fn next_random(state: &mut u64) -> u64 {
+    *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+    let mut z = *state;
+    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    z ^ (z >> 31)
 }

@@ -25,6 +25,9 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+/// Records, by index.
+pub(crate) const LOG_FAMILY: Family = Family("log");
+
 /// What a write survives once it has returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Durability {

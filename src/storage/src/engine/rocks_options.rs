@@ -2,8 +2,8 @@
 //! state (never synced, replayed from the log).
 
 use super::Cache;
+use super::LOG_FAMILY;
 use crate::Family;
-use crate::log_store::LOG_FAMILY;
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, DBCompressionType, DBRecoveryMode, LogLevel, Options,
 };

@@ -10,10 +10,10 @@
 //! prefix is random and never leaves the directory, so a stored value cannot pass for a stamp.
 
 use super::{LOG_FAMILIES, META_FAMILY, seal, unseal};
-use crate::data_dir::file_error;
 use crate::engine::{
     Cache, Change, Changes, Durability, Engine, MemoryMarker, Profile, RocksEngine,
 };
+use crate::error::file_error;
 use crate::{Error, Result};
 use std::borrow::Cow;
 use std::collections::BTreeSet;

@@ -1,9 +1,9 @@
 //! The directories of the state, by generation. A member starts with generation 0, and each installed snapshot gets the
 //! next number. The log records the current generation; all others are leftovers.
 
-use crate::data_dir::file_error;
 use crate::data_dir::files::create_private_dir;
 use crate::engine::{Cache, Engine, MemoryStateDir, Profile, RocksEngine};
+use crate::error::file_error;
 use crate::{Family, Result};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

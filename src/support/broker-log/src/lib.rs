@@ -16,7 +16,7 @@ pub mod private;
 pub mod producer_table;
 pub mod storage;
 
-use placement_client::cluster::ShardId;
+use protocol::placement::v1::ShardId;
 
 pub use batch::{Appended, NewBatch, Sequence, StoredBatch};
 pub use compaction::CompactionMarks;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use placement_client::broker::DataDirectory;
+use host::identity::IdentityFile;
 
 use crate::batch::Header;
 use crate::{CompactionMarks, ProducerTable, ShardId};
@@ -380,7 +380,7 @@ pub fn is_full(error: &io::Error) -> bool {
 pub struct Directory {
     path: PathBuf,
     #[doc(hidden)]
-    pub identity: DataDirectory,
+    pub identity: Arc<IdentityFile>,
 }
 
 impl Directory {
@@ -399,7 +399,7 @@ impl Directory {
             .skip(1)
             .take(missing)
             .try_for_each(sync_path)?;
-        let identity = DataDirectory::open(&path).map_err(io::Error::other)?;
+        let identity = Arc::new(IdentityFile::open(&path).map_err(io::Error::other)?);
         Ok(Directory { path, identity })
     }
 

@@ -1,9 +1,10 @@
 //! The command line, including the hidden commands that start and end processes.
 
 use crate::config::{Config, Overrides, WITHOUT_FILE};
-use crate::error::Error;
-use crate::guard::supervise;
-use crate::{leftovers, lifecycle, logger, process};
+use crate::lifecycle;
+use crate::model::error::Error;
+use crate::system::guard::supervise;
+use crate::system::{leftovers, logger, process};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};

@@ -2,19 +2,22 @@
 
 mod admission;
 mod checks;
+pub(crate) mod guarded;
+pub(crate) mod hooks;
 mod labels;
-pub mod lenient;
 mod overrides;
-mod timing;
 
-use crate::assignment::FAILSAFE_LABEL;
 use crate::core::{Settings, Supervision};
-use crate::error::Error;
-use crate::hook::{Hook, Kind};
-use crate::ports::Ports;
+use crate::model::assignment::FAILSAFE_LABEL;
+use crate::model::error::Error;
+use crate::model::hook::Kind;
+pub use crate::model::timing::Timing;
+use crate::model::values::Values;
+use crate::model::{FILE_BYTES_MAX, lenient};
 use crate::redis;
-use crate::values::Values;
+use crate::system::ports::Ports;
 use conventions::labels::ENFORCES_MIN_ISR;
+use hooks::Hook;
 use host::{encoding, spelling};
 pub use overrides::Overrides;
 use placement_client::broker::Registration;
@@ -28,13 +31,9 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
-pub use timing::Timing;
 
 /// Deadline of a call to the center. Until it has passed, an unanswered call may still take effect.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Of the configuration, certificates and passwords.
-pub const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// Stands for the file in messages, if there is none.
 pub const WITHOUT_FILE: &str = "the command line";
@@ -252,7 +251,7 @@ impl Config {
         options.sentinel.listen = sentinel_listen.or(options.sentinel.listen);
         if let Some(listen) = options.sentinel.listen {
             self.labels.insert(
-                redis::sentinel::PORT_LABEL.to_owned(),
+                redis::SENTINEL_PORT_LABEL.to_owned(),
                 listen.port().to_string(),
             );
         } else if options.sentinel.tls || options.sentinel.password_file.is_some() {
@@ -260,7 +259,14 @@ impl Config {
                            Redis's own password and TLS are in redis.conf";
             self.ignored.push(mistake.to_owned());
         }
-        let driver = Rc::new(redis::Driver::new(options, address, self)?);
+        let site = redis::Site {
+            address,
+            data: &self.data,
+            directory: &self.directory,
+            owner: self.user.as_deref(),
+            keep_roles: self.keep_roles,
+        };
+        let driver = Rc::new(redis::Driver::new(options, site)?);
         if driver.enforces_min_isr {
             self.labels
                 .insert(ENFORCES_MIN_ISR.to_owned(), true.to_string());

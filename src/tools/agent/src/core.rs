@@ -14,12 +14,12 @@ pub use messages::*;
 pub use reports::{Condition, LeaderReport, Role};
 pub use shard::Shard;
 
-use crate::assignment::{Assignment, ShardName};
-use crate::clock::Time;
-use crate::config::Timing;
-use crate::hook::Kind;
-use crate::records::Record;
-use crate::status::Sample;
+use crate::model::assignment::Record;
+use crate::model::assignment::{Assignment, ShardName};
+use crate::model::clock::Time;
+use crate::model::hook::Kind;
+use crate::model::sample::Sample;
+use crate::model::timing::Timing;
 use placement_client::cluster::IsrMember;
 use program::Program;
 use shard::Step;

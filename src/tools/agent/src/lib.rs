@@ -7,8 +7,18 @@
 //! 2. The center learns that a shard was given up only when it no longer counts as led, or the program is frozen.
 //! 3. While any shard counts as led, a separate process kills or freezes the program when the lease ends (`guard`).
 //!
-//! `core` makes the decisions. `session` feeds it and carries them out, and `lifecycle` starts one session after
-//! another.
+//! Each module may use those below it, which `tests/tidy` checks:
+//!
+//! | Module | Responsibility |
+//! |---|---|
+//! | `cli`, `lifecycle` | Start one session after another. |
+//! | `servers` | Answer on the agent's own ports. |
+//! | `session` | Feeds the core for one registration, and carries out its decisions. |
+//! | `config` | Reads the agent's file, and builds the driver. |
+//! | `redis` | The driver for Redis. The layers above reach it through `Driver`. |
+//! | `system` | Processes, guards and signals. |
+//! | `core` | Makes the decisions, without I/O. |
+//! | `model` | Plain data. |
 //!
 //! The shards are driven on one thread, so state does not change between two `await`s. What keeps the lease never waits
 //! for that thread: the client's heartbeats run on the runtime's workers, and `lease` passes renewals on to the guards.
@@ -17,41 +27,12 @@
 
 mod cli;
 mod config;
-
-mod leftovers;
-mod lifecycle;
-mod scratch;
-mod session;
-mod signals;
-
-mod assignment;
 mod core;
-mod reports;
-mod slot;
-
-mod endpoint;
-mod fleet;
-mod group_settings;
-mod health;
-mod lease;
-mod load;
-mod meter;
-mod ports;
-mod program;
-mod records;
+mod lifecycle;
+mod model;
 mod redis;
-mod saving;
-mod status;
-
-mod guard;
-mod hook;
-mod pacing;
-mod process;
-mod values;
-
-mod backoff;
-mod clock;
-mod error;
-mod logger;
+mod servers;
+mod session;
+mod system;
 
 pub use cli::run;

@@ -3,26 +3,26 @@
 //! A program that restarts may have lost data, so each of its runs registers as a new incarnation. The center then
 //! takes it out of every ISR until it has caught up.
 
+mod scratch;
 mod startup;
 
 pub use startup::step_down;
 
-use crate::backoff::Backoff;
 use crate::config::Config;
 use crate::core::{Event, Fate, ProgramEvent};
-use crate::endpoint::{self, Published};
-use crate::error::{Error, Failure};
-use crate::fleet;
-use crate::health;
-use crate::lease::TICK;
-use crate::process;
-use crate::program::{Grace, Program};
-use crate::records::Records;
-use crate::redis::sentinel;
-use crate::reports;
-use crate::scratch;
+use crate::model::backoff::Backoff;
+use crate::model::error::{Error, Failure};
+use crate::servers::endpoint::{self, Published};
+use crate::servers::health;
+use crate::servers::sentinel;
 use crate::session::Session;
-use crate::signals::Signals;
+use crate::session::fleet;
+use crate::session::program::{Grace, Program};
+use crate::session::reports;
+use crate::system::lease::TICK;
+use crate::system::process;
+use crate::system::records::Records;
+use crate::system::signals::Signals;
 use futures::FutureExt;
 use placement_client::Client;
 use placement_client::broker::{DataDirectory, ShutdownEnd};

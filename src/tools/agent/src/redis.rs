@@ -1,6 +1,7 @@
 //! The driver for Redis and Valkey: the hooks of `docs/guides/redis.md`, over one connection that stays open. It reads
 //! and writes no key, so it also works at `maxmemory` and `maxclients`.
 
+pub(crate) mod access;
 mod append_only;
 mod conf;
 mod connection;
@@ -10,14 +11,12 @@ mod launch;
 mod marks;
 mod min_replicas;
 mod persistence;
-pub mod sentinel;
 
 pub use launch::Options;
 
-use crate::clock::{self, Time};
-use crate::config::Config;
-use crate::hook::{Cause, Kind};
-use crate::values::Values;
+use crate::model::clock::{self, Time};
+use crate::model::hook::{Cause, Kind};
+use crate::model::values::Values;
 use append_only::Upkeep;
 use connection::{Connection, Refusal};
 use conventions::bound::Bound;
@@ -26,8 +25,12 @@ use info::Info;
 use launch::{Launch, Source};
 use serde_json::{Map, Value, json};
 use std::cell::{Cell, RefCell};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The label in which a broker publishes the port on which it answers.
+pub const SENTINEL_PORT_LABEL: &str = "sentinel-port";
 
 /// The default of `lag_ms`. A replica acknowledges once a second.
 pub const LAG_DEFAULT: Duration = Duration::from_secs(4);
@@ -58,12 +61,25 @@ pub struct Driver {
     cpu: Cell<Option<(Time, f64, f64)>>,
 }
 
+/// What the driver needs of the agent's configuration, apart from its own section.
+#[derive(Clone, Copy, Debug)]
+pub struct Site<'a> {
+    /// Where clients reach the server.
+    pub address: &'a str,
+    pub data: &'a Path,
+    /// The directory of the agent's file, from which relative paths start.
+    pub directory: &'a Path,
+    /// The system user that runs the server.
+    pub owner: Option<&'a str>,
+    pub keep_roles: bool,
+}
+
 impl Driver {
-    pub fn new(options: Options, address: &str, config: &Config) -> Result<Driver, String> {
-        let launch = Arc::new(Launch::new(options, address, config)?);
-        let (epochs_file, checkpoint) = epochs::File::open(&config.data);
+    pub fn new(options: Options, site: Site<'_>) -> Result<Driver, String> {
+        let launch = Arc::new(Launch::new(options, site)?);
+        let (epochs_file, checkpoint) = epochs::File::open(site.data);
         Ok(Driver {
-            enforces_min_isr: !config.keep_roles && launch.may_config(&launch.conf()?, "set"),
+            enforces_min_isr: !site.keep_roles && launch.may_config(&launch.conf()?, "set"),
             connection: Connection::new(launch.clone()),
             epochs: RefCell::new(Epochs::new(checkpoint)),
             epochs_file,
@@ -295,12 +311,12 @@ impl Driver {
 }
 
 /// The host, without the brackets of IPv6, and the port.
-fn split_address(address: &str) -> (&str, &str) {
+pub(crate) fn split_address(address: &str) -> (&str, &str) {
     let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
     (host.trim_matches(['[', ']']), port)
 }
 
-fn join_address(host: &str, port: &str) -> String {
+pub(crate) fn join_address(host: &str, port: &str) -> String {
     if host.contains(':') {
         format!("[{host}]:{port}")
     } else {

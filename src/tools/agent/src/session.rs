@@ -1,27 +1,35 @@
 //! One registration: feeds the core with the assignments, the status and the time, and carries out its actions.
 
-use crate::assignment::{Assignment, ShardName};
-use crate::clock;
+pub(crate) mod call;
+pub(crate) mod fleet;
+mod group_settings;
+mod load;
+pub(crate) mod program;
+pub(crate) mod reports;
+mod slot;
+pub(crate) mod status;
+
 use crate::config::Config;
 use crate::core::{
     Action, Condition, Core, Event, Fate, Held, Level, ProgramEvent, Shard, ShardAction,
     ShardEvent, Task,
 };
-use crate::error::Failure;
-use crate::fleet::{self, BrokerConfig};
-use crate::group_settings::{self, GroupSettings};
-use crate::hook::Kind;
-use crate::lease::{Lease, TICK};
-use crate::pacing::{Pacer, Turn};
-use crate::program::Program;
-use crate::records::Records;
-use crate::slot::Slot;
-use crate::status::{self, Sample};
-use crate::{load, reports};
+use crate::model::assignment::{Assignment, ShardName};
+use crate::model::clock;
+use crate::model::error::Failure;
+use crate::model::hook::Kind;
+use crate::model::sample::Sample;
+use crate::system::lease::{Lease, TICK};
+use crate::system::pacing::{Pacer, Turn};
+use crate::system::records::Records;
+use fleet::BrokerConfig;
 use futures::FutureExt;
+use group_settings::GroupSettings;
 use placement_client::broker::Broker;
 use placement_client::cluster::ShardLogEnd;
+use program::Program;
 use rustix::process::Pid;
+use slot::Slot;
 use std::cell::{Ref, RefCell};
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;

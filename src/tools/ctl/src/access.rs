@@ -8,9 +8,9 @@ use rest_types::clusters::{ClusterView, Clusters};
 use super::Error;
 use super::http::Client;
 use super::output::{Output, notify, table};
-use super::placement::cluster_path;
 use super::prompt::confirmed;
 use super::user::arguments::AccessCommand;
+use crate::api_paths::cluster_path;
 use crate::http::response::Response;
 use crate::tables::cell;
 

@@ -1,23 +1,20 @@
 //! The command line of `placement-ctl`.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::num::{NonZeroU8, NonZeroUsize};
-use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
-use bytes::Bytes;
-use clap::builder::{OsStringValueParser, PathBufValueParser, TypedValueParser};
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::builder::{PathBufValueParser, TypedValueParser};
+use clap::{Args, Parser, Subcommand};
 
-use placement_center::members::MemberRef;
+use state_machine::members::MemberRef;
 
 use host::spelling;
 
 use super::api::{self, Api};
 use super::bench::{self, Bench};
-use super::center::{CenterArguments, GLOBAL};
+use super::center::CenterArguments;
 use super::cert::CertCommand;
 use super::completion::{self, Completion};
 use super::data_format;
@@ -31,7 +28,8 @@ use super::user::arguments::{
     AccessCommand, ROLE_EXAMPLES, RoleCommand, USER_EXAMPLES, UserCommand,
 };
 use super::watch::{self, Watch};
-use placement_center::config::bump::BumpArguments;
+use crate::flags::OutputArguments;
+use config::bump::BumpArguments;
 
 const EXIT_CODES: &str = "\
 Exit codes: 0 success, 1 failure, 2 invalid usage, 3 not found
@@ -83,29 +81,6 @@ pub struct Arguments {
     /// Command
     #[command(subcommand)]
     pub command: Command,
-}
-
-/// Global flags for what a command prints and asks.
-#[derive(Clone, Copy, Debug, Default, Args)]
-pub struct OutputArguments {
-    /// Output format; without it, `kv get` writes the raw value to a pipe
-    #[arg(short, long, value_enum, value_name = "FORMAT", global = true, help_heading = GLOBAL)]
-    pub output: Option<Format>,
-    /// Leave out the header row of tables
-    #[arg(long, global = true, help_heading = GLOBAL)]
-    pub no_headers: bool,
-    /// Do not ask on a terminal before destroying data
-    #[arg(short, long, global = true, help_heading = GLOBAL)]
-    pub yes: bool,
-}
-
-/// How results are printed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Format {
-    /// Human-readable columns, with unprintable bytes escaped
-    Table,
-    /// One complete JSON document; values are also given in base64
-    Json,
 }
 
 /// Top-level commands.
@@ -458,20 +433,4 @@ pub enum LeaderCommand {
         #[arg(long, value_name = "MEMBER")]
         to: Option<MemberRef>,
     },
-}
-
-/// The raw bytes of an argument, which need not be UTF-8.
-pub fn bytes(argument: &OsString) -> Bytes {
-    Bytes::copy_from_slice(argument.as_bytes())
-}
-
-/// Parser for a key: any non-empty byte string.
-pub fn key() -> impl TypedValueParser<Value = OsString> {
-    OsStringValueParser::new().try_map(|key| {
-        if key.is_empty() {
-            Err("the key must not be empty")
-        } else {
-            Ok(key)
-        }
-    })
 }

@@ -8,8 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use placement_client::Tls;
-use placement_client::connection::Login;
 
 use super::Error;
 use super::endpoint::{self, Endpoints};
@@ -19,6 +17,8 @@ use super::login::{LoginArguments, User};
 use super::profile::{Listed, Profile, Profiles};
 use super::session::Session;
 use super::trust::{self, TrustArguments};
+use crate::flags::GLOBAL;
+use crate::session::Grpc;
 
 /// Environment variable that selects the profile.
 pub const VARIABLE: &str = "PLACEMENT_CTL_PROFILE";
@@ -59,9 +59,6 @@ pub struct CenterArguments {
     #[arg(long, value_name = "KIND:NAME", global = true, help_heading = GLOBAL)]
     pub cluster: Option<String>,
 }
-
-/// Help heading of the global flags.
-pub const GLOBAL: &str = "Global options";
 
 impl CenterArguments {
     /// Whether no connection flag was given.
@@ -195,28 +192,6 @@ struct Target {
     grpc: Grpc,
     http: Endpoints,
     guess: Option<Guess>,
-}
-
-/// A center's gRPC endpoints, and what a connection to it needs.
-#[derive(Clone, Debug)]
-pub struct Grpc {
-    pub endpoints: Endpoints,
-    trust: Option<Tls>,
-    login: Option<Login>,
-    time: Duration,
-}
-
-impl Grpc {
-    /// Connects to the first healthy one of some `endpoints`, and logs in.
-    pub async fn open(&self, endpoints: &Endpoints) -> Result<Session, Error> {
-        Session::open(
-            endpoints,
-            self.trust.as_ref(),
-            self.time,
-            self.login.clone(),
-        )
-        .await
-    }
 }
 
 /// The center selected on the command line.

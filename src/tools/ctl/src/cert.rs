@@ -7,7 +7,7 @@ mod files;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use placement_center::config::TlsConfig;
+use config::TlsConfig;
 
 use super::Error;
 use super::output::Output;

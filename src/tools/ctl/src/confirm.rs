@@ -7,14 +7,15 @@ use rest_types::leases::LeaseView;
 use rest_types::members::{MemberView, MembersView};
 
 use crate::api::Verb;
-use crate::arguments::{Command, MemberCommand, bytes};
+use crate::api_paths::segment;
+use crate::arguments::{Command, MemberCommand};
 use crate::center::Center;
+use crate::flags::bytes;
 use crate::kv::arguments::{Del, KvCommand};
 use crate::kv::watch::prefix_range;
 use crate::lease::LeaseCommand;
 use crate::local::arguments::LocalCommand;
 use crate::output::{Output, escaped, printable};
-use crate::placement::segment;
 use crate::session::Effect;
 use crate::user::arguments::{AccessCommand, RoleCommand, UserCommand};
 use crate::{Error, local, maintenance, member, placement, prompt};

@@ -7,11 +7,11 @@ use serde::Serialize;
 
 use super::Error;
 use super::http::Client;
-use super::member::dash;
 use super::output::{Output, table};
 use super::prompt::confirmed;
-use super::status::all::Cluster;
 use crate::http::response::Response;
+use crate::status::members::Cluster;
+use crate::tables::dash;
 
 pub const EXAMPLES: &str = "\
 Examples:

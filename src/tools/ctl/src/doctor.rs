@@ -5,7 +5,7 @@ mod backups;
 mod certificates;
 mod fleet;
 mod formation;
-mod here;
+pub mod here;
 mod members;
 mod peer_ports;
 mod rotation;

@@ -1,15 +1,18 @@
 //! The errors of `placement-ctl`, with remedies and exit codes.
 
+pub(crate) mod local;
+
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use super::endpoint::Endpoint;
-use super::local::LocalError;
 use super::output::{printable, printable_lines};
-use placement_center::maintenance::backup::RestoreError;
-use placement_center::maintenance::backup::file::FileError;
+use backup::RestoreError;
+use backup::file::FileError;
+use local::LocalError;
 use placement_model::counted;
+use protocol::metadata::{OUTCOME_METADATA, REASON_METADATA};
 use thiserror::Error;
 use tonic::{Code, Status};
 
@@ -18,10 +21,6 @@ pub const USAGE: u8 = 2;
 const FAILED: u8 = 1;
 const NOT_FOUND: u8 = 3;
 const INTERRUPTED: u8 = 130;
-
-/// Error metadata that says whether a failed write may have been applied.
-const OUTCOME_METADATA: &str = "placement-outcome";
-const REASON_METADATA: &str = "placement-reason";
 
 /// Why a command failed.
 #[derive(Debug, Error)]

@@ -7,11 +7,11 @@ use rest_types::clusters::ClusterView;
 use rest_types::status::EventView;
 
 use crate::Error;
-use crate::arguments::Format;
+use crate::api_paths::cluster_path;
+use crate::flags::Format;
 use crate::http::Client;
 use crate::http::response::{Response, unexpected};
 use crate::output::{Output, notify, printable};
-use crate::placement::cluster_path;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 

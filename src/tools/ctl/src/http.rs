@@ -27,9 +27,7 @@ use super::endpoint::{Endpoint, Endpoints};
 use super::login;
 use super::session::connect_time;
 use failover::Failure;
-
-/// Header that says whether a failed request may have taken effect.
-const OUTCOME_HEADER: &str = "placement-outcome";
+use protocol::metadata::OUTCOME_METADATA;
 
 /// Maximum response size, the same as over gRPC.
 const BODY_BYTES_MAX: u64 = 256 * 1024 * 1024;
@@ -291,7 +289,7 @@ fn is_too_new(failure: &ErrorBody) -> bool {
 }
 
 fn declined(endpoint: &Endpoint, response: &mut Response<Body>) -> Error {
-    let outcome = response.headers().get(OUTCOME_HEADER);
+    let outcome = response.headers().get(OUTCOME_METADATA);
     let outcome_unknown = outcome.is_some_and(|outcome| outcome == "unknown");
     let status = response.status();
     let text = response.body_mut().read_to_string().unwrap_or_default();

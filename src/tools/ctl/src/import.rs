@@ -21,11 +21,11 @@ use tokio::signal::unix::{SignalKind, signal};
 use tonic::Code;
 
 use super::Error;
-use super::arguments::bytes;
 use super::login::LoginArguments;
 use super::output::{Output, table};
 use super::session::{Effect, Session};
 use super::trust;
+use crate::flags::bytes;
 use arguments::ImportEtcd;
 use batch::Writer;
 use checkpoint::Checkpoint;

@@ -1,7 +1,7 @@
 //! `placement-ctl leader`: shows the leader and transfers leadership.
 
-use placement_center::members::MemberRef;
 use rest_types::members::{Leader, Target, Transfer, Transferred};
+use state_machine::members::MemberRef;
 
 use super::Error;
 use super::arguments::LeaderCommand;

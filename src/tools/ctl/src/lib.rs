@@ -4,6 +4,7 @@
 
 mod access;
 mod api;
+mod api_paths;
 mod arguments;
 mod bench;
 mod center;
@@ -15,6 +16,7 @@ mod doctor;
 mod endpoint;
 mod error;
 mod events;
+mod flags;
 mod http;
 mod import;
 mod kv;
@@ -55,6 +57,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use arguments::{Arguments, Command, ImportCommand, SnapshotCommand};
 use center::Center;
+pub use doctor::here::StartCheck;
 pub use error::Error;
 use kv::arguments::KvCommand;
 use output::Output;
@@ -62,7 +65,12 @@ use session::Session;
 
 /// Runs one command and returns its exit code: 0 success, 1 failure, 2 invalid usage, 3 not found. `version` is the
 /// text of `--version`.
-pub fn run(arguments: impl IntoIterator<Item = OsString>, version: &'static str) -> u8 {
+pub fn run(
+    arguments: impl IntoIterator<Item = OsString>,
+    version: &'static str,
+    check_start: StartCheck,
+) -> u8 {
+    doctor::here::START_CHECK.get_or_init(|| check_start);
     arguments::VERSION.get_or_init(|| version);
     let words: Vec<OsString> = arguments.into_iter().skip(1).collect();
     match execute(&words) {

@@ -7,19 +7,18 @@ mod member;
 mod token;
 
 use placement_model::counted;
-use std::env;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Child;
 use std::time::Duration;
 
 use rest_types::members::MembersView;
-use thiserror::Error as ThisError;
 use tokio::time::{Instant, sleep};
 
 use super::Error;
 use super::arguments::MemberCommand;
 use super::center::Center;
 use super::output::{Output, notify};
+use crate::error::local::LocalError;
 use crate::tables::{Column, cell, listed};
 use arguments::{LaunchOptions, LocalCommand, ProcessCommand, Selection, Start};
 use member::{Member, POLL_INTERVAL, Ports, Row};
@@ -36,42 +35,6 @@ const COLUMNS: &[Column<Row>] = &[
     ("FOLDER", |row| cell(&row.folder)),
     ("PID", |row| cell(&row.pid)),
 ];
-
-/// Why a local member could not be started or stopped.
-#[derive(Debug, ThisError)]
-pub enum LocalError {
-    /// The id is too high to derive ports from.
-    #[error("member id {0} is too high to derive local ports from")]
-    NoPorts(u64),
-    /// The member is already running.
-    #[error("member {0} is already running; stop it with `{1}`")]
-    AlreadyRuns(u64, String),
-    /// The process exited during startup.
-    #[error("member {0} did not start; its output: {1}")]
-    DidNotStart(u64, String),
-    /// The process did not start serving in time.
-    #[error("member {0} did not serve within a minute, and was stopped; its output: {1}")]
-    DoesNotServe(u64, String),
-    /// Ctrl-C was pressed during a start.
-    #[error("interrupted; the members that were starting are stopped")]
-    Interrupted,
-    /// The process did not exit in time.
-    #[error(
-        "member {0} is still running; repeat `placement-ctl local stop` to stop it immediately"
-    )]
-    StillRuns(u64),
-    /// There is nothing to stop.
-    #[error("no running member found in {}", _0.display())]
-    NoneRuns(PathBuf),
-}
-
-/// The XDG state directory of `placement-ctl`; `None` without a home directory.
-pub fn state_dir() -> Option<PathBuf> {
-    let variable = |name: &str| env::var_os(name).filter(|path| !path.is_empty());
-    let state = variable("XDG_STATE_HOME").map(PathBuf::from);
-    let state = state.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".local/state")));
-    Some(state?.join("placement-ctl"))
-}
 
 /// Runs a `local` subcommand.
 pub async fn run(center: &Center, output: &Output, command: &LocalCommand) -> Result<(), Error> {

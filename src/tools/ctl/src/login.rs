@@ -13,7 +13,7 @@ use host::encoding;
 use placement_client::connection::Login;
 
 use super::Error;
-use super::center::GLOBAL;
+use crate::flags::GLOBAL;
 
 /// Bounds the read of a password.
 const PASSWORD_BYTES_MAX: u64 = 4096;

@@ -3,10 +3,10 @@
 mod prune;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use placement_center::members::MemberRef;
 use rest_types::members::{
     Addition, MemberView, MembersView, ProgressView, ReplicationState, RestartCheck,
 };
+use state_machine::members::MemberRef;
 
 use super::Error;
 use super::arguments::{AddMember, MemberCommand};
@@ -14,7 +14,7 @@ use super::http::Client;
 use super::output::{Output, printable, table};
 use crate::http::NO_BODY;
 use crate::http::response::Response;
-use crate::tables::{cell, facts};
+use crate::tables::{cell, dash, facts};
 
 /// Runs a `member` subcommand.
 pub async fn run(client: &Client, output: &Output, command: &MemberCommand) -> Result<(), Error> {
@@ -116,11 +116,6 @@ fn members_table(members: &[MemberView]) -> String {
         ],
         rows,
     )
-}
-
-/// The placeholder for an unknown value.
-pub fn dash() -> String {
-    "-".to_owned()
 }
 
 /// Whether a member has not responded to the current leader, which then counts its whole log as lag.

@@ -13,8 +13,8 @@ use protocol::placement::v1::Item;
 use serde::Serialize;
 use serde::de::IgnoredAny;
 
-use super::arguments::{Format, OutputArguments};
 use super::typed::was_typed;
+use crate::flags::{Format, OutputArguments};
 
 /// Maximum characters of a value in a listing. `kv get` and JSON show all of it.
 const VALUE_CHARACTERS_MAX: usize = 64;

@@ -156,6 +156,14 @@ fn default_path() -> Option<PathBuf> {
     Some(configuration?.join("placement-ctl/config.toml"))
 }
 
+/// The XDG state directory of `placement-ctl`; `None` without a home directory.
+pub fn state_dir() -> Option<PathBuf> {
+    let variable = |name: &str| env::var_os(name).filter(|path| !path.is_empty());
+    let state = variable("XDG_STATE_HOME").map(PathBuf::from);
+    let state = state.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".local/state")));
+    Some(state?.join("placement-ctl"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

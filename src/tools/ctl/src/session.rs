@@ -25,9 +25,7 @@ use super::Error;
 use super::endpoint::{Endpoint, Endpoints};
 use super::error::innermost;
 use failover::Health;
-
-/// Has the center audit the changes of keys that a request makes.
-const AUDIT_METADATA: &str = "placement-audit";
+use protocol::metadata::AUDIT_METADATA;
 
 /// Maximum response size: a full page of the largest values.
 const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -343,5 +341,27 @@ impl Session {
                 write,
             }),
         }
+    }
+}
+
+/// A center's gRPC endpoints, and what a connection to it needs.
+#[derive(Clone, Debug)]
+pub struct Grpc {
+    pub endpoints: Endpoints,
+    pub(crate) trust: Option<Tls>,
+    pub(crate) login: Option<Login>,
+    pub(crate) time: Duration,
+}
+
+impl Grpc {
+    /// Connects to the first healthy one of some `endpoints`, and logs in.
+    pub async fn open(&self, endpoints: &Endpoints) -> Result<Session, Error> {
+        Session::open(
+            endpoints,
+            self.trust.as_ref(),
+            self.time,
+            self.login.clone(),
+        )
+        .await
     }
 }

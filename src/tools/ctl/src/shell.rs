@@ -148,6 +148,6 @@ impl Shell<'_> {
 
 /// The history file, in the XDG state directory.
 fn history_file() -> Option<PathBuf> {
-    let directory = super::local::state_dir()?;
+    let directory = crate::profile::state_dir()?;
     Some(directory.join("history"))
 }

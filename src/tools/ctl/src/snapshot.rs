@@ -9,7 +9,7 @@ use std::fs::File;
 use std::io::BufReader;
 use std::path::Path;
 
-use placement_center::maintenance::backup::{Intact, check};
+use backup::{Intact, check};
 use serde::Serialize;
 
 use super::Error;

@@ -2,6 +2,7 @@
 
 pub mod all;
 pub mod centers;
+pub(crate) mod members;
 
 use protocol::etcdserverpb::{Member, MemberListRequest, StatusRequest, StatusResponse};
 use serde::Serialize;

@@ -71,6 +71,11 @@ fn json_cell(value: &Value) -> String {
     }
 }
 
+/// The placeholder for an unknown value.
+pub fn dash() -> String {
+    "-".to_owned()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,7 +7,7 @@ use clap::Args;
 use placement_client::Tls;
 
 use super::Error;
-use super::center::GLOBAL;
+use crate::flags::GLOBAL;
 
 /// Bounds the read of a PEM file.
 pub const PEM_BYTES_MAX: u64 = 16 << 20;

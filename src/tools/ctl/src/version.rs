@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::Error;
 use crate::center::Center;
 use crate::output::{Output, notify};
-use crate::status::all::Cluster;
+use crate::status::members::Cluster;
 use crate::tables::{Column, cell, listed};
 
 #[derive(Serialize)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use conventions::labels::{PROGRAM_VERSION, REPLICATION_LISTENER, SERVES_WITHOUT_CENTER};
 use placement_client::Client;
-use placement_client::broker::{Broker as Session, FleetCommand};
+use placement_client::broker::{Broker as Session, DataDirectory, FleetCommand};
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -343,7 +343,7 @@ async fn register(
     let mut registration = options
         .registration
         .clone()
-        .directory(&directory.identity, replicas > 0)
+        .directory(&DataDirectory::of(directory.identity.clone()), replicas > 0)
         .default_host()
         .replace_crashed_run()
         .compare_logs()

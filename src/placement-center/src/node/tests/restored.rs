@@ -2,7 +2,7 @@
 
 use super::cluster::{Member, leader, three_with, write};
 use super::*;
-use admin_service::maintenance::backup::{Plan, restore};
+use backup::{Plan, restore};
 use protocol::etcdserverpb::maintenance_client::MaintenanceClient;
 use protocol::etcdserverpb::{HashKvRequest, SnapshotRequest};
 use state_machine::bump::Bump;

@@ -1,9 +1,8 @@
 //! A copy of one cluster's placement, so that smoothing and planning do not block the apply thread.
 
 use super::permille;
-use super::search::OVERLOAD;
-use super::snapshot::START_INTERVALS;
-use crate::stability::is_stable;
+use super::{OVERLOAD, START_INTERVALS};
+use crate::steady::is_stable;
 use placement_model::State;
 use placement_model::entity::*;
 use smallvec::SmallVec;

@@ -49,6 +49,12 @@ pub use snapshot::Snapshot;
 pub(crate) use summary::measured_resources;
 pub use summary::{HOTTEST_MAX, left_out, overload, usage_permille};
 
+/// A broker above this utilization is relieved at once, without regard to cooldowns and absent brokers.
+const OVERLOAD: u64 = 90 * PERCENT;
+
+/// Report intervals in which a broker is expected to have fresh reports, after it or the center's leader has started.
+const START_INTERVALS: u64 = 4;
+
 /// A utilization of 100 %.
 const FULL: u64 = 1_000_000;
 /// A utilization of 1 %.

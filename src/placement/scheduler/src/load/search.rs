@@ -5,7 +5,7 @@ use super::large::place_large;
 use super::model::{Model, Shift};
 use super::shed::shed;
 use super::swap::swap;
-use super::{PERCENT, SIZES, percent_of};
+use super::{OVERLOAD, SIZES, percent_of};
 use placement_model::MOVES_MAX;
 use placement_model::entity::Resource;
 use std::collections::BTreeSet;
@@ -17,8 +17,6 @@ const MEDIUM_DIVISOR: u64 = 32;
 const RETRY_PERCENT: u32 = 3;
 /// Up to this many shards, it gets a third one.
 const FEW_SHARDS: usize = 10_000;
-/// A broker above this utilization is relieved at once, without regard to cooldowns and absent brokers.
-pub(super) const OVERLOAD: u64 = 90 * PERCENT;
 /// A plan that makes room must lead to a peak that is this many percent lower, and may raise it by half of that.
 const DETOUR_PERCENT: u32 = 10;
 /// The peak must be reached within this many further plans.

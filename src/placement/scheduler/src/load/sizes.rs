@@ -1,10 +1,10 @@
 //! Sizes, which are disk and memory: which watermark each broker is above, and how many bytes it can take or must give
 //! away. Only the crossings of disks are replicated.
 
-use super::percent_of;
 use super::reports::{Reading, Reports};
 use super::smoothing::ReportCursors;
-use super::snapshot::{BrokerLoad, START_INTERVALS, Snapshot};
+use super::snapshot::{BrokerLoad, Snapshot};
+use super::{START_INTERVALS, percent_of};
 use placement_model::entity::*;
 use placement_model::unlogged::load::Freshness;
 use placement_model::{Command, mutant};

@@ -1,5 +1,6 @@
 //! The placement and the smoothed load of a cluster at one moment: the only input of every load decision.
 
+use super::START_INTERVALS;
 use super::layout::Layout;
 use super::reports::{Reports, unknown_load};
 use super::sizes::Space;
@@ -8,9 +9,6 @@ use placement_model::entity::*;
 use placement_model::unlogged::load::Freshness;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Report intervals in which a broker is expected to have fresh reports, after it or the center's leader has started.
-pub(super) const START_INTERVALS: u64 = 4;
 
 /// A cluster's placement with its load.
 #[derive(Clone, Debug)]

@@ -1,10 +1,10 @@
 //! Opens a connection to a member, and recognizes an address that is a client port instead of a peer port.
 
+use super::STALL_TIME;
 use super::connection::{Connection, Local};
 use super::grpc::{self, ConnectError};
 use super::handshake::{HANDSHAKE_TIME, Refused};
 use super::outdated::OutdatedVersion;
-use super::snapshot::STALL_TIME;
 use crate::encryption::TlsMismatch;
 use crate::socket::{Socket, prepare};
 use protocol::placement::internal::v1::peer_hello::Purpose;

@@ -5,7 +5,6 @@ use super::dial::Call;
 use super::dismissal::Dismissal;
 use super::outdated::OutdatedVersion;
 use super::proof::{NONCE_BYTES, Proof};
-use super::reception::NO_MEMBER;
 use super::settings::{Settings, random};
 use prost::Message;
 use protocol::placement::internal::v1::peer_hello::Purpose;
@@ -14,6 +13,9 @@ use protocol::placement::internal::v1::{
 };
 use std::io;
 use std::time::Duration;
+
+/// Why every other call is refused.
+pub(super) const NO_MEMBER: &str = "this server has not joined a cluster yet";
 
 /// The version of the peer protocol.
 pub(super) const PROTOCOL: u32 = 2;

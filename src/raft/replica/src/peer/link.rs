@@ -9,7 +9,7 @@ use super::connection::{Connection, Local};
 use super::dial::Call;
 use super::dismissal::Dismissals;
 use super::handshake::Refused;
-use super::links::LinkState;
+use super::route::LinkState;
 use super::route::{Reached, Route};
 use consensus::{Message, PeerHandle};
 use futures::stream::{self, FuturesUnordered};

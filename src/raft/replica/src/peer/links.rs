@@ -5,7 +5,7 @@ use super::dismissal::{Dismissal, Dismissals};
 use super::heartbeats::Heartbeats;
 use super::link::{Link, Queue};
 use super::requests::{CALLS_MAX, CALLS_RESERVED, Call, RequestError, Requests};
-use super::route::{Destination, Fallbacks, Route};
+use super::route::{Destination, Fallbacks, LinkState, Route};
 use super::snapshot::{Outgoing, Transfers};
 use bytes::Bytes;
 use consensus::{Message, PeerHandle, Priority};
@@ -17,17 +17,6 @@ use std::sync::Arc;
 use storage::Snapshot;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
-
-/// The state of a link.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LinkState {
-    /// The first attempt is in progress.
-    Connecting,
-    /// Connected.
-    Connected,
-    /// The last attempt failed for this reason; retrying.
-    Failed(String),
-}
 
 /// One link, for status pages.
 #[derive(Clone, Debug, PartialEq, Eq)]

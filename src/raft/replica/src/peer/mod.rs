@@ -40,10 +40,11 @@ pub use dismissal::Dismissal;
 pub use handshake::{Hello, OTHER_CLUSTER, Refused, Visit};
 pub use introduction::{Reaction, contact, introduce, introduce_to_all};
 pub use join::{JoinError, inquire, join};
-pub use links::{LinkState, LinkStatus, Sender};
+pub use links::{LinkStatus, Sender};
 pub use outdated::OutdatedVersion;
 pub use reception::serve_inquiries;
 pub use requests::RequestError;
+pub use route::LinkState;
 pub use settings::{NEWCOMER_ID, Settings, random};
 pub use traffic::Traffic;
 
@@ -57,10 +58,14 @@ use std::future::Future;
 use std::net::TcpListener;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 use storage::StateStore;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+
+/// A transfer without progress for this long is aborted.
+pub(crate) const STALL_TIME: Duration = Duration::from_secs(30);
 
 /// The log target for peer connections.
 pub(crate) const LOG_TARGET: &str = "peer";

@@ -1,10 +1,10 @@
 //! What the connections to the peer port share: authentication, admission and the log of refusals.
 
 use super::connection::Local;
+use super::handshake::NO_MEMBER;
 use super::handshake::{self, Hello, Visit};
 use super::incoming::{Incoming, Member};
 use super::links::Links;
-use super::reception::NO_MEMBER;
 use super::refusals::{Caller, Refusals};
 use super::{HandshakeRejection, Host, LOG_TARGET};
 use crate::guests::ConnectionPermit;

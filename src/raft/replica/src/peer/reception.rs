@@ -2,15 +2,13 @@
 //! serves only their join calls.
 
 use super::connection::Local;
+use super::handshake::NO_MEMBER;
 use super::port::Port;
 use super::settings::Settings;
 use super::{Answer, HandshakeRejection, Hello, Host, server};
 use bytes::Bytes;
 use std::sync::Arc;
 use tokio::net::TcpListener;
-
-/// Why every other call is refused.
-pub(super) const NO_MEMBER: &str = "this server has not joined a cluster yet";
 
 struct Reception<F>(F);
 

@@ -8,7 +8,6 @@
 use super::connection::{Connection, Local, Negotiated};
 use super::dial::{self, Call};
 use super::handshake::Refused;
-use super::links::LinkState;
 use protocol::placement::internal::v1::peer_hello::Purpose;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -107,4 +106,15 @@ impl Destination {
         call.is_callback = reached.socket.is_none();
         Ok(call.connect(reached.socket.as_slice()).await?.0)
     }
+}
+
+/// The state of a link.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LinkState {
+    /// The first attempt is in progress.
+    Connecting,
+    /// Connected.
+    Connected,
+    /// The last attempt failed for this reason; retrying.
+    Failed(String),
 }

@@ -1,6 +1,7 @@
 //! Snapshot transfer between members, on a dedicated connection so that it does not delay log replication. The sender
 //! is rate-limited; the receiver stages the snapshot next to its state and responds once it is installed.
 
+use super::STALL_TIME;
 use super::batch::{self, Batch, Incoming};
 use super::connection::Local;
 use super::handshake::Refused;
@@ -23,8 +24,6 @@ use tokio::time::{Instant, timeout};
 
 /// Chunks buffered between disk and network, on each side.
 const CHUNKS_AHEAD: usize = 4;
-/// A transfer without progress for this long is aborted.
-pub(super) const STALL_TIME: Duration = Duration::from_secs(30);
 /// Time for the receiver to verify, sync and install the snapshot.
 const INSTALL_TIME: Duration = Duration::from_secs(300);
 

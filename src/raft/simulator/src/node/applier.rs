@@ -1,7 +1,7 @@
 //! Simulates the apply thread: applies committed entries to the state machine in batches.
 
-use super::run::{Item, Unreported};
 use super::{CrashPoint, Halt, Running};
+use super::{Item, Unreported};
 use crate::mutant::Mutant;
 use crate::world::{Env, Event};
 use consensus::core::{Committed, CommittedKind};

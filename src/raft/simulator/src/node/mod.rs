@@ -12,13 +12,23 @@ mod start;
 mod watches;
 mod writer;
 
-pub(crate) use run::Running;
-pub(crate) use snapshots::{Received, SnapshotTransfer};
-pub(crate) use watches::WatchCommand;
+pub(crate) use snapshots::Received;
 
+use crate::ops::OpId;
 use crate::queue::Micros;
-use storage::{Fault, MemoryDisk};
+use crate::world::Run;
+use consensus::core::{Committed, Core, Position};
+use consensus::simulation::Directory;
+use leases::Leases;
+use registry_controller::RegistryController;
+use requests::Readers;
+use snapshots::Snapshots;
+use state_machine::machine::{Machine, Reply, StateReaders};
+use std::collections::VecDeque;
+use storage::{Applied, Fault, LogStore, MemoryDisk, StateStore, StateWriter};
 use test_random::Random;
+use watches::Watches;
+use writer::{Job, Writing};
 
 /// Length of a tick without clock drift.
 pub(crate) const TICK: Micros = 100_000;
@@ -117,4 +127,62 @@ impl Node {
             .filter(|(operation, _)| self.disk.operations() >= *operation)?;
         Some(fault)
     }
+}
+
+/// A committed entry and the requests waiting for it.
+struct Item {
+    committed: Committed,
+    ops: Vec<OpId>,
+}
+
+/// A proposed entry and its requests.
+struct Waiting {
+    position: Position,
+    ops: Vec<OpId>,
+}
+
+/// The replies of an applied entry that have not been reported yet.
+struct Unreported {
+    position: Position,
+    replies: Vec<(OpId, Reply)>,
+}
+
+/// A running node.
+pub(crate) struct Running {
+    pub(crate) run: Run,
+    pub(crate) core: Core,
+    log: LogStore,
+    pub(crate) state: StateStore,
+    writer: StateWriter,
+    machine: Machine,
+    published: StateReaders,
+    directory: Directory,
+    tick: Micros,
+    pub(crate) wall_ms: i64,
+    /// Start time, the origin of its monotonic clock.
+    started: Micros,
+    rng: Random,
+    /// An armed crash point.
+    pub(crate) crash_at: Option<CrashPoint>,
+    jobs: VecDeque<Job>,
+    writing: Option<Writing>,
+    /// Numbers of the writes that are not durable yet.
+    writes: VecDeque<u64>,
+    items: VecDeque<Item>,
+    apply_due: bool,
+    applied: Applied,
+    unreported: VecDeque<Unreported>,
+    proposals: Vec<OpId>,
+    waiting: VecDeque<Waiting>,
+    readers: Readers,
+    snapshots: Snapshots,
+    leases: Leases,
+    watches: Watches,
+    controller: RegistryController,
+    ticks: u64,
+    maintenance_pending: bool,
+    flushed_index: u64,
+    flush_at: Micros,
+    unsynced_writes: u32,
+    led: bool,
 }

@@ -1,7 +1,7 @@
 //! Client request handling on one node: matches writes to log entries and tracks pending reads.
 
-use super::run::{Unreported, Waiting};
 use super::{ELECTION_TICKS, Running};
+use super::{Unreported, Waiting};
 use crate::check::ServedRead;
 use crate::counters::Count;
 use crate::mutant::Mutant;

@@ -5,17 +5,17 @@ use super::registry_controller::RegistryController;
 use super::requests::Readers;
 use super::snapshots::Snapshots;
 use super::watches::Watches;
-use super::writer::{Job, Writing};
-use super::{CrashPoint, Halt};
+use super::writer::Job;
+use super::{CrashPoint, Halt, Item, Running};
 use crate::counters::Count;
 use crate::ops::{OpId, OpResult};
 use crate::queue::Micros;
 use crate::world::{Env, Event, Run};
-use consensus::core::{Committed, CommittedKind, Core, Effects, Message, Position, StepError};
+use consensus::core::{Committed, CommittedKind, Core, Effects, Message, StepError};
 use consensus::simulation::{self, Directory, Kind};
-use state_machine::machine::{Machine, Reply, StateReaders};
+use state_machine::machine::{Machine, StateReaders};
 use std::collections::VecDeque;
-use storage::{Applied, LogStore, StateStore, StateWriter, Stores};
+use storage::{Applied, Stores};
 use test_random::Random;
 
 /// Maximum rounds of effects per input. A handful is normal.
@@ -35,64 +35,6 @@ pub(super) struct Parts {
     pub(super) started: Micros,
     pub(super) rng: Random,
     pub(super) watches: Watches,
-}
-
-/// A committed entry and the requests waiting for it.
-pub(super) struct Item {
-    pub(super) committed: Committed,
-    pub(super) ops: Vec<OpId>,
-}
-
-/// A proposed entry and its requests.
-pub(super) struct Waiting {
-    pub(super) position: Position,
-    pub(super) ops: Vec<OpId>,
-}
-
-/// The replies of an applied entry that have not been reported yet.
-pub(super) struct Unreported {
-    pub(super) position: Position,
-    pub(super) replies: Vec<(OpId, Reply)>,
-}
-
-/// A running node.
-pub(crate) struct Running {
-    pub(crate) run: Run,
-    pub(crate) core: Core,
-    pub(super) log: LogStore,
-    pub(crate) state: StateStore,
-    pub(super) writer: StateWriter,
-    pub(super) machine: Machine,
-    pub(super) published: StateReaders,
-    pub(super) directory: Directory,
-    pub(super) tick: Micros,
-    pub(crate) wall_ms: i64,
-    /// Start time, the origin of its monotonic clock.
-    pub(super) started: Micros,
-    pub(super) rng: Random,
-    /// An armed crash point.
-    pub(crate) crash_at: Option<CrashPoint>,
-    pub(super) jobs: VecDeque<Job>,
-    pub(super) writing: Option<Writing>,
-    /// Numbers of the writes that are not durable yet.
-    pub(super) writes: VecDeque<u64>,
-    pub(super) items: VecDeque<Item>,
-    pub(super) apply_due: bool,
-    pub(super) applied: Applied,
-    pub(super) unreported: VecDeque<Unreported>,
-    pub(super) proposals: Vec<OpId>,
-    pub(super) waiting: VecDeque<Waiting>,
-    pub(super) readers: Readers,
-    pub(super) snapshots: Snapshots,
-    pub(super) leases: Leases,
-    pub(super) watches: Watches,
-    pub(super) controller: RegistryController,
-    pub(super) ticks: u64,
-    pub(super) maintenance_pending: bool,
-    pub(super) flushed_index: u64,
-    pub(super) flush_at: Micros,
-    pub(super) unsynced_writes: u32,
-    led: bool,
 }
 
 impl Running {

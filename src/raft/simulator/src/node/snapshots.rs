@@ -4,6 +4,7 @@ use super::{CrashPoint, Halt, Running};
 use crate::counters::Count;
 use crate::mutant::Mutant;
 use crate::ops::OpResult;
+use crate::world::SnapshotTransfer;
 use crate::world::{Env, Event, Run};
 use bytes::Bytes;
 use consensus::StateMachine;
@@ -11,17 +12,6 @@ use consensus::core::{Message, Persist, Position};
 use consensus::simulation::{BOUNDARY, HARD_STATE, Kind, STAMP};
 use std::collections::{BTreeMap, VecDeque};
 use storage::{Snapshot, SnapshotStage, StagedSnapshot};
-
-/// A snapshot in transit.
-#[derive(Debug)]
-pub(crate) struct SnapshotTransfer {
-    pub(crate) from: Run,
-    pub(crate) to: usize,
-    /// Distinguishes attempts by the same sender.
-    number: u64,
-    message: Bytes,
-    pub(crate) chunks: VecDeque<Bytes>,
-}
 
 /// The result of receiving a chunk.
 pub(crate) enum Received {

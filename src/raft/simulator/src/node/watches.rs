@@ -3,10 +3,11 @@
 use super::{Halt, Running};
 use crate::counters::Count;
 use crate::queue::{MILLI, Micros, SECOND};
+use crate::world::WatchCommand;
 use crate::world::{Env, Event};
 use state_machine::machine::StateReaders;
 use state_machine::watch::simulation::SimulatedHub;
-use state_machine::watch::{Hub, Limits, Parts, Spec, Subscription, Tuning};
+use state_machine::watch::{Hub, Limits, Parts, Subscription, Tuning};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, Waker};
@@ -20,16 +21,6 @@ const TURN_MEAN: Micros = MILLI;
 const TAKEN_MAX: u64 = 4;
 /// Per mille of reads after which a stream stalls for a while.
 const STALL_PER_MILLE: u64 = 20;
-
-/// A request from a watcher to a member.
-#[derive(Clone, Debug)]
-pub(crate) enum WatchCommand {
-    Create(Box<Spec>),
-    Cancel(i64),
-    Progress,
-    /// Closes the connection.
-    Leave,
-}
 
 /// The hub of one run and its streams.
 pub(super) struct Watches {

@@ -4,23 +4,16 @@ use crate::check::{CheckContext, Checker};
 use crate::counters::{Count, Counters};
 use crate::mutant::Mutant;
 use crate::network::Network;
-use crate::node::{SnapshotTransfer, WatchCommand};
-use crate::ops::{Op, OpId, OpResult, Requester};
+use crate::ops::{Op, OpId, OpResult, Requester, Run};
 use crate::options::{Fault, Options};
 use crate::queue::{Micros, Queue};
 use crate::trace::{Trace, digest};
 use crate::workload::Request;
 use bytes::Bytes;
 use consensus::core::{Committed, Core, Message};
-use state_machine::watch::Notice;
+use state_machine::watch::{Notice, Spec};
+use std::collections::VecDeque;
 use test_random::Random;
-
-/// One run of one node. Events of an earlier run are ignored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Run {
-    pub(crate) node: usize,
-    pub(crate) boot: u64,
-}
 
 /// A scheduled event.
 #[derive(Debug)]
@@ -274,4 +267,25 @@ impl Env {
     pub(crate) fn count(&mut self, count: Count) {
         self.counters.add(count);
     }
+}
+
+/// A snapshot in transit.
+#[derive(Debug)]
+pub(crate) struct SnapshotTransfer {
+    pub(crate) from: Run,
+    pub(crate) to: usize,
+    /// Distinguishes attempts by the same sender.
+    pub(crate) number: u64,
+    pub(crate) message: Bytes,
+    pub(crate) chunks: VecDeque<Bytes>,
+}
+
+/// A request from a watcher to a member.
+#[derive(Clone, Debug)]
+pub(crate) enum WatchCommand {
+    Create(Box<Spec>),
+    Cancel(i64),
+    Progress,
+    /// Closes the connection.
+    Leave,
 }

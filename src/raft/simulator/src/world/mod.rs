@@ -9,14 +9,15 @@ mod peers;
 mod settle;
 mod watchers;
 
-pub(crate) use env::{Env, Event, Run};
+pub(crate) use crate::ops::Run;
+pub(crate) use env::{Env, Event, SnapshotTransfer, WatchCommand};
 
 use crate::check::{Checker, Violation, observed_revision};
 use crate::counters::{Count, Counters};
 use crate::monitor::Monitor;
 use crate::mutant::Mutant;
 use crate::network::Network;
-use crate::node::{Node, Received, SnapshotTransfer, TICK};
+use crate::node::{Node, Received, TICK};
 use crate::ops::{OpId, OpResult, Requester};
 use crate::options::Options;
 use crate::owner::Owner;

@@ -3,13 +3,13 @@
 use super::{Event, World};
 use crate::counters::Count;
 use crate::model::Change;
-use crate::node::WatchCommand;
 use crate::ops::{OpId, OpResult, Requester};
 use crate::queue::{MILLI, SECOND};
 use crate::trace::digest;
 use crate::watcher::NoticeKind;
 use crate::watches::Broken;
 use crate::workload::Request;
+use crate::world::WatchCommand;
 use state_machine::watch::{Cause, Notice};
 
 /// Mean time between two polls of a watcher.

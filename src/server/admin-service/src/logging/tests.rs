@@ -7,7 +7,7 @@ use log::{Level as Severity, Log, Record};
 use tempfile::TempDir;
 
 use super::*;
-use crate::clock;
+use host::clock;
 
 struct Fixture {
     directory: TempDir,

@@ -12,7 +12,7 @@ use log4rs::append::rolling_file::policy::compound::trigger::Trigger;
 use log4rs::config::{Deserialize as Build, Deserializers};
 use serde::Deserialize;
 
-use crate::clock;
+use host::clock;
 
 const SIZE_UNITS: &[(&str, u64)] = &[
     ("b", 1),

@@ -1,10 +1,10 @@
 //! The metrics of alarms, corruption checks and backups.
 
 use super::MaintenanceService;
-use crate::clock::unix_seconds;
 use config::BackupConfig;
 use frontend::metrics::text::{Kind, Page};
 use frontend::raft::Raft;
+use host::clock::unix_seconds;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Whether this member is corrupt or out of space, and how far its state was verified.

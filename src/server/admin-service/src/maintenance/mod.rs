@@ -1,7 +1,6 @@
-//! Maintenance of a member: alarms, corruption checks, hashes, defragmentation, backup and restore.
+//! Maintenance of a member: alarms, corruption checks, hashes, defragmentation and backups.
 
 mod alarms;
-pub mod backup;
 mod defragment;
 mod downgrade;
 pub mod grpc;
@@ -9,9 +8,10 @@ mod hash;
 pub mod http;
 pub mod metrics;
 pub mod monitor;
+mod schedule;
 mod snapshot;
 
-pub use snapshot::ALLOW_STALE_METADATA;
+pub use schedule::Schedule;
 
 /// Maximum concurrent backups. Each reads the whole state and pins the data deleted meanwhile.
 pub const BACKUPS_MAX: usize = 2;

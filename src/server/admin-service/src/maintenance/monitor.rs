@@ -212,5 +212,9 @@ fn newest_hash(status: NodeStatus) -> Option<(u64, Option<StateHash>)> {
     let integrity = status
         .integrity
         .filter(|known| known.corruption.is_none())?;
-    Some((status.node_id, integrity.state_hash))
+    let hash = integrity.state_hash.map(|view| StateHash {
+        index: view.index,
+        hash: view.hash,
+    });
+    Some((status.node_id, hash))
 }

@@ -2,7 +2,7 @@
 //! the storage snapshot pins the space of data deleted during the transfer.
 
 use super::MaintenanceService;
-use super::backup::file::{self, Header};
+use backup::file::{self, Header};
 use bytes::Bytes;
 use consensus::{ProposeError, ReadError};
 use frontend::error::{Outcome, ServiceError};
@@ -10,6 +10,7 @@ use frontend::raft::{Caller, Deadline};
 use frontend::server::grpc::call::Call;
 use futures::stream::{self, Stream};
 use protocol::etcdserverpb::{ResponseHeader, SnapshotResponse};
+use protocol::metadata::ALLOW_STALE_METADATA;
 use sha2::{Digest, Sha256};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -21,9 +22,6 @@ use tonic::{Code, Request, Response, Status};
 const BLOB_BYTES: usize = 32 * 1024;
 /// Chunks read ahead of the client, about 256 KiB each.
 const CHUNKS_AHEAD: usize = 4;
-
-/// Metadata key of a `Snapshot` call that accepts the state of a member without a leader.
-pub const ALLOW_STALE_METADATA: &str = "placement-allow-stale";
 
 /// What a member does if it cannot confirm that it has every acknowledged write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -300,7 +300,7 @@ impl Cluster {
         let initial_format = self.state.is_directory_new().then_some(self.initial_format);
         let mut features = super::formats::capabilities(initial_format);
         features
-            .extend((!self.formed.is_cancelled()).then(|| super::formation::FEATURE.to_owned()));
+            .extend((!self.formed.is_cancelled()).then(|| super::NodeStatus::FORMING.to_owned()));
         features.extend(self.access_features());
         NodeStatus {
             links: links.collect(),
@@ -318,7 +318,9 @@ impl Cluster {
             chain_hash: format!("{:016x}", applied.chain_hash),
             revision: self.published.kv.revision(),
             figures: Some(self.stats().await),
-            integrity: Some(self.published.integrity.report(self.node_id).into()),
+            integrity: Some(super::integrity::view(
+                self.published.integrity.report(self.node_id),
+            )),
             features,
             data_format: Some(self.state.directory_format()),
             orphaned_brokers: self.published.placement.has_orphaned_brokers(),

@@ -5,26 +5,16 @@
 //! grows, learns from the leader's status that there is nothing to wait for.
 
 use super::{Cluster, NodeStatus};
+use backup::FORMING;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::Marker;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
-
-/// Marks a data directory whose cluster may still be forming.
-pub const FORMING: Marker = Marker("FORMING");
-/// What a member lists among the features in its status while clients' writes wait.
-pub(super) const FEATURE: &str = "forming";
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a majority waits for the rest of the set. Two voters of three would lose their quorum with one disk.
 const STRAGGLER_TIME: Duration = Duration::from_secs(3);
-
-/// Whether the member with this status makes clients' writes wait.
-pub fn is_forming(status: &NodeStatus) -> bool {
-    status.features.iter().any(|name| name == FEATURE)
-}
 
 /// Decides from the number of voters when a set has formed.
 struct Tracker {
@@ -62,7 +52,7 @@ pub async fn finish(cluster: Arc<Cluster>, set_size: usize, data_path: PathBuf) 
             && cluster
                 .status_of(leader)
                 .await
-                .is_ok_and(|leader| !is_forming(&leader))
+                .is_ok_and(|leader| !NodeStatus::is_forming(&leader))
         {
             break;
         }

@@ -8,6 +8,7 @@ mod cluster;
 pub mod formation;
 pub mod grpc;
 pub mod http;
+mod integrity;
 pub mod metrics;
 mod progress;
 pub mod promotion;

@@ -4,22 +4,8 @@
 use super::{Cluster, NodeStatus};
 use frontend::error::admin::AdminError;
 
-/// What a member lists among the features in its status while it admits peers without a secret.
-const OPEN_PEER_PORT: &str = "open-peer-port";
-/// What a member lists there while authentication is disabled although it has a `set.admin`.
-const LACKS_LOGINS: &str = "lacks-logins";
 const NEEDS_SECRET: &str = "with authentication enabled, a new member needs a secret: \
     give every member a cluster_token_file (docs/guides/credentials.md)";
-
-/// Whether the member with this status admits peers without a secret.
-pub fn has_open_peer_port(status: &NodeStatus) -> bool {
-    status.features.iter().any(|name| name == OPEN_PEER_PORT)
-}
-
-/// Whether the member with this status is configured for logins, which are off.
-pub fn lacks_logins(status: &NodeStatus) -> bool {
-    status.features.iter().any(|name| name == LACKS_LOGINS)
-}
 
 impl Cluster {
     fn has_logins(&self) -> bool {
@@ -40,8 +26,11 @@ impl Cluster {
     /// What this member's status says about its secret and its logins.
     pub(super) fn access_features(&self) -> impl Iterator<Item = String> {
         let features = [
-            (OPEN_PEER_PORT, self.is_peer_port_open),
-            (LACKS_LOGINS, self.wants_logins && !self.has_logins()),
+            (NodeStatus::OPEN_PEER_PORT, self.is_peer_port_open),
+            (
+                NodeStatus::LACKS_LOGINS,
+                self.wants_logins && !self.has_logins(),
+            ),
         ];
         features
             .into_iter()

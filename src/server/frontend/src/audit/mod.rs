@@ -8,15 +8,13 @@ use crate::error::{Outcome, ServiceError};
 use crate::raft::Caller;
 use denials::Denials;
 use parking_lot::Mutex;
+pub use protocol::metadata::AUDIT_METADATA;
 use serde::{Deserialize, Serialize};
 use state_machine::auth::Rejection;
 use std::fmt::Display;
 use std::sync::LazyLock;
 use tokio::time::Instant;
 use utoipa::ToSchema;
-
-/// With this metadata, a request's changes of keys are audited. The REST API and `placement-ctl` set it.
-pub const AUDIT_METADATA: &str = "placement-audit";
 
 /// Log target of the audit log.
 const AUDIT: &str = "audit";

@@ -21,24 +21,15 @@ mod store;
 use admin::AdminError;
 use consensus::{ProposeError, ReadError};
 use http::StatusCode;
+pub use protocol::metadata::LEADER_ADDRESS_METADATA;
+pub use protocol::metadata::LEADER_METADATA;
+pub use protocol::metadata::OUTCOME_METADATA;
+use protocol::metadata::{BROKER_EPOCH_METADATA, REASON_METADATA, RETRY_METADATA};
 use state_machine::{auth, kv};
 use std::borrow::Cow;
 use std::fmt;
 use tonic::Code;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
-
-/// Metadata key and HTTP header for the [`Outcome`] of a failed request.
-pub const OUTCOME_METADATA: &str = "placement-outcome";
-/// Metadata key and HTTP header that names the leader's node id when it is known.
-pub const LEADER_METADATA: &str = "placement-leader";
-/// Metadata key that gives the URL of the leader's gRPC API, beside [`LEADER_METADATA`].
-pub const LEADER_ADDRESS_METADATA: &str = "placement-leader-address";
-/// Metadata key: whether a request that was not applied is worth retrying: `yes`, `after-login` or `no`.
-const RETRY_METADATA: &str = "placement-retry";
-/// Metadata key for [`ErrorInfo::error_code`], so that no client has to match the text.
-const REASON_METADATA: &str = "placement-reason";
-/// Metadata key for the broker's current epoch, if the request has named another.
-const BROKER_EPOCH_METADATA: &str = "placement-broker-epoch";
 
 /// Prefix of every error text of the etcd services.
 const ETCD_PREFIX: &str = "etcdserver: ";

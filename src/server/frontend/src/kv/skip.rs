@@ -9,9 +9,6 @@ use state_machine::auth::AccessRequest;
 use state_machine::machine;
 use tonic::metadata::AsciiMetadataValue;
 
-/// Metadata key of a `Compact` call that skips to the given revision and compacts nothing.
-pub const SKIP_METADATA: &str = "placement-skip-to";
-
 impl KvService {
     /// Skips to the revision that `target` names.
     pub(super) async fn skip_to(

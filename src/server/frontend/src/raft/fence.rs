@@ -6,14 +6,11 @@ use crate::error::ServiceError;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName};
 use percent_encoding::percent_decode_str;
+pub use protocol::metadata::SESSION_METADATA;
+pub use protocol::metadata::SHARD_METADATA;
 use protocol::placement::internal::v1::{Fence, ShardFence};
 use state_machine::machine::fence::{Subject, attach};
 
-/// Metadata key and HTTP header for a broker session: `kind/cluster/node/epoch`. After a leading slash, the kind and the
-/// cluster are percent-encoded, because most gRPC libraries send only ASCII.
-pub const SESSION_METADATA: &str = "placement-session";
-/// Metadata key and HTTP header for a shard that the session leads: `group/number/leader_epoch`.
-pub const SHARD_METADATA: &str = "placement-shard";
 static SESSION: HeaderName = HeaderName::from_static(SESSION_METADATA);
 static SHARD: HeaderName = HeaderName::from_static(SHARD_METADATA);
 

@@ -3,11 +3,10 @@
 use crate::{kv, machine, members};
 use serde::{Deserialize, Serialize};
 use storage::{Family, Order, Read, Result};
-use utoipa::ToSchema;
 use xxhash_rust::xxh3::Xxh3;
 
 /// A hash of keys, history, leases, users, placement and registry; equal on all members at the same index.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StateHash {
     /// The applied log index that it was computed at.
     pub index: u64,

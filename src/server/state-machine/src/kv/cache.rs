@@ -3,7 +3,7 @@
 //!
 //! Writes go to the young generation, which replaces the old one when full. The cache affects only cost, never results.
 
-use super::snapshot::OwnedRecord;
+use super::record::OwnedRecord;
 use std::collections::HashMap;
 
 /// Memory limit of one generation. Tiny in tests, so that a few keys cover every case.

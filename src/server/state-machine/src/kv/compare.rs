@@ -1,5 +1,6 @@
 //! Evaluates a transaction's comparisons to select the branches to run.
 
+use super::error::ReadFailure;
 use super::key::Span;
 use super::record::{Record, Value};
 use super::snapshot::Snapshot;
@@ -118,4 +119,26 @@ fn holds_for<R: Read>(reader: &R, compare: &Compare, record: &Record<'_>) -> Res
         // etcd treats an unknown operator as true.
         Err(_) => true,
     })
+}
+
+/// Calls `check` for each operation that will run, in order.
+pub(super) fn each<'t>(
+    branch: &Branch<'t>,
+    check: &mut impl FnMut(&'t Request) -> std::result::Result<(), ReadFailure>,
+) -> std::result::Result<(), ReadFailure> {
+    let mut nested = branch.nested.iter();
+    for operation in branch.operations {
+        match &operation.request {
+            Some(Request::RequestTxn(_)) => each(next(&mut nested), check)?,
+            Some(request) => check(request)?,
+            None => {}
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn next<'c, 't>(nested: &mut std::slice::Iter<'c, Branch<'t>>) -> &'c Branch<'t> {
+    nested
+        .next()
+        .expect("every nested transaction has a selected branch")
 }

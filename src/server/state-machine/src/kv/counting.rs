@@ -22,7 +22,7 @@ pub(super) fn count<R: Read>(snapshot: &Snapshot<'_, R>, span: Span<'_>) -> Resu
         Span::Range { start, end } => {
             let writer = snapshot.writer.zip(end);
             let known =
-                writer.and_then(|(store, end)| store.scanned.borrow_mut().count(start, end));
+                writer.and_then(|(caches, end)| caches.scanned.borrow_mut().count(start, end));
             if let Some(keys) = known {
                 return Ok(keys);
             }

@@ -4,9 +4,9 @@
 
 use super::event::NewEvent;
 use super::key::{Span, history_key};
+use super::record::OwnedRecord;
 use super::record::{Change, Record, TOMBSTONE, version_bytes};
 use super::select::memory_of;
-use super::snapshot::OwnedRecord;
 use super::write::Writer;
 use super::{CURRENT, HISTORY};
 use bytes::Bytes;

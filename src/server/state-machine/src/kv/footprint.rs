@@ -3,7 +3,7 @@
 
 use super::error::ReadFailure;
 use super::key::Span;
-use super::range::Plan;
+use super::plan::Plan;
 use super::record::Record;
 use super::response_limit::{BYTES_MAX, DELETED_MAX, returned_range};
 use super::select::memory_of;

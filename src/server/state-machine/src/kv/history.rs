@@ -2,7 +2,7 @@
 
 use super::key::{history_after, history_key, history_prefix, split_history_key};
 use super::record::Record;
-use super::snapshot::Visit;
+use super::record::Visit;
 use super::{HISTORY, visited};
 use std::ops::ControlFlow;
 use storage::{Cursor, Order, Read, Result};

@@ -26,6 +26,7 @@ mod large;
 mod meta;
 mod page;
 mod past;
+mod plan;
 mod range;
 mod reader;
 mod record;

@@ -2,10 +2,11 @@
 
 use super::error::Corruption;
 use super::key::Position;
-use super::{REVISION, large, visited};
+use super::{CURRENT, REVISION, large, visited};
 use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::{decode_varint, encode_varint};
 use protocol::mvccpb::KeyValue;
+use std::ops::ControlFlow;
 use storage::{Family, Read};
 
 /// Per-version overhead beyond key and value: its metadata, its `REVISION` row with a second copy of the key, and
@@ -261,6 +262,51 @@ pub(super) fn number(family: Family, bytes: &mut &[u8]) -> Result<i64, Corruptio
         family,
         reason: "varint out of range",
     })
+}
+
+/// Visitor called for each visible key, in key order.
+pub(super) trait Visit:
+    FnMut(&[u8], &Record<'_>) -> storage::Result<ControlFlow<()>>
+{
+}
+
+impl<F: FnMut(&[u8], &Record<'_>) -> storage::Result<ControlFlow<()>>> Visit for F {}
+
+/// An encoded version that owns its bytes.
+#[derive(Clone, Debug)]
+pub(super) struct OwnedRecord {
+    pub(super) bytes: Bytes,
+}
+
+impl OwnedRecord {
+    pub(super) fn of(record: &Record<'_>) -> Self {
+        OwnedRecord {
+            bytes: record.encode().into(),
+        }
+    }
+
+    pub(super) fn record(&self) -> storage::Result<Record<'_>> {
+        Ok(Record::decode(CURRENT, &self.bytes)?)
+    }
+
+    /// The encoded record.
+    pub(super) fn encoded(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// The encoded record as a shared buffer.
+    pub(super) fn shared(&self) -> Bytes {
+        self.bytes.clone()
+    }
+
+    /// The value; an inline one shares the memory of the record.
+    pub(super) fn value<R: Read>(&self, reader: &R) -> storage::Result<Bytes> {
+        let record = self.record()?;
+        match record.value {
+            Value::Inline(value) => Ok(self.bytes.slice_ref(value)),
+            Value::Separate { .. } => record.read_value(reader),
+        }
+    }
 }
 
 #[cfg(test)]

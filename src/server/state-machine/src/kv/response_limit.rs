@@ -3,13 +3,13 @@
 
 use super::Rejection;
 use super::compare::Branch;
+use super::compare::each;
 use super::counting;
 use super::error::ReadFailure;
 use super::key::Span;
 use super::range::{is_by_key, range};
 use super::select::memory_of;
 use super::snapshot::Snapshot;
-use super::txn::each;
 use bytes::Bytes;
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::{DeleteRangeRequest, RangeRequest};

@@ -5,7 +5,7 @@ use super::CURRENT;
 use super::counting;
 use super::key::Span;
 use super::past;
-use super::range::Plan;
+use super::plan::Plan;
 use super::record::Record;
 use super::snapshot::Snapshot;
 use bytes::Bytes;

@@ -1,15 +1,16 @@
 //! Point and range reads at any retained revision, over a view or the batch being applied. Yields versions in key
 //! order; `range` applies the request's options.
 
+use super::cache::LatestVersionCache;
 use super::history::History;
 use super::key::{Span, history_after, history_key};
 use super::meta::Meta;
-use super::record::{Record, Value};
+use super::record::{OwnedRecord, Record, Visit};
 use super::resident::Resident;
-use super::scanned::{self, Access};
-use super::store::Store;
+use super::scanned::{self, Access, ScannedRanges};
 use super::{CURRENT, HISTORY, Rejection};
 use bytes::Bytes;
+use std::cell::RefCell;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -23,50 +24,16 @@ pub(super) struct Snapshot<'r, R> {
     pub(super) compacted: i64,
     /// Absent while a revision is half written.
     pub(super) resident: Option<&'r Resident>,
-    /// Present if the reader is the batch that this store is writing.
-    pub(super) writer: Option<&'r Store>,
+    /// Present if the reader is the batch that the store is writing.
+    pub(super) writer: Option<WriterCaches<'r>>,
 }
 
-/// An encoded version that owns its bytes.
-#[derive(Clone, Debug)]
-pub(super) struct OwnedRecord {
-    bytes: Bytes,
+/// What the store's writer remembers of the latest revision.
+#[derive(Clone, Copy)]
+pub(super) struct WriterCaches<'r> {
+    pub(super) latest: &'r LatestVersionCache,
+    pub(super) scanned: &'r RefCell<ScannedRanges>,
 }
-
-impl OwnedRecord {
-    pub(super) fn of(record: &Record<'_>) -> Self {
-        OwnedRecord {
-            bytes: record.encode().into(),
-        }
-    }
-
-    pub(super) fn record(&self) -> Result<Record<'_>> {
-        Ok(Record::decode(CURRENT, &self.bytes)?)
-    }
-
-    /// The encoded record.
-    pub(super) fn encoded(&self) -> &[u8] {
-        &self.bytes
-    }
-
-    /// The encoded record as a shared buffer.
-    pub(super) fn shared(&self) -> Bytes {
-        self.bytes.clone()
-    }
-
-    /// The value; an inline one shares the memory of the record.
-    pub(super) fn value<R: Read>(&self, reader: &R) -> Result<Bytes> {
-        let record = self.record()?;
-        match record.value {
-            Value::Inline(value) => Ok(self.bytes.slice_ref(value)),
-            Value::Separate { .. } => record.read_value(reader),
-        }
-    }
-}
-
-/// Visitor called for each visible key, in key order.
-pub(super) trait Visit: FnMut(&[u8], &Record<'_>) -> Result<ControlFlow<()>> {}
-impl<F: FnMut(&[u8], &Record<'_>) -> Result<ControlFlow<()>>> Visit for F {}
 
 impl<'r, R: Read> Snapshot<'r, R> {
     /// Opens the latest state of `reader`.
@@ -117,9 +84,9 @@ impl<'r, R: Read> Snapshot<'r, R> {
 
     /// The latest version of `key`.
     pub(super) fn latest(&self, key: &[u8]) -> Result<Option<OwnedRecord>> {
-        if let Some(store) = self.writer {
-            let cached = store.cache.get(key);
-            if cached.is_some() || store.scanned.borrow_mut().is_absent(key) {
+        if let Some(caches) = self.writer {
+            let cached = caches.latest.get(key);
+            if cached.is_some() || caches.scanned.borrow_mut().is_absent(key) {
                 return Ok(cached.cloned());
             }
         }
@@ -163,7 +130,7 @@ impl<'r, R: Read> Snapshot<'r, R> {
             }
             _ if span.is_empty() => Ok(()),
             Span::Range { start, end } if at >= self.revision => match self.writer.zip(end) {
-                Some((store, end)) => self.walk_in_write(store, start, end, visit),
+                Some((caches, end)) => self.walk_in_write(caches, start, end, visit),
                 None => walk_current(self.scan_current(start, end)?, visit),
             },
             Span::Range { start, end } => {
@@ -179,12 +146,12 @@ impl<'r, R: Read> Snapshot<'r, R> {
     /// Walks the latest keys with the help of the ranges that earlier writes have scanned, and adds to them.
     fn walk_in_write(
         &self,
-        store: &Store,
+        caches: WriterCaches<'_>,
         start: &[u8],
         end: &[u8],
         visit: &mut impl Visit,
     ) -> Result<()> {
-        let access = store.scanned.borrow_mut().access(start, end);
+        let access = caches.scanned.borrow_mut().access(start, end);
         if let Access::Keys(keys) = access {
             for key in keys {
                 if let Some(found) = self.latest(&key)?
@@ -211,7 +178,7 @@ impl<'r, R: Read> Snapshot<'r, R> {
             Ok(flow)
         })?;
         if let Some(live) = live {
-            store.scanned.borrow_mut().insert(start, end, live);
+            caches.scanned.borrow_mut().insert(start, end, live);
         }
         Ok(())
     }

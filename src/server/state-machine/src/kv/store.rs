@@ -9,6 +9,7 @@ use super::meta::Meta;
 use super::resident::Resident;
 use super::scanned::ScannedRanges;
 use super::skipped::Skipped;
+use super::snapshot::WriterCaches;
 use super::write::{Scratch, Writer};
 use super::{
     KvReader, META, Rejection, check_delete_range, check_put, check_txn, create_delete_log,
@@ -51,6 +52,13 @@ fn rejected<T>(failure: ReadFailure) -> Result<Reply<T>> {
 }
 
 impl Store {
+    pub(super) fn caches(&self) -> WriterCaches<'_> {
+        WriterCaches {
+            latest: &self.cache,
+            scanned: &self.scanned,
+        }
+    }
+
     /// Loads the counters and key counts. Reads about one row per few hundred keys.
     pub fn open<R: Read>(reader: &R) -> Result<Self> {
         let meta = Meta::load(reader)?;

@@ -2,7 +2,7 @@
 //! rejected after the checks, so a transaction is atomic.
 
 use super::Rejection;
-use super::compare::Branch;
+use super::compare::{Branch, each, next};
 use super::error::ReadFailure;
 use super::range::range;
 use super::response_limit;
@@ -133,28 +133,6 @@ fn check_ranges<R: Read>(
         }
         Ok(())
     })
-}
-
-/// Calls `check` for each operation that will run, in order.
-pub(super) fn each<'t>(
-    branch: &Branch<'t>,
-    check: &mut impl FnMut(&'t Request) -> std::result::Result<(), ReadFailure>,
-) -> std::result::Result<(), ReadFailure> {
-    let mut nested = branch.nested.iter();
-    for operation in branch.operations {
-        match &operation.request {
-            Some(Request::RequestTxn(_)) => each(next(&mut nested), check)?,
-            Some(request) => check(request)?,
-            None => {}
-        }
-    }
-    Ok(())
-}
-
-fn next<'c, 't>(nested: &mut std::slice::Iter<'c, Branch<'t>>) -> &'c Branch<'t> {
-    nested
-        .next()
-        .expect("every nested transaction has a selected branch")
 }
 
 fn run(writer: &mut Writer<'_, '_>, branch: &Branch<'_>) -> Result<Vec<ResponseOp>> {

@@ -3,8 +3,8 @@
 
 use super::event::NewEvent;
 use super::key::{Position, history_key};
-use super::record::{Change, Record, Replaced, Value, version_bytes};
-use super::snapshot::{OwnedRecord, Snapshot};
+use super::record::{Change, OwnedRecord, Record, Replaced, Value, version_bytes};
+use super::snapshot::Snapshot;
 use super::store::Store;
 use super::{CURRENT, HISTORY, LARGE, REVISION, large};
 use crate::lease;
@@ -62,7 +62,7 @@ impl<'w, 'b> Writer<'w, 'b> {
         seen.revision = self.revision();
         Snapshot {
             resident: (self.next.sub == 0).then_some(&*self.store.resident),
-            writer: Some(self.store),
+            writer: Some(self.store.caches()),
             ..Snapshot::new(self.batch, &seen)
         }
     }

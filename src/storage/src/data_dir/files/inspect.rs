@@ -3,7 +3,8 @@
 use super::{LOCK_NAME, check_existing};
 use crate::Result;
 use crate::data_dir::identity::IdentityFile;
-use crate::data_dir::{DataDir, Identity, file_error};
+use crate::data_dir::{DataDir, Identity};
+use crate::error::file_error;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::path::Path;

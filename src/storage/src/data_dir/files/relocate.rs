@@ -2,7 +2,8 @@
 
 use super::{VOLUME_ENTRIES, sync_dir};
 use crate::Result;
-use crate::data_dir::{DataDir, file_error};
+use crate::data_dir::DataDir;
+use crate::error::file_error;
 use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::path::Path;

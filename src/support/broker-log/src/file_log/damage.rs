@@ -4,10 +4,9 @@
 //! of the log, and leave a [`Finding`] that the log takes in with its next call.
 
 use std::collections::HashMap;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, ErrorKind};
-use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,10 +15,11 @@ use tokio::time::Instant;
 
 use super::chunk::Chunk;
 use super::disk::{sync_data, sync_path};
+use super::examine::{Examined, examine};
 use super::filler::{self, Filler};
-use super::recovery::CORRUPT_EXTENSION;
 use super::sectors::is_denied;
-use super::segment::{Cache, CorruptRange, Reader, Segment, find_corrupt_ranges};
+use super::segment::CORRUPT_EXTENSION;
+use super::segment::{Cache, CorruptRange, Reader, Segment};
 use super::wal::Change;
 use super::{FileLog, holding};
 use crate::storage::corrupt;
@@ -48,14 +48,6 @@ impl Findings {
     }
 }
 
-/// The corrupt ranges among some offsets of a segment.
-pub(super) struct Examined {
-    pub(super) offsets: Range<u64>,
-    pub(super) ranges: Vec<CorruptRange>,
-    /// The position at which the last intact record ends.
-    pub(super) intact_bytes: u64,
-}
-
 /// The segment on which a job works.
 struct Place {
     directory: PathBuf,
@@ -82,39 +74,6 @@ enum Outcome {
 
 fn copy_of(error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), error.to_string())
-}
-
-/// Finds the corrupt ranges of a segment, from the record at `offset` and `position` to the segment's end.
-pub(super) fn examine(
-    path: &Path,
-    segment: &Segment,
-    offset: u64,
-    position: u64,
-) -> io::Result<Examined> {
-    // Move another segment's file away. Its later records would pass for intact once the first was repaired.
-    if File::open(path).is_ok_and(|file| segment.is_foreign(&file, path)) {
-        fs::rename(path, path.with_extension(CORRUPT_EXTENSION))?;
-    }
-    let offsets = offset..segment.end;
-    let (ranges, intact_bytes) = if is_denied(path) {
-        let offsets = offsets.clone();
-        (vec![CorruptRange { offsets, position }], 0)
-    } else {
-        find_corrupt_ranges(path, offsets.clone(), position)?
-    };
-    Ok(Examined {
-        offsets,
-        ranges,
-        intact_bytes,
-    })
-}
-
-impl Examined {
-    fn is_corrupt_at(&self, offset: u64) -> bool {
-        self.ranges
-            .iter()
-            .any(|range| range.offsets.contains(&offset))
-    }
 }
 
 impl Place {

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crc32c::{crc32c, crc32c_append};
 use prost::Message;
@@ -11,7 +11,6 @@ use super::disk::sync_path;
 use super::sectors::salvage;
 use super::segment;
 use super::shard::StoredShard;
-use super::split::BaseName;
 use crate::storage::corrupt;
 
 pub(super) const FILE: &str = "manifest";
@@ -136,5 +135,29 @@ impl Manifest {
         sync_path(&temporary)?;
         sync_path(directory)?;
         fs::rename(temporary, directory.join(name))
+    }
+}
+
+/// The bases take these names in turn, so that a crash leaves the one that the manifest names.
+pub(super) const FILES: [&str; 2] = ["manifest-0", "manifest-1"];
+
+/// How a manifest names its base.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct BaseName {
+    /// Which of the [`FILES`] it is.
+    #[prost(bool, tag = "1")]
+    pub(super) is_second: bool,
+    /// The generation of the manifest with which it was written.
+    #[prost(uint64, tag = "2")]
+    pub(super) generation: u64,
+}
+
+impl BaseName {
+    pub(super) fn file(self) -> &'static str {
+        FILES[usize::from(self.is_second)]
+    }
+
+    pub(super) fn path(self, directory: &Path) -> PathBuf {
+        directory.join(self.file())
     }
 }

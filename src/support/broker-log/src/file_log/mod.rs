@@ -21,6 +21,7 @@ mod chunk;
 mod damage;
 mod deleter;
 mod disk;
+mod examine;
 mod filler;
 mod gaps;
 mod manifest;

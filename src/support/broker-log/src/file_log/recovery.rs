@@ -9,7 +9,7 @@ use super::checkpoint::{Checkpoint, Running};
 use super::deleter::delete_now;
 use super::disk::sync_path;
 use super::manifest::{self, COMPACTED_FORMAT, Manifest, WHOLE_FORMAT};
-use super::segment::{self, SegmentFile};
+use super::segment::{self, CORRUPT_EXTENSION, SegmentFile};
 use super::shard::ShardLog;
 use super::split::{SplitManifest, Splitter};
 use super::wal::{self, Change, Garbage, Replay, Replayed, Wal};
@@ -20,9 +20,6 @@ use crate::{Directory, ShardId};
 
 /// Builders filter the lines by this target, which has the name of the crate that they depend on.
 const LOG_TARGET: &str = "placement_broker::file_log::recovery";
-
-/// The extension of the corrupt files that are kept after a loss.
-pub(super) const CORRUPT_EXTENSION: &str = "damaged";
 
 /// With this many segments, a whole manifest adds a fifth to the bytes of a checkpoint, which is worth a warning.
 const MANY_SEGMENTS: usize = 20_000;

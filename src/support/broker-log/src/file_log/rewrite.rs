@@ -15,11 +15,12 @@ use parking_lot::{Mutex, RwLock};
 use super::chunk::Chunk;
 use super::deleter::Deleter;
 use super::disk::sync_path;
-use super::recovery::CORRUPT_EXTENSION;
 use super::sectors::is_denied;
+use super::segment::CORRUPT_EXTENSION;
 use super::segment::{Segment, first_checksum, walk};
 use super::shard::SegmentLimits;
 use super::wal::Change;
+use super::wal::format::Replacement;
 use super::{FileLog, holding};
 use crate::compaction::{clip_gaps, is_gap};
 use crate::storage::{bytes_of, end_of, numbered};
@@ -29,14 +30,6 @@ use crate::{Record, ShardId, SyncJob};
 const SEGMENTS_MAX: u64 = 1 << 10;
 /// A new segment is synced after this many bytes, so that no commit's sync waits behind all of them.
 const SYNC_BYTES: u64 = if cfg!(test) { 1_000 } else { 2 << 20 };
-
-/// The segments that replace all those with their offsets.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Replacement {
-    /// Consecutive segments. One without bytes has no file, and stands for records that were unreadable.
-    #[prost(message, repeated, tag = "1")]
-    pub(super) segments: Vec<Segment>,
-}
 
 /// The files of a rewrite that no change lists yet. They are deleted with this value.
 pub(super) struct Draft {

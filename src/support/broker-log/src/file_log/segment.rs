@@ -20,6 +20,9 @@ use crate::batch::Header;
 use crate::storage::{HEADER_BYTES, corrupt};
 use crate::{Record, ShardId};
 
+/// The extension of the corrupt files that are kept after a loss.
+pub(super) const CORRUPT_EXTENSION: &str = "damaged";
+
 const EXTENSION: &str = "log";
 const CHECKSUM_BYTES: usize = size_of::<u32>();
 const BATCH_BIT: u32 = 1 << 31;

@@ -6,12 +6,12 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::str::FromStr;
 
 use super::Shards;
 use super::deleter::delete_now;
-use super::manifest::{COPIES, Manifest, SPLIT_FORMAT, unusable};
+use super::manifest::{BaseName, COPIES, FILES, Manifest, SPLIT_FORMAT, unusable};
 use super::shard::StoredShard;
 
 /// A manifest with fewer settled segments than this stays whole. It then adds 2 % to the bytes of a checkpoint. The
@@ -19,8 +19,6 @@ use super::shard::StoredShard;
 const SEGMENTS_MIN: usize = if cfg!(test) { 3 } else { 2_000 };
 /// The most that one segment usually takes in one copy of the manifest.
 const SEGMENT_ENTRY_BYTES: usize = 64;
-/// The bases take these names in turn, so that a crash leaves the one that the manifest names.
-const FILES: [&str; 2] = ["manifest-0", "manifest-1"];
 
 /// Whether a [`FileLog`](super::FileLog) with 2,000 full segments splits its manifest, so that a checkpoint writes only
 /// the recent ones. See [`FileLog::opener_with`](super::FileLog::opener_with).
@@ -47,27 +45,6 @@ impl FromStr for SplitManifest {
             "always" => Ok(SplitManifest::Always),
             _ => Err(format!("{text:?} is none of never, if-new and always")),
         }
-    }
-}
-
-/// How a manifest names its base.
-#[derive(Clone, Copy, PartialEq, prost::Message)]
-pub(crate) struct BaseName {
-    /// Which of the [`FILES`] it is.
-    #[prost(bool, tag = "1")]
-    is_second: bool,
-    /// The generation of the manifest with which it was written.
-    #[prost(uint64, tag = "2")]
-    generation: u64,
-}
-
-impl BaseName {
-    fn file(self) -> &'static str {
-        FILES[usize::from(self.is_second)]
-    }
-
-    pub(super) fn path(self, directory: &Path) -> PathBuf {
-        directory.join(self.file())
     }
 }
 

@@ -1,8 +1,10 @@
 //! Checks of the configuration.
 
 use super::Config;
-use crate::hook::{Hook, Kind};
-use crate::{process, values};
+use super::hooks::Hook;
+use crate::model::hook::Kind;
+use crate::model::values;
+use crate::system::process;
 use nix::unistd::Uid;
 use placement_client::cluster::ClusterName;
 use std::io::Read;

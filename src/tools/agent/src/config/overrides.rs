@@ -1,6 +1,7 @@
 //! The flags that override the file, or take its place.
 
-use super::{Config, Program, lenient};
+use super::{Config, Program};
+use crate::model::lenient;
 use host::spelling;
 use std::io;
 use std::net::SocketAddr;

@@ -8,9 +8,9 @@
 //!
 //! A follower leaves in the opposite order: it stays required until the center has removed it.
 
-use crate::assignment::Assignment;
-use crate::clock::Time;
-use crate::status::ShardStatus;
+use crate::model::assignment::Assignment;
+use crate::model::clock::Time;
+use crate::model::sample::ShardStatus;
 use placement_client::cluster::IsrMember;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,12 +1,12 @@
 //! What goes into the core, and what comes out.
 
 use super::Proposal;
-use crate::assignment::{Assignment, ShardName};
-use crate::clock::Time;
-use crate::error::Failure;
-use crate::hook::{HookError, Kind};
-use crate::records::Record;
-use crate::status::Sample;
+use crate::model::assignment::Record;
+use crate::model::assignment::{Assignment, ShardName};
+use crate::model::clock::Time;
+use crate::model::error::Failure;
+use crate::model::hook::{HookError, Kind};
+use crate::model::sample::Sample;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -5,8 +5,8 @@
 //! because a kill would delete its data. It goes on if it is chosen again, and is killed once others have its data.
 
 use super::*;
-use crate::error::Failure;
-use crate::hook::{Cause, HookError};
+use crate::model::error::Failure;
+use crate::model::hook::{Cause, HookError};
 use std::time::Duration;
 
 /// A durable leader without a successor is restarted after this many times `failure_ms` without a status.

@@ -11,7 +11,7 @@ mod step;
 
 use super::isr::Isr;
 use super::*;
-use crate::backoff::Backoff;
+use crate::model::backoff::Backoff;
 use failsafe::{Promise, Support};
 use following::Following;
 use hooks::Attempt;
@@ -81,7 +81,7 @@ enum Phase {
     StoppingProgram(Attempt),
     Offline(Attempt),
     /// With the error of the `offline` hook.
-    StartingProgram(Attempt, Option<crate::hook::HookError>),
+    StartingProgram(Attempt, Option<crate::model::hook::HookError>),
     StartingProcess(Goal),
     StoppingProcess,
     CheckingEmpty(Rc<Assignment>),

@@ -1,16 +1,18 @@
 //! What comes before a session: ending the roles of earlier ones, and registering.
 
-use crate::backoff::Backoff;
 use crate::config::Config;
 use crate::core::Held;
-use crate::endpoint::Published;
-use crate::error::{Error, Failure};
-use crate::guard::Guarded;
-use crate::hook::{Call, HookError, Kind};
-use crate::pacing::Pacer;
-use crate::records::Records;
+use crate::model::backoff::Backoff;
+use crate::model::error::{Error, Failure};
+use crate::model::hook::{HookError, Kind};
+use crate::model::sample::Sample;
+use crate::servers::endpoint::Published;
 use crate::session::Session;
-use crate::status::{self, Sample};
+use crate::session::call::Call;
+use crate::session::status;
+use crate::system::guard::Guarded;
+use crate::system::pacing::Pacer;
+use crate::system::records::Records;
 use futures::future::join_all;
 use placement_client::Client;
 use placement_client::broker::{Broker, DataDirectory};

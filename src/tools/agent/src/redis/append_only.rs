@@ -6,7 +6,7 @@ use super::connection::Refusal;
 use super::info::Info;
 use super::launch::{Launch, Source, Start};
 use super::persistence::{self, Mode};
-use crate::clock::{self, Time};
+use crate::model::clock::{self, Time};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 

@@ -1,6 +1,6 @@
 //! Reads a `redis.conf` as Redis does, for the few directives that concern the agent.
 
-use crate::config::FILE_BYTES_MAX;
+use crate::model::FILE_BYTES_MAX;
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};

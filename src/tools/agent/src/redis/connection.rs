@@ -3,7 +3,7 @@
 
 use super::conf::Conf;
 use super::launch::Launch;
-use crate::hook::Cause;
+use crate::model::hook::Cause;
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, RedisConnectionInfo, RedisError, Value};
 use std::io;

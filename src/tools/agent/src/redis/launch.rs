@@ -8,11 +8,14 @@ mod trial;
 
 pub(super) use files::{Source, Start};
 
+use super::access;
 use super::conf::{Conf, is_misencoded, quote};
 use super::persistence::LastRun;
-use super::{NOWHERE, STALE_READS, join_address, sentinel, split_address};
-use crate::config::{Config, FILE_BYTES_MAX, lenient};
-use crate::{process, records};
+use super::{NOWHERE, STALE_READS, Site, join_address, split_address};
+use crate::model::FILE_BYTES_MAX;
+use crate::model::lenient;
+use crate::system::process;
+use crate::system::records;
 use files::data_files;
 use log_file::LogFile;
 use serde::Deserialize;
@@ -50,7 +53,7 @@ pub struct Options {
     #[serde(default, deserialize_with = "lenient::switch")]
     append_only: Option<bool>,
     #[serde(default)]
-    pub sentinel: sentinel::Options,
+    pub sentinel: access::Options,
 }
 
 impl Options {
@@ -75,13 +78,14 @@ pub struct Launch {
 }
 
 impl Launch {
-    pub(super) fn new(options: Options, address: &str, config: &Config) -> Result<Launch, String> {
+    pub(super) fn new(options: Options, site: Site<'_>) -> Result<Launch, String> {
+        let address = site.address;
         let launch = Launch {
             options,
             address: address.to_owned(),
-            data: config.data.clone(),
-            directory: config.directory.clone(),
-            owner: config.user.clone(),
+            data: site.data.to_owned(),
+            directory: site.directory.to_owned(),
+            owner: site.owner.map(str::to_owned),
             log_file: LogFile::default(),
         };
         let (host, port) = split_address(address);
@@ -91,11 +95,11 @@ impl Launch {
         let conf = launch.conf()?;
         launch.check(&conf)?;
         launch.login(&conf)?;
-        sentinel::Access::read(&launch)?;
+        access::Access::read(&launch)?;
         Ok(launch)
     }
 
-    pub(super) async fn off_thread<T: Send + 'static>(
+    pub(crate) async fn off_thread<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Launch) -> Result<T, String> + Send + 'static,
     ) -> Result<T, String> {

@@ -3,7 +3,7 @@
 use super::Driver;
 use super::connection::Refusal;
 use super::launch::Launch;
-use crate::assignment::UNREACHABLE_FOLLOWERS;
+use crate::model::assignment::UNREACHABLE_FOLLOWERS;
 use serde::{Deserialize, Serialize};
 
 const MIN_REPLICAS: &str = "min-replicas-to-write";

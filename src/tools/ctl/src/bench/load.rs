@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::Bench;
 use crate::Error;
 use crate::session::{Effect, Session};
-use placement_center::clock;
+use host::clock;
 
 /// Backoff after a failure, so that a center that is down does not cause a busy loop.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -13,7 +13,7 @@ use x509_parser::prelude::{CertificateRevocationList, FromDer};
 
 use super::{display_path, files};
 use crate::Error;
-use placement_center::clock;
+use host::clock;
 
 /// Tolerated clock skew of other machines.
 const CLOCK_SKEW: Duration = Duration::hours(1);

@@ -3,8 +3,8 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use placement_center::config::{TlsConfig, TlsFiles};
-use placement_center::tls::Tls;
+use config::{TlsConfig, TlsFiles};
+use frontend::tls::Tls;
 use tempfile::TempDir;
 
 use super::*;

@@ -1,7 +1,6 @@
 //! Finds ways around authentication: a peer port without a secret, logins that were asked for but are off, and clusters
 //! that every user can use.
 
-use placement_center::members::secret::{has_open_peer_port, lacks_logins};
 use rest_types::auth::AccessView;
 use rest_types::clusters::Clusters;
 use rest_types::members::NodeStatus;
@@ -19,7 +18,10 @@ pub(super) fn check(client: &Client, statuses: &[&NodeStatus], members: usize) -
         return Vec::new();
     };
     let mut findings = Vec::new();
-    let (configured, open) = (aliases(lacks_logins), aliases(has_open_peer_port));
+    let (configured, open) = (
+        aliases(NodeStatus::lacks_logins),
+        aliases(NodeStatus::has_open_peer_port),
+    );
     if !access.restricted && !configured.is_empty() {
         let found = format!("it is disabled, although set.admin is set on {configured}");
         let remedy = "create the users, and run `placement-ctl access restrict`";

@@ -8,8 +8,9 @@ use rest_types::services::ServiceView;
 
 use super::{CheckResult, Finding};
 use crate::Error;
+use crate::api_paths::cluster_path;
 use crate::http::Client;
-use crate::placement::{cluster_names, cluster_path, only_path};
+use crate::placement::{cluster_names, only_path};
 
 /// The findings of the cluster that `--cluster` names, or of all.
 pub fn check(client: &Client) -> Vec<Finding> {

@@ -1,13 +1,12 @@
 //! Finds a new set that does not accept writes yet.
 
-use placement_center::members::formation::is_forming;
 use rest_types::members::NodeStatus;
 
 use super::{CheckResult, Finding};
 
 /// Only the leader counts, because the others follow its verdict within moments.
 pub(super) fn check<'a>(mut statuses: impl Iterator<Item = &'a NodeStatus>) -> Option<Finding> {
-    statuses.find(|status| status.leader == Some(status.node_id) && is_forming(status))?;
+    statuses.find(|status| status.leader == Some(status.node_id) && status.is_forming())?;
     let found = "they wait until a majority of set.members are voters";
     Some(
         Finding::new("writes", CheckResult::Bad, found).advise(

@@ -6,14 +6,20 @@ use std::io::{self, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::time::Duration;
 
-use placement_center::config::Config;
+use config::Config;
 use tokio::time::Instant;
 
 use super::{CheckResult, Finding, peer_ports};
-use placement_center::config::settings::{Effective, Layers};
-use placement_center::node::preflight;
+use config::settings::{Effective, Layers};
+
+/// The server's own checks of its files and its data directory before a start. The error is the server's message.
+pub type StartCheck = fn(&Effective) -> Result<(), String>;
+
+/// The binary supplies the checks, so that this crate does not depend on the server.
+pub static START_CHECK: OnceLock<StartCheck> = OnceLock::new();
 
 /// Configuration path used by the packages.
 const DEFAULT_CONF: &str = "/etc/placement-center/placement-center.toml";
@@ -77,16 +83,15 @@ pub fn check(conf: Option<&Path>, ask_members: bool) -> Vec<Finding> {
 /// The errors and warnings of `--check-config`, except those about ports.
 fn configuration(effective: &Effective) -> Vec<Finding> {
     let what = "configuration";
-    let checked =
-        preflight::check_files(effective).and_then(|()| preflight::check_data_directory(effective));
-    let refused = checked.err().map(|error| {
+    let check_start = START_CHECK.get().expect("`run` sets it before any command");
+    let refused = check_start(effective).err().map(|error| {
         // A running server has passed these checks, so the likely cause is this command's user or working directory.
         let outcome = if is_locked(&effective.settings.node.data_path) {
             CheckResult::Warning
         } else {
             CheckResult::Bad
         };
-        Finding::new(what, outcome, format!("{error:#}")).advise(
+        Finding::new(what, outcome, error).advise(
             "correct it, or run this command as the server's user and in the server's working \
              directory",
         )

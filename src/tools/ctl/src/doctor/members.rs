@@ -15,10 +15,11 @@ use super::{CheckResult, Finding};
 use crate::Error;
 use crate::http::Client;
 use crate::member::is_lag_unknown;
-use crate::status::all::{Cluster, age, failure, lags, stall};
+use crate::status::all::{age, failure, stall};
 use crate::status::centers;
+use crate::status::members::{Cluster, lags};
 use crate::tables::cell;
-use placement_center::clock;
+use host::clock;
 
 /// Digests are comparable only at the same applied index, which under load takes several attempts. A member that has
 /// just started also needs a moment to publish its addresses.

@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
-use placement_center::config::Config;
+use config::Config;
 
 use super::{CheckResult, Finding};
 

@@ -12,7 +12,7 @@ use ureq::http::Method;
 
 use super::failover::Failure;
 use super::{Client, Error};
-use crate::center::Grpc;
+use crate::session::Grpc;
 use crate::session::{Effect, Session};
 
 const STATUS_PATH: &str = "/v1/status";

@@ -7,7 +7,7 @@ use clap::Args;
 
 use crate::endpoint::Endpoints;
 use crate::login::User;
-use placement_center::config::bump::BumpArguments;
+use config::bump::BumpArguments;
 
 /// `import etcd`
 #[derive(Debug, Args)]

@@ -2,8 +2,8 @@
 
 use std::num::NonZeroU8;
 
-use placement_center::kv::skip::SKIP_METADATA;
 use protocol::etcdserverpb::{CompactionRequest, RangeRequest};
+use protocol::metadata::SKIP_METADATA;
 use tonic::Code;
 
 use super::{Import, range, report};

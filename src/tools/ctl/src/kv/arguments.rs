@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use clap::{Args, Subcommand};
 
-use crate::arguments::key;
+use crate::flags::key;
 use crate::lease;
 
 const FENCED_HELP: &str =

@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::arguments::Del;
 use super::watch::prefix_range;
 use crate::Error;
-use crate::arguments::bytes;
+use crate::flags::bytes;
 use crate::output::{Output, escaped, table};
 use crate::session::{Effect, Session};
 

@@ -4,7 +4,7 @@ use protocol::placement::v1::{Consistency, GetRequest};
 
 use super::arguments::Get;
 use crate::Error;
-use crate::arguments::bytes;
+use crate::flags::bytes;
 use crate::output::{ItemView, Output, escaped, table};
 use crate::session::{Effect, Session};
 

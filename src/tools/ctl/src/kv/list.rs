@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::arguments::List;
 use crate::Error;
-use crate::arguments::bytes;
+use crate::flags::bytes;
 use crate::output::{ItemView, Output, escaped, shortened, table};
 use crate::session::{Effect, Session};
 

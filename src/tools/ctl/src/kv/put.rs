@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::arguments::{NewKey, Put};
 use crate::Error;
-use crate::arguments::bytes;
+use crate::flags::bytes;
 use crate::output::{Output, table};
 use crate::session::{Effect, Session};
 

@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use super::arguments::WatchKeys;
 use crate::Error;
-use crate::arguments::{Format, bytes};
+use crate::flags::{Format, bytes};
 use crate::output::{ItemView, Output, escaped, printable_json};
 use crate::session::{Effect, Session};
 

@@ -111,7 +111,9 @@ impl Folder {
 }
 
 fn default_folder() -> PathBuf {
-    super::state_dir().unwrap_or_default().join("cluster")
+    crate::profile::state_dir()
+        .unwrap_or_default()
+        .join("cluster")
 }
 
 #[cfg(test)]

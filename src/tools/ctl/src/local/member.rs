@@ -13,9 +13,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::LocalError;
 use super::flags::Flags;
 use crate::Error;
+use crate::error::local::LocalError;
 
 /// The server binary, looked up next to this one and then in `PATH`.
 const BINARY: &str = "placement-center";

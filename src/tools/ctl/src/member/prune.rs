@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use placement_center::members::MemberRef;
-use placement_center::set::{is_surplus, presences, removable};
+use pods::notices::presences;
+use pods::surplus::{is_surplus, removable};
 use rest_types::members::MembersView;
 use serde_json::json;
+use state_machine::members::MemberRef;
 use tokio::time::{Instant, sleep};
 
 use crate::Error;

@@ -9,8 +9,9 @@ use rest_types::groups::GroupView;
 use super::arguments::{ClusterCommand, Group, GroupCommand, Node, NodeCommand, PlacementCommand};
 use super::arguments::{Shard, ShardCommand};
 use super::coordination::arguments::{Claim, ClaimCommand, CoordinationCommand};
-use super::{ClusterApi, nodes, segment};
+use super::{ClusterApi, names};
 use crate::Error;
+use crate::api_paths::segment;
 use crate::center::Center;
 use crate::output::Output;
 use crate::tables::cell;
@@ -75,7 +76,7 @@ pub fn question(
         }) => {
             let api = cluster(None)?;
             let BrokerView { replicas, .. } =
-                api.get(&format!("/nodes/{}", nodes::resolve_id(&api, node)?))?;
+                api.get(&format!("/nodes/{}", names::resolve_id(&api, node)?))?;
             Ok((*force || replicas == 0).then(|| {
                 format!(
                     "Remove broker {node} for good, with {}?",

@@ -13,8 +13,9 @@ use rest_types::consumers::{
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use super::{ClusterApi, segment};
+use super::ClusterApi;
 use crate::Error;
+use crate::api_paths::segment;
 use crate::http::response::Response;
 use crate::output::{notify, printable};
 use arguments::{AllTopics, Name, Scope};

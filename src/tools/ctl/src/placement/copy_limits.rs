@@ -7,7 +7,7 @@ use placement_model::{COPY_RATE, MOVES_PAUSED, UNLIMITED};
 use rest_types::clusters::{Settings, SettingsChange};
 
 use super::names::NodeName;
-use super::{ClusterApi, nodes};
+use super::{ClusterApi, names};
 use crate::Error;
 use crate::http::response::Response;
 
@@ -58,7 +58,7 @@ impl CopyRate {
         let broker = self
             .broker
             .as_ref()
-            .map(|name| nodes::resolve_id(api, name))
+            .map(|name| names::resolve_id(api, name))
             .transpose()?;
         broker
             .map(|id| api.get::<Response>(&format!("/nodes/{id}")))

@@ -1,7 +1,8 @@
 //! `placement-ctl shard split|merge|roll|delete`, and the flags that make a group split and merge by itself.
 
 use super::names::ShardName;
-use super::{ClusterApi, segment, shards};
+use super::{ClusterApi, names};
+use crate::api_paths::segment;
 use crate::error::Error;
 use crate::output::{notify, printable};
 use clap::{Args, Subcommand};
@@ -134,7 +135,7 @@ impl ElasticCommand {
 }
 
 async fn delete(api: &ClusterApi<'_>, shard: &ShardName) -> Result<(), Error> {
-    let path = format!("{}{}", api.path, shards::path(shard, ""));
+    let path = format!("{}{}", api.path, names::path(shard, ""));
     let mut deleted = api.client.delete(&path);
     for attempt in 0..POLLS_MAX {
         let Err(Error::Http { message, .. }) = &deleted else {
@@ -162,7 +163,7 @@ async fn reshard(api: &ClusterApi<'_>, shards: &[ShardName], children: u32) -> R
     }
     let path = format!("/groups/{}", segment(group));
     let lineage = || {
-        api.get::<ShardView>(&shards::path(&shards[0], ""))
+        api.get::<ShardView>(&names::path(&shards[0], ""))
             .map(|shard| shard.lineage)
     };
     let parent = lineage()?;

@@ -12,7 +12,8 @@ use super::super::Error;
 use super::super::http::Client;
 use super::super::output::Output;
 use super::arguments::{Group, GroupCommand, Mode};
-use super::{ClusterApi, segment, typos};
+use super::{ClusterApi, typos};
+use crate::api_paths::segment;
 use crate::http::response::Response;
 use crate::tables::{cell, facts, listed_with};
 

@@ -10,7 +10,7 @@ use super::super::http::Client;
 use super::super::output::{Output, table};
 use super::{ClusterApi, intents};
 use crate::http::response::Response;
-use crate::status::all::Cluster;
+use crate::status::members::Cluster;
 use crate::tables::{cell, facts};
 
 const LOST_CLUSTER: &str = "brokers have called for a cluster that this center never had: it has lost its data, or they \

@@ -11,9 +11,10 @@ use clap::error::ErrorKind;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use rest_types::lookup::Location;
 
-use super::{ClusterApi, segment};
+use super::ClusterApi;
 use crate::Error;
-use crate::arguments::Format;
+use crate::api_paths::segment;
+use crate::flags::Format;
 use crate::http::response::Response;
 use crate::tables::cell;
 

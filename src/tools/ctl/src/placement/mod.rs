@@ -10,6 +10,7 @@ mod elastic;
 mod groups;
 mod health;
 mod intents;
+mod labels;
 mod load;
 mod locate;
 pub mod names;
@@ -23,7 +24,6 @@ mod shards;
 mod simulate;
 mod typos;
 
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use rest_types::clusters::{Balancing, ClusterView, Clusters};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -33,6 +33,7 @@ use super::center::Center;
 use super::http::Client;
 use super::local;
 use super::output::Output;
+use crate::api_paths::cluster_path;
 use crate::http::response::Response;
 use crate::tables::{cell, facts, listed};
 use arguments::{ClusterCommand, PlacementCommand};
@@ -122,11 +123,6 @@ impl<'a> ClusterApi<'a> {
     fn done(&self, response: &Response, message: &str) -> Result<(), Error> {
         Ok(self.output.message(response, message)?)
     }
-}
-
-/// The path of a cluster.
-pub fn cluster_path(name: &str) -> String {
-    format!("/v1/clusters/{}", segment(name))
 }
 
 /// The path of the cluster that `--cluster` names, or of the only one.
@@ -227,11 +223,6 @@ async fn clusters(center: &Center, output: &Output, command: &ClusterCommand) ->
         }
     }
     Ok(())
-}
-
-/// Percent-encodes a name as one path segment.
-pub fn segment(name: &str) -> String {
-    utf8_percent_encode(name, NON_ALPHANUMERIC).to_string()
 }
 
 #[cfg(test)]

@@ -1,5 +1,9 @@
 //! Parsers for cluster, broker and shard names.
 
+use super::ClusterApi;
+use crate::api_paths::segment;
+use crate::{Error, suggest};
+use rest_types::brokers::Brokers;
 use std::fmt;
 use std::str::FromStr;
 
@@ -79,4 +83,34 @@ impl FromStr for ShardName {
             _ => Err("expected group and number, such as orders/17"),
         }
     }
+}
+
+/// Resolves a broker id or alias to an id.
+pub(super) fn resolve_id(cluster_api: &ClusterApi<'_>, node: &NodeName) -> Result<u32, Error> {
+    let alias = match node {
+        NodeName::Id(id) => return Ok(*id),
+        NodeName::Alias(alias) => alias,
+    };
+    let brokers = cluster_api.get::<Brokers>("/nodes")?.nodes;
+    let named: Vec<u32> = brokers
+        .iter()
+        .filter(|broker| broker.alias == *alias)
+        .map(|broker| broker.id.0)
+        .collect();
+    if named.len() > 1 {
+        return Err(Error::Center(format!(
+            "the brokers {named:?} all have the alias {alias}: name one by its id"
+        )));
+    }
+    named.first().copied().ok_or_else(|| {
+        let aliases = brokers.iter().map(|broker| broker.alias.as_str());
+        let near = suggest::nearest(alias, aliases);
+        let hint = near.map_or_else(String::new, |near| format!("; did you mean {near}?"));
+        Error::NoBroker(alias.clone(), hint)
+    })
+}
+
+/// The API path of a shard, relative to its cluster.
+pub(super) fn path(ShardName { group, number }: &ShardName, rest: &str) -> String {
+    format!("/shards/{}/{number}{rest}", segment(group))
 }

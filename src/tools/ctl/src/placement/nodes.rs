@@ -8,11 +8,10 @@ use rest_types::load::{LoadView, UsageView};
 use super::super::Error;
 use super::super::http::Client;
 use super::super::output::{Output, notify};
-use super::super::suggest;
 use super::arguments::{Maintenance, Node, NodeCommand};
 use super::intents::Wait;
 use super::load;
-use super::names::NodeName;
+use super::names::{NodeName, resolve_id};
 use super::{ClusterApi, intents, owner};
 use crate::http::NO_BODY;
 use crate::http::response::Response;
@@ -104,31 +103,6 @@ pub async fn run(client: &Client, output: &Output, Node { command }: &Node) -> R
             .await
         }
     }
-}
-
-/// Resolves a broker id or alias to an id.
-pub(super) fn resolve_id(cluster_api: &ClusterApi<'_>, node: &NodeName) -> Result<u32, Error> {
-    let alias = match node {
-        NodeName::Id(id) => return Ok(*id),
-        NodeName::Alias(alias) => alias,
-    };
-    let brokers = cluster_api.get::<Brokers>("/nodes")?.nodes;
-    let named: Vec<u32> = brokers
-        .iter()
-        .filter(|broker| broker.alias == *alias)
-        .map(|broker| broker.id.0)
-        .collect();
-    if named.len() > 1 {
-        return Err(Error::Center(format!(
-            "the brokers {named:?} all have the alias {alias}: name one by its id"
-        )));
-    }
-    named.first().copied().ok_or_else(|| {
-        let aliases = brokers.iter().map(|broker| broker.alias.as_str());
-        let near = suggest::nearest(alias, aliases);
-        let hint = near.map_or_else(String::new, |near| format!("; did you mean {near}?"));
-        Error::NoBroker(alias.clone(), hint)
-    })
 }
 
 fn details(broker: &Response<BrokerView>) -> String {

@@ -1,6 +1,5 @@
 //! `placement-ctl plan`, `rebalance` and `operator`: planned and running moves.
 
-use clap::Args;
 use placement_model::counted;
 use placement_model::entity::{PlanId, PlanState};
 use placement_model::unlogged::intents::IntentKind;
@@ -12,7 +11,8 @@ use rest_types::planning::{CreatedPlan, Outcome, PlanRequest};
 use super::super::Error;
 use super::super::http::Client;
 use super::super::output::Output;
-use super::arguments::{Operator, OperatorCommand, Plan, PlanCommand, Spread};
+use super::arguments::Spread;
+use super::arguments::plans::{Operator, OperatorCommand, Plan, PlanCommand, Rebalance};
 use super::intents::Wait;
 use super::{ClusterApi, load};
 use crate::http::NO_BODY;
@@ -130,19 +130,6 @@ async fn approve(cluster_api: &ClusterApi<'_>, plan: u64, wait: Wait) -> Result<
     cluster_api
         .started(&response, &accepted, (IntentKind::Rebalance, plan), wait)
         .await
-}
-
-/// `rebalance`
-#[derive(Debug, Args)]
-pub struct Rebalance {
-    /// Plan for the groups that are spread over this failure domain
-    #[arg(long, value_enum, value_name = "WHAT", default_value = "rack")]
-    spread: Spread,
-    /// Only create the plan, like `plan make`
-    #[arg(long, conflicts_with = "wait")]
-    dry_run: bool,
-    #[command(flatten)]
-    wait: Wait,
 }
 
 /// Creates and approves a plan, or reports the one that is already running.

@@ -13,7 +13,7 @@ use super::super::Error;
 use super::super::output::notify;
 use super::super::prompt;
 use super::names::ShardName;
-use super::shards::path;
+use super::names::path;
 use super::{ClusterApi, recover_many};
 use crate::tables::{cell, listed};
 

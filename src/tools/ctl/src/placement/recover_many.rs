@@ -7,8 +7,9 @@ use serde_json::json;
 use super::super::Error;
 use super::super::output::{notify, table};
 use super::super::progress::Progress;
+use super::ClusterApi;
 use super::recover::{Recover, confirm};
-use super::{ClusterApi, segment};
+use crate::api_paths::segment;
 use crate::http::response::Response;
 use crate::tables::{cell, listed};
 

@@ -12,23 +12,15 @@ use rest_types::brokers::{BrokerPatch, BrokerView, Brokers};
 use rest_types::clusters::{ClusterView, Settings, SettingsChange};
 use rest_types::groups::{GroupView, Groups};
 
+use super::labels::{DOMAINS, Values, by_name};
 use super::names::NodeName;
-use super::{ClusterApi, nodes, typos};
+use super::{ClusterApi, names, typos};
 use crate::Error;
 use crate::http::response::Response;
 use crate::output::{notify, table};
 use crate::prompt::confirmed;
 use crate::tables::{cell, facts};
 use crate::times::TimeError;
-
-/// The labels that have fields of their own.
-const DOMAINS: [(&str, Domain); 3] = [
-    ("rack", Domain::Rack),
-    ("zone", Domain::Zone),
-    ("host", Domain::Host),
-];
-
-type Values = BTreeMap<String, String>;
 
 /// `None` is no cap.
 type Cap = Option<u32>;
@@ -228,14 +220,6 @@ impl Labels {
     }
 }
 
-pub(super) fn by_name(labels: entity::Labels) -> Values {
-    let domains = DOMAINS.iter().zip([labels.rack, labels.zone, labels.host]);
-    let set = domains.filter(|(_, value)| !value.is_empty());
-    let mut values = labels.others;
-    values.extend(set.map(|((name, _), value)| (name.to_string(), value)));
-    values
-}
-
 /// Health accepts an even spread over the domains that are left, so it does not show that one has gone.
 fn warn_of_few_domains(
     api: &ClusterApi<'_>,
@@ -288,7 +272,7 @@ impl Config {
         let broker = self
             .node
             .as_ref()
-            .map(|it| nodes::resolve_id(api, it))
+            .map(|it| names::resolve_id(api, it))
             .transpose()?;
         // The route takes 0 for all brokers, and shows no settings for an unknown one.
         broker
@@ -332,7 +316,11 @@ impl OfGroup {
         if typos::keeps_nothing(&self.edits.set) && !confirmed(api.output, question)? {
             return Err(Error::Declined("the settings are unchanged"));
         }
-        let path = format!("{}/groups/{}", api.path, super::segment(&self.group));
+        let path = format!(
+            "{}/groups/{}",
+            api.path,
+            crate::api_paths::segment(&self.group)
+        );
         let mut group: GroupView = api.client.get(&path)?;
         let settings = self.edits.patch(&group.settings)?;
         if !settings.is_empty() {

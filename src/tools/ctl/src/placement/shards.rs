@@ -10,8 +10,9 @@ use super::super::Error;
 use super::super::http::Client;
 use super::super::output::Output;
 use super::arguments::{Shard, ShardCommand, ShardList};
-use super::names::ShardName;
-use super::{ClusterApi, recover, segment};
+use super::names::{ShardName, path};
+use super::{ClusterApi, recover};
+use crate::api_paths::segment;
 use crate::http::response::Response;
 use crate::tables::{Column, cell, listed, listed_with};
 
@@ -73,11 +74,6 @@ pub async fn run(client: &Client, output: &Output, Shard { command }: &Shard) ->
         ShardCommand::Elastic(command) => command.run(&cluster_api).await,
         ShardCommand::Recover(options) => recover::run(&cluster_api, options),
     }
-}
-
-/// The API path of a shard, relative to its cluster.
-pub(super) fn path(ShardName { group, number }: &ShardName, rest: &str) -> String {
-    format!("/shards/{}/{number}{rest}", segment(group))
 }
 
 fn list(cluster_api: &ClusterApi<'_>, options: &ShardList) -> Result<(), Error> {

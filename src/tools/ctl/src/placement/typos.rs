@@ -13,7 +13,7 @@ use rest_types::clusters::Settings;
 use rest_types::groups::GroupView;
 use rest_types::setting_warnings;
 
-use super::settings::by_name;
+use super::labels::by_name;
 use super::{ClusterApi, cluster_names};
 use crate::http::Client;
 use crate::output::{notify, printable};

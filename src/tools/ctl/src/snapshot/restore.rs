@@ -3,8 +3,8 @@
 use std::io::BufReader;
 use std::num::NonZeroU8;
 
-use placement_center::clock::unix_millis;
-use placement_center::maintenance::backup::{self, Plan};
+use backup::Plan;
+use host::clock::unix_millis;
 use serde::Serialize;
 use state_machine::bump::{Bump, Jump};
 

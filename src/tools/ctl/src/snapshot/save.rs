@@ -4,9 +4,9 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use placement_center::maintenance::ALLOW_STALE_METADATA;
-use placement_center::maintenance::backup::{PARTIAL_PREFIX, Partial};
+use backup::{PARTIAL_PREFIX, Partial};
 use protocol::etcdserverpb::SnapshotRequest;
+use protocol::metadata::ALLOW_STALE_METADATA;
 use tokio::time::timeout;
 use tonic::Code;
 use tonic::metadata::MetadataValue;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use placement_center::maintenance::backup::{Series, is_out_of_space};
+use backup::{Series, is_out_of_space};
 use protocol::etcdserverpb::StatusRequest;
 use serde::Serialize;
 

@@ -3,77 +3,26 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use rest_types::members::{MemberRole, NodeStatus, ProgressView};
+use rest_types::members::{MemberRole, NodeStatus};
 use rest_types::status::MemberStatus;
-use serde::{Deserialize, Serialize};
 
 use super::centers;
+use super::members::{Cluster, lags};
 use crate::Error;
 use crate::arguments::Status;
 use crate::http::Client;
 use crate::http::response::Response;
-use crate::member::{contact, dash, is_lag_unknown, lag};
+use crate::member::{contact, is_lag_unknown, lag};
 use crate::output::{Output, notify, printable, table};
-use crate::tables::cell;
+use crate::tables::{cell, dash};
 
 /// Refresh interval of `--watch`.
 const WATCH_PAUSE: Duration = Duration::from_secs(1);
-
-/// Maximum lag that counts as caught up: under load some entries are always in flight.
-const LAG_ENTRIES_SMALL: u64 = 1000;
-
-/// The longest that the leader may not have heard from a member that counts as caught up.
-const SILENCE_MS_MAX: u64 = 1000;
 
 /// Characters of a full progress bar.
 const BAR_WIDTH: usize = 30;
 
 const MIB: f64 = 1024.0 * 1024.0;
-
-/// All members.
-#[derive(Debug, Deserialize, Serialize)]
-pub struct Cluster {
-    /// Sorted by id.
-    pub members: Vec<MemberStatus>,
-}
-
-impl Cluster {
-    /// The members that count for a quorum.
-    pub fn voters(&self) -> impl Iterator<Item = &MemberStatus> {
-        self.members
-            .iter()
-            .filter(|it| it.member.role != MemberRole::Learner)
-    }
-
-    /// The member that responds and that a majority of the voters names as leader.
-    pub fn leader(&self) -> Option<u64> {
-        let statuses = || self.voters().filter_map(|it| it.status.as_ref());
-        let votes = |id| statuses().filter(|it| it.leader == Some(id)).count();
-        statuses()
-            .map(|it| it.node_id)
-            .find(|id| votes(*id) * 2 > self.voters().count())
-    }
-
-    /// Whether all members are voters, name the same leader and have caught up with it.
-    fn is_settled(&self) -> bool {
-        let Some(leader) = self.leader() else {
-            return false;
-        };
-        self.members.iter().all(|report| {
-            let (member, status) = (&report.member, report.status.as_ref());
-            member.role != MemberRole::Learner
-                && status.is_some_and(|status| status.leader == Some(leader))
-                && (member.id == leader || member.progress.as_ref().is_some_and(keeps_up))
-        })
-    }
-}
-
-/// Whether a follower is close behind the leader and answers it. One that has just started lags by little, but has not
-/// answered yet.
-fn keeps_up(progress: &ProgressView) -> bool {
-    let silence = progress.last_contact_ms;
-    !lags(progress) && silence.is_some_and(|silence_ms| silence_ms <= SILENCE_MS_MAX)
-}
 
 /// Why a member gave no status, with the reason why its peer connection failed if that is known.
 pub fn failure(report: &MemberStatus) -> Option<String> {
@@ -180,11 +129,6 @@ pub fn age(ms: u64) -> String {
     }
 }
 
-/// Whether a member is receiving a snapshot or is far behind.
-pub fn lags(progress: &ProgressView) -> bool {
-    progress.snapshot.is_some() || progress.lag_entries > LAG_ENTRIES_SMALL
-}
-
 /// The progress bar of a member that is catching up.
 fn bar(report: &MemberStatus) -> Option<String> {
     let progress = report.member.progress.as_ref()?;
@@ -227,6 +171,9 @@ fn bar(report: &MemberStatus) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::members::LAG_ENTRIES_SMALL;
+    use rest_types::members::ProgressView;
+
     use super::*;
     use rest_types::members::{LinkProtocol, MemberView, ReplicationState};
 

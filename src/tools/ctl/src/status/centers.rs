@@ -2,11 +2,11 @@
 
 use std::thread;
 
-use placement_center::node::OTHER_CLUSTER;
+use replica::peer::OTHER_CLUSTER;
 use rest_types::members::{MemberView, NodeStatus};
 use rest_types::status::{MemberStatus, Status};
 
-use super::all::Cluster;
+use super::members::Cluster;
 use crate::http::Client;
 
 /// What to do about two centers.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use crate::arguments::key;
+use crate::flags::key;
 
 pub const USER_EXAMPLES: &str = "\
 Examples:

@@ -21,6 +21,9 @@ use super::batch::{BATCH_BYTES, FRAME_BYTES_MAX};
 use std::io;
 use tonic::Status;
 
+/// Maximum concurrent calls on a connection. A member makes one; a proxy may combine those of several members.
+pub(crate) const CALLS_MAX: u32 = 16;
+
 /// Maximum size of a gRPC message from a member: an almost full batch plus the largest item, and their encoding.
 const MESSAGE_BYTES_MAX: usize = FRAME_BYTES_MAX + 2 * BATCH_BYTES;
 /// Flow-control window per call: above what TCP keeps in flight, so that it does not limit throughput.

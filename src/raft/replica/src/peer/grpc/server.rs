@@ -4,8 +4,8 @@ use super::executor::Executor;
 use super::meter::Metered;
 use super::service::Service;
 use super::{
-    CONNECTION_WINDOW_BYTES, HEADERS_BYTES_MAX, HTTP2_FRAME_BYTES_MAX, MESSAGE_BYTES_MAX,
-    SEND_BUFFER_BYTES, STREAM_WINDOW_BYTES,
+    CALLS_MAX, CONNECTION_WINDOW_BYTES, HEADERS_BYTES_MAX, HTTP2_FRAME_BYTES_MAX,
+    MESSAGE_BYTES_MAX, SEND_BUFFER_BYTES, STREAM_WINDOW_BYTES,
 };
 use crate::peer::handshake::{self, HANDSHAKE_BYTES_MAX};
 use crate::peer::port::{Origin, Port};
@@ -20,9 +20,6 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::service::Routes;
 use tonic_health::ServingStatus;
 use tower::ServiceExt;
-
-/// Maximum concurrent calls on a connection. A member makes one; a proxy may combine those of several members.
-pub(super) const CALLS_MAX: u32 = 16;
 
 /// Health and reflection, which need no cluster token.
 pub(in crate::peer) struct StandardServices(Routes);

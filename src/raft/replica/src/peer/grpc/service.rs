@@ -1,7 +1,7 @@
 //! The peer service of one connection: issues challenges, authenticates each call, and runs its session.
 
+use super::CALLS_MAX;
 use super::meter::Meter;
-use super::server::CALLS_MAX;
 use super::{checksum, metadata};
 use crate::peer::batch::{self, Outgoing};
 use crate::peer::handshake::HANDSHAKE_TIME;

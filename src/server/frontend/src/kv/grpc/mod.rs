@@ -3,7 +3,6 @@
 pub mod range_stream;
 
 use super::service::KvService;
-use super::skip::SKIP_METADATA;
 use crate::Grpc;
 use crate::server::grpc::call::Call;
 use crate::server::grpc::rpc::Rpc;
@@ -12,6 +11,7 @@ use protocol::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
     PutResponse, RangeRequest, RangeResponse, ResponseHeader, TxnRequest, TxnResponse,
 };
+use protocol::metadata::SKIP_METADATA;
 use range_stream::ChunkStream;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};

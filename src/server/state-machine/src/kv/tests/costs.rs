@@ -365,7 +365,7 @@ fn range_in_a_write_costs_the_same_however_many_locks_were_released() {
             scene.fixture.txn(lock).expect("accepted");
             let view = scene.view();
             let snapshot = Snapshot {
-                writer: Some(&scene.fixture.store),
+                writer: Some(scene.fixture.store.caches()),
                 ..Snapshot::open(&view).expect("open")
             };
             let rows = rows(|| {

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 pub(super) use self::rewrites::SegmentLimits;
 use self::segments::Segments;
 use super::chunk::Chunk;
-use super::damage::{Examined, examine};
+use super::examine::{Examined, examine};
 use super::segment::{CorruptRange, Reader, Segment};
 use crate::storage::{corrupt, numbered};
 use crate::{CompactionMarks, Extent, ProducerTable, Record, Retention, ShardId};

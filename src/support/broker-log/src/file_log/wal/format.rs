@@ -8,7 +8,7 @@ use prost::Message;
 
 use crate::batch::Header;
 use crate::file_log::gaps::Anchor;
-use crate::file_log::rewrite::Replacement;
+use crate::file_log::segment::Segment;
 use crate::file_log::write_once::Pointer;
 use crate::{CompactionMarks, ProducerTable, Record, ShardId};
 
@@ -247,4 +247,12 @@ pub(super) fn decode(mut bytes: Bytes) -> Option<Content> {
         }
     }
     Some(batch)
+}
+
+/// The segments that replace all those with their offsets.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Replacement {
+    /// Consecutive segments. One without bytes has no file, and stands for records that were unreadable.
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) segments: Vec<Segment>,
 }

@@ -7,7 +7,7 @@
 //!
 //! If a batch in that place has a [`Pointer`] to records that the segment lacks, that shard's appends are torn too.
 
-mod format;
+pub(super) mod format;
 mod replay;
 
 use std::collections::{HashMap, HashSet, VecDeque};

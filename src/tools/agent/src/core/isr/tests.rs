@@ -1,6 +1,6 @@
 use super::*;
-use crate::assignment::{Peer, ShardName};
-use crate::records::Record;
+use crate::model::assignment::Record;
+use crate::model::assignment::{Peer, ShardName};
 use placement_client::cluster::Shard;
 
 /// Broker 1 leads a shard that also has replicas on 2 and 3. A follower may lag for 10 seconds.

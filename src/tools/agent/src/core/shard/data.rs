@@ -1,7 +1,7 @@
 //! Decides which data is a shard's. Only that is ever overwritten by `follow` or deleted by `drop`.
 
 use super::*;
-use crate::status::ShardStatus;
+use crate::model::sample::ShardStatus;
 use std::time::Duration;
 
 /// Interval between looks at a replica that is no longer assigned, until it may be dropped.

@@ -10,8 +10,8 @@
 //! The position of an idle leader must keep moving, as it does in Redis.
 
 use super::*;
-use crate::assignment::Peer;
-use crate::status::ShardStatus;
+use crate::model::assignment::Peer;
+use crate::model::sample::ShardStatus;
 use std::collections::VecDeque;
 use std::time::Duration;
 

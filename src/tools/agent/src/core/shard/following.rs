@@ -1,7 +1,7 @@
 //! Judges a follower by its progress. A `follow` hook that has succeeded says nothing about the hours after it.
 
 use super::*;
-use crate::status::ShardStatus;
+use crate::model::sample::ShardStatus;
 
 /// The wait for progress doubles with every second repair, at most this often, so that a long copy can finish.
 const DOUBLINGS_MAX: u32 = 8;

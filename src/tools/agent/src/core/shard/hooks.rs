@@ -1,7 +1,7 @@
 //! Runs a shard's hooks, with the program stopped if they ask for it, and notes what their failures mean.
 
 use super::*;
-use crate::hook::{Cause, HookError};
+use crate::model::hook::{Cause, HookError};
 use std::time::Duration;
 
 /// A `stop` hook with less than this part of `stop_ms` would hide the last error behind a timeout.

@@ -2,7 +2,7 @@
 //! `stop` hook, and without `synchronous` the center takes every record that the successor lacks for a lost one.
 
 use super::*;
-use crate::status::ShardStatus;
+use crate::model::sample::ShardStatus;
 use std::time::Duration;
 
 /// How long the followers get, after the leader has been told to commit nothing.

@@ -1,7 +1,7 @@
 //! A center with one shard. It fails over as eagerly as it may, so that the agents get no help from its backoff.
 
 use super::*;
-use crate::assignment::Peer;
+use crate::model::assignment::Peer;
 use placement_client::cluster::{Shard, ShardId};
 
 #[derive(Debug, Default)]

@@ -1,8 +1,8 @@
 //! One core, with models of its session, its guard and its program.
 
 use super::*;
-use crate::hook::{Cause, Excerpt, HookError};
-use crate::status::{ShardStatus, Status};
+use crate::model::hook::{Cause, Excerpt, HookError};
+use crate::model::sample::{ShardStatus, Status};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {

@@ -69,7 +69,7 @@ impl File {
 }
 
 fn write(path: &Path, checkpoint: &Checkpoint) -> io::Result<()> {
-    crate::records::replace(path, |file| {
+    crate::system::records::replace(path, |file| {
         file.write_all(&serde_json::to_vec(checkpoint)?)
     })?;
     fs::File::open(path.parent().unwrap_or(path))?.sync_all()

@@ -1,10 +1,10 @@
 //! The server's snapshot and append-only file on the disk: what they are, and how they are readied for a start.
 
 use super::{Launch, OVERRIDES, saving};
-use crate::records;
 use crate::redis::conf::Conf;
 use crate::redis::marks::Part;
 use crate::redis::persistence::{LastRun, Mode, Snapshot, Stored};
+use crate::system::records;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Read};

@@ -1,6 +1,6 @@
 //! The server's own log, which alone says why it has exited. Without a file, it shares the agent's output.
 
-use crate::records;
+use crate::system::records;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};

@@ -4,9 +4,9 @@
 use super::Launch;
 use super::log_file::LAST_LINES;
 use super::saving::Version;
-use crate::process;
 use crate::redis::conf::{Conf, Line, quote};
 use crate::redis::split_address;
+use crate::system::process;
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::io::{self, BufRead, BufReader, Read};
 use std::net::{IpAddr, UdpSocket};

@@ -175,7 +175,7 @@ fn parse_expiry(text: &str) -> Result<u64, TimeError> {
 }
 
 fn now() -> SystemTime {
-    UNIX_EPOCH + Duration::from_secs(placement_center::clock::unix_seconds())
+    UNIX_EPOCH + Duration::from_secs(host::clock::unix_seconds())
 }
 
 fn parse_skip(text: &str) -> Result<ResetTarget, &'static str> {

@@ -1,9 +1,9 @@
 //! The real state machine and controller, with one shard.
 
 use super::{HOSTS, Mode};
-use crate::assignment::{Assignment, FAILSAFE_LABEL};
-use crate::clock::Time;
 use crate::core::{Event, LeaderReport};
+use crate::model::assignment::{Assignment, FAILSAFE_LABEL};
+use crate::model::clock::Time;
 use controller::{Core, Host};
 use placement_client::cluster as wire;
 use placement_model::entity::*;

@@ -1,7 +1,7 @@
 //! A model of Redis's replication.
 
 use super::*;
-use crate::status::{ShardStatus, Status};
+use crate::model::sample::{ShardStatus, Status};
 
 /// The driver reports no replica that has been silent for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
