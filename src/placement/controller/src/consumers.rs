@@ -11,7 +11,8 @@ use balance::balance;
 use placement_model::entity::*;
 use placement_model::unlogged::consumers::ConsumerActivity;
 use placement_model::{Command, ConsumerGroup, Reading, Session, State, mutant};
-use std::collections::{BTreeMap, BTreeSet};
+use scheduler::verdict::Verdicts;
+use std::collections::BTreeMap;
 
 /// The time between two checks of all consumer groups. A check in every pass would delay other commands.
 const CHECK_INTERVAL_MS: Millis = 1_000;
@@ -82,7 +83,7 @@ impl Consumers {
         &mut self,
         state: &State,
         extents: &ExtentReports,
-        unresponsive: &BTreeSet<NodeKey>,
+        verdicts: &Verdicts,
         lease: Millis,
         now: Millis,
         log_time: Millis,
@@ -101,7 +102,7 @@ impl Consumers {
         let mut groups_by_name: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for group in state.consumer_groups() {
             if state.consumers(group.id).next().is_some() {
-                commands.extend(self.evict(state, extents, unresponsive, group, lease, now));
+                commands.extend(self.evict(state, extents, verdicts, group, lease, now));
                 if self.balanced_revision != state.revision() {
                     groups_by_name
                         .entry((group.topic.cluster, group.name))
@@ -263,7 +264,7 @@ impl Consumers {
         &mut self,
         state: &State,
         extents: &ExtentReports,
-        unresponsive: &BTreeSet<NodeKey>,
+        verdicts: &Verdicts,
         group: ConsumerGroup<'_>,
         lease: Millis,
         now: Millis,
@@ -271,7 +272,7 @@ impl Consumers {
         let limit = group.consumption.poll_limit;
         // An unresponsive member may have died, so it neither takes over nor needs an eviction.
         let members = state.consumers(group.id).filter(|member| {
-            !member.is_evicted() && !unresponsive.contains(&Session::of_consumer(member).node)
+            !member.is_evicted() && !verdicts.is_silent(Session::of_consumer(member).node)
         });
         let (overdue, others): (Vec<_>, Vec<_>) =
             members.partition(|member| self.time_without_poll(member.id, now) > limit);

@@ -231,7 +231,8 @@ impl Election<'_> {
     /// The wait ends when the absent brokers are due for replacement.
     fn awaits_eligible_replica(&self) -> bool {
         let brokers = || self.shard.replicas().filter_map(|node| self.broker(node));
-        let is_silent = |broker: &Node| self.inputs.observed.silent.contains(&self.key(broker.id));
+        let is_silent =
+            |broker: &Node| self.inputs.observed.verdicts.is_silent(self.key(broker.id));
         let has_returned = |broker: &Node| broker.may_follow() && !is_silent(broker);
         let returned = || brokers().filter(|broker| has_returned(broker));
         let wait_ms = self
@@ -299,7 +300,7 @@ impl Election<'_> {
     fn candidates(&self) -> impl Iterator<Item = &Node> {
         let complete = self.shard.isr().chain(self.shard.elr());
         let responsive =
-            complete.filter(|node| !self.inputs.observed.silent.contains(&self.key(*node)));
+            complete.filter(|node| !self.inputs.observed.verdicts.is_silent(self.key(*node)));
         responsive
             .filter_map(|node| self.broker(node))
             .filter(|broker| broker.may_follow())

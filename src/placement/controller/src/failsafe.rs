@@ -16,6 +16,7 @@ use super::log_ends::LogEnds;
 use conventions::labels::FAILSAFE_LABEL;
 use placement_model::entity::*;
 use placement_model::{Command, Rejection, Session, State};
+use scheduler::verdict::Verdicts;
 use std::collections::{BTreeMap, BTreeSet};
 use vacancy::{Baseline, Vacancy};
 
@@ -40,8 +41,7 @@ pub(super) struct Failsafe {
 pub(super) struct Inputs<'a> {
     pub(super) state: &'a State,
     pub(super) log_ends: &'a LogEnds,
-    /// The serving brokers that have missed their heartbeats for half a lease.
-    pub(super) unresponsive: &'a BTreeSet<NodeKey>,
+    pub(super) verdicts: &'a Verdicts,
     /// The revision in a broker's last heartbeat.
     pub(super) applied_revision: &'a dyn Fn(NodeKey) -> u64,
     pub(super) now: Millis,

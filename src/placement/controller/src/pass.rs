@@ -10,7 +10,8 @@ use placement_model::entity::{Liveness, NodeKey};
 use placement_model::{BATCH_MAX, Command, LeaderChoice, Session, State, mutant};
 use scheduler::Observations;
 use scheduler::load::Figures;
-use std::collections::BTreeSet;
+use scheduler::verdict::{PeerSign, Signs, Verdicts};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The result of [`Core::pass`].
 #[derive(Debug)]
@@ -43,7 +44,7 @@ impl<H: Host> Core<H> {
         let mut figures = self.sampled_figures();
         let turns = self.host.turns();
         self.host.read(|state| {
-            let report = self.check_liveness(term, state)?;
+            let mut report = self.check_liveness(term, state)?;
             for cluster in state
                 .clusters()
                 .filter(|cluster| state.cluster_load(cluster.id).is_some())
@@ -53,10 +54,30 @@ impl<H: Host> Core<H> {
             let delays = state.clusters().flat_map(|cluster| {
                 scheduler::freeze_delays(self.settings.freeze, state, cluster.id)
             });
-            let mut observed = Observations {
-                expired: report.expired,
-                silent: report.silent,
-                unheard: report.unheard,
+            if mutant!(FreezeDelaysFences) {
+                let freeze = self.settings.freeze;
+                let recent = report
+                    .away
+                    .values()
+                    .filter(|away| **away < freeze.window_ms);
+                let fences_max =
+                    (state.all_nodes().count() * freeze.percent as usize).div_ceil(100);
+                report
+                    .expired
+                    .truncate(fences_max.saturating_sub(recent.count()));
+            }
+            let crashes = memory.crashes.lock().evaluate(
+                state,
+                std::mem::take(&mut report.disconnected),
+                |session| self.sessions.lock().is_connected(session),
+                self.host.now_ms(),
+            );
+            let peers = self.with_hearing(|hearing| {
+                let silences = &mut memory.crashes.lock().silences;
+                silences.evaluate(state, hearing, &crashes.crashed, self.host.now_ms())
+            });
+            let observed = Observations {
+                verdicts: verdicts(state, &report, &crashes.crashed, &peers),
                 delays: delays.collect(),
                 caught_up: report.caught_up,
                 stepped_down: report.stepped_down,
@@ -64,31 +85,8 @@ impl<H: Host> Core<H> {
                 figures,
                 ..Observations::default()
             };
-            if mutant!(FreezeDelaysFences) {
-                let recent = observed
-                    .away
-                    .values()
-                    .filter(|away| **away < self.settings.freeze.window_ms);
-                let fences_max = (state.all_nodes().count()
-                    * self.settings.freeze.percent as usize)
-                    .div_ceil(100);
-                observed
-                    .expired
-                    .truncate(fences_max.saturating_sub(recent.count()));
-            }
-            let crash_probes = memory.crashes.lock().evaluate(
-                state,
-                report.disconnected,
-                |session| self.sessions.lock().is_connected(session),
-                &mut observed,
-                self.host.now_ms(),
-            );
-            self.with_hearing(|hearing| {
-                let silences = &mut memory.crashes.lock().silences;
-                silences.evaluate(state, hearing, &mut observed, self.host.now_ms());
-            });
             let mut pass = self.decide(&memory, state, observed, &turns);
-            pass.crash_probes = crash_probes;
+            pass.crash_probes = crashes.probes;
             pass.probes.extend(report.probes.into_iter().map(|session| {
                 let serving = state
                     .node(session.node)
@@ -172,7 +170,7 @@ impl<H: Host> Core<H> {
         let inputs = failsafe::Inputs {
             state,
             log_ends: &log_ends,
-            unresponsive: &observed.silent,
+            verdicts: &observed.verdicts,
             applied_revision: &|key| self.sessions.lock().applied_revision(key),
             now,
         };
@@ -185,7 +183,7 @@ impl<H: Host> Core<H> {
         commands.extend(memory.consumers.lock().decide(
             state,
             &memory.extents.lock(),
-            &observed.silent,
+            &observed.verdicts,
             self.settings.liveness.lease_ms,
             now,
             log_time,
@@ -212,12 +210,12 @@ impl<H: Host> Core<H> {
     }
 
     /// Lets `work` look up the brokers' last heartbeats. Each lookup locks the sessions anew, so that none waits long.
-    fn with_hearing(&self, work: impl FnOnce(&Hearing<'_>)) {
+    fn with_hearing<T>(&self, work: impl FnOnce(&Hearing<'_>) -> T) -> T {
         let now = self.host.now_ms();
         work(&Hearing {
             is_silent: &|key| self.sessions.lock().is_silent(key, now),
             is_heard_after: &|key, time| self.sessions.lock().is_heard_after(key, time),
-        });
+        })
     }
 
     /// Updates the states of each cluster's brokers, fails shards over, and advances the rolling restarts.
@@ -299,4 +297,28 @@ impl<H: Host> Core<H> {
         }
         Some(sessions.check(now))
     }
+}
+
+/// The verdict on each broker about which one of the three detectors has found something.
+fn verdicts(
+    state: &State,
+    liveness: &LivenessReport,
+    crashed: &BTreeSet<NodeKey>,
+    peers: &BTreeMap<NodeKey, PeerSign>,
+) -> Verdicts {
+    let expired = BTreeMap::from_iter(liveness.expired.iter().map(|it| (it.node, it.epoch)));
+    let named = expired
+        .keys()
+        .chain(&liveness.silent)
+        .chain(liveness.unheard.keys());
+    let named = named.chain(crashed).chain(peers.keys());
+    let signs = |key: &NodeKey| Signs {
+        may_follow: state.node(*key).is_some_and(|broker| broker.may_follow()),
+        expired: expired.get(key).copied(),
+        is_late: liveness.silent.contains(key),
+        unheard_ms: liveness.unheard.get(key).copied(),
+        has_crashed: crashed.contains(key),
+        peers: peers.get(key).copied(),
+    };
+    named.map(|key| (*key, signs(key))).collect()
 }

@@ -28,6 +28,7 @@ mod stability;
 mod steady;
 mod strays;
 mod targets;
+pub mod verdict;
 
 pub use availability::{Availability, DownNodes, suspects};
 pub use caps::{above_caps, may_exceed_caps, shortage_after_loss, slots};

@@ -64,17 +64,23 @@ struct Case {
     takeover: Takeover,
 }
 
+/// The result of [`Crashes::evaluate`].
+pub(super) struct Found {
+    /// The brokers that have crashed by all signs.
+    pub(super) crashed: BTreeSet<NodeKey>,
+    /// The probes that are due, each with its addresses.
+    pub(super) probes: Vec<(Session, Vec<String>)>,
+}
+
 impl Crashes {
-    /// Weighs the signs, and adds the crashed brokers to `observed`. Returns the probes that are due. `is_connected`
-    /// says whether a registration has sent a heartbeat since its stream closed.
+    /// Weighs the signs. `is_connected` says whether a registration has sent a heartbeat since its stream closed.
     pub(super) fn evaluate(
         &mut self,
         state: &State,
         mut disconnected: Vec<Disconnection>,
         is_connected: impl Fn(Session) -> bool,
-        observed: &mut Observations,
         now: Millis,
-    ) -> Vec<(Session, Vec<String>)> {
+    ) -> Found {
         self.reports.expire(now);
         self.ignored_until.retain(|_, until| now < *until);
         disconnected.retain(|Disconnection { session, .. }| {
@@ -109,13 +115,6 @@ impl Crashes {
             case.evidence = evidence.filter(|_| !is_widespread(state, key.cluster, closed.count()));
             if case.evidence.is_some() {
                 case.decided_at.get_or_insert(now);
-                observed.crashed.push(session);
-                observed.silent.extend(
-                    state
-                        .node(key)
-                        .filter(|broker| broker.may_follow())
-                        .map(|_| key),
-                );
             } else if is_reported
                 && !case.is_refused
                 && case
@@ -147,7 +146,19 @@ impl Crashes {
                 });
             }
         }
-        probes
+        Found {
+            crashed: self.with_evidence(),
+            probes,
+        }
+    }
+
+    /// The brokers whose signs of a crash suffice now.
+    fn with_evidence(&self) -> BTreeSet<NodeKey> {
+        let cases = self
+            .cases
+            .iter()
+            .filter(|(_, case)| case.evidence.is_some());
+        cases.map(|(key, _)| *key).collect()
     }
 
     /// The brokers of a cluster that were taken for crashed, and had sent no heartbeat by the last pass.
@@ -177,6 +188,7 @@ impl Crashes {
             .filter(|broker| !state.is_being_replaced(broker.node));
         let mut commands =
             Vec::from_iter(refuted.map(|broker| CrashEvidence::Refuted.record(broker)));
+        let crashed = self.with_evidence();
         for (&node, case) in &mut self.cases {
             let (Some(evidence), Some(decided_at)) = (case.evidence, case.decided_at) else {
                 continue;
@@ -216,7 +228,7 @@ impl Crashes {
             let is_known = |other: NodeKey| {
                 survivors.contains(&other)
                     || is_heard_after(other, case.noticed_at)
-                    || observed.crashed.iter().any(|crashed| crashed.node == other)
+                    || crashed.contains(&other)
             };
             if evidence == CrashEvidence::Restarted
                 && !is_waiting

@@ -10,6 +10,7 @@ use super::takeover::Takeover;
 use placement_model::entity::*;
 use placement_model::{BATCH_MAX, Command, CrashEvidence, Session, State, mutant};
 use scheduler::Observations;
+use scheduler::verdict::PeerSign;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A broker is silent to the center once it has sent nothing for this many intervals of its heartbeats.
@@ -70,18 +71,18 @@ pub(crate) struct Hearing<'a> {
 }
 
 impl Silences {
-    /// Weighs the reports, and adds the brokers that they name to `observed`, which must already have the crashed ones.
+    /// Weighs the reports, and returns what they mean for each broker that they name.
     pub(crate) fn evaluate(
         &mut self,
         state: &State,
         hearing: &Hearing<'_>,
-        observed: &mut Observations,
+        crashed: &BTreeSet<NodeKey>,
         now: Millis,
-    ) {
+    ) -> BTreeMap<NodeKey, PeerSign> {
         self.began_at.get_or_insert(now);
         self.reports.expire(now);
         let mut before = std::mem::take(&mut self.cases);
-        let crashed = BTreeSet::from_iter(observed.crashed.iter().map(|session| session.node));
+        let mut signs = BTreeMap::new();
         let mut widespread = BTreeMap::new();
         for ((key, epoch), reporters) in self.reports.by_subject() {
             let broker = state.node(key);
@@ -120,14 +121,17 @@ impl Silences {
                 (_, true) => Some(CrashEvidence::CutOff),
                 _ => None,
             };
-            observed.reported_silent.insert(key);
-            if case.evidence == Some(CrashEvidence::Silent) {
-                observed.silent.insert(key);
+            let sign = if case.evidence == Some(CrashEvidence::Silent) {
+                PeerSign::Confirmed
             } else if is_disputed && state.crash_evidence(key) == Some(CrashEvidence::CutOff) {
-                observed.cut_off.insert(key);
-            }
+                PeerSign::CutOff
+            } else {
+                PeerSign::Unconfirmed
+            };
+            signs.insert(key, sign);
             self.cases.insert(key, case);
         }
+        signs
     }
 
     /// The brokers of a cluster that were silent to a peer and to the center in the last pass.

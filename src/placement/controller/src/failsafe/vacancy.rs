@@ -199,8 +199,7 @@ impl Vacancy {
             members.filter(|broker| self.old_leader.is_none_or(|old| old.node != broker.id))
         };
         let is_lost = |broker: &Node| {
-            broker.liveness != Liveness::Serving
-                || inputs.unresponsive.contains(&self.key(broker.id))
+            broker.liveness != Liveness::Serving || inputs.verdicts.is_silent(self.key(broker.id))
         };
         // An election could drop the old leader from the eligible replicas, although no other replica may have the
         // baseline.

@@ -72,16 +72,13 @@ impl Brokers {
         shards: &Shards,
     ) -> Findings<'a> {
         let Evidence { state, now, .. } = evidence;
-        let is_own = |key: &NodeKey| key.cluster == evidence.cluster;
-        let expired: Vec<&Node> = observed
-            .expired
-            .iter()
-            .chain(&observed.crashed)
-            .map(|session| session.node)
-            .filter(is_own)
-            .filter_map(|key| state.node(key))
-            .collect();
-        for key in observed.reported_silent.iter().filter(|key| is_own(key)) {
+        let verdicts = observed.verdicts.iter();
+        let verdicts = verdicts.filter(|(key, _)| key.cluster == evidence.cluster);
+        let lost = verdicts
+            .clone()
+            .filter(|(_, verdict)| verdict.loss.is_some());
+        let expired = Vec::from_iter(lost.filter_map(|(key, _)| state.node(key)));
+        for (key, _) in verdicts.filter(|(_, verdict)| verdict.is_reported) {
             self.record(key.node, Event::Silent, now);
         }
         let is_scan_due = self
@@ -91,7 +88,7 @@ impl Brokers {
             return Findings::default();
         }
         let brokers = || state.nodes(evidence.cluster);
-        let is_responsive = |broker: &&Node| !observed.silent.contains(&evidence.key(broker.id));
+        let is_responsive = |broker: &&Node| !observed.verdicts.is_silent(evidence.key(broker.id));
         let serving = || brokers().filter(|broker| broker.may_follow());
         let live = BTreeMap::from_iter(serving().filter(is_responsive).map(|live| (live.id, live)));
         // If most brokers miss their heartbeats at once, the fault is probably the center's.

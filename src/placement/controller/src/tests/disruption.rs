@@ -4,6 +4,7 @@ use super::fixture::{CLUSTER, Fixture, key};
 use placement_model::entity::*;
 use placement_model::unlogged::settings::Freeze;
 use placement_model::*;
+use scheduler::verdict::{PeerSign, Signs};
 use scheduler::*;
 
 const FREEZE: Freeze = Freeze {
@@ -100,8 +101,12 @@ fn a_broker_that_is_cut_off_is_the_last_choice_of_a_failover_but_still_one() {
     let mut center = Fixture::new(3);
     let group = center.group("orders", 1, Policy::default());
     let successor = |cut_off: &[u32]| {
+        let signs = Signs {
+            peers: Some(PeerSign::CutOff),
+            ..Signs::default()
+        };
         let observed = Observations {
-            cut_off: cut_off.iter().copied().map(key).collect(),
+            verdicts: cut_off.iter().map(|node| (key(*node), signs)).collect(),
             ..Observations::default()
         };
         let mut targets = observed.targets(&center.state, CLUSTER);

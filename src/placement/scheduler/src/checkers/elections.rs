@@ -3,6 +3,7 @@
 
 use super::Observations;
 use crate::targets::{Targets, Urgency};
+use crate::verdict::Trust;
 use placement_model::entity::*;
 use placement_model::{
     BATCH_MAX, Command, Cursor, ELECTION_SCAN_MAX, Evacuation, EvacuationKind, State, mutant,
@@ -28,7 +29,7 @@ pub(super) fn propose_failovers(
     commands: &mut Vec<Command>,
 ) {
     if mutant!(FailoverOnce) {
-        let expired = observed.expired.iter();
+        let expired = observed.verdicts.expired();
         commands.extend(expired.map(|session| Command::ElectBatch {
             node: session.node,
             after: None,
@@ -83,15 +84,16 @@ pub(super) fn propose_failovers(
 /// Whether the batches of a broker wait for silent ones to be heard or fenced. They could elect one, or shrink the ISR
 /// of a dead leader and so forget a complete replica.
 fn awaits_silent(observed: &Observations, key: NodeKey) -> bool {
-    let is_peer = |other: &NodeKey| *other != key && other.cluster == key.cluster;
+    let peers = observed.verdicts.iter();
+    let peers = peers.filter(|(other, _)| *other != key && other.cluster == key.cluster);
     let away_ms = observed.away.get(&key).copied();
     let is_recent = away_ms.is_none_or(|away_ms| away_ms < SAME_OUTAGE_MS);
-    if is_recent && observed.silent.iter().any(is_peer) {
+    if is_recent && peers.clone().any(|(_, peer)| peer.trust == Trust::Silent) {
         return true;
     }
-    let mut unheard = observed.unheard.iter().filter(|(other, _)| is_peer(other));
+    let mut unheard = peers.filter_map(|(_, peer)| peer.unheard_ms);
     away_ms.is_some_and(|away_ms| {
-        unheard.any(|(_, unheard_ms)| *unheard_ms > away_ms.saturating_sub(SAME_OUTAGE_MS))
+        unheard.any(|unheard_ms| unheard_ms > away_ms.saturating_sub(SAME_OUTAGE_MS))
     }) && !mutant!(SilenceWaitExpires)
 }
 
@@ -109,10 +111,8 @@ pub(super) fn awaits_leader(state: &State, observed: &Observations, key: NodeKey
             node: broker.id,
             ..key
         };
-        let may_be_dead = broker.liveness != Liveness::Serving
-            || observed.unheard.contains_key(&key)
-            || observed.silent.contains(&key)
-            || observed.crashed.iter().any(|crashed| crashed.node == key);
+        let may_be_dead =
+            broker.liveness != Liveness::Serving || observed.verdicts.of(key).may_be_dead();
         may_be_dead && state.node_load(key).leaders > 0
     });
     let doubtful = BTreeSet::from_iter(doubtful.map(|broker| broker.id));

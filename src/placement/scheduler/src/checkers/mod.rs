@@ -16,6 +16,7 @@ pub(crate) mod seals;
 use crate::checkers::seals::overdue_seals;
 use crate::load::Figures;
 use crate::targets::Targets;
+use crate::verdict::{Trust, Verdicts};
 use placement_model::entity::*;
 use placement_model::{Command, Session, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,20 +24,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// What the Raft leader has concluded from heartbeats. Not replicated.
 #[derive(Clone, Debug, Default)]
 pub struct Observations {
-    /// Brokers whose lease has expired.
-    pub expired: Vec<Session>,
-    /// Brokers that have crashed by all signs, although their lease has yet to expire. They also count as silent.
-    pub crashed: Vec<Session>,
-    /// Serving brokers that have sent no heartbeat for half a lease, or for less if a peer misses them too. They are
-    /// given nothing.
-    pub silent: BTreeSet<NodeKey>,
-    /// Serving brokers that a peer reports as silent, even if the fault is that peer's.
-    pub reported_silent: BTreeSet<NodeKey>,
-    /// Brokers that send heartbeats, but have lost leaderships because their followers do not hear them. They are the
-    /// last choice for a leadership.
-    pub cut_off: BTreeSet<NodeKey>,
-    /// Serving brokers that are silent, or have sent no heartbeat in this term, each with the time since its last one.
-    pub unheard: BTreeMap<NodeKey, Millis>,
+    /// Which brokers seem to be down, and how sure that is.
+    pub verdicts: Verdicts,
     /// Leaderless shards whose election waits for the log ends of their replicas.
     pub compared: BTreeSet<ShardId>,
     /// How much longer than `replace_after` each broker keeps its replicas; see [`crate::freeze_delays`].
@@ -77,15 +66,16 @@ impl Observations {
                 .iter()
                 .filter(|(id, _)| state.cluster_of(*id) == Some(cluster)),
         );
-        let expired = self
-            .expired
-            .iter()
-            .filter(|session| is_alive(state, **session))
-            .map(|session| session.node)
-            .chain(self.silent.iter().copied());
-        (targets.down).extend(expired.filter(|it| it.cluster == cluster).map(|it| it.node));
-        let cut_off = self.cut_off.iter().filter(|key| key.cluster == cluster);
-        targets.cut_off.extend(cut_off.map(|key| key.node));
+        let expired = self.verdicts.expired();
+        let expired = expired.filter(|it| it.node.cluster == cluster && is_alive(state, *it));
+        targets.down.extend(expired.map(|it| it.node.node));
+        for (key, verdict) in self.verdicts.iter().filter(|it| it.0.cluster == cluster) {
+            match verdict.trust {
+                Trust::Full => {}
+                Trust::LastChoice => _ = targets.cut_off.insert(key.node),
+                Trust::Silent => _ = targets.down.insert(key.node),
+            }
+        }
         targets
     }
 }
@@ -97,9 +87,8 @@ pub fn checkers(state: &State, observed: &Observations, now: Millis) -> Vec<Comm
     let mut commands = Vec::new();
     commands.extend(
         observed
-            .expired
-            .iter()
-            .copied()
+            .verdicts
+            .expired()
             .filter(|session| is_alive(state, *session))
             .map(Command::FenceNode),
     );

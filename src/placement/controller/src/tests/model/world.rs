@@ -5,6 +5,7 @@ use crate::tests::fixture::{CLUSTER, UUID, key, registration};
 use crate::tests::invariants::{Previous, check};
 use placement_model::entity::*;
 use placement_model::*;
+use scheduler::verdict::Signs;
 use scheduler::*;
 use std::collections::BTreeMap;
 
@@ -375,7 +376,7 @@ impl World {
 
     /// The Raft leader's liveness observations.
     fn observed(&self) -> Observations {
-        let mut observed = Observations::default();
+        let (mut observed, mut expired) = (Observations::default(), Vec::new());
         for (node, broker) in &self.brokers {
             let Some(known) = self.state.node(key(node.0)) else {
                 continue;
@@ -385,13 +386,18 @@ impl World {
                 epoch: known.epoch,
             };
             if !broker.up || !broker.reachable || broker.epoch != known.epoch {
-                observed.expired.push(session);
+                let signs = Signs {
+                    expired: Some(session.epoch),
+                    ..Signs::default()
+                };
+                expired.push((session.node, signs));
             } else if broker.caught_up
                 && (known.liveness != Liveness::Fenced || broker.acted_on >= broker.changed)
             {
                 observed.caught_up.push(session);
             }
         }
+        observed.verdicts = expired.into_iter().collect();
         for (session, _) in self.state.deposed_leaders() {
             let broker = &self.brokers[&session.node.node];
             let known = self
