@@ -15,7 +15,12 @@ fn certificates_passwords_profiles_and_scripts_are_read_in_every_form() {
                 .flat_map(u16::to_le_bytes)
                 .collect()
         },
-        |text| text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        |text| {
+            format!("\u{feff}{text}")
+                .encode_utf16()
+                .flat_map(u16::to_be_bytes)
+                .collect()
+        },
     ];
     for form in forms {
         let (sandbox, saved) = (Sandbox::new(), |text: &str| {

@@ -39,7 +39,8 @@ pub(crate) fn lasting(path: &Path) -> Option<PathBuf> {
 }
 
 pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
-    encoding::read_bytes(path, FILE_BYTES_MAX)
+    encoding::read_lossy(path, FILE_BYTES_MAX)
+        .map(String::into_bytes)
         .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
 }
 

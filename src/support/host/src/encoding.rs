@@ -1,94 +1,106 @@
-//! Reads small text files as editors and shells save them: UTF-8 or UTF-16, with or without a byte order mark, and with
-//! any line ends. All three programs read text only through this module.
+//! Reads small text files as editors and shells save them: UTF-8, or UTF-16 with its byte order mark, and with any line
+//! ends. All three programs read text only through this module.
 
 use std::fs::File;
 use std::io::{self, BufRead, Read};
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex, PoisonError};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Encoding {
-    Utf8,
-    Utf16Little,
-    Utf16Big,
+use encoding_rs::{Decoder, UTF_8};
+
+/// Input that is not text. The message shows none of its contents.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "it is not UTF-8 text (byte {offset}): save it as UTF-8, or as UTF-16 with a byte order mark"
+)]
+pub struct NotText {
+    /// Where the first invalid or zero character is, counted in UTF-8 after the byte order mark.
+    pub offset: usize,
 }
 
-impl Encoding {
-    /// Without a byte order mark, UTF-16 shows in the zero byte of a first character that is ASCII.
-    fn of(start: &[u8]) -> Encoding {
-        match start {
-            [0xff, 0xfe, ..] | [1..0x80, 0, ..] => Encoding::Utf16Little,
-            [0xfe, 0xff, ..] | [0, 1..0x80, ..] => Encoding::Utf16Big,
-            _ => Encoding::Utf8,
-        }
+impl From<NotText> for io::Error {
+    fn from(error: NotText) -> io::Error {
+        io::Error::new(io::ErrorKind::InvalidData, error)
+    }
+}
+
+/// Decoded text, in which U+FFFD stands for each invalid sequence.
+#[derive(Default)]
+struct Decoded {
+    text: String,
+    has_errors: bool,
+}
+
+impl Decoded {
+    fn of(bytes: &[u8]) -> Decoded {
+        let mut decoded = Decoded::default();
+        decoded.push(&mut UTF_8.new_decoder(), bytes, true);
+        decoded
     }
 
-    fn line_feed(self) -> &'static [u8] {
-        match self {
-            Encoding::Utf8 => b"\n",
-            Encoding::Utf16Little => b"\n\0",
-            Encoding::Utf16Big => b"\0\n",
-        }
+    fn push(&mut self, decoder: &mut Decoder, bytes: &[u8], is_last: bool) {
+        let room = decoder.max_utf8_buffer_length(bytes.len());
+        self.text
+            .reserve(room.expect("the input is far below the size of the address space"));
+        let (_, _, has_errors) = decoder.decode_to_string(bytes, &mut self.text, is_last);
+        self.has_errors |= has_errors;
     }
 
-    fn decode(self, bytes: &[u8]) -> Result<String, usize> {
-        let utf16 = |unit: fn([u8; 2]) -> u16| {
-            let (pairs, rest) = bytes.as_chunks::<2>();
-            let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-            String::from_utf16(&units)
-                .ok()
-                .filter(|_| rest.is_empty())
-                .ok_or(0_usize)
-        };
-        let text = match self {
-            Encoding::Utf8 => str::from_utf8(bytes)
-                .map_err(|error| error.valid_up_to())?
-                .to_owned(),
-            Encoding::Utf16Little => utf16(u16::from_le_bytes)?,
-            Encoding::Utf16Big => utf16(u16::from_be_bytes)?,
-        };
-        let end = if text.contains('\n') { '\n' } else { '\r' };
+    /// The text with line feeds alone.
+    fn lossy(&self) -> String {
+        let end = if self.text.contains('\n') { '\n' } else { '\r' };
         // Files that were joined, such as a certificate chain, have a mark at the start of each part.
-        let lines = text
-            .split(end)
-            .map(|line| line.trim_start_matches('\u{feff}').trim_end_matches('\r'));
-        Ok(lines.collect::<Vec<_>>().join("\n"))
+        let lines = self.text.split(end);
+        let lines = lines.map(|line| line.trim_start_matches('\u{feff}').trim_end_matches('\r'));
+        lines.collect::<Vec<_>>().join("\n")
+    }
+
+    fn strict(&self) -> Result<String, NotText> {
+        let is_invalid =
+            |it: char| it == '\0' || self.has_errors && it == char::REPLACEMENT_CHARACTER;
+        match self.text.find(is_invalid) {
+            Some(offset) => Err(NotText { offset }),
+            None => Ok(self.lossy()),
+        }
     }
 }
 
 /// Decodes the contents of a file. Every line of the result ends with a line feed alone.
 ///
 /// # Errors
-/// The offset of the first byte that is not text.
-pub fn decode(bytes: &[u8]) -> Result<String, usize> {
-    Encoding::of(bytes).decode(bytes)
+/// If the contents are not text.
+pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
+    Decoded::of(bytes).strict()
 }
 
-/// Like [`decode`], for a parser of bytes, such as that of PEM or JSON. What is not text is left for it to judge.
-pub fn normalized(bytes: &[u8]) -> Vec<u8> {
-    decode(bytes).map_or_else(|_| bytes.to_vec(), String::into_bytes)
-}
-
-/// The [normalized] contents of a file.
-///
-/// # Errors
-/// When the file cannot be read; [`io::ErrorKind::FileTooLarge`] beyond `bytes_max`.
-pub fn read_bytes(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    File::open(path)?
-        .take(bytes_max + 1)
-        .read_to_end(&mut bytes)?;
-    check_size(&bytes, bytes_max)?;
-    Ok(normalized(&bytes))
+/// Like [`decode`], but replaces what is not text. For a format whose comments may be in any encoding, such as PEM.
+pub fn decode_lossy(bytes: &[u8]) -> String {
+    Decoded::of(bytes).lossy()
 }
 
 /// Reads and decodes a file.
 ///
 /// # Errors
-/// As for [`read_bytes`], or when it is not text. The message shows none of its contents.
+/// When the file cannot be read; [`io::ErrorKind::FileTooLarge`] beyond `bytes_max`; [`NotText`] as the inner error.
 pub fn read(path: &Path, bytes_max: u64) -> io::Result<String> {
-    String::from_utf8(read_bytes(path, bytes_max)?)
-        .map_err(|error| not_text(error.utf8_error().valid_up_to()))
+    Ok(decode(&read_bytes(path, bytes_max)?)?)
+}
+
+/// Reads a file for [`decode_lossy`].
+///
+/// # Errors
+/// When the file cannot be read; [`io::ErrorKind::FileTooLarge`] beyond `bytes_max`.
+pub fn read_lossy(path: &Path, bytes_max: u64) -> io::Result<String> {
+    Ok(decode_lossy(&read_bytes(path, bytes_max)?))
+}
+
+fn read_bytes(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?
+        .take(bytes_max + 1)
+        .read_to_end(&mut bytes)?;
+    check_size(bytes.len(), bytes_max)?;
+    Ok(bytes)
 }
 
 /// The first line of a file, without its end. The file may be a pipe that stays open.
@@ -96,11 +108,8 @@ pub fn read(path: &Path, bytes_max: u64) -> io::Result<String> {
 /// # Errors
 /// As for [`read`].
 pub fn first_line(path: &Path, bytes_max: u64) -> io::Result<String> {
-    let line = next_line(
-        &mut io::BufReader::new(File::open(path)?),
-        &mut None,
-        bytes_max,
-    )?;
+    let mut file = io::BufReader::new(File::open(path)?);
+    let line = next_line(&mut file, &mut UTF_8.new_decoder(), bytes_max)?;
     Ok(line.unwrap_or_default())
 }
 
@@ -110,49 +119,49 @@ pub fn first_line(path: &Path, bytes_max: u64) -> io::Result<String> {
 /// # Errors
 /// As for [`read`].
 pub fn input_line(bytes_max: u64) -> io::Result<Option<String>> {
-    static ENCODING: Mutex<Option<Encoding>> = Mutex::new(None);
-    let mut encoding = ENCODING.lock().unwrap_or_else(PoisonError::into_inner);
-    next_line(&mut io::stdin().lock(), &mut encoding, bytes_max)
+    static DECODER: LazyLock<Mutex<Decoder>> = LazyLock::new(|| Mutex::new(UTF_8.new_decoder()));
+    let mut decoder = DECODER.lock().unwrap_or_else(PoisonError::into_inner);
+    next_line(&mut io::stdin().lock(), &mut decoder, bytes_max)
 }
 
+/// Decodes one byte at a time, so that nothing after the line is taken from `input`.
 fn next_line(
     input: &mut impl BufRead,
-    encoding: &mut Option<Encoding>,
+    decoder: &mut Decoder,
     bytes_max: u64,
 ) -> io::Result<Option<String>> {
-    let encoding = *encoding.get_or_insert(Encoding::of(input.fill_buf()?));
-    let (end, mut line) = (encoding.line_feed(), Vec::new());
-    while !line.ends_with(end) && input.take(end.len() as u64).read_to_end(&mut line)? > 0 {
-        check_size(&line, bytes_max)?;
+    let (mut line, mut length) = (Decoded::default(), 0);
+    let mut bytes = input.bytes();
+    while !line.text.ends_with('\n') {
+        let Some(byte) = bytes.next().transpose()? else {
+            // A decoder that has seen the end must not be used again.
+            line.push(
+                &mut std::mem::replace(decoder, UTF_8.new_decoder()),
+                &[],
+                true,
+            );
+            break;
+        };
+        length += 1;
+        check_size(length, bytes_max)?;
+        line.push(decoder, &[byte], false);
     }
-    let text = encoding.decode(&line).map_err(not_text)?;
-    match text.trim_end_matches('\n') {
+    match line.strict()?.trim_end_matches('\n') {
         // Taken for one line, several commands would become one.
         text if text.contains('\n') => Err(io::Error::new(
             io::ErrorKind::InvalidData,
             "its lines end with CR alone: save it with LF or CRLF",
         )),
-        text => Ok((!line.is_empty()).then(|| text.to_owned())),
+        text => Ok((length > 0).then(|| text.to_owned())),
     }
 }
 
-fn check_size(bytes: &[u8], bytes_max: u64) -> io::Result<()> {
-    let too_large = || {
-        io::Error::new(
-            io::ErrorKind::FileTooLarge,
-            format!("it is longer than {bytes_max} bytes"),
-        )
-    };
-    (bytes.len() as u64 <= bytes_max)
-        .then_some(())
-        .ok_or_else(too_large)
-}
-
-fn not_text(offset: usize) -> io::Error {
-    io::Error::new(
-        io::ErrorKind::InvalidData,
-        format!("it is not UTF-8 text (byte {offset})"),
-    )
+fn check_size(length: usize, bytes_max: u64) -> io::Result<()> {
+    if length as u64 > bytes_max {
+        let message = format!("it is longer than {bytes_max} bytes");
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, message));
+    }
+    Ok(())
 }
 
 /// A hint for a syntax error if the text has a Unicode lookalike of a space or quote outside comments, as text pasted
@@ -172,4 +181,67 @@ pub fn lookalike_hint(text: &str) -> String {
             "; line {number} has U+{code:04X}, which is not a plain space or quote: type it again"
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn utf16(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        text.encode_utf16().flat_map(unit).collect()
+    }
+
+    #[test]
+    fn files_are_read_as_editors_save_them() {
+        let marked = "\u{feff}caf\u{e9} \u{10a}\r\n\u{1f600}\r\n";
+        for bytes in [
+            marked.into(),
+            marked[3..].into(),
+            marked.replace("\r\n", "\r").into(),
+            utf16(marked, u16::to_le_bytes),
+            utf16(marked, u16::to_be_bytes),
+        ] {
+            assert_eq!(decode(&bytes).unwrap(), "caf\u{e9} \u{10a}\n\u{1f600}\n");
+        }
+    }
+
+    #[test]
+    fn other_encodings_are_refused() {
+        assert_eq!(decode(b"caf\xe9"), Err(NotText { offset: 3 }));
+        assert_eq!(
+            decode(&utf16("secret", u16::to_le_bytes)),
+            Err(NotText { offset: 1 })
+        );
+        assert_eq!(decode("\u{fffd}".as_bytes()).unwrap(), "\u{fffd}");
+        assert_eq!(decode_lossy(b"# caf\xe9\r\nkey"), "# caf\u{fffd}\nkey");
+    }
+
+    #[test]
+    fn line_leaves_what_follows_it() {
+        let text = "\u{feff}\u{10a}\r\nb\r\n";
+        for start in [
+            text.into(),
+            utf16(text, u16::to_le_bytes),
+            utf16(text, u16::to_be_bytes),
+        ] {
+            let bytes = [&start[..], b"\xff\0"].concat();
+            let (mut input, mut decoder) = (&bytes[..], UTF_8.new_decoder());
+            for expected in ["\u{10a}", "b"] {
+                let line = next_line(&mut input, &mut decoder, 100).unwrap();
+                assert_eq!(line.as_deref(), Some(expected));
+            }
+            assert_eq!(input, b"\xff\0");
+        }
+    }
+
+    #[test]
+    fn last_line_needs_no_end_but_a_whole_character() {
+        let mut decoder = UTF_8.new_decoder();
+        let mut line =
+            |mut bytes: &[u8]| next_line(&mut bytes, &mut decoder, 4).map_err(|it| it.kind());
+        assert_eq!(line(b"a"), Ok(Some("a".to_owned())));
+        assert_eq!(line(b""), Ok(None));
+        assert_eq!(line(b"a\xc3"), Err(io::ErrorKind::InvalidData));
+        assert_eq!(line(b"abcde"), Err(io::ErrorKind::FileTooLarge));
+    }
 }

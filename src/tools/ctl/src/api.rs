@@ -73,8 +73,9 @@ pub fn run(client: &Client, output: &Output, api: &Api) -> Result<(), Error> {
     let body = match &api.data {
         Some(Data::Given(value)) => Some(value.clone()),
         Some(Data::Input) => {
-            let text = read_input()?;
-            let value = serde_json::from_slice(&host::encoding::normalized(&text));
+            let text = host::encoding::decode(&read_input()?);
+            let value =
+                serde_json::from_str(&text.map_err(|error| Error::NoJson(error.to_string()))?);
             Some(value.map_err(|error| Error::NoJson(error.to_string()))?)
         }
         None => None,

@@ -48,8 +48,7 @@ pub fn is_rest_of_script(rest: &[u8]) -> bool {
     if !READS_SCRIPT.load(Relaxed) {
         return false;
     }
-    let rest = host::encoding::normalized(rest);
-    let rest = String::from_utf8_lossy(&rest);
+    let rest = host::encoding::decode_lossy(rest);
     let words = rest
         .lines()
         .filter_map(shlex::split)

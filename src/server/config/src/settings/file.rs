@@ -36,19 +36,17 @@ pub fn parse(path: &Path, text: &str) -> Result<Vec<Entry>, Error> {
 }
 
 fn read_text(path: &Path) -> Result<String, Error> {
-    let (read, path) = (encoding::read_bytes(path, FILE_BYTES_MAX), path.to_owned());
-    match read.map(String::from_utf8) {
-        Ok(Ok(text)) => Ok(text),
-        Ok(Err(error)) => Err(Error::NotUtf8 {
-            path,
-            offset: error.utf8_error().valid_up_to(),
-        }),
-        Err(error) if error.kind() == std::io::ErrorKind::FileTooLarge => Err(Error::TooLarge {
-            path,
-            limit: FILE_BYTES_MAX,
-        }),
-        Err(cause) => Err(Error::Unreadable { path, cause }),
-    }
+    encoding::read(path, FILE_BYTES_MAX).map_err(|error| {
+        let path = path.to_owned();
+        match error.downcast() {
+            Ok(encoding::NotText { offset }) => Error::NotUtf8 { path, offset },
+            Err(error) if error.kind() == std::io::ErrorKind::FileTooLarge => Error::TooLarge {
+                path,
+                limit: FILE_BYTES_MAX,
+            },
+            Err(cause) => Error::Unreadable { path, cause },
+        }
+    })
 }
 
 struct Reader<'a> {

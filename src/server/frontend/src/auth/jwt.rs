@@ -124,7 +124,9 @@ fn key_error(path: &Path, reason: impl ToString) -> KeyError {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, KeyError> {
-    host::encoding::read_bytes(path, FILE_BYTES_MAX).map_err(|error| key_error(path, error))
+    host::encoding::read_lossy(path, FILE_BYTES_MAX)
+        .map(String::into_bytes)
+        .map_err(|error| key_error(path, error))
 }
 
 /// Each key type maps to exactly one algorithm, so a forged token cannot choose it.

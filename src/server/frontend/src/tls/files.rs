@@ -43,10 +43,12 @@ fn read(path: Option<&PathBuf>) -> Result<Vec<u8>, Error> {
     let Some(path) = path else {
         return Ok(Vec::new());
     };
-    host::encoding::read_bytes(path, FILE_BYTES_MAX).map_err(|source| Error::Read {
-        path: path.clone(),
-        source,
-    })
+    host::encoding::read_lossy(path, FILE_BYTES_MAX)
+        .map(String::into_bytes)
+        .map_err(|source| Error::Read {
+            path: path.clone(),
+            source,
+        })
 }
 
 /// The parsed files.

@@ -77,7 +77,8 @@ impl ShardStatus {
 impl Status {
     /// No output means a healthy program with nothing to report.
     pub(crate) fn parse(output: &[u8]) -> Result<Status, Cause> {
-        let output = &host::encoding::normalized(output);
+        let output = host::encoding::decode_lossy(output);
+        let output = output.as_bytes();
         let parsed = match output.trim_ascii_start().first() {
             None => return Ok(Status::default()),
             Some(b'{') => serde_json::from_slice(output).map_err(|error| error.to_string()),

@@ -41,10 +41,10 @@ impl Conf {
 
     fn include(&mut self, path: &Path, depth: usize) -> Result<(), String> {
         let failed = |problem: &dyn std::fmt::Display| format!("{}: {problem}", path.display());
-        let bytes =
-            host::encoding::read_bytes(path, FILE_BYTES_MAX).map_err(|error| failed(&error))?;
+        let text =
+            host::encoding::read_lossy(path, FILE_BYTES_MAX).map_err(|error| failed(&error))?;
         self.files.push(path.to_owned());
-        for (number, line) in (1..).zip(String::from_utf8_lossy(&bytes).lines()) {
+        for (number, line) in (1..).zip(text.lines()) {
             if line.trim_ascii().is_empty() || line.trim_ascii().starts_with('#') {
                 continue;
             }
@@ -119,7 +119,7 @@ impl Conf {
     }
 }
 
-/// Whether a file begins with a byte order mark, or as UTF-16 does without one. The agent reads both.
+/// Whether a file begins with a byte order mark, or as UTF-16 does without one. Redis reads neither.
 pub(super) fn is_misencoded(path: &Path) -> bool {
     let mut head = [0; 3];
     File::open(path)
