@@ -1,4 +1,4 @@
-//! The server: wires the front end and the services of placement and administration together, and starts and stops a node.
+//! The server: wires the front end and the services together, and starts and stops a member.
 
 mod console;
 #[cfg(any(test, feature = "fuzzing"))]

@@ -23,7 +23,8 @@ pub const EXCHANGE_TIME: Duration = Duration::from_secs(3);
 
 const BODY_BYTES_MAX: usize = 16 << 10;
 
-/// The text with which a stopping member answers. It names the member, because a cached DNS record may lead to another one.
+/// The text with which a stopping member answers. It names the member, because
+/// a cached DNS record may lead to another one.
 pub fn stop_notice(address: &str) -> String {
     format!("{} is stopping", host_of(address))
 }

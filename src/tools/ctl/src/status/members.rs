@@ -1,7 +1,5 @@
 //! The status of all members, as one of them has collected it.
 
-use std::fmt::Write as _;
-
 use rest_types::members::{MemberRole, ProgressView};
 use rest_types::status::MemberStatus;
 use serde::{Deserialize, Serialize};
