@@ -60,7 +60,7 @@ pub struct Link {
 }
 
 impl Guarded {
-    /// Starts a [`command`], which is killed when `lease` ends. If this is cancelled, the command never runs.
+    /// Starts a guard, whose command is killed when `lease` ends. If this is cancelled, the command never runs.
     pub async fn start(mut guard: Command, lease: Option<&Lease>) -> io::Result<Guarded> {
         let (socket, guard_end) = BlockingStream::pair()?;
         socket.set_nonblocking(true)?;
