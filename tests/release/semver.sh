@@ -16,7 +16,7 @@ read -r -a cargo <<<"${CARGO:-cargo}"
 # The tool sees no item that a crate re-exports from another one. So this makes broker-log a private module of
 # placement-broker in the sources at $1, and its items are compared under the paths that builders use.
 fold_broker_log() {
-  local broker=$1/src/broker storage dependency
+  local broker=$1/src/broker storage dependency name
   storage=$(find "$1/src" -type d -name broker-log)
   find "$broker/src" -name '*.rs' -exec sed -i -E 's/\bbroker_log::/crate::&/g' {} +
   cp -r "$storage/src" "$broker/src/broker_log"
@@ -24,7 +24,10 @@ fold_broker_log() {
   find "$broker/src/broker_log" -name '*.rs' -exec sed -i -E 's/\bcrate::/&broker_log::/g' {} +
   echo 'mod broker_log;' >>"$broker/src/lib.rs"
   while read -r dependency; do
-    grep -q "^${dependency%%[. ]*}[. ]" "$broker/Cargo.toml" ||
+    name=${dependency%%[. ]*}
+    # The module always needs a dependency that is optional for the rest of the crate.
+    sed -i -E "/^$name = .*optional = true/d; s/(, )?\"dep:$name\"//" "$broker/Cargo.toml"
+    grep -q "^${name}[. ]" "$broker/Cargo.toml" ||
       sed -i "/^\[dependencies\]/a $dependency" "$broker/Cargo.toml"
   done < <(sed -n '/^\[dependencies\]/,/^$/{/=/p}' "$storage/Cargo.toml")
 }
