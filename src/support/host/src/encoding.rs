@@ -29,6 +29,9 @@ impl From<NotText> for io::Error {
 struct Decoded {
     text: String,
     has_errors: bool,
+    /// The output of one call. The decoder touches every spare page of its output, so decoding single bytes into
+    /// `text` would take quadratic time.
+    piece: String,
 }
 
 impl Decoded {
@@ -40,9 +43,11 @@ impl Decoded {
 
     fn push(&mut self, decoder: &mut Decoder, bytes: &[u8], is_last: bool) {
         let room = decoder.max_utf8_buffer_length(bytes.len());
-        self.text
+        self.piece.clear();
+        self.piece
             .reserve(room.expect("the input is far below the size of the address space"));
-        let (_, _, has_errors) = decoder.decode_to_string(bytes, &mut self.text, is_last);
+        let (_, _, has_errors) = decoder.decode_to_string(bytes, &mut self.piece, is_last);
+        self.text.push_str(&self.piece);
         self.has_errors |= has_errors;
     }
 
@@ -56,8 +61,9 @@ impl Decoded {
     }
 
     fn strict(&self) -> Result<String, NotText> {
-        let is_invalid =
-            |it: char| it == '\0' || self.has_errors && it == char::REPLACEMENT_CHARACTER;
+        let is_invalid = |letter: char| {
+            letter == '\0' || self.has_errors && letter == char::REPLACEMENT_CHARACTER
+        };
         match self.text.find(is_invalid) {
             Some(offset) => Err(NotText { offset }),
             None => Ok(self.lossy()),
@@ -238,7 +244,7 @@ mod tests {
     fn last_line_needs_no_end_but_a_whole_character() {
         let mut decoder = UTF_8.new_decoder();
         let mut line =
-            |mut bytes: &[u8]| next_line(&mut bytes, &mut decoder, 4).map_err(|it| it.kind());
+            |mut bytes: &[u8]| next_line(&mut bytes, &mut decoder, 4).map_err(|error| error.kind());
         assert_eq!(line(b"a"), Ok(Some("a".to_owned())));
         assert_eq!(line(b""), Ok(None));
         assert_eq!(line(b"a\xc3"), Err(io::ErrorKind::InvalidData));
