@@ -78,7 +78,7 @@ pub fn compare_state_hashes(url: &str) -> Result<()> {
         let statuses = statuses()?;
         statuses
             .iter()
-            .map(|it| it["applied_index"].as_u64())
+            .map(|status| status["applied_index"].as_u64())
             .max()?
     })?;
     let hashes = wait::until("state hashes at one index", DEADLINE, || {
@@ -86,8 +86,8 @@ pub fn compare_state_hashes(url: &str) -> Result<()> {
         let index = hashes[0]["index"]
             .as_u64()
             .filter(|index| *index >= applied)?;
-        (hashes.iter().all(|it| it["index"] == index)).then_some(hashes)
+        (hashes.iter().all(|hash| hash["index"] == index)).then_some(hashes)
     })?;
-    ensure!(hashes.iter().all(|it| *it == hashes[0]), "{hashes:?}");
+    ensure!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
     Ok(())
 }

@@ -306,7 +306,12 @@ fn verdicts(
     crashed: &BTreeSet<NodeKey>,
     peers: &BTreeMap<NodeKey, PeerSign>,
 ) -> Verdicts {
-    let expired = BTreeMap::from_iter(liveness.expired.iter().map(|it| (it.node, it.epoch)));
+    let expired = BTreeMap::from_iter(
+        liveness
+            .expired
+            .iter()
+            .map(|session| (session.node, session.epoch)),
+    );
     let named = expired
         .keys()
         .chain(&liveness.silent)

@@ -14,11 +14,11 @@ pub fn is_surplus(set: &str, count: usize, address: &str) -> bool {
 /// What the container of a surplus member is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
-    /// It runs without announcing a stop, so it may join again after its removal.
+    /// The container runs without announcing a stop, so it may join again after its removal.
     Running,
-    /// It has been sent SIGTERM, and serves until the quorum can spare it.
+    /// The container has been sent SIGTERM, and serves until the quorum can spare it.
     Stopping,
-    /// It does not respond.
+    /// The container does not respond.
     Gone,
 }
 

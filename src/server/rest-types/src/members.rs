@@ -136,7 +136,7 @@ pub struct NodeStatus {
     /// Whether brokers with an earlier registration have called it, although the center never had a cluster.
     #[serde(default)]
     pub orphaned_brokers: bool,
-    /// Its links to the other members.
+    /// The member's links to the other members.
     #[serde(default)]
     pub links: Vec<LinkProtocol>,
     /// Which of its parts has had work for seconds without finishing any, as on a hung disk; absent if none has.

@@ -67,9 +67,16 @@ impl Observations {
                 .filter(|(id, _)| state.cluster_of(*id) == Some(cluster)),
         );
         let expired = self.verdicts.expired();
-        let expired = expired.filter(|it| it.node.cluster == cluster && is_alive(state, *it));
-        targets.down.extend(expired.map(|it| it.node.node));
-        for (key, verdict) in self.verdicts.iter().filter(|it| it.0.cluster == cluster) {
+        let expired =
+            expired.filter(|session| session.node.cluster == cluster && is_alive(state, *session));
+        targets
+            .down
+            .extend(expired.map(|session| session.node.node));
+        for (key, verdict) in self
+            .verdicts
+            .iter()
+            .filter(|(key, _)| key.cluster == cluster)
+        {
             match verdict.trust {
                 Trust::Full => {}
                 Trust::LastChoice => _ = targets.cut_off.insert(key.node),

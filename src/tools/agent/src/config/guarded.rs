@@ -17,13 +17,13 @@ pub fn command(
     let mut guard = process::own_executable("placement-guard");
     guard
         .arg("guard")
-        .args(config.user.iter().map(|it| format!("--user={it}")))
+        .args(config.user.iter().map(|user| format!("--user={user}")))
         .args(
             config
                 .program
                 .as_ref()
-                .and_then(|it| it.stop_signal)
-                .map(|it| format!("--stop-signal={it}")),
+                .and_then(|program| program.stop_signal)
+                .map(|signal| format!("--stop-signal={signal}")),
         )
         .args(config.driver().map(|_| "--repeat-signal"))
         .args(flag)

@@ -38,6 +38,7 @@ pub(crate) fn host(url: &Uri) -> &str {
 fn is_local(url: &Uri) -> bool {
     let is_loopback = host(url).parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
     // An invalid port is parsed as none.
-    let is_plain = url.port_u16().is_some() || url.authority().map(|it| it.as_str()) == url.host();
+    let is_plain = url.port_u16().is_some()
+        || url.authority().map(|authority| authority.as_str()) == url.host();
     url.scheme_str() == Some("http") && is_plain && (is_loopback || host(url) == "localhost")
 }

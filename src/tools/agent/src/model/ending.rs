@@ -11,7 +11,7 @@ pub enum Ending {
     /// With its wait status.
     #[error("ended with {}", ExitStatus::from_raw(*.0))]
     Exited(i32),
-    /// It has succeeded, and left processes behind.
+    /// The command has succeeded, and left processes behind.
     #[error(
         "exited and left processes in the background, which were killed: run it in the foreground"
     )]

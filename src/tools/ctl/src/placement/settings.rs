@@ -272,7 +272,7 @@ impl Config {
         let broker = self
             .node
             .as_ref()
-            .map(|it| names::resolve_id(api, it))
+            .map(|name| names::resolve_id(api, name))
             .transpose()?;
         // The route takes 0 for all brokers, and shows no settings for an unknown one.
         broker

@@ -19,15 +19,19 @@ impl Cluster {
     pub fn voters(&self) -> impl Iterator<Item = &MemberStatus> {
         self.members
             .iter()
-            .filter(|it| it.member.role != MemberRole::Learner)
+            .filter(|report| report.member.role != MemberRole::Learner)
     }
 
     /// The member that responds and that a majority of the voters names as leader.
     pub fn leader(&self) -> Option<u64> {
-        let statuses = || self.voters().filter_map(|it| it.status.as_ref());
-        let votes = |id| statuses().filter(|it| it.leader == Some(id)).count();
+        let statuses = || self.voters().filter_map(|report| report.status.as_ref());
+        let votes = |id| {
+            statuses()
+                .filter(|status| status.leader == Some(id))
+                .count()
+        };
         statuses()
-            .map(|it| it.node_id)
+            .map(|status| status.node_id)
             .find(|id| votes(*id) * 2 > self.voters().count())
     }
 
