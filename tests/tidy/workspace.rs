@@ -87,7 +87,6 @@ const DIRECTION: &[(&str, &[&str])] = &[
             "controller",
             "frontend",
             "placement-service",
-            "planner",
             "scheduler",
         ],
     ),
@@ -172,7 +171,15 @@ const CONFINED: [(&str, &[&str]); 5] = [
     ("raft", &["consensus"]),
     ("raft-prost", &["consensus"]),
     ("rocksdb", &["storage"]),
-    ("axum", &["admin-service", "frontend", "placement-center"]),
+    (
+        "axum",
+        &[
+            "admin-service",
+            "frontend",
+            "placement-center",
+            "placement-service",
+        ],
+    ),
     ("log4rs", &["admin-service"]),
 ];
 

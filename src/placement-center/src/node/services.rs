@@ -3,7 +3,7 @@
 use admin_service::maintenance::{BACKUPS_MAX, MaintenanceService};
 use admin_service::members::Admin;
 use admin_service::members::service::MembersService;
-use admin_service::{Grpc, Http, auth, maintenance, members, placement, registry};
+use admin_service::{Grpc, Http, auth, maintenance, members, registry};
 use config::Config;
 use frontend::auth::jwt::Jwt;
 use frontend::auth::password::Passwords;
@@ -20,8 +20,8 @@ use frontend::server::http::Limits;
 use frontend::server::http::reference::Api;
 use frontend::server::origin::Origins;
 use frontend::watch::WatchService;
+use placement_service::Placement;
 use placement_service::controller::Controller;
-use placement_service::service::Placement;
 use protocol::etcdserverpb::auth_server::AuthServer;
 use protocol::etcdserverpb::cluster_server::ClusterServer;
 use protocol::etcdserverpb::maintenance_server::MaintenanceServer;
@@ -141,10 +141,11 @@ impl Services {
     /// The REST routes.
     pub(crate) fn http(&self, limits: &Limits) -> Api {
         let raft = &self.frontend.raft;
+        let placement = placement_service::Http::new(limits, raft, &self.placement);
         frontend::routes::http(limits, &self.kv, &self.watch)
             .merge(auth::http::routes().with_state(Http::new(limits, raft, &self.auth)))
-            .merge(placement::routes().with_state(Http::new(limits, raft, &self.placement)))
-            .merge(registry::http::routes().with_state(Http::new(limits, raft, &self.placement)))
+            .merge(placement_service::http::routes().with_state(placement.clone()))
+            .merge(registry::http::routes().with_state(placement))
             .merge(maintenance::http::routes().with_state(Http::new(
                 limits,
                 raft,

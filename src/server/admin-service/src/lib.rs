@@ -1,7 +1,4 @@
-//! The server's administration, monitoring and registry, and the REST API of placement.
-//!
-//! The quick build does not optimize this crate. That is the only reason why the rest of placement is in
-//! `placement-service`.
+//! The server's administration, monitoring and registry.
 
 #![allow(
     missing_docs,
@@ -14,7 +11,6 @@ pub mod logging;
 pub mod maintenance;
 pub mod members;
 pub mod monitoring;
-pub mod placement;
 pub mod registry;
 
 use std::sync::Arc;

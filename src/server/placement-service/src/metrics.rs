@@ -5,8 +5,8 @@ mod load;
 mod pool;
 
 use super::controller::Controller;
-use super::service::leader::ExpiredLeases;
-use crate::service::shard_counts::count_shards;
+use crate::leader::ExpiredLeases;
+use crate::shards::counts::count_shards;
 use controller::Host;
 use frontend::metrics::count;
 use frontend::metrics::text::{Kind, Page};

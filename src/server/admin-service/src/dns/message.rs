@@ -2,7 +2,7 @@
 
 use super::names::{Meaning, Resource, Zone};
 use config::check_reachable;
-use placement_service::service::names::ClusterName;
+use placement_service::names::ClusterName;
 use simple_dns::rdata::{CNAME, NS, OPT, RData, SOA, SRV};
 use simple_dns::{
     CLASS, Name, OPCODE, Packet, PacketFlag, QCLASS, QTYPE, Question, RCODE, ResourceRecord, TYPE,

@@ -1,7 +1,7 @@
 //! What the names of the zone mean. Pure.
 
 use config::DnsConfig;
-use placement_service::service::names::ClusterName;
+use placement_service::names::ClusterName;
 use simple_dns::{Name, RCODE};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 

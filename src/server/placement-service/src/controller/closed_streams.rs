@@ -1,7 +1,7 @@
 //! Tells the Raft leader of the heartbeat streams that brokers have closed on this member, which is a sign of a crash.
 
 use super::BrokerRequest;
-use crate::service::Placement;
+use crate::Placement;
 use frontend::raft::Deadline;
 use parking_lot::Mutex;
 use placement_model::Session;

@@ -3,7 +3,7 @@
 //! A broker may watch one member and report through another. The Raft leader sees all reports, so the others ask it.
 
 use super::{BrokerRequest, BrokerResponse, Controller};
-use crate::service::Placement;
+use crate::Placement;
 use frontend::raft::Deadline;
 use futures::future::BoxFuture;
 use placement_model::entity::{ClusterId, NodeKey};

@@ -3,7 +3,7 @@
 
 use super::throttle::ElectionThrottle;
 use super::{Controller, closed_streams, probe};
-use crate::service::Placement;
+use crate::Placement;
 use consensus::Role;
 use controller::Host;
 use controller::liveness::ProbeOutcome;

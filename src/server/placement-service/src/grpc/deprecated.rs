@@ -1,12 +1,12 @@
 //! The RPCs that fields of other RPCs have replaced.
 
-use super::groups;
 use super::translate::cluster_from;
-use crate::service::{Result, Services};
+use crate::topics::grpc as topics;
+use crate::{Result, Services};
 use frontend::error::ServiceError;
 use protocol::placement::v1::*;
 
-pub(super) async fn create_group_with_rules(
+pub(crate) async fn create_group_with_rules(
     services: Services<'_>,
     request: CreateGroupWithRulesRequest,
 ) -> Result<CreateGroupResponse> {
@@ -17,10 +17,10 @@ pub(super) async fn create_group_with_rules(
         group.mode = request.mode;
     }
     group.rules = request.rules.or(group.rules);
-    groups::create_group(services, group).await
+    topics::create_group(services, group).await
 }
 
-pub(super) async fn get_rules(
+pub(crate) async fn get_rules(
     services: Services<'_>,
     request: GetRulesRequest,
 ) -> Result<GetRulesResponse> {
@@ -28,7 +28,7 @@ pub(super) async fn get_rules(
         cluster: request.cluster,
         name: request.group,
     };
-    let response = groups::get_group(services, request).await?;
+    let response = topics::get_group(services, request).await?;
     let group = response.group.unwrap_or_default();
     Ok(GetRulesResponse {
         mode: group.mode.unwrap_or_default(),
@@ -37,12 +37,12 @@ pub(super) async fn get_rules(
     })
 }
 
-pub(super) async fn set_rules(
+pub(crate) async fn set_rules(
     services: Services<'_>,
     request: SetRulesRequest,
 ) -> Result<SetRulesResponse> {
     let cluster = cluster_from(request.cluster)?;
-    let rules = groups::rules_from(request.rules.unwrap_or_default());
+    let rules = topics::rules_from(request.rules.unwrap_or_default());
     let revision = services
         .groups()
         .set_rules(&cluster, &request.group, rules)

@@ -1,22 +1,22 @@
 //! `placement.v1.PlacementService`, `SchedulingService` and `ShardService`, for brokers and their administrators.
 
-mod brokers;
-mod clusters;
-mod consumers;
 mod deprecated;
-mod elastic;
-mod groups;
-mod heartbeats;
-mod load;
-mod lookup;
-mod plans;
-mod readiness;
-mod shards;
 pub mod translate;
-mod watch;
 
-use super::service::{Placement, names};
 use crate::Grpc;
+use crate::Placement;
+use crate::brokers::grpc as brokers;
+use crate::brokers::grpc::heartbeats::{self, Heartbeats};
+use crate::clusters::grpc as clusters;
+use crate::clusters::watch::{self, WatchOptions};
+use crate::consumers::grpc as consumers;
+use crate::load::grpc as load;
+use crate::lookup::grpc as lookup;
+use crate::names;
+use crate::plans::grpc as plans;
+use crate::shards::grpc as shards;
+use crate::shards::grpc::{elastic, readiness};
+use crate::topics::grpc as topics;
 use frontend::auth::presented::presented_user;
 use frontend::server::Frontend;
 use frontend::server::grpc::call::Call;
@@ -25,7 +25,6 @@ use frontend::server::grpc::native::native_service;
 use frontend::server::grpc::rpc::Rpc;
 use frontend::server::grpc::streaming::Streamed;
 use futures::StreamExt;
-use heartbeats::Heartbeats;
 use protocol::Encoded;
 use protocol::placement::v1::consumer_service_server::{ConsumerService, ConsumerServiceServer};
 use protocol::placement::v1::placement_service_server::{PlacementService, PlacementServiceServer};
@@ -37,7 +36,6 @@ use protocol::placement::v1::*;
 use std::sync::Arc;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
-use watch::WatchOptions;
 
 pub fn add_services(routes: Routes, front: &Arc<Frontend>, placement: &Arc<Placement>) -> Routes {
     let bytes_max = front.raft.limits.message_bytes_max();
@@ -104,13 +102,13 @@ native_service! {
         UnregisterNode: brokers::unregister_node(UnregisterNodeRequest) -> UnregisterNodeResponse;
         ListNodes: brokers::list_nodes(ListNodesRequest) -> ListNodesResponse;
         UpdateNode: brokers::update_node(UpdateNodeRequest) -> UpdateNodeResponse;
-        CreateGroup: groups::create_group(CreateGroupRequest) -> CreateGroupResponse;
-        GetGroup: groups::get_group(GetGroupRequest) -> GetGroupResponse;
-        ListGroups: groups::list_groups(ListGroupsRequest) -> ListGroupsResponse;
-        UpdateGroup: groups::update_group(UpdateGroupRequest) -> UpdateGroupResponse;
-        DeleteGroup: groups::delete_group(DeleteGroupRequest) -> DeleteGroupResponse;
-        CreateGroups: groups::create_groups(CreateGroupsRequest) -> GroupResults;
-        DeleteGroups: groups::delete_groups(DeleteGroupsRequest) -> GroupResults;
+        CreateGroup: topics::create_group(CreateGroupRequest) -> CreateGroupResponse;
+        GetGroup: topics::get_group(GetGroupRequest) -> GetGroupResponse;
+        ListGroups: topics::list_groups(ListGroupsRequest) -> ListGroupsResponse;
+        UpdateGroup: topics::update_group(UpdateGroupRequest) -> UpdateGroupResponse;
+        DeleteGroup: topics::delete_group(DeleteGroupRequest) -> DeleteGroupResponse;
+        CreateGroups: topics::create_groups(CreateGroupsRequest) -> GroupResults;
+        DeleteGroups: topics::delete_groups(DeleteGroupsRequest) -> GroupResults;
         GetShard: shards::get_shard(GetShardRequest) -> GetShardResponse;
         ListShards: shards::list_shards(ListShardsRequest) -> ListShardsResponse;
         LocateKey: shards::locate_key(LocateKeyRequest) -> LocateKeyResponse;

@@ -1,7 +1,7 @@
 //! Conversions between placement types and `placement.v1` messages.
 
-use crate::service::Result;
-use crate::service::names::{ClusterName, SessionName, ShardName, broker_id};
+use crate::Result;
+use crate::names::{ClusterName, SessionName, ShardName, broker_id};
 use bytes::Bytes;
 use frontend::error::ServiceError;
 use frontend::raft::Caller;
@@ -13,7 +13,7 @@ use protocol::placement::v1::Unclean as WireUnclean;
 use rest_types::groups::PolicyPatch;
 use sha2::{Digest, Sha256};
 
-pub(super) fn incarnation_from(bytes: &[u8]) -> std::result::Result<u128, ServiceError> {
+pub(crate) fn incarnation_from(bytes: &[u8]) -> std::result::Result<u128, ServiceError> {
     bytes
         .try_into()
         .map(u128::from_be_bytes)
@@ -33,16 +33,16 @@ pub fn limit_from(limit: u32) -> Result<usize> {
     }
 }
 
-pub(super) fn listener_from(name: String) -> Option<String> {
+pub(crate) fn listener_from(name: String) -> Option<String> {
     (!name.is_empty()).then_some(name)
 }
 
-pub(super) fn narrow(count: impl TryInto<u32>) -> u32 {
+pub(crate) fn narrow(count: impl TryInto<u32>) -> u32 {
     count.try_into().unwrap_or(u32::MAX)
 }
 
 /// The kind and the name of a required cluster.
-pub(super) fn cluster_parts(cluster: Option<v1::ClusterName>) -> Result<(String, String)> {
+pub(crate) fn cluster_parts(cluster: Option<v1::ClusterName>) -> Result<(String, String)> {
     let cluster = cluster.ok_or(ServiceError::Invalid("cluster is required"))?;
     Ok((cluster.kind, cluster.name))
 }
@@ -61,7 +61,7 @@ pub fn session_from(session: Option<v1::Session>) -> Result<SessionName> {
     })
 }
 
-pub(super) fn shard_from(
+pub(crate) fn shard_from(
     cluster: Option<v1::ClusterName>,
     group: String,
     number: u32,
@@ -74,7 +74,7 @@ pub(super) fn shard_from(
     })
 }
 
-pub(super) fn limits(limits: &Limits) -> v1::Limits {
+pub(crate) fn limits(limits: &Limits) -> v1::Limits {
     v1::Limits {
         node_in: limits.node_in,
         node_out: limits.node_out,
@@ -85,7 +85,7 @@ pub(super) fn limits(limits: &Limits) -> v1::Limits {
     }
 }
 
-pub(super) fn limits_from(limits: &v1::Limits) -> Limits {
+pub(crate) fn limits_from(limits: &v1::Limits) -> Limits {
     Limits {
         node_in: limits.node_in,
         node_out: limits.node_out,
@@ -96,7 +96,7 @@ pub(super) fn limits_from(limits: &v1::Limits) -> Limits {
     }
 }
 
-pub(super) fn labels_from(labels: v1::Labels) -> Labels {
+pub(crate) fn labels_from(labels: v1::Labels) -> Labels {
     Labels {
         rack: labels.rack,
         zone: labels.zone,
@@ -105,14 +105,14 @@ pub(super) fn labels_from(labels: v1::Labels) -> Labels {
     }
 }
 
-pub(super) fn caps_from(caps: v1::Caps) -> Caps {
+pub(crate) fn caps_from(caps: v1::Caps) -> Caps {
     Caps {
         replicas: caps.replicas,
         leaders: caps.leaders,
     }
 }
 
-pub(super) fn node_state(state: NodeState) -> v1::NodeState {
+pub(crate) fn node_state(state: NodeState) -> v1::NodeState {
     match state {
         NodeState::Registered => v1::NodeState::Registered,
         NodeState::Serving => v1::NodeState::Serving,
@@ -122,7 +122,7 @@ pub(super) fn node_state(state: NodeState) -> v1::NodeState {
     }
 }
 
-pub(super) fn liveness(liveness: Liveness) -> v1::NodeState {
+pub(crate) fn liveness(liveness: Liveness) -> v1::NodeState {
     match liveness {
         Liveness::Registered => v1::NodeState::Registered,
         Liveness::Serving => v1::NodeState::Serving,
@@ -132,7 +132,7 @@ pub(super) fn liveness(liveness: Liveness) -> v1::NodeState {
 }
 
 /// Converts a broker. The caller adds its load and last heartbeat.
-pub(super) fn node(node: &Node) -> v1::Node {
+pub(crate) fn node(node: &Node) -> v1::Node {
     let Labels {
         rack,
         zone,
@@ -182,7 +182,7 @@ fn incarnation_digest(incarnation: Incarnation) -> Bytes {
 }
 
 /// Adds the broker's last heartbeat.
-pub(super) fn add_contact(node: &mut v1::Node, contact: &LastHeartbeat) {
+pub(crate) fn add_contact(node: &mut v1::Node, contact: &LastHeartbeat) {
     node.last_contact_ms = Some(narrow(contact.silent_ms));
     node.applied_revision = contact.heartbeat.applied_revision;
     node.config_version = contact.heartbeat.config_version;
@@ -202,7 +202,7 @@ pub(super) fn add_contact(node: &mut v1::Node, contact: &LastHeartbeat) {
     });
 }
 
-pub(super) fn load_from(load: Option<v1::Load>) -> Load {
+pub(crate) fn load_from(load: Option<v1::Load>) -> Load {
     let load = load.unwrap_or_default();
     Load {
         cpu_percent: load.cpu_percent,
@@ -213,7 +213,7 @@ pub(super) fn load_from(load: Option<v1::Load>) -> Load {
     }
 }
 
-pub(super) fn policy(policy: &Policy, mode: GroupMode) -> v1::Policy {
+pub(crate) fn policy(policy: &Policy, mode: GroupMode) -> v1::Policy {
     let spread = match policy.spread {
         Domain::Rack => v1::Domain::Rack,
         Domain::Host => v1::Domain::Host,
@@ -237,7 +237,7 @@ pub(super) fn policy(policy: &Policy, mode: GroupMode) -> v1::Policy {
     }
 }
 
-pub(super) fn domain_from(domain: i32) -> Result<Domain> {
+pub(crate) fn domain_from(domain: i32) -> Result<Domain> {
     match v1::Domain::try_from(domain) {
         Ok(v1::Domain::Rack) => Ok(Domain::Rack),
         Ok(v1::Domain::Host) => Ok(Domain::Host),
@@ -246,14 +246,14 @@ pub(super) fn domain_from(domain: i32) -> Result<Domain> {
     }
 }
 
-pub(super) fn balance(balance: Balance) -> v1::Balance {
+pub(crate) fn balance(balance: Balance) -> v1::Balance {
     match balance {
         Balance::Automatic => v1::Balance::Automatic,
         Balance::Manual => v1::Balance::Manual,
     }
 }
 
-pub(super) fn balance_from(balance: i32) -> Result<Balance> {
+pub(crate) fn balance_from(balance: i32) -> Result<Balance> {
     match v1::Balance::try_from(balance) {
         Ok(v1::Balance::Automatic) => Ok(Balance::Automatic),
         Ok(v1::Balance::Manual) => Ok(Balance::Manual),
@@ -262,7 +262,7 @@ pub(super) fn balance_from(balance: i32) -> Result<Balance> {
 }
 
 /// Converts a policy, in which 0 selects the default.
-pub(super) fn policy_from(policy: v1::Policy) -> Result<PolicyPatch> {
+pub(crate) fn policy_from(policy: v1::Policy) -> Result<PolicyPatch> {
     let too_large = |_| ServiceError::Invalid("replicas, min_isr and priority must be at most 255");
     let byte = |number: u32| u8::try_from(number).map_err(too_large);
     Ok(PolicyPatch {
@@ -314,7 +314,7 @@ pub(crate) fn shard_id(id: ShardId) -> v1::ShardId {
     }
 }
 
-pub(super) fn shard_id_from(id: Option<v1::ShardId>) -> Result<ShardId> {
+pub(crate) fn shard_id_from(id: Option<v1::ShardId>) -> Result<ShardId> {
     let id = id.ok_or(ServiceError::Invalid("shard is required"))?;
     Ok(ShardId {
         group: GroupId(id.group),
@@ -342,7 +342,7 @@ pub fn shard(id: ShardId, shard: &Shard) -> v1::Shard {
     }
 }
 
-pub(super) fn range((number, KeyRange { first, last }): (u32, KeyRange)) -> v1::KeyRange {
+pub(crate) fn range((number, KeyRange { first, last }): (u32, KeyRange)) -> v1::KeyRange {
     v1::KeyRange {
         number,
         first,
@@ -350,7 +350,7 @@ pub(super) fn range((number, KeyRange { first, last }): (u32, KeyRange)) -> v1::
     }
 }
 
-pub(super) fn lineage(id: ShardId, shard: &Shard) -> Option<v1::Lineage> {
+pub(crate) fn lineage(id: ShardId, shard: &Shard) -> Option<v1::Lineage> {
     let lineage = shard.lineage.as_ref()?;
     let phase = match lineage.phase {
         Phase::Open => v1::ShardPhase::Open,
@@ -365,7 +365,7 @@ pub(super) fn lineage(id: ShardId, shard: &Shard) -> Option<v1::Lineage> {
     })
 }
 
-pub(super) fn numbers(nodes: impl Iterator<Item = NodeId>) -> Vec<u32> {
+pub(crate) fn numbers(nodes: impl Iterator<Item = NodeId>) -> Vec<u32> {
     nodes.map(|node| node.0).collect()
 }
 
@@ -377,7 +377,7 @@ pub fn config(broker: Option<NodeId>, config: &Config) -> v1::Config {
     }
 }
 
-pub(super) fn operator(operator: &Operator) -> v1::Operator {
+pub(crate) fn operator(operator: &Operator) -> v1::Operator {
     let (state, reason) = match &operator.progress {
         Progress::Running => ("running", ""),
         Progress::Done => ("done", ""),

@@ -1,8 +1,8 @@
 //! The members, the lag and the warnings of each consumer group.
 
 use super::labels;
+use crate::consumers::groups::views::{Observed, views};
 use crate::controller::Controller;
-use crate::service::consumer_groups::views::{Observed, views};
 use frontend::metrics::text::{Kind, Page};
 use placement_model::entity::Cluster;
 use rest_types::consumers::ConsumerGroupView;

@@ -3,7 +3,7 @@
 use crate::monitoring::history::History;
 use frontend::metrics::text::{Kind, Page};
 use placement_model::entity::Cluster;
-use placement_service::service::names::full_name;
+use placement_service::names::full_name;
 use state_machine::placement::PlacementReader;
 use std::collections::BTreeSet;
 

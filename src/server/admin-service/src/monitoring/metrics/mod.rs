@@ -28,7 +28,7 @@ use grpc::{grpc_listener, rpcs};
 use http::{HeaderMap, header};
 use placement_model::entity::Cluster;
 use placement_service::metrics::brokers;
-use placement_service::service::names::full_name;
+use placement_service::names::full_name;
 use state_machine::auth::{self, ClusterAccess, Rule};
 use std::sync::Arc;
 use std::time::Duration;

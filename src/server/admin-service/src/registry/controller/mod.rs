@@ -7,8 +7,8 @@ mod checks;
 mod probe;
 mod restarts;
 
+use placement_service::Placement;
 use placement_service::controller::Controller;
-use placement_service::service::Placement;
 
 use checks::Checks;
 use consensus::{Handle, Priority, Role};

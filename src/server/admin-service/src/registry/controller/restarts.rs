@@ -4,7 +4,7 @@ use super::RegistryController;
 use controller::Phase;
 use placement_model::Session;
 use placement_model::entity::{Liveness, NodeKey};
-use placement_service::service::leader::ExpiredLeases;
+use placement_service::leader::ExpiredLeases;
 use registry::Command;
 use registry::entity::{ClusterId, Restart, RestartState};
 

@@ -5,7 +5,7 @@ use crate::registry::service::claims::Bid;
 use crate::registry::service::{Registry, discovery};
 use frontend::error::ServiceError;
 use placement_service::grpc::translate::{cluster_from, limit_from, session_from};
-use placement_service::service::{Result, Services};
+use placement_service::{Result, Services};
 use protocol::placement::v1::*;
 use registry::entity::RestartMode;
 use registry::entity::{Ack, Process};

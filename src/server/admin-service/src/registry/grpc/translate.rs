@@ -5,7 +5,7 @@ use crate::registry::service::filter::{self, Filter};
 use bytes::Bytes;
 use frontend::error::ServiceError;
 use frontend::raft::Caller;
-use placement_service::service::names::{any_broker, broker_id};
+use placement_service::names::{any_broker, broker_id};
 use protocol::placement::v1::{self, Kind, check, owner, receipt, restart};
 use registry::Event;
 use registry::entity::*;

@@ -2,8 +2,6 @@
 
 use super::registry;
 use super::view::{claim_view, into_owner};
-use crate::placement::Shared;
-use crate::placement::names::{Named, in_cluster};
 use crate::registry::service::Registry;
 use crate::registry::service::claims::Bid;
 use crate::registry::service::filter::Kind;
@@ -15,6 +13,8 @@ use frontend::server::http::condition::{IF_TAG, changed, version_number};
 use frontend::server::http::decode::Query;
 use frontend::server::http::reference::{Api, about};
 use frontend::server::http::timeout_extension::TimeoutExtension;
+use placement_service::http::names::{Named, in_cluster};
+use placement_service::http::shared::Shared;
 use registry::entity::{Holder, Identity, Purpose};
 use rest_types::claims::{ClaimView, OwnerView, Released};
 use serde::{Deserialize, Serialize};

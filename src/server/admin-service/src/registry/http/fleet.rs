@@ -1,8 +1,6 @@
 //! Routes that concern all brokers of a cluster: broadcasts and rolling restarts.
 
 use super::registry;
-use crate::placement::Shared;
-use crate::placement::names::{Named, cluster, in_cluster};
 use ::registry::entity::RestartMode;
 use axum::Json;
 use axum::extract::{Request, State};
@@ -10,6 +8,8 @@ use frontend::server::http::ApiError;
 use frontend::server::http::reference::{Api, Parameter, Values, about};
 use frontend::server::http::shared::Changed;
 use http::StatusCode;
+use placement_service::http::names::{Named, cluster, in_cluster};
+use placement_service::http::shared::Shared;
 use rest_types::fleet::{Message, Start, Started, Stop};
 
 const HINT_PUBLISH: &str =

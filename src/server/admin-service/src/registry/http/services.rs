@@ -2,9 +2,6 @@
 
 use super::registry;
 use super::view::{EntryView, into_owner};
-use crate::placement::Shared;
-use crate::placement::names::{Named, in_cluster, named};
-use crate::placement::next_page;
 use crate::registry::service::discovery;
 use axum::Json;
 use axum::extract::{Request, State};
@@ -13,7 +10,10 @@ use frontend::server::http::decode::{AFTER, LIMIT, Query};
 use frontend::server::http::reference::{Api, Parameter, Values, about};
 use frontend::server::http::shared::Changed;
 use http::Uri;
-use placement_service::service::names::ClusterName;
+use placement_service::http::names::{Named, in_cluster, named};
+use placement_service::http::pages::next_page;
+use placement_service::http::shared::Shared;
+use placement_service::names::ClusterName;
 use registry::Registration;
 use registry::entity::{Check, Incarnation, Key, Probe, Process};
 use rest_types::claims::OwnerView;

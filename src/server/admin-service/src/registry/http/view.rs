@@ -2,7 +2,7 @@
 
 use frontend::lease::http as leases;
 use frontend::server::http::ApiError;
-use placement_service::service::names::broker_id;
+use placement_service::names::broker_id;
 use registry::entity::*;
 use rest_types::claims::{ClaimView, HolderView, IdentityView, OwnerView};
 use rest_types::fleet::{BroadcastView, FailureView, RestartView, ResultView};

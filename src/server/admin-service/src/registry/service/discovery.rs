@@ -3,8 +3,8 @@
 use super::filter::{Filter, Kind, Page};
 use super::{Registry, or_default};
 use frontend::error::ServiceError;
-use placement_service::service::names::ClusterName;
-use placement_service::service::{Result, Versioned};
+use placement_service::names::ClusterName;
+use placement_service::{Result, Versioned};
 use registry::entity::{Check, ClusterId, Entry, Health, Key, Probe};
 use registry::{Command, Registration};
 

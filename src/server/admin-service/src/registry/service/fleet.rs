@@ -3,8 +3,8 @@
 use super::{Registry, or_default};
 use frontend::audit::{audit_change, wording};
 use placement_model::entity::{ClusterId, Liveness, NodeId, NodeKey};
-use placement_service::service::names::{ClusterName, SessionName, broker_id};
-use placement_service::service::{Result, Versioned};
+use placement_service::names::{ClusterName, SessionName, broker_id};
+use placement_service::{Result, Versioned};
 use registry::entity::{Ack, Millis, RestartMode};
 use registry::{Command, TIMEOUT_MAX};
 use std::time::Duration;

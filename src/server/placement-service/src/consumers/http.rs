@@ -1,0 +1,175 @@
+//! Routes for consumer groups.
+
+use crate::http::names::{Named, cluster, named};
+use crate::http::pages::{AFTER, next_of};
+use crate::http::shared::Shared;
+use crate::names::{ClusterName, ConsumerGroupName};
+use axum::Json;
+use axum::extract::{Request, State};
+use frontend::server::http::ApiError;
+use frontend::server::http::decode::{LIMIT, Query};
+use frontend::server::http::reference::{Api, Parameter, Values, about};
+use frontend::server::http::shared::Changed;
+use http::Uri;
+use placement_model::ConsumptionChange;
+use rest_types::consumers::{
+    ConsumerGroupView, ConsumerGroups, Eviction, MovedOffsets, OffsetReset,
+};
+
+const HINT_RESET: &str = "send {\"to\": {\"offset\": 7}, \"shard\": 0}; `to` can also be \"earliest\", \"latest\" or hold time_ms or skip";
+const HINT_EVICT: &str = "send {\"member\": 7}";
+const HINT_SETTINGS: &str = "send {\"poll_limit_ms\": 600000, \"expiry_ms\": 0}";
+const GROUP: Parameter = Parameter::new("group", Values::Text, "Only those that read this group.");
+const NAME: Parameter = Parameter::new("name", Values::Text, "Only those of this name.");
+
+type Names = Named<(String, String, String)>;
+
+pub(crate) fn routes() -> Api<Shared> {
+    let path = "/v1/clusters/{cluster}/groups/{group}/consumers/{consumer}";
+    Api::section("shards")
+        .get(
+            "/v1/clusters/{cluster}/consumers",
+            list,
+            about(
+                "list_consumer_groups",
+                "Lists consumer groups with their lag, oldest first.",
+            )
+            .query(&[GROUP, NAME, LIMIT, AFTER])
+            .returns::<ConsumerGroups>(200),
+        )
+        .get(
+            path,
+            one,
+            about(
+                "get_consumer_group",
+                "Shows a consumer group with its offsets.",
+            )
+            .returns::<ConsumerGroupView>(200),
+        )
+        .post(
+            &format!("{path}/reset"),
+            reset,
+            about(
+                "reset_consumer_group",
+                "Moves offsets. Running members go on from there.",
+            )
+            .takes::<OffsetReset>(HINT_RESET)
+            .returns::<MovedOffsets>(200),
+        )
+        .post(
+            &format!("{path}/evict"),
+            evict,
+            about(
+                "evict_consumer",
+                "Gives a member's shards to the others. It joins again when it polls.",
+            )
+            .takes::<Eviction>(HINT_EVICT)
+            .returns::<Changed>(200),
+        )
+        .patch(
+            path,
+            configure,
+            about(
+                "update_consumer_group",
+                "Changes the poll limit or the expiry.",
+            )
+            .takes::<ConsumptionChange>(HINT_SETTINGS)
+            .returns::<Changed>(200),
+        )
+        .delete(
+            path,
+            delete,
+            about(
+                "delete_consumer_group",
+                "Deletes a consumer group that has no members.",
+            )
+            .returns::<Changed>(200),
+        )
+}
+
+fn consumer_group(names: Names) -> Result<ConsumerGroupName, ApiError> {
+    let (cluster, group, name) = named(names)?;
+    Ok(ConsumerGroupName {
+        cluster: ClusterName::Text(cluster),
+        group,
+        name,
+    })
+}
+
+async fn list(
+    State(shared): State<Shared>,
+    name: Named<String>,
+    uri: Uri,
+) -> Result<Json<ConsumerGroups>, ApiError> {
+    let query = Query::parse(&uri, &[GROUP, NAME, LIMIT, AFTER])?;
+    let after = query.number(AFTER)?.unwrap_or(0);
+    let groups = shared.services().consumer_groups();
+    let page = groups
+        .list(
+            &cluster(name)?,
+            query.text(GROUP).as_deref(),
+            query.text(NAME).as_deref(),
+            after,
+            query.limit()?,
+        )
+        .await?;
+    Ok(Json(ConsumerGroups {
+        next: next_of(&page, &uri, |last| last.id.0.to_string()),
+        consumers: page.items,
+    }))
+}
+
+async fn one(
+    State(shared): State<Shared>,
+    names: Names,
+    uri: Uri,
+) -> Result<Json<ConsumerGroupView>, ApiError> {
+    Query::parse(&uri, &[])?;
+    let name = consumer_group(names)?;
+    Ok(Json(shared.services().consumer_groups().get(&name).await?))
+}
+
+async fn reset(
+    State(shared): State<Shared>,
+    names: Names,
+    request: Request,
+) -> Result<Json<MovedOffsets>, ApiError> {
+    let name = consumer_group(names)?;
+    let reset = shared.body(request, HINT_RESET).await?;
+    let groups = shared.services().consumer_groups();
+    Ok(Json(groups.reset(&name, reset).await?))
+}
+
+async fn evict(
+    State(shared): State<Shared>,
+    names: Names,
+    request: Request,
+) -> Result<Json<Changed>, ApiError> {
+    let name = consumer_group(names)?;
+    let Eviction { member } = shared.body(request, HINT_EVICT).await?;
+    let groups = shared.services().consumer_groups();
+    Ok(Changed::at(groups.evict(&name, member).await?))
+}
+
+async fn configure(
+    State(shared): State<Shared>,
+    names: Names,
+    request: Request,
+) -> Result<Json<Changed>, ApiError> {
+    let name = consumer_group(names)?;
+    let change = shared.body(request, HINT_SETTINGS).await?;
+    let groups = shared.services().consumer_groups();
+    Ok(Changed::at(groups.configure(&name, change).await?))
+}
+
+async fn delete(
+    State(shared): State<Shared>,
+    names: Names,
+    uri: Uri,
+) -> Result<Json<Changed>, ApiError> {
+    Query::parse(&uri, &[])?;
+    let name = consumer_group(names)?;
+    Ok(Changed::at(
+        shared.services().consumer_groups().delete(&name).await?,
+    ))
+}

@@ -1,0 +1,354 @@
+//! The status of long-running work: the scheduler's intents and the registry's rolling restart.
+
+use super::caveats::{drain_caveat, left_out};
+use super::problems::describe;
+use crate::Result;
+use crate::controller::BrokerRequest;
+use crate::leader::ExpiredLeases;
+use crate::load::service::Load;
+use crate::names::shard_name;
+use crate::store::Store;
+use crate::topics::redis_groups::removal_caveat;
+use placement_model::Session;
+use placement_model::entity::{ClusterId, Liveness, Millis, NodeId, NodeKey, ShardId};
+use placement_model::unlogged::health::{Readiness, ShardState, Unready};
+use placement_model::unlogged::intents::{Intent, IntentKind, IntentState};
+use registry::entity::{Entry, Key, Restart, RestartState};
+use scheduler::load::Figures;
+
+use std::ops::Bound;
+
+/// How long a broker may take to begin its shutdown, and to return, before its restart counts as blocked.
+const SHUTDOWN_GRACE: Millis = 5_000;
+const RETURN_GRACE: Millis = 60_000;
+
+/// A cluster's intents, each with what it leaves undone or puts at risk.
+pub(crate) async fn of(
+    load: Load<'_>,
+    cluster: ClusterId,
+    expired: &ExpiredLeases,
+) -> Result<Vec<Intent>> {
+    let newest = newest_restart(load.store, cluster);
+    let mut intents = statuses(load, cluster, expired, newest.clone()).await?;
+    load.store.local().read(|state| {
+        for intent in &mut intents {
+            let caveat = match (intent.kind, intent.node, &newest) {
+                (IntentKind::Drain, Some(node), _) => {
+                    drain_caveat(state, NodeKey { cluster, node })
+                }
+                (IntentKind::Repair, Some(node), _) => removal_caveat(state, cluster, node),
+                (IntentKind::RollingRestart, _, Some((_, restart))) => {
+                    left_out(state, cluster, restart)
+                }
+                _ => None,
+            };
+            if intent.state != IntentState::Cancelled {
+                let parts = intent.reason.take().into_iter().chain(caveat);
+                intent.reason = parts.reduce(|reason, caveat| format!("{reason}; {caveat}"));
+            }
+        }
+    });
+    Ok(intents)
+}
+
+pub(crate) fn newest_restart(store: Store<'_>, cluster: ClusterId) -> Option<(u64, Restart)> {
+    store.raft.published.registry.read(|registry| {
+        let restarts = registry.entries_from(cluster, Bound::Included(Key::Restart(0)));
+        restarts
+            .last()
+            .and_then(|(place, entry)| match (&place.key, &**entry) {
+                (Key::Restart(id), Entry::Restart(restart)) => Some((*id, restart.clone())),
+                _ => None,
+            })
+    })
+}
+
+async fn statuses(
+    load: Load<'_>,
+    cluster: ClusterId,
+    expired: &ExpiredLeases,
+    newest: Option<(u64, Restart)>,
+) -> Result<Vec<Intent>> {
+    let store = load.store;
+    let is_stopped =
+        |(_, restart): &(u64, Restart)| matches!(restart.state, RestartState::Stopped(_));
+    // Otherwise the leader knows nothing that this member does not.
+    let of_leader = if load.has_load_state(cluster) || newest.as_ref().is_some_and(is_stopped) {
+        load.intents(cluster).await?
+    } else {
+        None
+    };
+    let now = store.raft.handle.time_ms();
+    let is_forced = newest
+        .as_ref()
+        .is_some_and(|(_, restart)| restart.is_forced());
+    let turn = newest.as_ref().and_then(|(_, restart)| {
+        // A queued restart is about to stop its first broker.
+        let first = restart.waiting.first().filter(|_| restart.is_active());
+        let (node, epoch) = restart.turn().or(first.map(|node| (*node, 0)))?;
+        let node = NodeKey { cluster, node };
+        Some(Session { node, epoch })
+    });
+    let mut intents = store.local().read(|state| {
+        let by_counts = || {
+            scheduler::intents(
+                state,
+                cluster,
+                &expired.down(state),
+                &Figures::Unmeasured,
+                &Default::default(),
+                now,
+            )
+        };
+        let mut intents = of_leader.unwrap_or_else(by_counts);
+        let restart = newest.map(|(id, restart)| {
+            let blocker = restart_blocker(state, cluster, &restart, &intents, now)
+                .or_else(|| next_blocker(state, cluster, &restart, expired));
+            rolling_restart(id, restart).blocked_by(blocker)
+        });
+        intents.extend(restart);
+        intents
+    });
+    if intents
+        .iter()
+        .all(|it| it.state != IntentState::Progressing && it.node.is_none())
+    {
+        return Ok(intents);
+    }
+    // Read last, so that it covers every handover that the intents count as finished.
+    let readiness = load.leader.readiness(cluster, true).await?;
+    store.local().read(|state| {
+        intents
+            .iter_mut()
+            .filter(|intent| !(is_forced && intent.kind == IntentKind::RollingRestart))
+            .for_each(|it| add_readiness(state, it, &readiness))
+    });
+    if let (Some(broker), Some(restart)) = (turn, intents.last_mut())
+        && restart.state == IntentState::Progressing
+    {
+        let request = BrokerRequest::Awaited(broker);
+        restart.reason = Some(load.leader.ask::<String>(request).await?);
+        let unready = controller::health::unready_after_restart(&readiness, broker.node.node);
+        if let (Some(reason), Some(unready)) = (&mut restart.reason, unready) {
+            *reason += "; ";
+            *reason += &store.local().read(|state| describe(state, unready));
+        }
+    }
+    Ok(intents)
+}
+
+/// A broker is relieved only when its shards work elsewhere, and work that waits for a failing shard is blocked.
+fn add_readiness(state: &placement_model::State, intent: &mut Intent, readiness: &Readiness) {
+    let (kind, id) = (intent.kind, intent.id);
+    let relieved = intent
+        .node
+        .filter(|_| matches!(kind, IntentKind::Drain | IntentKind::Maintenance));
+    let handed_over = readiness
+        .taken_from
+        .iter()
+        .filter(|(_, from)| relieved.is_some_and(|node| from.contains(&node)));
+    let mut handed_over: Vec<ShardId> = handed_over.map(|(id, _)| *id).collect();
+    let waits_for_room = |id: &ShardId| state.shard(*id).is_some_and(|shard| shard.is_waiting());
+    // Keeping a worker on which jobs fail would not help those that find no other. Health reports them.
+    if relieved.is_some_and(|node| readiness.runs.blamed.contains(&node)) {
+        handed_over.retain(|id| !waits_for_room(id));
+    }
+    if intent.state == IntentState::Done && !handed_over.is_empty() {
+        (intent.state, intent.remaining) = (IntentState::Progressing, handed_over.len() as u64);
+    }
+    let leaderless = handed_over
+        .iter()
+        .find(|id| state.shard(**id).is_some_and(|it| it.leader.is_none()));
+    let leaderless = leaderless.map(|id| {
+        let first_step = if waits_for_room(id) {
+            "add a worker, raise the workers' caps"
+        } else {
+            "start the brokers that are down"
+        };
+        (
+            format!("{} has no leader", shard_name(state, *id)),
+            format!("{first_step}, or put this broker back into service"),
+        )
+    });
+    let mut awaited: Vec<&Unready> = handed_over
+        .iter()
+        .filter_map(|id| readiness.worst(*id))
+        .collect();
+    let moves = state.running().filter(|it| match kind {
+        IntentKind::Drain | IntentKind::Repair | IntentKind::Disk | IntentKind::Memory => {
+            it.from == intent.node
+        }
+        IntentKind::ReplicaCount | IntentKind::Rules => u64::from(it.shard.group.0) == id,
+        IntentKind::Rebalance => it.plan.is_some_and(|plan| plan.0 == id),
+        IntentKind::Move => it.id.0 == id,
+        IntentKind::Maintenance | IntentKind::RollingRestart => false,
+    });
+    awaited.extend(moves.filter_map(|it| {
+        readiness
+            .worst(it.shard)
+            .filter(|worst| worst.leads || Some(worst.node) == it.to)
+    }));
+    let restarted = intent.node.filter(|_| kind == IntentKind::RollingRestart);
+    awaited.extend(
+        restarted.and_then(|broker| controller::health::unready_after_restart(readiness, broker)),
+    );
+    // The next broker also waits for the followers to rejoin their ISRs.
+    let is_behind = |report: &&Unready| {
+        let shard = state.shard(report.shard);
+        !report.leads && shard.is_some_and(|shard| shard.isr().all(|node| node != report.node))
+    };
+    let reports = readiness.unready.iter();
+    awaited.extend(reports.filter(|_| restarted.is_some()).filter(is_behind));
+    let failing = awaited
+        .into_iter()
+        .find(|it| it.state == ShardState::Failing);
+    let otherwise = restarted.map_or(
+        "",
+        |_| ", or stop the restart and start it with --force, which checks nothing",
+    );
+    let blocker = failing.map(|it| {
+        (
+            describe(state, it),
+            format!("see the log of broker {}{otherwise}", it.node),
+        )
+    });
+    let failed = restarted
+        .zip(readiness.runs.failed_restart.clone())
+        .map(|(node, reason)| (reason, rollback(node)));
+    *intent = intent.clone().blocked_by(leaderless.or(failed).or(blocker));
+}
+
+fn rollback(node: NodeId) -> String {
+    format!(
+        "install the previous version, and restart broker {node} or, if each job has its own process, run \
+         `placement-ctl broker uncordon {node}`; the restart goes on once the shards have lasted. To roll out a fix \
+         instead, run `placement-ctl restart stop` and start again"
+    )
+}
+
+/// The center's own reasons are replicated state, whose wording cannot change.
+fn stop_reason(stored: &str, timeout: Millis) -> String {
+    let own = stored.strip_prefix("node ");
+    let own = own.and_then(|rest| rest.split_once(' '));
+    match own {
+        Some((node, "took too long")) => format!(
+            "broker {node} took too long: it did not return with working shards within {} s; see its log, and \
+             `placement-ctl cluster health`",
+            timeout.div_ceil(1_000)
+        ),
+        Some((node, cause @ ("does not serve" | "stopped serving, and it was not its turn"))) => {
+            format!("broker {node} {cause}")
+        }
+        _ if stored.is_empty() => "it was stopped".to_owned(),
+        _ => stored.to_owned(),
+    }
+}
+
+fn rolling_restart(id: u64, restart: Restart) -> Intent {
+    let remaining = restart.waiting.len()
+        + usize::from(!matches!(
+            restart.state,
+            RestartState::Done | RestartState::Queued
+        ));
+    let title = format!("rolling restart {id}");
+    let mut intent = Intent::new(IntentKind::RollingRestart, id, title, remaining);
+    intent.node = restart.turn().map(|(node, _)| node);
+    match restart.state {
+        RestartState::Stopped(reason) => intent.cancelled(stop_reason(&reason, restart.timeout)),
+        RestartState::Running { .. } | RestartState::Done | RestartState::Queued => intent,
+    }
+}
+
+/// Why the next broker cannot be stopped although the current one has caught up, and the remedy.
+fn next_blocker(
+    state: &placement_model::State,
+    cluster: ClusterId,
+    restart: &Restart,
+    expired: &ExpiredLeases,
+) -> Option<(String, String)> {
+    let is_back = restart.turn().is_none_or(|(node, epoch)| {
+        let key = NodeKey { cluster, node };
+        let counts = state.node_load(key);
+        state
+            .node(key)
+            .is_some_and(|broker| broker.epoch > epoch && broker.may_follow())
+            && counts.in_sync == counts.replicas
+    });
+    let node = *restart
+        .waiting
+        .first()
+        .filter(|_| is_back && restart.is_active() && !restart.is_forced())?;
+    scheduler::restart_blocker(state, NodeKey { cluster, node }, &expired.down(state))
+}
+
+/// Why the current broker's restart is blocked, and the remedy.
+fn restart_blocker(
+    state: &placement_model::State,
+    cluster: ClusterId,
+    restart: &Restart,
+    others: &[Intent],
+    now: Millis,
+) -> Option<(String, String)> {
+    let RestartState::Running { node, epoch, since } = restart.state else {
+        return None;
+    };
+    let elapsed = now.saturating_sub(since);
+    let known = state.node(NodeKey { cluster, node });
+    match known.filter(|it| it.liveness == Liveness::Serving && !it.stopping) {
+        Some(known) if known.epoch == epoch => (elapsed >= SHUTDOWN_GRACE).then(|| {
+            let reason = format!("broker {node} has not begun to shut down");
+            let remedy = "see its log, or restart it by hand; a broker has to watch for its turn \
+                 (docs/reference/coordination.md)";
+            (reason, remedy.to_owned())
+        }),
+        None if scheduler::replacement_worker(state, NodeKey { cluster, node }, since)
+            .is_some() =>
+        {
+            None
+        }
+        None => (elapsed >= RETURN_GRACE).then(|| {
+            let reason = format!("broker {node} is not back");
+            (
+                reason,
+                format!(
+                    "start broker {node}, and have a supervisor restart brokers that exit; if it \
+                     runs, see its log; if it has left for good, stop the restart and start another"
+                ),
+            )
+        }),
+        Some(_) if restart.is_forced() => None,
+        // The next broker waits until every shard has all of its replicas in sync.
+        Some(_) => others.iter().find_map(|other| {
+            let lacks_replicas = match other.kind {
+                IntentKind::Repair | IntentKind::ReplicaCount => true,
+                _ => other.node.is_some_and(|node| {
+                    let known = state.node(NodeKey { cluster, node });
+                    known.is_some_and(|it| it.liveness != Liveness::Serving)
+                }),
+            };
+            let reason = other
+                .reason
+                .as_ref()
+                .filter(|_| other.state == IntentState::Blocked)?;
+            let reason = format!("not every shard is fully replicated: {reason}");
+            lacks_replicas.then_some(reason).zip(other.remedy.clone())
+        }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_stop_reasons_speak_of_brokers_and_name_the_timeout() {
+        for (stored, shown) in [
+            ("node 3 took too long", "working shards within 600 s"),
+            ("node 3 does not serve", "broker 3 does not serve"),
+            ("node pool upgrade", "node pool upgrade"),
+            ("", "it was stopped"),
+        ] {
+            assert!(stop_reason(stored, 600_000).contains(shown), "{stored}");
+        }
+    }
+}

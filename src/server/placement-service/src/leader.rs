@@ -1,0 +1,272 @@
+//! What only the Raft leader knows: leases, heartbeats and log ends. The leader may be this member.
+
+use super::store::accepted;
+use crate::Placement;
+use crate::Result;
+use crate::controller::{BrokerRequest, BrokerResponse, Controller};
+use config::PlacementConfig;
+use controller::Host;
+use frontend::error::{Outcome, ServiceError};
+use frontend::raft::peers::BROKERS;
+use frontend::raft::reply::{FromReply, replies, typed};
+use frontend::raft::write::{is_between_leaders, permitted};
+use frontend::raft::{Deadline, Raft, last_known, not_applied};
+use placement_model::entity::{ClusterId, Liveness, Node, NodeEpoch, NodeId, NodeKey, ShardId};
+use placement_model::unlogged::edit::PartialUpdate;
+use placement_model::unlogged::health::Readiness;
+use placement_model::unlogged::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
+use placement_model::unlogged::offsets::{Extents, Lookups, Offsets};
+use placement_model::unlogged::settings::Freeze;
+use placement_model::{LogReport, Rejection, State};
+use scheduler::DownNodes;
+use state_machine::machine::decode_reply;
+use state_machine::placement::{decode_peer_message, encode_peer_message};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// Retry interval while there is no leader. A leader change ends it early.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+replies! { BrokerResponse, Placement:
+    () { BrokerResponse::Reported | BrokerResponse::TakesUpdates => () }
+    Vec<Option<HeartbeatAck>> { BrokerResponse::Heartbeats(acks) => acks }
+    Vec<LastHeartbeat> { BrokerResponse::Contacts(contacts) => contacts }
+    Vec<ExpiredLease> { BrokerResponse::ExpiredLeases(expired) => expired }
+    Extents { BrokerResponse::Extents(extents) => extents }
+    Offsets { BrokerResponse::Offsets(offsets) => offsets }
+    Lookups { BrokerResponse::Lookups(lookups) => lookups }
+    Option<String> { BrokerResponse::ScalingStatus(text) => text }
+    String { BrokerResponse::Awaited(text) => text }
+    u64 { BrokerResponse::NewerBytes(bytes) => bytes }
+    Readiness { BrokerResponse::Readiness(readiness) => readiness }
+    bool { BrokerResponse::ShardsReported(is_recorded) => is_recorded? }
+    Vec<LogReport> { BrokerResponse::LogEnds(logs) => logs }
+}
+
+/// The times of a broker's lease, in milliseconds.
+pub struct LeaseTimes {
+    pub lease: u32,
+    pub heartbeat: u32,
+    /// The margin that brokers subtract from their lease: [`PlacementConfig::drift`], capped to leave time for the next
+    /// heartbeat. The center always waits out the full drift.
+    pub drift: u32,
+}
+
+#[derive(Clone, Copy)]
+pub struct Leader<'a> {
+    pub(crate) raft: &'a Raft,
+    pub(crate) controller: &'a Controller,
+    pub(crate) config: &'a PlacementConfig,
+    pub(crate) deadline: Deadline,
+}
+
+impl Leader<'_> {
+    pub(crate) fn lease_times(self) -> LeaseTimes {
+        let ms = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
+        LeaseTimes {
+            lease: ms(self.config.lease),
+            heartbeat: ms(self.config.heartbeat),
+            drift: ms(self.config.drift.min(self.config.lease / 4)),
+        }
+    }
+
+    /// Renews a broker's lease.
+    ///
+    /// # Errors
+    /// [`Rejection::StaleNodeEpoch`] or [`ServiceError::NotFound`] if the session has ended; else as for reads.
+    pub(crate) async fn renew_lease(self, heartbeat: Heartbeat) -> Result<HeartbeatAck> {
+        let acks: Vec<Option<_>> = self.ask(BrokerRequest::Heartbeats(vec![heartbeat])).await?;
+        let unanswered = || ServiceError::internal("the leader acknowledged no heartbeat");
+        acks.first().ok_or_else(unanswered)?.ok_or_else(|| {
+            let (key, placement) = (heartbeat.session.node, &self.raft.published.placement);
+            let node = key.node;
+            // The local state may lag the leader's; it only selects the error.
+            match placement.read(|state| Some(state.node(key)?.epoch)) {
+                Some(current) => Rejection::StaleNodeEpoch { node, current }.into(),
+                None => ServiceError::NotFound(format!("node {node} is not registered")),
+            }
+        })
+    }
+
+    pub(crate) async fn contacts(self, cluster: ClusterId) -> Result<Contacts> {
+        let contacts: Vec<LastHeartbeat> = self.ask(BrokerRequest::Contacts(cluster)).await?;
+        let contacts = contacts.into_iter().map(|contact| {
+            let session = contact.heartbeat.session;
+            ((session.node.node, session.epoch), contact)
+        });
+        Ok(Contacts(contacts.collect()))
+    }
+
+    pub async fn expired_leases(self, cluster: ClusterId) -> Result<ExpiredLeases> {
+        let expired: Vec<ExpiredLease> = self.ask(BrokerRequest::ExpiredLeases(cluster)).await?;
+        Ok(ExpiredLeases::new(self.controller, cluster, expired))
+    }
+
+    /// What the brokers report about their shards. A new leader waits for their first reports if the result must be
+    /// `complete`.
+    pub(crate) async fn readiness(self, cluster: ClusterId, complete: bool) -> Result<Readiness> {
+        self.ask(BrokerRequest::ReadinessWithRuns { cluster, complete })
+            .await
+    }
+
+    /// Lets the leader propose a partial update, and returns its revision.
+    pub(crate) async fn update(self, update: PartialUpdate) -> Result<u64> {
+        let request = BrokerRequest::Update(Box::new(update), self.raft.signature());
+        let leader_deadline = self.deadline.no_later_than(self.raft.leader_wait);
+        loop {
+            // This waits for a leader, because a missing response to the update may also mean that it was applied.
+            let () = self.ask(BrokerRequest::TakesUpdates).await?;
+            let reply = match self.ask_once(&request).await {
+                Ok(Some(BrokerResponse::Updated(reply))) => decode_reply(reply.into()).ok(),
+                _ => None,
+            };
+            match reply.ok_or(ServiceError::TimedOut(Outcome::Unknown))? {
+                Err(error) if is_between_leaders(&error) => self.pause(leader_deadline).await?,
+                reply => return Ok(accepted::<()>(typed(permitted(reply?)?)?)?.1),
+            }
+        }
+    }
+
+    /// The log ends reported for a leaderless shard.
+    pub(crate) async fn log_ends(self, shard: ShardId) -> Result<Vec<LogReport>> {
+        self.ask(BrokerRequest::LogEnds(shard)).await
+    }
+
+    /// Sends a request whose response is a `T`, retrying across leader changes.
+    pub(crate) async fn ask<T: FromReply<BrokerResponse, Placement>>(
+        self,
+        request: BrokerRequest,
+    ) -> Result<T> {
+        let leader_deadline = self.deadline.no_later_than(self.raft.leader_wait);
+        loop {
+            if let Some(response) = self.ask_once(&request).await? {
+                return typed(response);
+            }
+            self.pause(leader_deadline).await?;
+        }
+    }
+
+    /// Waits before a retry.
+    async fn pause(self, leader_deadline: Deadline) -> Result<()> {
+        let next_leader = timeout(RETRY_PAUSE, self.raft.handle.leader_changed());
+        let waited = leader_deadline.within(&self.raft.abort, next_leader).await;
+        waited.map(drop).map_err(|_| ServiceError::NoLeader)
+    }
+
+    /// `None` if there is no leader or it fails.
+    pub(crate) async fn ask_once(self, request: &BrokerRequest) -> Result<Option<BrokerResponse>> {
+        if last_known::is_accepted() {
+            return Ok(Some(match request {
+                BrokerRequest::Extents(_) => BrokerResponse::Extents(Extents::new()),
+                BrokerRequest::Offsets(_) => BrokerResponse::Offsets(Offsets::default()),
+                BrokerRequest::ConsumerActivity(_)
+                | BrokerRequest::LagStatuses(_)
+                | BrokerRequest::Setbacks(_)
+                | BrokerRequest::StuckShards(_) => return Ok(None),
+                BrokerRequest::Contacts(_) => BrokerResponse::Contacts(Vec::new()),
+                BrokerRequest::ExpiredLeases(_) => BrokerResponse::ExpiredLeases(Vec::new()),
+                BrokerRequest::ReadinessWithRuns { .. } => {
+                    BrokerResponse::Readiness(Readiness::default())
+                }
+                _ => return Err(ServiceError::NoLeader),
+            }));
+        }
+        let asking = async {
+            let leader = self.raft.handle.status().leader?;
+            if leader == self.raft.identity.node_id {
+                return self.controller.handle_request(request).await;
+            }
+            let response =
+                (self.raft.peers).request(leader, BROKERS, &encode_peer_message(request));
+            // A leader that hangs never responds, and a heartbeat has to reach its successor at once.
+            let replaced = async {
+                while self.raft.handle.status().leader == Some(leader) {
+                    let _ = timeout(RETRY_PAUSE, self.raft.handle.leader_changed()).await;
+                }
+            };
+            tokio::select! {
+                response = response => decode_peer_message(&response.ok()?.ok()?),
+                () = replaced => None,
+            }
+        };
+        let response = self.deadline.within(&self.raft.abort, asking).await;
+        response.map_err(not_applied)
+    }
+}
+
+/// The last heartbeats of a cluster's brokers.
+pub(crate) struct Contacts(BTreeMap<(NodeId, NodeEpoch), LastHeartbeat>);
+
+impl Contacts {
+    pub(crate) fn of(&self, broker: &Node) -> Option<&LastHeartbeat> {
+        self.0.get(&(broker.id, broker.epoch))
+    }
+}
+
+/// The brokers of one cluster whose lease has expired and that are not fenced yet.
+#[derive(Debug)]
+pub struct ExpiredLeases {
+    cluster: ClusterId,
+    expired: BTreeSet<(NodeId, NodeEpoch)>,
+    freeze: Freeze,
+    /// See [`scheduler::frozen_brokers`].
+    frozen: Vec<NodeId>,
+    /// The brokers that are stopping only because a new process is to replace their crashed one.
+    replaced: Vec<NodeId>,
+}
+
+impl ExpiredLeases {
+    /// Reads the placement state, which must not be locked.
+    pub fn new(
+        controller: &Controller,
+        cluster: ClusterId,
+        leases: impl IntoIterator<Item = ExpiredLease>,
+    ) -> ExpiredLeases {
+        let entry = |ExpiredLease { session, .. }| (session.node.node, session.epoch);
+        let expired = leases.into_iter().map(entry).collect();
+        let host = &controller.core.host;
+        let freeze = controller.core.settings.freeze;
+        let frozen = host
+            .read(|state| scheduler::frozen_brokers(freeze, state, cluster, host.log_time_ms()));
+        let replaced = host.read(|state| {
+            let stopping = state
+                .nodes(cluster)
+                .filter(|broker| broker.stopping)
+                .map(|broker| broker.id);
+            stopping
+                .filter(|&node| state.is_being_replaced(NodeKey { cluster, node }))
+                .collect()
+        });
+        ExpiredLeases {
+            cluster,
+            expired,
+            freeze,
+            frozen,
+            replaced,
+        }
+    }
+
+    /// Whether the lease of a broker has expired and it is not fenced yet.
+    pub fn is_expired(&self, broker: &Node) -> bool {
+        broker.liveness == Liveness::Serving && self.expired.contains(&(broker.id, broker.epoch))
+    }
+
+    /// Whether a broker that is marked as stopping has crashed, and so has not stopped in order.
+    pub fn is_replaced(&self, broker: &Node) -> bool {
+        self.replaced.contains(&broker.id)
+    }
+
+    /// Whether the broker is down, and `fence_percent` delays the replacement of its replicas.
+    pub fn is_frozen(&self, broker: &Node) -> bool {
+        self.frozen.binary_search(&broker.id).is_ok()
+    }
+
+    pub fn down(&self, state: &State) -> DownNodes {
+        DownNodes::of(state, self.cluster, |broker| self.is_expired(broker)).frozen_by(
+            self.freeze,
+            state,
+            self.cluster,
+        )
+    }
+}

@@ -1,0 +1,7 @@
+//! Moves of replicas: manual ones, operators, plans and simulations.
+
+pub(crate) mod grpc;
+pub(crate) mod http;
+pub mod moves;
+pub mod planning;
+pub mod service;

@@ -1,0 +1,71 @@
+//! Creates and deletes many groups. Each is a proposal of its own, and concurrent ones share a log entry and a sync.
+
+use std::collections::BTreeSet;
+
+use futures::{StreamExt, stream};
+use placement_model::{Rejection, SHARDS_MAX};
+use rest_types::groups::{BATCH_GROUPS_MAX, BATCH_SHARDS_MAX};
+use tokio::sync::Semaphore;
+
+use super::service::Groups;
+use crate::Result;
+use crate::names::ClusterName;
+use frontend::error::ServiceError;
+
+/// The requests for many groups leave the other writes all but this share of `limits.proposals_count_max`.
+const PROPOSALS_DIVISOR: usize = 4;
+
+impl Groups<'_> {
+    /// Runs `change` for each item, and returns the results in order. `describe` gives an item's name, and the number
+    /// of shards that it adds.
+    pub async fn each<I, F: Future>(
+        self,
+        cluster: &ClusterName,
+        items: Vec<I>,
+        describe: fn(&I) -> (&str, u32),
+        mut change: impl FnMut(I) -> F,
+    ) -> Result<Vec<F::Output>> {
+        // A caller without access gets one refusal.
+        match self.store.cluster(cluster).await {
+            Ok(_) | Err(ServiceError::NotFound(_)) => {}
+            Err(error) => return Err(error),
+        }
+        check(&Vec::from_iter(items.iter().map(describe))).map_err(Rejection::Invalid)?;
+        let permits = &self.leader.controller.bulk_changes;
+        let changes = items
+            .into_iter()
+            .map(|item| with_permit(permits, change(item)));
+        let changes = Vec::from_iter(changes);
+        let concurrency = self
+            .store
+            .raft
+            .limits
+            .proposals_count_max
+            .div_ceil(PROPOSALS_DIVISOR);
+        Ok(stream::iter(changes).buffered(concurrency).collect().await)
+    }
+}
+
+async fn with_permit<F: Future>(permits: &Semaphore, changing: F) -> F::Output {
+    let _permit = permits.acquire().await;
+    changing.await
+}
+
+fn check(groups: &[(&str, u32)]) -> std::result::Result<(), String> {
+    // A group that is too large fails by itself.
+    let shards: usize = groups
+        .iter()
+        .filter(|(_, shards)| *shards <= SHARDS_MAX)
+        .map(|(_, shards)| *shards as usize)
+        .sum();
+    if groups.len() > BATCH_GROUPS_MAX || shards > BATCH_SHARDS_MAX {
+        return Err(format!(
+            "a request has at most {BATCH_GROUPS_MAX} groups and {BATCH_SHARDS_MAX} shards"
+        ));
+    }
+    let mut seen = BTreeSet::new();
+    match groups.iter().find(|(name, _)| !seen.insert(name)) {
+        Some((name, _)) => Err(format!("group {name:?} is named twice")),
+        None => Ok(()),
+    }
+}
