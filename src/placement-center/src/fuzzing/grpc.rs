@@ -7,9 +7,9 @@ use frontend::raft::Deadline;
 use frontend::raft::fence;
 use frontend::raft::session;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
-use placement_service::controller::{BrokerRequest, BrokerResponse};
 use state_machine::auth::Tokens;
 use state_machine::placement::decode_peer_message;
+use state_machine::placement::messages::{BrokerRequest, BrokerResponse};
 use std::time::Duration;
 
 /// The headers that this module tree parses.

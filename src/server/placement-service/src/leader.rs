@@ -1,25 +1,25 @@
 //! What only the Raft leader knows: leases, heartbeats and log ends. The leader may be this member.
 
 use super::store::accepted;
-use crate::Placement;
 use crate::Result;
-use crate::controller::{BrokerRequest, BrokerResponse, Controller};
+use crate::controller::Controller;
+use crate::controller::calls::{self, Call};
 use config::PlacementConfig;
 use controller::Host;
 use frontend::error::{Outcome, ServiceError};
 use frontend::raft::peers::BROKERS;
-use frontend::raft::reply::{FromReply, replies, typed};
+use frontend::raft::reply::typed;
 use frontend::raft::write::{is_between_leaders, permitted};
 use frontend::raft::{Deadline, Raft, last_known, not_applied};
 use placement_model::entity::{ClusterId, Liveness, Node, NodeEpoch, NodeId, NodeKey, ShardId};
 use placement_model::unlogged::edit::PartialUpdate;
 use placement_model::unlogged::health::Readiness;
 use placement_model::unlogged::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
-use placement_model::unlogged::offsets::{Extents, Lookups, Offsets};
 use placement_model::unlogged::settings::Freeze;
 use placement_model::{LogReport, Rejection, State};
 use scheduler::DownNodes;
 use state_machine::machine::decode_reply;
+use state_machine::placement::messages::{BrokerRequest, BrokerResponse};
 use state_machine::placement::{decode_peer_message, encode_peer_message};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -27,22 +27,6 @@ use tokio::time::timeout;
 
 /// Retry interval while there is no leader. A leader change ends it early.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-
-replies! { BrokerResponse, Placement:
-    () { BrokerResponse::Reported | BrokerResponse::TakesUpdates => () }
-    Vec<Option<HeartbeatAck>> { BrokerResponse::Heartbeats(acks) => acks }
-    Vec<LastHeartbeat> { BrokerResponse::Contacts(contacts) => contacts }
-    Vec<ExpiredLease> { BrokerResponse::ExpiredLeases(expired) => expired }
-    Extents { BrokerResponse::Extents(extents) => extents }
-    Offsets { BrokerResponse::Offsets(offsets) => offsets }
-    Lookups { BrokerResponse::Lookups(lookups) => lookups }
-    Option<String> { BrokerResponse::ScalingStatus(text) => text }
-    String { BrokerResponse::Awaited(text) => text }
-    u64 { BrokerResponse::NewerBytes(bytes) => bytes }
-    Readiness { BrokerResponse::Readiness(readiness) => readiness }
-    bool { BrokerResponse::ShardsReported(is_recorded) => is_recorded? }
-    Vec<LogReport> { BrokerResponse::LogEnds(logs) => logs }
-}
 
 /// The times of a broker's lease, in milliseconds.
 pub struct LeaseTimes {
@@ -76,7 +60,7 @@ impl Leader<'_> {
     /// # Errors
     /// [`Rejection::StaleNodeEpoch`] or [`ServiceError::NotFound`] if the session has ended; else as for reads.
     pub(crate) async fn renew_lease(self, heartbeat: Heartbeat) -> Result<HeartbeatAck> {
-        let acks: Vec<Option<_>> = self.ask(BrokerRequest::Heartbeats(vec![heartbeat])).await?;
+        let acks = self.ask(calls::heartbeats(vec![heartbeat])).await?;
         let unanswered = || ServiceError::internal("the leader acknowledged no heartbeat");
         acks.first().ok_or_else(unanswered)?.ok_or_else(|| {
             let (key, placement) = (heartbeat.session.node, &self.raft.published.placement);
@@ -90,7 +74,7 @@ impl Leader<'_> {
     }
 
     pub(crate) async fn contacts(self, cluster: ClusterId) -> Result<Contacts> {
-        let contacts: Vec<LastHeartbeat> = self.ask(BrokerRequest::Contacts(cluster)).await?;
+        let contacts = self.ask(calls::contacts(cluster)).await?;
         let contacts = contacts.into_iter().map(|contact| {
             let session = contact.heartbeat.session;
             ((session.node.node, session.epoch), contact)
@@ -99,28 +83,25 @@ impl Leader<'_> {
     }
 
     pub async fn expired_leases(self, cluster: ClusterId) -> Result<ExpiredLeases> {
-        let expired: Vec<ExpiredLease> = self.ask(BrokerRequest::ExpiredLeases(cluster)).await?;
+        let expired = self.ask(calls::expired_leases(cluster)).await?;
         Ok(ExpiredLeases::new(self.controller, cluster, expired))
     }
 
     /// What the brokers report about their shards. A new leader waits for their first reports if the result must be
     /// `complete`.
     pub(crate) async fn readiness(self, cluster: ClusterId, complete: bool) -> Result<Readiness> {
-        self.ask(BrokerRequest::ReadinessWithRuns { cluster, complete })
-            .await
+        self.ask(calls::readiness(cluster, complete)).await
     }
 
     /// Lets the leader propose a partial update, and returns its revision.
     pub(crate) async fn update(self, update: PartialUpdate) -> Result<u64> {
-        let request = BrokerRequest::Update(Box::new(update), self.raft.signature());
+        let request = calls::update(Box::new(update), self.raft.signature());
         let leader_deadline = self.deadline.no_later_than(self.raft.leader_wait);
         loop {
             // This waits for a leader, because a missing response to the update may also mean that it was applied.
-            let () = self.ask(BrokerRequest::TakesUpdates).await?;
-            let reply = match self.ask_once(&request).await {
-                Ok(Some(BrokerResponse::Updated(reply))) => decode_reply(reply.into()).ok(),
-                _ => None,
-            };
+            self.ask(calls::takes_updates()).await?;
+            let reply = self.ask_once(&request).await.ok().flatten();
+            let reply = reply.and_then(|reply| decode_reply(reply.into()).ok());
             match reply.ok_or(ServiceError::TimedOut(Outcome::Unknown))? {
                 Err(error) if is_between_leaders(&error) => self.pause(leader_deadline).await?,
                 reply => return Ok(accepted::<()>(typed(permitted(reply?)?)?)?.1),
@@ -130,18 +111,15 @@ impl Leader<'_> {
 
     /// The log ends reported for a leaderless shard.
     pub(crate) async fn log_ends(self, shard: ShardId) -> Result<Vec<LogReport>> {
-        self.ask(BrokerRequest::LogEnds(shard)).await
+        self.ask(calls::log_ends(shard)).await
     }
 
-    /// Sends a request whose response is a `T`, retrying across leader changes.
-    pub(crate) async fn ask<T: FromReply<BrokerResponse, Placement>>(
-        self,
-        request: BrokerRequest,
-    ) -> Result<T> {
+    /// Makes a call, and retries it across changes of the leader.
+    pub(crate) async fn ask<T>(self, call: Call<T>) -> Result<T> {
         let leader_deadline = self.deadline.no_later_than(self.raft.leader_wait);
         loop {
-            if let Some(response) = self.ask_once(&request).await? {
-                return typed(response);
+            if let Some(response) = self.ask_once(&call).await? {
+                return Ok(response);
             }
             self.pause(leader_deadline).await?;
         }
@@ -154,24 +132,19 @@ impl Leader<'_> {
         waited.map(drop).map_err(|_| ServiceError::NoLeader)
     }
 
-    /// `None` if there is no leader or it fails.
-    pub(crate) async fn ask_once(self, request: &BrokerRequest) -> Result<Option<BrokerResponse>> {
+    /// Makes a call once. Returns `None` if there is no leader or it fails.
+    pub(crate) async fn ask_once<T>(self, call: &Call<T>) -> Result<Option<T>> {
         if last_known::is_accepted() {
-            return Ok(Some(match request {
-                BrokerRequest::Extents(_) => BrokerResponse::Extents(Extents::new()),
-                BrokerRequest::Offsets(_) => BrokerResponse::Offsets(Offsets::default()),
-                BrokerRequest::ConsumerActivity(_)
-                | BrokerRequest::LagStatuses(_)
-                | BrokerRequest::Setbacks(_)
-                | BrokerRequest::StuckShards(_) => return Ok(None),
-                BrokerRequest::Contacts(_) => BrokerResponse::Contacts(Vec::new()),
-                BrokerRequest::ExpiredLeases(_) => BrokerResponse::ExpiredLeases(Vec::new()),
-                BrokerRequest::ReadinessWithRuns { .. } => {
-                    BrokerResponse::Readiness(Readiness::default())
-                }
-                _ => return Err(ServiceError::NoLeader),
-            }));
+            let result = call.without_leader.ok_or(ServiceError::NoLeader)?;
+            return Ok(Some(result()));
         }
+        let response = self.send(&call.request).await?;
+        response
+            .map(|response| call.reader.result(response))
+            .transpose()
+    }
+
+    async fn send(self, request: &BrokerRequest) -> Result<Option<BrokerResponse>> {
         let asking = async {
             let leader = self.raft.handle.status().leader?;
             if leader == self.raft.identity.node_id {

@@ -2,7 +2,7 @@
 
 use crate::Result;
 use crate::clusters::service::Clusters;
-use crate::controller::BrokerRequest;
+use crate::controller::calls;
 use crate::leader::Leader;
 use crate::names::{ClusterName, SessionName, is_in_cluster};
 use crate::store::{Dependents, Store};
@@ -153,7 +153,7 @@ impl Registration<'_> {
             return;
         }
         let mut changes = placement.subscribe();
-        let request = BrokerRequest::Crash(CrashSign::Restarted(Session { node: key, epoch }));
+        let request = calls::crash(CrashSign::Restarted(Session { node: key, epoch }));
         let replaced = async {
             if let Ok(Some(_)) = self.leader.ask_once(&request).await {
                 while placement.read(is_in_the_way) && changes.changed().await.is_ok() {}

@@ -2,7 +2,7 @@
 
 pub(crate) mod views;
 
-use crate::controller::{BrokerRequest, BrokerResponse};
+use crate::controller::calls;
 use crate::leader::Leader;
 use crate::names::{ClusterName, ConsumerGroupName, SessionName, find_group, missing};
 use crate::store::Store;
@@ -40,13 +40,8 @@ pub(crate) async fn offsets_at(
     let began = Instant::now();
     loop {
         let waited = began.elapsed().as_millis() as u64;
-        let found = match leader
-            .ask_once(&BrokerRequest::OffsetsAt(query, waited))
-            .await?
-        {
-            Some(BrokerResponse::OffsetsAt(found)) => found,
-            _ => BTreeMap::new(),
-        };
+        let found = leader.ask_once(&calls::offsets_at(query, waited)).await?;
+        let found = found.unwrap_or_default();
         let lacking = leader.raft.published.placement.read(|state| {
             let (number, shard) = query
                 .shards(state)
@@ -121,14 +116,8 @@ impl ConsumerGroups<'_> {
             .local()
             .read(|state| name.find(state).map(|group| group.id))?;
         let mut observed = self.observed(vec![id]).await?;
-        let stuck = match self
-            .leader
-            .ask_once(&BrokerRequest::StuckShards(id))
-            .await?
-        {
-            Some(BrokerResponse::StuckShards(numbers)) => BTreeSet::from_iter(numbers),
-            _ => BTreeSet::new(),
-        };
+        let stuck = self.leader.ask_once(&calls::stuck_shards(id)).await?;
+        let stuck = BTreeSet::from_iter(stuck.unwrap_or_default());
         self.store.local().read(|state| {
             let group = name.find(state)?;
             let view = views(state, [group], &extents, &observed)
@@ -253,27 +242,28 @@ impl ConsumerGroups<'_> {
                 .consumer_groups()
                 .any(|group| group.topic.cluster == session.node.cluster)
         });
-        let request = BrokerRequest::ReportOffsets(session, offsets);
+        let request = calls::report_offsets(session, offsets);
         Ok((is_wanted, self.leader.ask(request).await?))
     }
 
     /// Empty if no leader responds.
     async fn observed(self, groups: Vec<GroupId>) -> Result<Observed> {
         let mut observed = Observed::default();
-        for request in [
-            BrokerRequest::ConsumerActivity(groups.clone()),
-            BrokerRequest::LagStatuses(groups.clone()),
-            BrokerRequest::Setbacks(groups),
-        ] {
-            match self.leader.ask_once(&request).await? {
-                Some(BrokerResponse::ConsumerActivity(activity)) => observed.activity = activity,
-                Some(BrokerResponse::LagStatuses(lag_statuses)) => {
-                    observed.lag_statuses = lag_statuses
-                }
-                Some(BrokerResponse::Setbacks(setbacks)) => observed.setbacks = setbacks,
-                _ => {}
-            }
-        }
+        let (activity, lag_statuses) = (
+            calls::consumer_activity(groups.clone()),
+            calls::lag_statuses(groups.clone()),
+        );
+        observed.activity = self.leader.ask_once(&activity).await?.unwrap_or_default();
+        observed.lag_statuses = self
+            .leader
+            .ask_once(&lag_statuses)
+            .await?
+            .unwrap_or_default();
+        observed.setbacks = self
+            .leader
+            .ask_once(&calls::setbacks(groups))
+            .await?
+            .unwrap_or_default();
         Ok(observed)
     }
 
@@ -286,11 +276,10 @@ impl ConsumerGroups<'_> {
     }
 
     async fn extents(self, topics: BTreeSet<GroupId>) -> Result<Extents> {
-        // Until there is a consumer group, the leader may be too old for the request.
         if topics.is_empty() {
             return Ok(Extents::new());
         }
-        self.leader.ask(BrokerRequest::Extents(topics)).await
+        self.leader.ask(calls::extents(topics)).await
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::groups::offsets_at;
 use crate::Result;
-use crate::controller::{BrokerRequest, BrokerResponse};
+use crate::controller::calls;
 use crate::leader::Leader;
 use crate::lookup::service::check_listener;
 use crate::names::ConsumerGroupName;
@@ -10,7 +10,7 @@ use crate::store::Store;
 use controller::Host;
 use frontend::error::ServiceError;
 use placement_model::entity::{GroupId, Millis, NodeId, ShardId};
-use placement_model::unlogged::liveness::{Heartbeat, HeartbeatAck};
+use placement_model::unlogged::liveness::Heartbeat;
 use placement_model::unlogged::offsets::{Extents, LATEST};
 use placement_model::{
     Command, ConsumptionChange, NewConsumer, OffsetCommit, Rejection, Session, ShardLeader, State,
@@ -212,8 +212,8 @@ impl Consumers<'_> {
         heartbeats: Vec<Heartbeat>,
         polls: Vec<(NodeId, Millis)>,
     ) -> Result<Vec<Option<Millis>>> {
-        let request = BrokerRequest::Polls(heartbeats, polls);
-        let acks: Vec<Option<HeartbeatAck>> = self.leader.ask(request).await?;
+        let request = calls::polls(heartbeats, polls);
+        let acks = self.leader.ask(request).await?;
         let drift = self.leader.lease_times().drift.into();
         Ok(acks
             .into_iter()
@@ -223,14 +223,8 @@ impl Consumers<'_> {
 
     /// As far as they are known.
     pub async fn extents(self, shards: Vec<ShardId>) -> Result<Extents> {
-        match self
-            .leader
-            .ask_once(&BrokerRequest::ExtentsOf(shards))
-            .await?
-        {
-            Some(BrokerResponse::Extents(extents)) => Ok(extents),
-            _ => Ok(Extents::new()),
-        }
+        let extents = self.leader.ask_once(&calls::extents_of(shards)).await?;
+        Ok(extents.unwrap_or_default())
     }
 
     /// Whether members that a backup does not know may still have leases from before its restore.

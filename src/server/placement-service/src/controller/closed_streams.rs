@@ -1,6 +1,6 @@
 //! Tells the Raft leader of the heartbeat streams that brokers have closed on this member, which is a sign of a crash.
 
-use super::BrokerRequest;
+use super::calls;
 use crate::Placement;
 use frontend::raft::Deadline;
 use parking_lot::Mutex;
@@ -37,7 +37,7 @@ pub(super) async fn report(placement: &Placement) -> ! {
     loop {
         closed.added.notified().await;
         let sessions = std::mem::take(&mut *closed.pending.lock());
-        let request = BrokerRequest::Crash(CrashSign::Disconnected(sessions));
+        let request = calls::crash(CrashSign::Disconnected(sessions));
         let leader = placement.services(Deadline::after(SEND_TIMEOUT)).leader();
         let _ = leader.ask_once(&request).await;
     }

@@ -2,7 +2,7 @@
 //!
 //! A broker may watch one member and report through another. The Raft leader sees all reports, so the others ask it.
 
-use super::{BrokerRequest, BrokerResponse, Controller};
+use super::{Controller, calls};
 use crate::Placement;
 use frontend::raft::Deadline;
 use futures::future::BoxFuture;
@@ -77,9 +77,7 @@ pub fn follow_copy_limiters(
                     continue;
                 }
                 let leader = placement.services(Deadline::after(INTERVAL)).leader();
-                if let Ok(Some(BrokerResponse::CopyLimiters(sessions))) =
-                    leader.ask_once(&BrokerRequest::CopyLimiters).await
-                {
+                if let Ok(Some(sessions)) = leader.ask_once(&calls::copy_limiters()).await {
                     controller.note_copy_limiters(sessions);
                 }
             }

@@ -17,12 +17,15 @@
 
 mod balancing;
 pub(crate) mod bookings;
+pub mod calls;
 mod closed_streams;
 mod copy_limiters;
 mod forwarded;
 mod freshness;
+mod load;
 mod probe;
 mod proof;
+mod readiness;
 mod reconcile;
 mod sizes;
 mod throttle;
@@ -30,8 +33,8 @@ mod updates;
 
 pub use balancing::{run_balancer, run_load_balancer};
 pub use copy_limiters::follow_copy_limiters;
-pub use forwarded::{BrokerRequest, BrokerResponse, LoadRequest, LoadResponse, no_reports};
 pub(crate) use freshness::Freshness;
+pub use load::no_reports;
 pub use proof::run_proof_renewal;
 pub use reconcile::run_controller;
 

@@ -3,7 +3,7 @@
 use super::caveats::{drain_caveat, left_out};
 use super::problems::describe;
 use crate::Result;
-use crate::controller::BrokerRequest;
+use crate::controller::calls;
 use crate::leader::ExpiredLeases;
 use crate::load::service::Load;
 use crate::names::shard_name;
@@ -126,8 +126,8 @@ async fn statuses(
     if let (Some(broker), Some(restart)) = (turn, intents.last_mut())
         && restart.state == IntentState::Progressing
     {
-        let request = BrokerRequest::Awaited(broker);
-        restart.reason = Some(load.leader.ask::<String>(request).await?);
+        let request = calls::awaited(broker);
+        restart.reason = Some(load.leader.ask(request).await?);
         let unready = controller::health::unready_after_restart(&readiness, broker.node.node);
         if let (Some(reason), Some(unready)) = (&mut restart.reason, unready) {
             *reason += "; ";

@@ -1,13 +1,12 @@
 //! Load reports, load settings and queries about load. The reports are kept by the Raft leader.
 
-use crate::Placement;
 use crate::Result;
-use crate::controller::{BrokerRequest, BrokerResponse, LoadRequest, LoadResponse, no_reports};
+use crate::controller::calls::{self, LoadCall};
+use crate::controller::no_reports;
 use crate::leader::Leader;
 use crate::names::{ClusterName, SessionName};
 use crate::store::Store;
 use frontend::audit::{audit_change, wording};
-use frontend::raft::reply::{FromReply, replies, typed};
 use placement_model::entity::*;
 use placement_model::unlogged::intents::Intent;
 use placement_model::unlogged::load::{LoadExplanation, Report, Summary};
@@ -20,16 +19,6 @@ use std::time::Duration;
 const HOTTEST_DEFAULT: usize = 20;
 /// How long an explanation waits for the Raft leader. It is useful without the load.
 const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(1);
-
-replies! { BrokerResponse, Placement: LoadResponse { BrokerResponse::Load(response) => response? } }
-replies! { LoadResponse, Placement:
-    bool { LoadResponse::Report(is_recorded) => is_recorded }
-    Option<Summary> { LoadResponse::Summary(summary) => summary }
-    Option<LoadExplanation> { LoadResponse::Explain(explanation) => explanation }
-    (Option<NewPlan>, LoadEffect) { LoadResponse::Plan(plan, effect) => (plan, effect) }
-    LoadEffect { LoadResponse::Simulate(effect) => effect }
-    Option<NewPlan> { LoadResponse::WithinWatermarks(kept) => kept }
-}
 
 /// The response to a report.
 pub struct Receipt {
@@ -65,7 +54,7 @@ impl Load<'_> {
             self.store.read_at(revision, |_| ()).await?;
         }
         let is_recorded = self
-            .ask(cluster, LoadRequest::Report(session, report))
+            .ask(cluster, calls::report_load(session, report))
             .await?;
         let settings = self
             .store
@@ -133,20 +122,19 @@ impl Load<'_> {
         cluster: ClusterId,
         hottest: usize,
     ) -> Result<Option<Summary>> {
-        let summary = self.ask(cluster, LoadRequest::Summary(cluster, hottest));
+        let summary = self.ask(cluster, calls::load_summary(cluster, hottest));
         Ok(summary.await?.flatten())
     }
 
     /// The cluster's intents as the Raft leader sees them, which knows whether a replica fits anywhere, and whether
     /// balancing is paused. `None` if no leader responds.
     pub(crate) async fn intents(self, cluster: ClusterId) -> Result<Option<Vec<Intent>>> {
-        let request = LoadRequest::Intents(cluster, self.store.local().revision());
-        Ok(
-            match self.leader.ask_once(&BrokerRequest::Load(request)).await? {
-                Some(BrokerResponse::Load(Ok(LoadResponse::Intents(intents)))) => Some(intents),
-                _ => None,
-            },
-        )
+        let call = calls::intents(cluster, self.store.local().revision());
+        let response = self.leader.ask_once(&calls::load(call.request)).await?;
+        response
+            .and_then(|response| response.ok())
+            .map(|response| call.reader.result(response))
+            .transpose()
     }
 
     /// Predicts the load after `events`.
@@ -159,7 +147,7 @@ impl Load<'_> {
         (spread, events): (Domain, Vec<WhatIf>),
     ) -> Result<LoadEffect> {
         let cluster = self.store.cluster(cluster).await?;
-        let effect = self.ask(cluster, LoadRequest::Simulate(cluster, spread, events));
+        let effect = self.ask(cluster, calls::simulate_load(cluster, spread, events));
         Ok(effect.await?.ok_or_else(no_reports)?)
     }
 
@@ -167,20 +155,20 @@ impl Load<'_> {
     pub(crate) async fn explain(mut self, shard: ShardId) -> Option<LoadExplanation> {
         let cluster = (self.store.local()).read(|state| Some(state.group(shard.group)?.cluster))?;
         self.leader.deadline = self.leader.deadline.no_later_than(EXPLAIN_TIMEOUT);
-        let explaining = self.ask(cluster, LoadRequest::Explain(cluster, shard));
+        let explaining = self.ask(cluster, calls::explain_load(cluster, shard));
         let explanation: Option<LoadExplanation> = explaining.await.ok()??;
         explanation.filter(|explanation| !explanation.nodes.is_empty())
     }
 
     /// Computes a plan that balances the load, if one is worthwhile, and its effect.
     pub(crate) async fn plan(self, cluster: ClusterId) -> Result<(Option<NewPlan>, LoadEffect)> {
-        let planned = self.ask(cluster, LoadRequest::Plan(cluster)).await?;
+        let planned = self.ask(cluster, calls::plan_load(cluster)).await?;
         Ok(planned.ok_or_else(no_reports)?)
     }
 
     /// See [`scheduler::restricted_plan`].
     pub(crate) async fn within_watermarks(self, plan: NewPlan) -> Result<Option<NewPlan>> {
-        let kept = self.ask(plan.cluster, LoadRequest::WithinWatermarks(plan.clone()));
+        let kept = self.ask(plan.cluster, calls::within_watermarks(plan.clone()));
         let unmeasured =
             |state: &State| scheduler::restricted_plan(state, &Figures::Unmeasured, plan);
         match kept.await? {
@@ -189,18 +177,13 @@ impl Load<'_> {
         }
     }
 
-    /// Asks the Raft leader; `None` if the cluster has no load state. Only that state proves that the leader
-    /// understands the request.
-    async fn ask<T: FromReply<LoadResponse, Placement>>(
-        self,
-        cluster: ClusterId,
-        request: LoadRequest,
-    ) -> Result<Option<T>> {
+    /// Calls the Raft leader; `None` if the cluster has no load state.
+    async fn ask<T>(self, cluster: ClusterId, call: LoadCall<T>) -> Result<Option<T>> {
         if !self.has_load_state(cluster) {
             return Ok(None);
         }
-        let response: LoadResponse = self.leader.ask(BrokerRequest::Load(request)).await?;
-        typed(response).map(Some)
+        let response = self.leader.ask(calls::load(call.request)).await??;
+        call.reader.result(response).map(Some)
     }
 
     pub(crate) fn has_load_state(self, cluster: ClusterId) -> bool {

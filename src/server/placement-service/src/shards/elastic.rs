@@ -1,6 +1,6 @@
 //! Splits, merges, rolls and deletes the shards of elastic groups, for administrators and for the shards' leaders.
 
-use crate::controller::BrokerRequest;
+use crate::controller::calls;
 use crate::leader::Leader;
 use crate::names::{ClusterName, SessionName, ShardName, find_group, missing};
 use crate::store::Store;
@@ -229,10 +229,9 @@ impl Elastic<'_> {
             crate::names::is_in_cluster(state, led.shard, session.node.cluster)
                 && state.lineage(led.shard).is_some()
         };
-        let request = BrokerRequest::NewerBytes(session.node.cluster, led.shard);
+        let request = calls::newer_bytes(session.node.cluster, led.shard);
         if newer_bytes > 0
-            && (!self.store.local().read(is_own)
-                || self.leader.ask::<u64>(request).await? < newer_bytes)
+            && (!self.store.local().read(is_own) || self.leader.ask(request).await? < newer_bytes)
         {
             return Err(Rejection::Waiting(format!(
                 "the shard's descendants hold less than {newer_bytes} bytes"
@@ -269,8 +268,7 @@ impl Elastic<'_> {
             Phase::Sealed(_) => "it is sealed".to_owned(),
             Phase::Sealing(_, change) => format!("it is sealing because {}", change.reason),
             Phase::Open => {
-                let status: Result<Option<String>> =
-                    self.leader.ask(BrokerRequest::ScalingStatus(id)).await;
+                let status = self.leader.ask(calls::scaling_status(id)).await;
                 status
                     .ok()
                     .flatten()

@@ -1,7 +1,7 @@
 //! The brokers' reports on whether their shards work, and where.
 
 use crate::Result;
-use crate::controller::BrokerRequest;
+use crate::controller::calls;
 use crate::leader::Leader;
 use crate::names::{ClusterName, SessionName};
 use crate::store::Store;
@@ -34,8 +34,8 @@ impl ShardReports<'_> {
         let session = self.store.session(session).await?;
         let limiter = report.copies.is_some().then_some(session);
         self.leader.controller.note_copy_limiters(limiter);
-        let request = BrokerRequest::ReportShards(session, report.clone());
-        let is_recorded: bool = self.leader.ask(request).await?;
+        let request = calls::report_shards(session, report.clone());
+        let is_recorded = self.leader.ask(request).await??;
         // The shards then wait for the slow one, or for the next report.
         if let Err(error) = self.finish_handovers(session, &report).await {
             log::debug!("cannot finish single handovers: {error}");
@@ -64,7 +64,7 @@ impl ShardReports<'_> {
             .into_iter()
             .chain(silent)
         {
-            self.leader.ask_once(&BrokerRequest::Crash(sign)).await?;
+            self.leader.ask_once(&calls::crash(sign)).await?;
         }
         Ok(())
     }
@@ -204,7 +204,7 @@ impl ShardReports<'_> {
     /// What a shard's leader has reported.
     pub async fn offsets(self, cluster: &ClusterName, id: ShardId) -> Result<Offsets> {
         self.store.known_cluster(cluster).await?;
-        self.leader.ask(BrokerRequest::Offsets(id)).await
+        self.leader.ask(calls::offsets(id)).await
     }
 
     /// What has been reported so far.

@@ -1,7 +1,7 @@
 //! Recovery of shards that have lost all in-sync replicas: reports of logs, and unclean elections.
 
 use super::service::{Selection, shard_at};
-use crate::controller::BrokerRequest;
+use crate::controller::calls;
 use crate::leader::Leader;
 use crate::names::{ClusterName, SessionName, ShardName, is_in_cluster, missing, shard_name};
 use crate::store::Store;
@@ -94,9 +94,7 @@ impl Recovery<'_> {
     ) -> Result<()> {
         check_size(&logs)?;
         let session = self.store.session(session).await?;
-        self.leader
-            .ask(BrokerRequest::ReportLogEnds(session, logs))
-            .await
+        self.leader.ask(calls::report_log_ends(session, logs)).await
     }
 
     /// Takes the replicas that a broker stores without being assigned them, and returns those that it may delete.

@@ -2,7 +2,8 @@
 //! does not return, because it is too old, too slow or absent, is unknown and no error.
 
 use crate::Result;
-use crate::controller::{BrokerRequest, BrokerResponse};
+use crate::controller::calls;
+use crate::controller::calls::Call;
 use crate::leader::Leader;
 use crate::load::service::Load;
 use crate::names::{ClusterName, find_group};
@@ -50,7 +51,7 @@ impl GroupReports<'_> {
             .iter()
             .filter_map(|(id, leader)| Some((*id, (*leader)?)));
         let led = BTreeMap::from_iter(led);
-        let mut extents = self.ask(BrokerRequest::Extents([group].into())).await;
+        let mut extents = self.ask(calls::extents([group].into())).await;
         extents.retain(|id, _| led.contains_key(id));
         let loads = self.loads(cluster, &led).await;
         Ok(sum_up(shards.len(), &extents, &loads))
@@ -62,10 +63,9 @@ impl GroupReports<'_> {
         cluster: &ClusterName,
         groups: Vec<GroupId>,
     ) -> Result<BTreeMap<GroupId, ShardSum>> {
-        let request = BrokerRequest::GroupSizes(self.store.cluster(cluster).await?, groups);
+        let request = calls::group_sizes(self.store.cluster(cluster).await?, groups);
         self.leader.deadline = self.leader.deadline.no_later_than(LEADER_TIMEOUT);
-        let Ok(Some(BrokerResponse::GroupSizes(sizes))) = self.leader.ask_once(&request).await
-        else {
+        let Ok(Some(sizes)) = self.leader.ask_once(&request).await else {
             return Ok(BTreeMap::new());
         };
         let sums = sizes.into_iter().map(|(group, (bytes, shards))| {
@@ -78,15 +78,13 @@ impl GroupReports<'_> {
 
     /// The offsets of shards that the caller may read.
     pub async fn extents(self, shards: Vec<ShardId>) -> Extents {
-        self.ask(BrokerRequest::ExtentsOf(shards)).await
+        self.ask(calls::extents_of(shards)).await
     }
 
-    async fn ask(mut self, request: BrokerRequest) -> Extents {
+    async fn ask(mut self, call: Call<Extents>) -> Extents {
         self.leader.deadline = self.leader.deadline.no_later_than(LEADER_TIMEOUT);
-        match self.leader.ask_once(&request).await {
-            Ok(Some(BrokerResponse::Extents(extents))) => extents,
-            _ => Extents::new(),
-        }
+        let extents = self.leader.ask_once(&call).await;
+        extents.ok().flatten().unwrap_or_default()
     }
 
     async fn loads(self, cluster: ClusterId, led: &BTreeMap<ShardId, NodeId>) -> Loads {
@@ -100,11 +98,9 @@ impl GroupReports<'_> {
         let reporting = BTreeSet::from_iter(brokers.iter().map(|usage| usage.node));
         let is_reported = |id: &ShardId| led.get(id).is_some_and(|node| reporting.contains(node));
         let reported = led.keys().copied().filter(is_reported).collect();
-        let request = BrokerRequest::LeaderLoads(cluster, reported);
-        let shards = match load.leader.ask_once(&request).await {
-            Ok(Some(BrokerResponse::LeaderLoads(shards))) => shards,
-            _ => BTreeMap::new(),
-        };
+        let request = calls::leader_loads(cluster, reported);
+        let shards = load.leader.ask_once(&request).await;
+        let shards = shards.ok().flatten().unwrap_or_default();
         Loads { shards, brokers }
     }
 }

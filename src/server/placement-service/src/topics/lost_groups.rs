@@ -2,7 +2,7 @@
 //! the ones that an administrator has already created anew.
 
 use crate::Result;
-use crate::controller::BrokerRequest;
+use crate::controller::calls;
 use crate::leader::Leader;
 use crate::store::Store;
 use controller::Host;
@@ -91,7 +91,7 @@ pub(crate) async fn check_not_lost(
     };
     let began = Instant::now();
     loop {
-        let reported: Readiness = leader.ask(BrokerRequest::LostShards(cluster)).await?;
+        let reported = leader.ask(calls::lost_shards(cluster)).await?;
         let is_hidden = |lost: &&LostGroup| {
             lost.name == name && !local.read(|state| has_later_namesake(state, cluster, lost))
         };
@@ -133,7 +133,7 @@ pub(crate) async fn check_recovered_id(
     if !may_hide {
         return Ok(());
     }
-    let reported: Readiness = leader.ask(BrokerRequest::LostShards(cluster)).await?;
+    let reported = leader.ask(calls::lost_shards(cluster)).await?;
     let mut namesakes = lost_groups(&reported);
     namesakes.retain(|lost| lost.name == name);
     match namesakes.last() {

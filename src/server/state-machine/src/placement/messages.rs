@@ -1,6 +1,6 @@
 //! Requests about brokers that a follower forwards to the Raft leader, and the responses. They are never stored.
-//! `Core` in the crate `controller` answers them.
-#![expect(missing_docs, reason = "the requests describe the responses")]
+//! `controller/calls.rs` in the crate `placement-service` describes each request, and binds it to its response.
+#![expect(missing_docs, reason = "the table of calls describes them")]
 
 use placement_model::entity::{
     ClusterId, Domain, GroupId, LoadEffect, Millis, NodeId, Resources, ShardId,
@@ -20,69 +20,39 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A request that only the leader can handle.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BrokerRequest {
-    /// Renews leases.
     Heartbeats(Vec<Heartbeat>),
-    /// See `Core::contacts`.
     Contacts(ClusterId),
-    /// See `Core::record_log_ends`.
     ReportLogEnds(Session, Vec<LogEnd>),
-    /// See `Core::log_ends`.
     LogEnds(ShardId),
-    /// See `Core::expired_leases`.
     ExpiredLeases(ClusterId),
-    /// Sent only once every member supports load reports.
     Load(LoadRequest),
-    /// See `Core::record_shards`.
     ReportShards(Session, ShardReport),
-    /// See `Core::readiness`; if `complete`, after `Core::reports_due_in`.
-    Readiness { cluster: ClusterId, complete: bool },
-    /// The same, with [`Readiness::runs`].
-    ReadinessWithRuns { cluster: ClusterId, complete: bool },
-    /// See `Core::record_extents`.
+    Readiness(ClusterId, bool),
+    ReadinessWithRuns(ClusterId, bool),
     ReportExtents(Session, Extents),
-    /// See `Core::extents`.
     Extents(BTreeSet<GroupId>),
-    /// Replaces `ReportExtents`.
     ReportOffsets(Session, Offsets),
-    /// See `Core::offsets`.
     Offsets(ShardId),
-    /// The heartbeats of consumers; see `Core::record_polls`.
     Polls(Vec<Heartbeat>, Vec<(NodeId, Millis)>),
-    /// See `Core::extents_of`.
     ExtentsOf(Vec<ShardId>),
-    /// See `Core::offsets_at`.
     OffsetsAt(TimeQuery, Millis),
-    /// See `Core::consumer_activity`.
     ConsumerActivity(Vec<GroupId>),
-    /// See `Core::scaling_status`.
     ScalingStatus(ShardId),
-    /// See `Core::newer_bytes`.
     NewerBytes(ClusterId, ShardId),
-    /// See `Core::awaited`.
     Awaited(Session),
-    /// See `Core::lost_shards`.
     LostShards(ClusterId),
-    /// See `Core::record_crash_sign`.
     Crash(CrashSign),
-    /// See `Core::lag_statuses`.
     LagStatuses(Vec<GroupId>),
-    /// Asks for the registrations that obey the limits on copies.
     CopyLimiters,
-    /// Asks for the load of some shards on their leaders.
     LeaderLoads(ClusterId, Vec<ShardId>),
-    /// See `Core::setbacks`.
     Setbacks(Vec<GroupId>),
-    /// See `Core::stuck_shards`.
     StuckShards(GroupId),
-    /// Asks for the sizes of some groups of a cluster.
     GroupSizes(ClusterId, Vec<GroupId>),
-    /// Finds a leader before the next request is sent.
     TakesUpdates,
-    /// Proposes a partial update, with the bytes that sign its command.
     Update(Box<PartialUpdate>, Vec<u8>),
 }
 
-/// The response to the [`BrokerRequest`] in the same position.
+/// The response to a [`BrokerRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BrokerResponse {
     Heartbeats(Vec<Option<HeartbeatAck>>),
@@ -104,40 +74,29 @@ pub enum BrokerResponse {
     LagStatuses(LagStatuses),
     Setbacks(Setbacks),
     StuckShards(Vec<u32>),
-    /// For each group, the bytes of the shards whose size is known, and the number of those shards.
     GroupSizes(BTreeMap<GroupId, (u64, u32)>),
     CopyLimiters(Vec<Session>),
     LeaderLoads(BTreeMap<ShardId, Resources>),
     TakesUpdates,
-    /// See [`crate::machine::encode_reply`].
     Updated(Vec<u8>),
 }
 
 /// A request about load.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LoadRequest {
-    /// Records a broker's report.
     Report(Session, Report),
-    /// Summarizes a cluster, with at most this many shards.
     Summary(ClusterId, usize),
-    /// Explains a shard.
     Explain(ClusterId, ShardId),
-    /// Computes a plan for approval.
     Plan(ClusterId),
-    /// Simulates events, whose labels name this kind of failure domain.
     Simulate(ClusterId, Domain, Vec<WhatIf>),
-    /// See `Core::within_watermarks`.
     WithinWatermarks(NewPlan),
-    /// See `Core::intents`; as of this revision or a later one.
     Intents(ClusterId, u64),
 }
 
-/// The response to the [`LoadRequest`] of the same name.
+/// The response to a [`LoadRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LoadResponse {
-    /// Whether the report was recorded; a partial one may need a full one first.
     Report(bool),
-    /// `None` before the first sample.
     Summary(Option<Summary>),
     Explain(Option<LoadExplanation>),
     Plan(Option<NewPlan>, LoadEffect),
