@@ -7,7 +7,6 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use frontend::audit::audit_change;
 use frontend::server::http::ApiError;
-use frontend::server::http::decode::Query;
 use frontend::server::http::reference::{Api, about};
 use frontend::server::http::timeout_extension::TimeoutExtension;
 use futures::{StreamExt, stream};
@@ -28,7 +27,6 @@ async fn download(
     State(shared): State<Http<MaintenanceService>>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    Query::parse(request.uri(), &[])?;
     // The length takes one pass over the state. Without it, a proxy could pass a truncated file on as complete.
     TimeoutExtension::of(&request).grant(Duration::MAX);
     let starting = snapshot::start(

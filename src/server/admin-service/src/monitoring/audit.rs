@@ -7,7 +7,6 @@ use frontend::audit::AuditEntry;
 use frontend::server::http::decode::Query;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::reference::{Api, Parameter, Values, about};
-use http::Uri;
 use serde::Serialize;
 use std::cmp::Reverse;
 use utoipa::ToSchema;
@@ -55,8 +54,8 @@ struct Missing {
     reason: String,
 }
 
-async fn list(State(shared): State<Shared>, uri: Uri) -> Result<Json<Audit>, ApiError> {
-    let limit = Query::parse(&uri, &[LIMIT])?.number(LIMIT)?;
+async fn list(State(shared): State<Shared>, query: Query) -> Result<Json<Audit>, ApiError> {
+    let limit = query.number(LIMIT)?;
     let limit = usize::try_from(limit.unwrap_or(LIMIT_DEFAULT)).expect("bounded above");
     let (mut entries, mut missing) = (Vec::new(), Vec::new());
     for (member, log) in shared.service.admin.audit_all(limit).await? {

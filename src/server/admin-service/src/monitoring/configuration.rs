@@ -6,7 +6,6 @@ use axum::extract::State;
 use config::Config;
 use config::settings::keys::Kind;
 use config::settings::{KEYS, Key, Settings};
-use frontend::server::http::path::NoQuery;
 use frontend::server::http::reference::{Api, about};
 use serde_json::{Map, Value, json};
 
@@ -38,7 +37,7 @@ pub fn routes() -> Api<Shared> {
     Api::section("node").get("/v1/config", config, about.returns_schema(200, root))
 }
 
-async fn config(State(shared): State<Shared>, _: NoQuery) -> Json<Map<String, Value>> {
+async fn config(State(shared): State<Shared>) -> Json<Map<String, Value>> {
     let mut settings = Settings {
         node: Config::clone(&shared.service.config),
         ..Settings::default()

@@ -15,7 +15,7 @@ use frontend::server::http::error::ApiError;
 use frontend::server::http::reference::{Api, Parameter, Values, about};
 use frontend::server::http::sse::{LAST, event, event_stream};
 use futures::{Stream, stream};
-use http::{HeaderMap, StatusCode, Uri};
+use http::{HeaderMap, StatusCode};
 use rest_types::status::EventView;
 use serde_json::{Value, json};
 use state_machine::auth::ClusterAccess;
@@ -62,9 +62,9 @@ pub fn routes() -> Api<Shared> {
 async fn events(
     State(shared): State<Shared>,
     headers: HeaderMap,
-    uri: Uri,
+    query: Query,
 ) -> Result<impl IntoResponse, ApiError> {
-    let since = Query::parse(&uri, &[SINCE])?.number(SINCE)?;
+    let since = query.number(SINCE)?;
     let raft = &shared.raft;
     let newest = raft.published.placement.revision();
     let after = match headers.get(LAST) {

@@ -7,10 +7,8 @@ use crate::members::{MemberStats, NodeStatus};
 use axum::Json;
 use axum::extract::State;
 use frontend::raft::{Caller, Deadline};
-use frontend::server::http::decode::Query;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::reference::{Api, about};
-use http::Uri;
 use parking_lot::Mutex;
 use placement_model::entity::Resources;
 use placement_model::unlogged::load::{Freshness, Summary};
@@ -130,8 +128,7 @@ pub fn routes() -> Api<Shared> {
     )
 }
 
-async fn history(State(shared): State<Shared>, uri: Uri) -> Result<Json<StatusHistory>, ApiError> {
-    Query::parse(&uri, &[])?;
+async fn history(State(shared): State<Shared>) -> Result<Json<StatusHistory>, ApiError> {
     let mut samples = shared.service.history.read(Instant::now());
     for sample in &mut samples {
         sample

@@ -9,7 +9,6 @@ use frontend::audit::AuditLog;
 use frontend::error::Outcome;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::json_body;
-use frontend::server::http::path::NoQuery;
 use frontend::server::http::reference::{Api, about};
 use http::StatusCode;
 use log::LevelFilter;
@@ -67,15 +66,11 @@ impl Level {
     }
 }
 
-async fn get(State(shared): State<Shared>, _: NoQuery) -> Json<Level> {
+async fn get(State(shared): State<Shared>) -> Json<Level> {
     Json(Level::of(shared.service.log_level.level()))
 }
 
-async fn put(
-    State(shared): State<Shared>,
-    _: NoQuery,
-    request: Request,
-) -> Result<Json<Level>, ApiError> {
+async fn put(State(shared): State<Shared>, request: Request) -> Result<Json<Level>, ApiError> {
     let body = json_body::read(request, &shared.limits).await?;
     let level = parse(&body)?;
     shared

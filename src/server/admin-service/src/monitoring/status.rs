@@ -10,7 +10,6 @@ use frontend::server::etcd::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
 use frontend::server::http::decode::Query;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::reference::{Api, Parameter, Values, about};
-use http::Uri;
 use replica::peer::{LinkState, LinkStatus, Negotiated};
 use rest_types::status::{
     Addresses, Indexes, Link, MemberStatus, Peer, Status, Store, Transfer, Versions,
@@ -73,8 +72,10 @@ enum StatusResponse {
     One(Box<Status>),
 }
 
-async fn status(State(shared): State<Shared>, uri: Uri) -> Result<Json<StatusResponse>, ApiError> {
-    let query = Query::parse(&uri, &[ALL])?;
+async fn status(
+    State(shared): State<Shared>,
+    query: Query,
+) -> Result<Json<StatusResponse>, ApiError> {
     if query.flag(ALL)? {
         return status_of_all(&shared).await;
     }

@@ -13,7 +13,7 @@ use crate::server::http::shared::Changed;
 use axum::Json;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
-use http::{StatusCode, Uri};
+use http::StatusCode;
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseGrantResponse};
 use rest_types::key::Key;
 use rest_types::leases::{GrantedLease, LeaseLine, LeasePage, LeaseView, NewLease};
@@ -89,7 +89,6 @@ async fn grant(
     State(shared): State<Shared>,
     request: Request,
 ) -> Result<(StatusCode, Json<GrantedLease>), ApiError> {
-    Query::parse(request.uri(), &[])?;
     let body = json_body::read(request, &shared.limits).await?;
     let NewLease { ttl } = json_body::parse(&body, HINT_GRANT)?;
     if ttl == 0 {
@@ -114,12 +113,7 @@ pub(crate) async fn new_lease(
     leases.lease_grant(request, deadline).await
 }
 
-async fn renew(
-    State(shared): State<Shared>,
-    name: Named,
-    uri: Uri,
-) -> Result<Json<GrantedLease>, ApiError> {
-    Query::parse(&uri, &[])?;
+async fn renew(State(shared): State<Shared>, name: Named) -> Result<Json<GrantedLease>, ApiError> {
     let id = named(name)?;
     let service = &shared.service;
     let ttl = match service.keep_alive(&[id], shared.deadline()).await?.pop() {
@@ -133,8 +127,7 @@ async fn renew(
     }
 }
 
-async fn list(State(shared): State<Shared>, uri: Uri) -> Result<Json<LeasePage>, ApiError> {
-    let query = Query::parse(&uri, &[LIMIT, AFTER])?;
+async fn list(State(shared): State<Shared>, query: Query) -> Result<Json<LeasePage>, ApiError> {
     let limit = query.limit()?;
     let from = match query.text(AFTER) {
         None => Some(i64::MIN),
@@ -167,9 +160,8 @@ type Named = Result<Path<String>, PathRejection>;
 async fn one(
     State(shared): State<Shared>,
     name: Named,
-    uri: Uri,
+    query: Query,
 ) -> Result<Json<LeaseView>, ApiError> {
-    let query = Query::parse(&uri, &[KEYS])?;
     let id = named(name)?;
     let with_keys = query.flag(KEYS)?;
     let service = &shared.service;
@@ -183,12 +175,7 @@ async fn one(
     }))
 }
 
-async fn revoke(
-    State(shared): State<Shared>,
-    name: Named,
-    uri: Uri,
-) -> Result<Json<Changed>, ApiError> {
-    Query::parse(&uri, &[])?;
+async fn revoke(State(shared): State<Shared>, name: Named) -> Result<Json<Changed>, ApiError> {
     let id = named(name)?;
     let service = &shared.service;
     let revoking = service.lease_revoke(id, shared.deadline());

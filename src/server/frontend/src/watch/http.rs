@@ -17,7 +17,7 @@ use axum::response::IntoResponse;
 use axum::response::sse::Event;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use http::{HeaderMap, StatusCode, Uri};
+use http::{HeaderMap, StatusCode};
 use prost::Message;
 use protocol::etcdserverpb::RangeRequest;
 use protocol::mvccpb::{self, event::EventType};
@@ -61,9 +61,8 @@ pub fn routes() -> Api<Shared> {
 async fn watch(
     State(shared): State<Shared>,
     headers: HeaderMap,
-    uri: Uri,
+    query: Query,
 ) -> Result<impl IntoResponse, ApiError> {
-    let query = Query::parse(&uri, QUERY)?;
     let (key, range_end) = range(&query)?;
     let start = start(&query, &headers)?;
     let keys = Keys::new(key.clone(), range_end).map_err(WatchError::from)?;

@@ -12,7 +12,6 @@ use frontend::server::http::ApiError;
 use frontend::server::http::decode::Query;
 use frontend::server::http::reference::{Api, Parameter, Values, about};
 use frontend::server::http::shared::Changed;
-use http::Uri;
 use placement_model::entity::NodeId;
 use placement_model::unlogged::edit::BrokerEdit;
 use rest_types::brokers::BrokerView;
@@ -119,9 +118,7 @@ async fn views(
 async fn list(
     State(shared): State<Shared>,
     name: Named<String>,
-    uri: Uri,
 ) -> Result<Json<Brokers>, ApiError> {
-    Query::parse(&uri, &[])?;
     let nodes = views(&shared, &cluster(name)?, None).await?;
     Ok(Json(Brokers { nodes }))
 }
@@ -129,9 +126,7 @@ async fn list(
 async fn one(
     State(shared): State<Shared>,
     name: Named<(String, u32)>,
-    uri: Uri,
 ) -> Result<Json<BrokerView>, ApiError> {
-    Query::parse(&uri, &[])?;
     let (cluster, broker) = in_cluster(name)?;
     let mut found = views(&shared, &cluster, Some(NodeId(broker))).await?;
     Ok(Json(found.remove(0)))
@@ -164,9 +159,7 @@ async fn describe(
 async fn mark(
     State(shared): State<Shared>,
     name: Named<(String, u32, String)>,
-    uri: Uri,
 ) -> Result<Json<Changed>, ApiError> {
-    Query::parse(&uri, &[])?;
     let (cluster, node, mark) = named(name)?;
     let change = match mark.as_str() {
         "cordon" => BrokerChange::Cordon(true),
@@ -204,18 +197,16 @@ async fn maintain(
 async fn end_maintenance(
     State(shared): State<Shared>,
     name: Named<(String, u32)>,
-    uri: Uri,
 ) -> Result<Json<Changed>, ApiError> {
-    Query::parse(&uri, &[])?;
     change_broker(&shared, in_cluster(name)?, BrokerChange::Maintenance(0)).await
 }
 
 async fn remove(
     State(shared): State<Shared>,
     name: Named<(String, u32)>,
-    uri: Uri,
+    query: Query,
 ) -> Result<Json<Changed>, ApiError> {
-    let force = Query::parse(&uri, &[FORCE])?.flag(FORCE)?;
+    let force = query.flag(FORCE)?;
     change_broker(&shared, in_cluster(name)?, BrokerChange::Remove { force }).await
 }
 

@@ -9,7 +9,7 @@ use frontend::server::http::decode::Query;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::reference::{Api, Parameter, Values, about};
 use frontend::server::http::shared::Changed;
-use http::{StatusCode, Uri};
+use http::StatusCode;
 use placement_model::entity::{ClusterId, Limits};
 use placement_model::unlogged::edit::LimitsChange;
 use rest_types::clusters::{Balancing, ClusterView, Clusters, CreatedCluster, NewCluster};
@@ -117,8 +117,7 @@ fn cluster_view(users: &state_machine::auth::State, summary: Summary) -> Cluster
     }
 }
 
-async fn list(State(shared): State<Shared>, uri: Uri) -> Result<Json<Clusters>, ApiError> {
-    Query::parse(&uri, &[])?;
+async fn list(State(shared): State<Shared>) -> Result<Json<Clusters>, ApiError> {
     let (summaries, _) = shared.services().clusters().list().await?;
     let users = shared.raft.users()?;
     let clusters = summaries
@@ -134,9 +133,7 @@ async fn list(State(shared): State<Shared>, uri: Uri) -> Result<Json<Clusters>, 
 async fn one(
     State(shared): State<Shared>,
     name: Named<String>,
-    uri: Uri,
 ) -> Result<Json<ClusterView>, ApiError> {
-    Query::parse(&uri, &[])?;
     let summary = shared.services().clusters().get(&cluster(name)?).await?;
     Ok(Json(cluster_view(&*shared.raft.users()?, summary)))
 }
@@ -161,9 +158,9 @@ async fn create(
 async fn delete(
     State(shared): State<Shared>,
     name: Named<String>,
-    uri: Uri,
+    query: Query,
 ) -> Result<Json<Changed>, ApiError> {
-    let force = Query::parse(&uri, &[FORCE])?.flag(FORCE)?;
+    let force = query.flag(FORCE)?;
     let clusters = shared.services().clusters();
     Ok(Changed::at(clusters.delete(&cluster(name)?, force).await?))
 }

@@ -100,8 +100,8 @@ async fn list(
     State(shared): State<Shared>,
     name: Named<String>,
     uri: Uri,
+    query: Query,
 ) -> Result<Json<ConsumerGroups>, ApiError> {
-    let query = Query::parse(&uri, &[GROUP, NAME, LIMIT, AFTER])?;
     let after = query.number(AFTER)?.unwrap_or(0);
     let groups = shared.services().consumer_groups();
     let page = groups
@@ -122,9 +122,7 @@ async fn list(
 async fn one(
     State(shared): State<Shared>,
     names: Names,
-    uri: Uri,
 ) -> Result<Json<ConsumerGroupView>, ApiError> {
-    Query::parse(&uri, &[])?;
     let name = consumer_group(names)?;
     Ok(Json(shared.services().consumer_groups().get(&name).await?))
 }
@@ -162,12 +160,7 @@ async fn configure(
     Ok(Changed::at(groups.configure(&name, change).await?))
 }
 
-async fn delete(
-    State(shared): State<Shared>,
-    names: Names,
-    uri: Uri,
-) -> Result<Json<Changed>, ApiError> {
-    Query::parse(&uri, &[])?;
+async fn delete(State(shared): State<Shared>, names: Names) -> Result<Json<Changed>, ApiError> {
     let name = consumer_group(names)?;
     Ok(Changed::at(
         shared.services().consumer_groups().delete(&name).await?,

@@ -5,9 +5,7 @@ use crate::http::shared::Shared;
 use axum::Json;
 use axum::extract::State;
 use frontend::server::http::ApiError;
-use frontend::server::http::decode::Query;
 use frontend::server::http::reference::{Api, about};
-use http::Uri;
 use rest_types::health::Intents;
 use rest_types::health::Report;
 
@@ -25,9 +23,7 @@ pub(crate) fn routes() -> Api<Shared> {
 async fn health(
     State(shared): State<Shared>,
     name: Named<String>,
-    uri: Uri,
 ) -> Result<Json<Report>, ApiError> {
-    Query::parse(&uri, &[])?;
     Ok(Json(
         shared.services().health().report(&cluster(name)?).await?,
     ))
@@ -36,9 +32,7 @@ async fn health(
 async fn intents(
     State(shared): State<Shared>,
     name: Named<String>,
-    uri: Uri,
 ) -> Result<Json<Intents>, ApiError> {
-    Query::parse(&uri, &[])?;
     let intents = shared.services().health().intents(&cluster(name)?).await?;
     Ok(Json(Intents {
         intents: intents.into_iter().map(Into::into).collect(),

@@ -1,7 +1,6 @@
 //! What the handlers of all routes share: their state, and the reading of bodies.
 
 use axum::extract::Request;
-use frontend::server::http::decode::Query;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::json_body;
 use serde::de::DeserializeOwned;
@@ -24,7 +23,6 @@ impl Shared {
         request: Request,
         hint: &'static str,
     ) -> Result<T, ApiError> {
-        Query::parse(request.uri(), &[])?;
         json_body::parse(&json_body::read(request, &self.limits).await?, hint)
     }
 
@@ -34,7 +32,6 @@ impl Shared {
         request: Request,
         hint: &'static str,
     ) -> Result<T, ApiError> {
-        Query::parse(request.uri(), &[])?;
         let body = json_body::read_optional(request, &self.limits).await?;
         body.map_or_else(|| Ok(T::default()), |body| json_body::parse(&body, hint))
     }

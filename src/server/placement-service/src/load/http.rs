@@ -10,7 +10,6 @@ use frontend::server::http::ApiError;
 use frontend::server::http::decode::Query;
 use frontend::server::http::reference::{Api, Parameter, Values, about};
 use frontend::server::http::shared::Changed;
-use http::Uri;
 use placement_model::entity::*;
 use rest_types::load::{EffectView, HotShardView, LoadView, UsageView};
 use scheduler::load::HOTTEST_MAX;
@@ -109,9 +108,9 @@ fn load_view(state: &placement_model::State, status: LoadStatus) -> LoadView {
 async fn read(
     State(shared): State<Shared>,
     name: Named<String>,
-    uri: Uri,
+    query: Query,
 ) -> Result<Json<LoadView>, ApiError> {
-    let hottest = Query::parse(&uri, &[HOTTEST])?.number(HOTTEST)?;
+    let hottest = query.number(HOTTEST)?;
     let (hottest, load) = (
         hottest.map(|limit| limit as usize),
         shared.services().load(),

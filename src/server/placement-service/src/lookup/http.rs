@@ -20,7 +20,6 @@ use frontend::server::http::reference::{Api, Parameter, Values, about};
 use frontend::server::http::sse::{error_event, event_stream};
 use frontend::server::http::timeout_extension::TimeoutExtension;
 use futures::{StreamExt, stream};
-use http::Uri;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use placement_model::ShardLeader;
 use rest_types::lookup::ManyLeaders;
@@ -130,9 +129,9 @@ fn shard_leader(leader: ShardLeader<'_>) -> Leader {
 async fn locate(
     State(shared): State<Shared>,
     name: Named<(String, String)>,
-    uri: Uri,
+    query: Query,
 ) -> Result<Json<Location>, ApiError> {
-    let (query, (cluster, group)) = (Query::parse(&uri, &[KEY, LISTENER])?, in_cluster(name)?);
+    let (cluster, group) = in_cluster(name)?;
     let key = query.bytes(KEY).ok_or_else(|| {
         ApiError::bad_request("parameter key is missing", "send ?key=, percent-encoded")
     })?;
@@ -175,10 +174,11 @@ fn leaders_view(update: Update<Leader>, next: Option<String>) -> Leaders {
 async fn poll(
     State(shared): State<Shared>,
     name: Named<(String, String)>,
+    query: Query,
     request: Request,
 ) -> Result<Json<Leaders>, ApiError> {
     let (uri, extension) = (request.uri().clone(), TimeoutExtension::of(&request));
-    let (query, (cluster, group)) = (Query::parse(&uri, POLL)?, in_cluster(name)?);
+    let (cluster, group) = in_cluster(name)?;
     let position = Position {
         after: query.number(AFTER)?.unwrap_or(0),
         rest: query.number(REST)?.and_then(|it| it.try_into().ok()),
@@ -218,9 +218,8 @@ async fn poll(
 async fn watch(
     State(shared): State<Shared>,
     name: Named<(String, String)>,
-    uri: Uri,
+    query: Query,
 ) -> Result<impl IntoResponse, ApiError> {
-    let query = Query::parse(&uri, &[LISTENER, ELASTIC])?;
     let (cluster, group) = in_cluster(name)?;
     events(
         shared,
@@ -239,9 +238,8 @@ async fn watch(
 async fn watch_many(
     State(shared): State<Shared>,
     name: Named<String>,
-    uri: Uri,
+    query: Query,
 ) -> Result<impl IntoResponse, ApiError> {
-    let query = Query::parse(&uri, &[PREFIX, LISTENER, ONCE])?;
     let prefix = query.text(PREFIX).unwrap_or_default();
     events(
         shared,

@@ -93,8 +93,8 @@ async fn list(
     State(shared): State<Shared>,
     name: Named<String>,
     uri: Uri,
+    query: Query,
 ) -> Result<Json<Plans>, ApiError> {
-    let query = Query::parse(&uri, &[LIMIT, AFTER])?;
     let range = (query.number(AFTER)?, query.limit()?);
     let (page, _) = shared
         .services()
@@ -110,9 +110,7 @@ async fn list(
 async fn one(
     State(shared): State<Shared>,
     name: Named<(String, u64)>,
-    uri: Uri,
 ) -> Result<Json<PlanView>, ApiError> {
-    Query::parse(&uri, &[])?;
     let ((cluster, id), plans) = (in_cluster(name)?, shared.services().plans());
     let view = |state: &placement_model::State, plan: &Plan| PlanView {
         plan: plan_summary(state, plan),
@@ -129,9 +127,7 @@ async fn one(
 async fn approve(
     State(shared): State<Shared>,
     name: Named<(String, u64)>,
-    uri: Uri,
 ) -> Result<Json<Changed>, ApiError> {
-    Query::parse(&uri, &[])?;
     let ((cluster, id), plans) = (in_cluster(name)?, shared.services().plans());
     Ok(Changed::at(plans.approve(&cluster, PlanId(id)).await?))
 }
@@ -139,9 +135,7 @@ async fn approve(
 async fn cancel(
     State(shared): State<Shared>,
     name: Named<(String, u64)>,
-    uri: Uri,
 ) -> Result<Json<Changed>, ApiError> {
-    Query::parse(&uri, &[])?;
     let ((cluster, id), plans) = (in_cluster(name)?, shared.services().plans());
     Ok(Changed::at(plans.cancel(&cluster, PlanId(id)).await?))
 }
@@ -149,9 +143,7 @@ async fn cancel(
 async fn revert(
     State(shared): State<Shared>,
     name: Named<(String, u64)>,
-    uri: Uri,
 ) -> Result<(StatusCode, Json<Reverted>), ApiError> {
-    Query::parse(&uri, &[])?;
     let ((cluster, id), plans) = (in_cluster(name)?, shared.services().plans());
     let (Plan { id, .. }, revision) = plans.revert(&cluster, PlanId(id)).await?;
     Ok((StatusCode::CREATED, Json(Reverted { id, revision })))

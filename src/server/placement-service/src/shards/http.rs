@@ -226,8 +226,8 @@ async fn list(
     State(shared): State<Shared>,
     name: Named<String>,
     uri: Uri,
+    query: Query,
 ) -> Result<Json<Shards>, ApiError> {
-    let query = Query::parse(&uri, LIST)?;
     let (cluster, wants_offsets) = (cluster(name)?, query.flag(OFFSETS)?);
     let mut list = match Order::of(&query)? {
         Some(order) => sorted_page(&shared, &cluster, order, &query, &uri).await?,
@@ -293,9 +293,7 @@ async fn sorted_page(
 async fn one(
     State(shared): State<Shared>,
     name: Named<(String, String, u32)>,
-    uri: Uri,
 ) -> Result<impl IntoResponse, ApiError> {
-    Query::parse(&uri, &[])?;
     let name = shard(name)?;
     let (mut shard, _) = shared.services().shards().get(&name, shard_view).await?;
     add_readiness(
@@ -361,9 +359,7 @@ async fn reshard(
 async fn delete(
     State(shared): State<Shared>,
     name: Named<(String, String, u32)>,
-    uri: Uri,
 ) -> Result<Json<Changed>, ApiError> {
-    Query::parse(&uri, &[])?;
     Ok(Changed::at(
         shared.services().elastic().delete(&shard(name)?).await?,
     ))

@@ -167,8 +167,8 @@ async fn list(
     State(shared): State<Shared>,
     name: Named<String>,
     uri: Uri,
+    query: Query,
 ) -> Result<Json<Groups>, ApiError> {
-    let query = Query::parse(&uri, &[LIMIT, AFTER, SIZE])?;
     let (limit, wants_size) = (query.limit()?, query.flag(SIZE)?);
     let after = query.text(AFTER).unwrap_or_default();
     let (cluster, groups) = (cluster(name)?, shared.services().groups());
@@ -189,9 +189,8 @@ async fn list(
 async fn one(
     State(shared): State<Shared>,
     name: Named<(String, String)>,
-    uri: Uri,
+    query: Query,
 ) -> Result<impl IntoResponse, ApiError> {
-    let query = Query::parse(&uri, &[DATA, SIZE, WARNINGS])?;
     let (wants_data, wants_size) = (query.flag(DATA)?, query.flag(SIZE)?);
     let wants_warnings = query.flag(WARNINGS)?;
     let ((cluster, name), groups) = (in_cluster(name)?, shared.services().groups());
@@ -279,9 +278,7 @@ async fn set_rules(
 async fn delete(
     State(shared): State<Shared>,
     name: Named<(String, String)>,
-    uri: Uri,
 ) -> Result<Json<Changed>, ApiError> {
-    Query::parse(&uri, &[])?;
     let ((cluster, name), groups) = (in_cluster(name)?, shared.services().groups());
     Ok(Changed::at(groups.delete(&cluster, &name).await?))
 }

@@ -7,9 +7,8 @@ use axum::extract::{Request, State};
 use frontend::server::http::decode::Query;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::json_body;
-use frontend::server::http::path::{Names, NoQuery};
+use frontend::server::http::path::Names;
 use frontend::server::http::reference::{Api, Parameter, Values, about};
-use http::Uri;
 use rest_types::auth::ClusterAccessChange;
 use state_machine::auth::{ACCESS_NAMES, CONSUMER_SCOPE, ClusterAccess, access_name};
 use std::collections::BTreeMap;
@@ -86,9 +85,8 @@ fn scope(cluster: String, consumer: Option<String>) -> String {
 async fn grant(
     State(shared): State<Shared>,
     Names((role, cluster)): Names<(String, String)>,
-    uri: Uri,
+    query: Query,
 ) -> Result<Json<Named>, ApiError> {
-    let query = Query::parse(&uri, &[ACCESS, CONSUMER])?;
     let cluster = scope(cluster, query.text(CONSUMER));
     let given = query.text(ACCESS).unwrap_or_default();
     let access = GRANTABLE
@@ -110,9 +108,9 @@ async fn grant(
 async fn revoke(
     State(shared): State<Shared>,
     Names((role, cluster)): Names<(String, String)>,
-    uri: Uri,
+    query: Query,
 ) -> Result<Json<Named>, ApiError> {
-    let cluster = scope(cluster, Query::parse(&uri, &[CONSUMER])?.text(CONSUMER));
+    let cluster = scope(cluster, query.text(CONSUMER));
     shared
         .service
         .grant_cluster(
@@ -127,7 +125,6 @@ async fn revoke(
 
 async fn set_access(
     State(shared): State<Shared>,
-    _: NoQuery,
     Names(cluster): Names<String>,
     request: Request,
 ) -> Result<Json<Named>, ApiError> {

@@ -11,9 +11,9 @@ use frontend::error::ServiceError;
 use frontend::server::http::decode::Query;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::json_body;
-use frontend::server::http::path::{Names, NoQuery};
+use frontend::server::http::path::Names;
 use frontend::server::http::reference::{Api, Parameter, Values, about};
-use http::{StatusCode, Uri};
+use http::StatusCode;
 use protocol::authpb::permission::Type;
 use protocol::placement::internal::v1::PermissionOfRole;
 use protocol::placement::internal::v1::auth_change::Change;
@@ -102,7 +102,7 @@ pub fn routes() -> Api<Shared> {
         )
 }
 
-async fn list(State(shared): State<Shared>, _: NoQuery) -> Result<Json<Roles>, ApiError> {
+async fn list(State(shared): State<Shared>) -> Result<Json<Roles>, ApiError> {
     let users = shared.users().await?;
     let roles = users
         .roles()
@@ -113,7 +113,6 @@ async fn list(State(shared): State<Shared>, _: NoQuery) -> Result<Json<Roles>, A
 
 async fn one(
     State(shared): State<Shared>,
-    _: NoQuery,
     Names(role): Names<String>,
 ) -> Result<Json<RoleView>, ApiError> {
     let users = shared.users().await?;
@@ -148,7 +147,6 @@ fn role_view(
 
 async fn add(
     State(shared): State<Shared>,
-    _: NoQuery,
     request: Request,
 ) -> Result<(StatusCode, Json<Named>), ApiError> {
     let body = json_body::read(request, &shared.limits).await?;
@@ -162,7 +160,6 @@ async fn add(
 
 async fn delete(
     State(shared): State<Shared>,
-    _: NoQuery,
     Names(role): Names<String>,
 ) -> Result<Json<Deleted>, ApiError> {
     let what = format!("delete role {role:?}");
@@ -175,9 +172,8 @@ async fn delete(
 async fn grant(
     State(shared): State<Shared>,
     Names(role): Names<String>,
-    uri: Uri,
+    query: Query,
 ) -> Result<Json<Named>, ApiError> {
-    let query = Query::parse(&uri, &[MODE, PREFIX, KEY, RANGE_END])?;
     let given = query.bytes(MODE).unwrap_or_default();
     let known = ACCESS.iter().find(|(name, _)| name.as_bytes() == given);
     let (_, access) = known.ok_or_else(|| {
@@ -201,9 +197,8 @@ async fn grant(
 async fn revoke(
     State(shared): State<Shared>,
     Names(role): Names<String>,
-    uri: Uri,
+    query: Query,
 ) -> Result<Json<Named>, ApiError> {
-    let query = Query::parse(&uri, &[PREFIX, KEY, RANGE_END])?;
     let permission = permission(&query, Type::Read)?;
     let keys = wording::keys(&permission.key, &permission.range_end);
     let what = format!("revoke the permission on {keys} from role {role:?}");

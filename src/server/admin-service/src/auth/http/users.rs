@@ -7,7 +7,7 @@ use frontend::auth::password::Password;
 use frontend::error::ServiceError;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::json_body;
-use frontend::server::http::path::{Names, NoQuery};
+use frontend::server::http::path::Names;
 use frontend::server::http::reference::{Api, about};
 use http::{HeaderMap, StatusCode};
 use protocol::placement::internal::v1::RoleOfUser;
@@ -147,11 +147,7 @@ struct Revoked {
     revoked: String,
 }
 
-async fn login(
-    State(shared): State<Shared>,
-    _: NoQuery,
-    request: Request,
-) -> Result<Json<Token>, ApiError> {
+async fn login(State(shared): State<Shared>, request: Request) -> Result<Json<Token>, ApiError> {
     let body = json_body::read(request, &shared.limits).await?;
     let NameAndPassword { name, password } = json_body::parse(&body, HINT_USER)?;
     let service = &shared.service;
@@ -162,14 +158,13 @@ async fn login(
 
 async fn logout(
     State(shared): State<Shared>,
-    _: NoQuery,
     headers: HeaderMap,
 ) -> Result<Json<Logout>, ApiError> {
     let ended = shared.service.log_out(&headers, shared.deadline()).await?;
     Ok(Json(Logout { ended }))
 }
 
-async fn access(State(shared): State<Shared>, _: NoQuery) -> Result<Json<AccessView>, ApiError> {
+async fn access(State(shared): State<Shared>) -> Result<Json<AccessView>, ApiError> {
     let users = shared.users().await?;
     Ok(Json(AccessView {
         restricted: users.is_enabled(),
@@ -179,7 +174,6 @@ async fn access(State(shared): State<Shared>, _: NoQuery) -> Result<Json<AccessV
 
 async fn restrict(
     State(shared): State<Shared>,
-    _: NoQuery,
     request: Request,
 ) -> Result<Json<Access>, ApiError> {
     let body = json_body::read(request, &shared.limits).await?;
@@ -195,7 +189,7 @@ async fn restrict(
     Ok(Json(Access { restricted }))
 }
 
-async fn list(State(shared): State<Shared>, _: NoQuery) -> Result<Json<Users>, ApiError> {
+async fn list(State(shared): State<Shared>) -> Result<Json<Users>, ApiError> {
     let users = shared.users().await?;
     let shown = users
         .users()
@@ -206,7 +200,6 @@ async fn list(State(shared): State<Shared>, _: NoQuery) -> Result<Json<Users>, A
 
 async fn one(
     State(shared): State<Shared>,
-    _: NoQuery,
     Names(name): Names<String>,
 ) -> Result<Json<UserView>, ApiError> {
     let users = shared.users().await?;
@@ -226,7 +219,6 @@ fn user_view(name: &str, user: &User) -> UserView {
 
 async fn add(
     State(shared): State<Shared>,
-    _: NoQuery,
     request: Request,
 ) -> Result<(StatusCode, Json<Named>), ApiError> {
     let body = json_body::read(request, &shared.limits).await?;
@@ -241,7 +233,6 @@ async fn add(
 
 async fn set_password(
     State(shared): State<Shared>,
-    _: NoQuery,
     Names(name): Names<String>,
     request: Request,
 ) -> Result<Json<Named>, ApiError> {
@@ -257,7 +248,6 @@ async fn set_password(
 
 async fn delete(
     State(shared): State<Shared>,
-    _: NoQuery,
     Names(name): Names<String>,
 ) -> Result<Json<Deleted>, ApiError> {
     let what = format!("delete user {name:?}");
@@ -269,7 +259,6 @@ async fn delete(
 
 async fn grant(
     State(shared): State<Shared>,
-    _: NoQuery,
     Names((user, role)): Names<(String, String)>,
 ) -> Result<Json<Granted>, ApiError> {
     let what = format!("grant role {role:?} to user {user:?}");
@@ -284,7 +273,6 @@ async fn grant(
 
 async fn revoke(
     State(shared): State<Shared>,
-    _: NoQuery,
     Names((user, role)): Names<(String, String)>,
 ) -> Result<Json<Revoked>, ApiError> {
     let what = format!("revoke role {role:?} from user {user:?}");

@@ -3,7 +3,6 @@
 use super::Shared;
 use axum::Json;
 use axum::extract::{Request, State};
-use frontend::server::http::decode::Query;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::json_body;
 use frontend::server::http::reference::{Api, about};
@@ -32,7 +31,6 @@ async fn raise(
     State(shared): State<Shared>,
     request: Request,
 ) -> Result<Json<DataFormat>, ApiError> {
-    Query::parse(request.uri(), &[])?;
     let body = json_body::read(request, &shared.limits).await?;
     let DataFormat { format } = json_body::parse(&body, HINT)?;
     if !(FORMAT_MIN..=FORMAT_MAX).contains(&format) {

@@ -6,11 +6,9 @@ use crate::members::audit::audited;
 use axum::Json;
 use axum::extract::{Request, State};
 use frontend::error::admin::AdminError;
-use frontend::server::http::decode::Query;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::json_body;
 use frontend::server::http::reference::{Api, about};
-use http::Uri;
 use rest_types::members::{Leader, Target, Transfer, Transferred};
 
 const HINT: &str = "send {\"to\": \"node-2\"}, {\"to\": 2}, or no body";
@@ -36,8 +34,7 @@ pub(super) fn routes() -> Api<Shared> {
         )
 }
 
-async fn leader(State(shared): State<Shared>, uri: Uri) -> Result<Json<Leader>, ApiError> {
-    Query::parse(&uri, &[])?;
+async fn leader(State(shared): State<Shared>) -> Result<Json<Leader>, ApiError> {
     let view = shared.service.admin.members().await?;
     let leader = view.leader.ok_or(AdminError::NoLeader)?;
     let member = view.members.into_iter().find(|member| member.id == leader);
@@ -53,7 +50,6 @@ async fn transfer(
     State(shared): State<Shared>,
     request: Request,
 ) -> Result<Json<Transferred>, ApiError> {
-    Query::parse(request.uri(), &[])?;
     let body = json_body::read_optional(request, &shared.limits).await?;
     let to = body.map(|body| target(&body)).transpose()?.flatten();
     let what = match &to {

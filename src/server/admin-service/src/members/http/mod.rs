@@ -14,11 +14,10 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
 use config::{check_alias, check_reachable};
 use frontend::error::admin::AdminError;
-use frontend::server::http::decode::Query;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::json_body;
 use frontend::server::http::reference::{Api, about};
-use http::{StatusCode, Uri};
+use http::StatusCode;
 use rest_types::members::Addition;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -91,17 +90,11 @@ pub fn routes() -> Api<Shared> {
 /// The member named in a path.
 type Named = Result<Path<String>, PathRejection>;
 
-async fn list(State(shared): State<Shared>, uri: Uri) -> Result<Json<MembersView>, ApiError> {
-    Query::parse(&uri, &[])?;
+async fn list(State(shared): State<Shared>) -> Result<Json<MembersView>, ApiError> {
     Ok(Json(shared.service.admin.members().await?))
 }
 
-async fn one(
-    State(shared): State<Shared>,
-    name: Named,
-    uri: Uri,
-) -> Result<Json<MemberView>, ApiError> {
-    Query::parse(&uri, &[])?;
+async fn one(State(shared): State<Shared>, name: Named) -> Result<Json<MemberView>, ApiError> {
     let wanted = named(name)?;
     let members = shared.service.admin.members().await?.members;
     let found = members.into_iter().find(|member| match &wanted {
@@ -115,7 +108,6 @@ async fn add(
     State(shared): State<Shared>,
     request: Request,
 ) -> Result<(StatusCode, Json<MemberView>), ApiError> {
-    Query::parse(request.uri(), &[])?;
     let body = json_body::read(request, &shared.limits).await?;
     let member = addition(&body)?;
     let what = format!("add member {} at {}", member.id, member.peer_address);
@@ -161,12 +153,7 @@ struct Removed {
     removed: String,
 }
 
-async fn remove(
-    State(shared): State<Shared>,
-    name: Named,
-    uri: Uri,
-) -> Result<Json<Removed>, ApiError> {
-    Query::parse(&uri, &[])?;
+async fn remove(State(shared): State<Shared>, name: Named) -> Result<Json<Removed>, ApiError> {
     let member = named(name)?;
     let what = format!("remove member {member}");
     audited(&what, shared.service.admin.remove(member.clone())).await?;
@@ -174,12 +161,7 @@ async fn remove(
     Ok(Json(Removed { removed }))
 }
 
-async fn promote(
-    State(shared): State<Shared>,
-    name: Named,
-    uri: Uri,
-) -> Result<Json<MemberView>, ApiError> {
-    Query::parse(&uri, &[])?;
+async fn promote(State(shared): State<Shared>, name: Named) -> Result<Json<MemberView>, ApiError> {
     let member = named(name)?;
     let what = format!("promote member {member}");
     Ok(Json(
@@ -187,12 +169,7 @@ async fn promote(
     ))
 }
 
-async fn demote(
-    State(shared): State<Shared>,
-    name: Named,
-    uri: Uri,
-) -> Result<Json<MemberView>, ApiError> {
-    Query::parse(&uri, &[])?;
+async fn demote(State(shared): State<Shared>, name: Named) -> Result<Json<MemberView>, ApiError> {
     let member = named(name)?;
     let what = format!("demote member {member}");
     Ok(Json(
@@ -200,12 +177,7 @@ async fn demote(
     ))
 }
 
-async fn check(
-    State(shared): State<Shared>,
-    name: Named,
-    uri: Uri,
-) -> Result<Json<RestartCheck>, ApiError> {
-    Query::parse(&uri, &[])?;
+async fn check(State(shared): State<Shared>, name: Named) -> Result<Json<RestartCheck>, ApiError> {
     Ok(Json(shared.service.admin.check(named(name)?).await?))
 }
 

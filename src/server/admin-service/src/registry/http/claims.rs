@@ -10,7 +10,6 @@ use axum::extract::{Request, State};
 use frontend::raft::Deadline;
 use frontend::server::http::ApiError;
 use frontend::server::http::condition::{IF_TAG, changed, version_number};
-use frontend::server::http::decode::Query;
 use frontend::server::http::reference::{Api, about};
 use frontend::server::http::timeout_extension::TimeoutExtension;
 use placement_service::http::names::{Named, in_cluster};
@@ -133,7 +132,6 @@ async fn release(
     request: Request,
     purpose: Purpose,
 ) -> Result<Json<Released>, ApiError> {
-    Query::parse(request.uri(), &[])?;
     let seen = version_number(request.headers())?;
     let ((cluster, name), claims) = (in_cluster(name)?, registry(&shared).claims());
     let (released, revision) = claims

@@ -58,8 +58,8 @@ fn registry(shared: &Shared) -> Registry<'_> {
 pub fn routes() -> Api<Shared> {
     let begin = Api::section("coordination");
     let lists = (LISTS.into_iter().zip(PATHS)).fold(begin, |api, (kind, path)| {
-        let list = move |shared, name, uri| list(shared, name, uri, kind, path);
-        let one = move |shared, name, uri| one(shared, name, uri, kind);
+        let list = move |shared, name, uri, query| list(shared, name, uri, query, kind, path);
+        let one = move |shared, name| one(shared, name, kind);
         let lists = about(
             format!("list_{path}"),
             format!("Lists the {path} of a cluster."),
@@ -106,10 +106,10 @@ async fn list(
     State(shared): State<Shared>,
     name: Named<String>,
     uri: Uri,
+    query: Query,
     kind: Kind,
     path: &'static str,
 ) -> Result<Json<Page>, ApiError> {
-    let query = Query::parse(&uri, &[PREFIX, LIMIT, AFTER])?;
     let filter = Filter {
         kinds: [kind].into(),
         name: query.text(PREFIX).unwrap_or_default(),
@@ -141,10 +141,8 @@ async fn list(
 async fn one(
     State(shared): State<Shared>,
     name: Named<(String, String)>,
-    uri: Uri,
     kind: Kind,
 ) -> Result<impl IntoResponse, ApiError> {
-    Query::parse(&uri, &[])?;
     let (cluster, name): (_, String) = in_cluster(name)?;
     let (key, entry) = registry(&shared).get(&cluster, kind, &name).await?;
     // The token as ETag lets a client release the claim of this holder only.

@@ -130,8 +130,8 @@ async fn instances(
     State(shared): State<Shared>,
     name: Named<(String, String)>,
     uri: Uri,
+    query: Query,
 ) -> Result<Json<Instances>, ApiError> {
-    let query = Query::parse(&uri, &[USABLE, LIMIT, AFTER])?;
     let (range, usable) = ((query.text(AFTER), query.limit()?), query.flag(USABLE)?);
     let ((cluster, service), discovery) = (in_cluster(name)?, registry(&shared).discovery());
     let ((page, protecting), revision) = discovery
@@ -205,9 +205,9 @@ fn incarnation(text: &str) -> Result<Incarnation, ApiError> {
 async fn unregister(
     State(shared): State<Shared>,
     name: Named<(String, String, String)>,
-    uri: Uri,
+    query: Query,
 ) -> Result<Json<Changed>, ApiError> {
-    let epoch = Query::parse(&uri, &[EPOCH])?.number(EPOCH)?;
+    let epoch = query.number(EPOCH)?;
     let (cluster, service, id) = named(name)?;
     let (cluster, epoch) = (ClusterName::Text(cluster), epoch.unwrap_or_default());
     let removing = (registry(&shared).discovery()).unregister(&cluster, (service, id), epoch);

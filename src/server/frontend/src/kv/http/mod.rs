@@ -177,8 +177,8 @@ async fn get(
     State(shared): State<Shared>,
     headers: HeaderMap,
     uri: Uri,
+    query: Query,
 ) -> Result<Response, ApiError> {
-    let query = Query::parse(&uri, GET)?;
     let request = GetRequest {
         key: key_of(&uri, PATH)?.into(),
         consistency: consistency(&query)?.into(),
@@ -200,9 +200,9 @@ async fn get(
 async fn put(
     State(shared): State<Shared>,
     headers: HeaderMap,
+    query: Query,
     request: Request,
 ) -> Result<Json<WrittenKey>, ApiError> {
-    let query = Query::parse(request.uri(), &[TTL, LEASE])?;
     let (ttl, lease) = expiry(&query)?;
     let key = key_of(request.uri(), PATH)?.into();
     let expected_mod_revision = condition(&headers)?;
@@ -259,9 +259,8 @@ fn expiry(query: &Query) -> Result<(Option<u64>, Option<i64>), ApiError> {
 
 async fn delete_prefix(
     State(shared): State<Shared>,
-    uri: Uri,
+    query: Query,
 ) -> Result<Json<DeletedKeys>, ApiError> {
-    let query = Query::parse(&uri, &[PREFIX, ALL])?;
     let prefix = query.bytes(PREFIX).unwrap_or_default().to_vec();
     if prefix.is_empty() != query.flag(ALL)? {
         let message = if prefix.is_empty() {
@@ -289,7 +288,6 @@ async fn delete(
     headers: HeaderMap,
     uri: Uri,
 ) -> Result<Json<Changed>, ApiError> {
-    Query::parse(&uri, &[])?;
     let key = key_of(&uri, PATH)?.into();
     let expected_mod_revision = condition(&headers)?;
     if expected_mod_revision == Some(0) {
@@ -316,9 +314,8 @@ async fn delete(
 async fn list(
     State(shared): State<Shared>,
     headers: HeaderMap,
-    uri: Uri,
+    query: Query,
 ) -> Result<Json<Keys>, ApiError> {
-    let query = Query::parse(&uri, LIST)?;
     let bytes = |parameter| query.bytes(parameter).unwrap_or_default().to_vec();
     let request = ListPrefixRequest {
         prefix: bytes(PREFIX).into(),

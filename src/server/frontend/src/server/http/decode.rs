@@ -5,9 +5,15 @@
 
 use super::error::ApiError;
 use super::reference::{Parameter, Values};
+use axum::extract::{FromRequestParts, Request, State};
+use axum::middleware::Next;
+use axum::response::Response;
 use http::Uri;
+use http::request::Parts;
 use percent_encoding::percent_decode;
 use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
 
 /// Default page size.
 const LIMIT_DEFAULT: u64 = 1000;
@@ -62,10 +68,31 @@ fn decode(encoded: &str) -> Result<Vec<u8>, ApiError> {
     Ok(percent_decode(bytes).collect())
 }
 
-/// The decoded query of one request.
-#[derive(Debug, Default)]
+/// Middleware that refuses a query with other parameters than the `known` ones, and keeps it for the handler.
+pub(super) async fn parse_query(
+    State(known): State<Arc<[Parameter]>>,
+    mut request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    if request.uri().query().is_some() {
+        let query = Query::parse(request.uri(), &known)?;
+        request.extensions_mut().insert(query);
+    }
+    Ok(next.run(request).await)
+}
+
+/// The decoded query of one request. As an extractor, it holds only parameters that the route's description names.
+#[derive(Clone, Debug, Default)]
 pub struct Query {
     values: BTreeMap<String, Vec<u8>>,
+}
+
+impl<S: Sync> FromRequestParts<S> for Query {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Query, Infallible> {
+        Ok(parts.extensions.remove().unwrap_or_default())
+    }
 }
 
 impl Query {

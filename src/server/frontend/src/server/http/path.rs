@@ -1,6 +1,5 @@
 //! Extractors for names in the path and for routes without a query.
 
-use super::decode::Query;
 use super::error::ApiError;
 use axum::extract::{FromRequestParts, Path};
 use http::request::Parts;
@@ -25,16 +24,5 @@ where
             )
         })?;
         Ok(Names(names))
-    }
-}
-
-/// A request without parameters.
-pub struct NoQuery;
-
-impl<S: Sync> FromRequestParts<S> for NoQuery {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<NoQuery, ApiError> {
-        Query::parse(&parts.uri, &[]).map(|_| NoQuery)
     }
 }

@@ -11,7 +11,6 @@ use frontend::server::http::condition::{IF_TAG, etag, merge_versions, version_nu
 use frontend::server::http::decode::Query;
 use frontend::server::http::json_body;
 use frontend::server::http::reference::{Api, Parameter, Values, about};
-use http::Uri;
 use placement_model::entity::NodeId;
 use rest_types::clusters::{ChangedSettings, Settings, SettingsChange};
 
@@ -52,17 +51,17 @@ pub(crate) fn routes() -> Api<Shared> {
 }
 
 /// The broker that the query names; `None` means all.
-fn broker(uri: &Uri) -> Result<Option<NodeId>, ApiError> {
-    let number = Query::parse(uri, &[NODE])?.number(NODE)?;
+fn broker(query: &Query) -> Result<Option<NodeId>, ApiError> {
+    let number = query.number(NODE)?;
     Ok(number.and_then(|number| any_broker(u32::try_from(number).ok()?)))
 }
 
 async fn read(
     State(shared): State<Shared>,
     name: Named<String>,
-    uri: Uri,
+    query: Query,
 ) -> Result<impl IntoResponse, ApiError> {
-    let (broker, cluster) = (broker(&uri)?, cluster(name)?);
+    let (broker, cluster) = (broker(&query)?, cluster(name)?);
     let rollout = shared
         .services()
         .clusters()
@@ -80,9 +79,10 @@ async fn read(
 async fn change(
     State(shared): State<Shared>,
     name: Named<String>,
+    query: Query,
     request: Request,
 ) -> Result<Json<ChangedSettings>, ApiError> {
-    let (broker, cluster) = (broker(request.uri())?, cluster(name)?);
+    let (broker, cluster) = (broker(&query)?, cluster(name)?);
     let condition = version_number(request.headers())?;
     let body = json_body::read(request, &shared.limits).await?;
     let SettingsChange {

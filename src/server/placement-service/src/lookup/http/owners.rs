@@ -9,7 +9,6 @@ use bytes::Bytes;
 use frontend::server::http::ApiError;
 use frontend::server::http::decode::Query;
 use frontend::server::http::reference::{Api, Parameter, Values, about};
-use http::Uri;
 use planner::{OWNERS_MAX, PARTS_MAX};
 use rest_types::lookup::{KeyOwner, KeyOwners};
 
@@ -44,9 +43,8 @@ pub(crate) fn routes() -> Api<Shared> {
 async fn find(
     State(shared): State<Shared>,
     name: Named<String>,
-    uri: Uri,
+    query: Query,
 ) -> Result<Json<KeyOwners>, ApiError> {
-    let query = Query::parse(&uri, &[KEY, COUNT, PARTITIONS])?;
     let key = query.bytes(KEY).ok_or_else(|| {
         ApiError::bad_request("parameter key is missing", "send ?key=, percent-encoded")
     })?;

@@ -75,8 +75,8 @@ async fn list(
     State(shared): State<Shared>,
     name: Named<String>,
     uri: Uri,
+    query: Query,
 ) -> Result<Json<Operators>, ApiError> {
-    let query = Query::parse(&uri, &[RUNNING, LIMIT, AFTER])?;
     let (range, running) = ((query.number(AFTER)?, query.limit()?), query.flag(RUNNING)?);
     let (cluster, moves) = (cluster(name)?, shared.services().moves());
     let (page, _) = moves.list(&cluster, running, range, operator_view).await?;
@@ -89,9 +89,7 @@ async fn list(
 async fn one(
     State(shared): State<Shared>,
     name: Named<(String, u64)>,
-    uri: Uri,
 ) -> Result<Json<OperatorView>, ApiError> {
-    Query::parse(&uri, &[])?;
     let ((cluster, id), moves) = (in_cluster(name)?, shared.services().moves());
     Ok(Json(
         moves.get(&cluster, OperatorId(id), operator_view).await?,

@@ -96,8 +96,8 @@ async fn preview(
     State(shared): State<Shared>,
     name: Named<String>,
     uri: Uri,
+    query: Query,
 ) -> Result<Json<Previews>, ApiError> {
-    let query = Query::parse(&uri, &[GROUP, LIMIT, AFTER])?;
     let (limit, selection) = (query.limit()?.min(SHARDS_MAX), selection(&query)?);
     let (cluster, recovery) = (cluster(name)?, shared.services().recovery());
     let (shards, last) = recovery

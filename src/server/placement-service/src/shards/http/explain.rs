@@ -7,8 +7,6 @@ use crate::http::shared::Shared;
 use axum::Json;
 use axum::extract::State;
 use frontend::server::http::ApiError;
-use frontend::server::http::decode::Query;
-use http::Uri;
 use placement_model::LogReport;
 use placement_model::entity::{Shard, ShardId};
 use rest_types::shards::{ExplanationView, LogView, ReasonView, ShardLoadView};
@@ -34,9 +32,7 @@ fn reason_view(reason: Reason, logs: &[LogReport]) -> ReasonView {
 pub(crate) async fn explain(
     State(shared): State<Shared>,
     name: Named<(String, String, u32)>,
-    uri: Uri,
 ) -> Result<Json<ExplanationView>, ApiError> {
-    Query::parse(&uri, &[])?;
     let (name, services) = (shard(name)?, shared.services());
     let conditions = Conditions::read(&shared, &name.cluster).await?;
     let view = |state: &placement_model::State, id: ShardId, shard: &Shard| {

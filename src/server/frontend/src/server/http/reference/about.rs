@@ -61,7 +61,7 @@ pub fn about(id: impl Into<String>, text: impl Into<String>) -> RouteDoc {
 }
 
 impl RouteDoc {
-    /// Adds optional query parameters. Pass the definitions that the handler parses with.
+    /// Adds optional query parameters.
     pub fn query(mut self, parameters: &[Parameter]) -> RouteDoc {
         self.query.extend(parameters);
         self

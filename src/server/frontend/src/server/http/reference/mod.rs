@@ -1,5 +1,6 @@
 //! The OpenAPI 3.1 document of the HTTP API. Each route is registered together with its description, so none can be
-//! missed, and schemas are derived from the handlers' types.
+//! missed. The description decides which query parameters the route accepts, and schemas are derived from
+//! the handlers' types.
 
 mod about;
 pub mod document;
@@ -9,11 +10,11 @@ pub use about::{RouteDoc, about};
 pub use parameter::{Parameter, Values};
 
 use super::access::Rules;
-use super::condition;
+use super::{condition, decode};
 use crate::server::grpc::rpc::operation_rule;
 use axum::Router;
 use axum::handler::Handler;
-use axum::middleware::from_fn;
+use axum::middleware::{from_fn, from_fn_with_state};
 use axum::routing::{MethodRouter, delete, get, patch, post, put};
 use bytes::Bytes;
 use http::{Method, header};
@@ -105,15 +106,18 @@ impl<S: Clone + Send + Sync + 'static> Api<S> {
         mut self,
         method: Method,
         path: &str,
-        handler: MethodRouter<S>,
+        mut handler: MethodRouter<S>,
         about: RouteDoc,
     ) -> Api<S> {
         let is_conditional = about.takes_condition() || method == Method::GET;
-        let handler = if is_conditional {
-            handler
-        } else {
-            handler.layer(from_fn(condition::refuse))
-        };
+        // Probes of third parties add their own parameters to the routes outside `/v1`.
+        if path.starts_with("/v1/") {
+            let known = [&about.needed[..], &about.one_of, &about.query].concat();
+            handler = handler.layer(from_fn_with_state(Arc::from(known), decode::parse_query));
+        }
+        if !is_conditional {
+            handler = handler.layer(from_fn(condition::refuse));
+        }
         self.router = self.router.route(path, handler);
         self.operations.push(Operation {
             section: self.section,
