@@ -54,15 +54,6 @@ pub struct LineageView {
 }
 
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct Resharding {
-    /// The numbers of 1 to 64 open shards with adjacent ranges.
-    pub parents: Vec<u32>,
-    /// How many shards share their keys evenly afterwards: 1 to 64.
-    pub children: u32,
-}
-
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct Resharded {
     /// The shards that have the parents' keys now. Empty while the parents are still sealing.
     pub children: Vec<u32>,

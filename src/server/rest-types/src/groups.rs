@@ -3,9 +3,10 @@
 use crate::Open;
 use crate::fields::known_fields;
 use placement_model::entity::{
-    Domain, GroupId, GroupMode, NodeId, Policy, Rules, Strictness, Unclean, is_default,
+    Domain, GroupId, GroupMode, Policy, Rules, Strictness, Unclean, is_default,
 };
 use placement_model::unlogged::health::ShardCounts;
+use placement_model::unlogged::requests::Creation;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -126,41 +127,6 @@ pub struct CreatedGroup {
 }
 
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[schema(as = NewGroup)]
-#[serde(deny_unknown_fields)]
-pub struct Creation {
-    pub name: String,
-    pub shards: u32,
-    /// Its shards can be split and merged.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub elastic: bool,
-    pub policy: Option<PolicyPatch>,
-    /// Default: replicated. The policy of an assignment group has one replica.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub mode: Option<GroupMode>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub rules: Option<Rules>,
-    /// The brokers of each shard, preferred leader first.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub assignment: Option<Vec<Vec<NodeId>>>,
-    /// After a restore: the id under which brokers still store the group. Its shards, or those that an existing group
-    /// with this id lacks, get leaders once the brokers have reported their logs.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub recover_id: Option<GroupId>,
-    /// The broker that already has the group's data. It leads every shard, and the other replicas are copied from it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub adopt_from: Option<NodeId>,
-    /// Opaque to the center, and sent to the brokers. At most 64, of 4,096 bytes in all.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub settings: BTreeMap<String, String>,
-}
-
-/// Most groups that one request creates or deletes.
-pub const BATCH_GROUPS_MAX: usize = 1_000;
-/// Most shards that one request creates.
-pub const BATCH_SHARDS_MAX: usize = 100_000;
-
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewGroups {
     /// At most 1,000, with 100,000 shards in all.
@@ -188,93 +154,6 @@ pub struct GroupResult {
     /// Absent on success.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<crate::ErrorBody>,
-}
-
-#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
-#[schema(as = GroupChange)]
-#[serde(deny_unknown_fields)]
-pub struct Update {
-    /// New number of shards; it cannot decrease.
-    pub shards: Option<u32>,
-    /// Adds shards even to a group that has a state machine or is compacted. No data moves, so the keys that then map
-    /// to other shards lose their state.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub remap_keys: bool,
-    /// Without a `min_isr`, the min ISR rises to a majority of three or more replicas once added ones are in sync.
-    pub policy: Option<PolicyPatch>,
-    /// Replaces the rules.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub rules: Option<Rules>,
-    /// Precondition: values that the current policy must have.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub expected: Option<PolicyPatch>,
-    /// Null removes a setting; omitted ones are unchanged.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub settings: BTreeMap<String, Option<String>>,
-    /// Precondition: the version that the settings must have.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub expected_settings_version: Option<u64>,
-    /// The min ISR for a `policy` that names none and adds no replicas; else the current one. gRPC replaces the whole
-    /// policy, so it gives the default.
-    #[serde(skip)]
-    pub default_min_isr: Option<u8>,
-}
-
-/// A partial policy; omitted fields are unchanged.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(as = PolicyChange)]
-#[serde(default, deny_unknown_fields)]
-pub struct PolicyPatch {
-    #[schema(minimum = 1)]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub replicas: Option<u8>,
-    #[schema(minimum = 1)]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub min_isr: Option<u8>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub spread: Option<Domain>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub strictness: Option<Strictness>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub unclean: Option<Unclean>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub priority: Option<u8>,
-}
-
-impl PolicyPatch {
-    /// The policy of a new group. `min_isr` defaults to a majority of the replicas.
-    pub fn new_policy(&self, mode: GroupMode) -> Policy {
-        let replicas = self.replicas.unwrap_or(match mode {
-            GroupMode::Replicated => Policy::default().replicas,
-            GroupMode::Assignment => 1,
-        });
-        self.applied_to(&Policy {
-            replicas,
-            min_isr: replicas / 2 + 1,
-            ..Policy::default()
-        })
-    }
-
-    /// The patch that replaces a whole policy, with the defaults of a new group.
-    pub fn completed(self) -> PolicyPatch {
-        let policy = self.new_policy(GroupMode::Replicated);
-        PolicyPatch {
-            replicas: Some(policy.replicas),
-            min_isr: Some(policy.min_isr),
-            ..self
-        }
-    }
-
-    pub fn applied_to(&self, policy: &Policy) -> Policy {
-        Policy {
-            replicas: self.replicas.unwrap_or(policy.replicas),
-            min_isr: self.min_isr.unwrap_or(policy.min_isr),
-            spread: self.spread.unwrap_or(policy.spread),
-            strictness: self.strictness.unwrap_or(policy.strictness),
-            unclean: self.unclean.unwrap_or(policy.unclean),
-            priority: self.priority.unwrap_or(policy.priority),
-        }
-    }
 }
 
 /// The replication and placement policy of a group.

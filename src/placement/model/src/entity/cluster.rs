@@ -1,6 +1,7 @@
 //! Broker clusters, their limits and their broker configuration.
 
 use super::{ClusterId, Millis, NodeId};
+use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -60,13 +61,15 @@ impl Default for Limits {
 }
 
 /// The rebalancing mode of a cluster. Repairs and drains run in either mode.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema, ValueEnum,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Balance {
-    /// The center computes and executes rebalance plans.
+    /// The center rebalances once the set of brokers has been stable for a while.
     #[default]
     Automatic,
-    /// Administrators create and approve plans.
+    /// Only approved plans rebalance.
     Manual,
 }
 

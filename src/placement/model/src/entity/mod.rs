@@ -10,13 +10,14 @@ mod load;
 mod node;
 mod operator;
 mod plan;
+mod policy;
 mod resource;
 mod rules;
 mod shard;
 mod suspicion;
 
 pub use cluster::{Balance, Cluster, Config, ConfigScope, Limits};
-pub use group::{Consumption, Domain, Group, Policy, Strictness, Unclean};
+pub use group::{Consumption, Group};
 pub use identity::{ClusterIdentity, IdentityClaim, NodeIdentity};
 pub use lineage::{KeyRange, Lineage, Phase, Reshard};
 pub use load::{
@@ -26,6 +27,7 @@ pub use load::{
 pub use node::{Caps, Labels, Liveness, Node, NodeState, Run};
 pub use operator::{Kind, Operator, Progress, Step};
 pub use plan::{Move, Plan, PlanState, StartedMove};
+pub use policy::{Domain, Policy, PolicyPatch, Strictness, Unclean};
 pub use resource::{Resource, Resources, Unit};
 pub use rules::{GroupMode, GroupOptions, Rules};
 pub use shard::{Handover, InSync, Leader, ReplicaAddress, Role, Shard, Slot};

@@ -2,6 +2,7 @@
 
 use super::Labels;
 use crate::reply::Constraint;
+use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -18,14 +19,25 @@ pub struct GroupOptions {
 
 /// What the shards of a group are.
 #[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema,
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    ToSchema,
+    ValueEnum,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum GroupMode {
     /// Replicated logs.
     #[default]
     Replicated,
-    /// Work without data. A shard has one owner, its leader, and any broker can take it over.
+    /// Work without data: each shard has one owner, and any broker can take it over.
     Assignment,
 }
 

@@ -12,5 +12,6 @@ pub mod intents;
 pub mod liveness;
 pub mod load;
 pub mod offsets;
+pub mod requests;
 pub mod settings;
 pub mod what_if;

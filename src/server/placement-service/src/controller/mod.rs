@@ -194,7 +194,7 @@ impl Controller {
             handle,
             load_planning: Arc::new(Semaphore::new(1)),
             bookings: bookings::Bookings::default(),
-            bulk_changes: Semaphore::new(rest_types::groups::BATCH_GROUPS_MAX),
+            bulk_changes: Semaphore::new(placement_model::unlogged::requests::BATCH_GROUPS_MAX),
             update_in_flight: tokio::sync::Mutex::default(),
             proof: Mutex::default(),
             lease: config.lease,

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use frontend::error::ServiceError;
 use frontend::raft::Caller;
 use placement_model::State;
+use placement_model::entity::PolicyPatch;
 use placement_model::entity::*;
 use placement_model::unlogged::liveness::{LastHeartbeat, Load};
 use protocol::placement::v1;
 use protocol::placement::v1::Unclean as WireUnclean;
-use rest_types::groups::PolicyPatch;
 use sha2::{Digest, Sha256};
 
 pub(crate) fn incarnation_from(bytes: &[u8]) -> std::result::Result<u128, ServiceError> {

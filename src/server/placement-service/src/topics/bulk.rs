@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use futures::{StreamExt, stream};
 use placement_model::{Rejection, SHARDS_MAX};
-use rest_types::groups::{BATCH_GROUPS_MAX, BATCH_SHARDS_MAX};
 use tokio::sync::Semaphore;
 
 use super::service::Groups;
 use crate::Result;
 use crate::names::ClusterName;
 use frontend::error::ServiceError;
+use placement_model::unlogged::requests::{BATCH_GROUPS_MAX, BATCH_SHARDS_MAX};
 
 /// The requests for many groups leave the other writes all but this share of `limits.proposals_count_max`.
 const PROPOSALS_DIVISOR: usize = 4;

@@ -6,9 +6,9 @@ use crate::{Result, Services};
 use frontend::error::Outcome;
 use frontend::error::ServiceError;
 use placement_model::State;
-use placement_model::entity::{self, NodeId};
+use placement_model::entity::{self, NodeId, PolicyPatch};
+use placement_model::unlogged::requests::{Creation, Update};
 use protocol::placement::v1::*;
-use rest_types::groups::{Creation, PolicyPatch, Update};
 
 pub(crate) async fn create_group(
     services: Services<'_>,

@@ -15,9 +15,9 @@ use frontend::server::http::reference::{Api, Parameter, Values, about};
 use frontend::server::http::shared::Changed;
 use http::{StatusCode, Uri};
 use placement_model::entity::{Group, GroupMode, Rules};
+use placement_model::unlogged::requests::{Creation, Update};
 use rest_types::ErrorBody;
 use rest_types::groups::{CreatedGroup, GroupView, Groups};
-use rest_types::groups::{Creation, Update};
 use rest_types::groups::{GroupNames, GroupResult, GroupResults, NewGroups};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -344,8 +344,8 @@ fn result(name: String, failure: Option<ServiceError>) -> GroupResult {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use placement_model::entity::PolicyPatch;
     use placement_model::entity::{Domain, GroupMode, Policy, Strictness};
-    use rest_types::groups::PolicyPatch;
 
     #[test]
     fn policy_is_optional_on_creation() {

@@ -3,9 +3,10 @@
 
 use controller::enforced_min_isr::{is_redis, reached};
 use conventions::labels::{ENFORCED_MIN_ISR, ENFORCES_MIN_ISR};
-use placement_model::entity::{ClusterId, Group, GroupOptions, Liveness, Node, NodeId, NodeKey};
+use placement_model::entity::{
+    ClusterId, Group, GroupOptions, Liveness, Node, NodeId, NodeKey, PolicyPatch,
+};
 use placement_model::{GroupChange, NewGroup, Origin, State};
-use rest_types::groups::PolicyPatch;
 use std::collections::BTreeSet;
 
 /// Whether a group's shards can be on Redis servers.

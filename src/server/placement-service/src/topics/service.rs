@@ -17,8 +17,8 @@ use frontend::error::ServiceError;
 use frontend::raft::reply::FromReply;
 use placement_model::entity::*;
 use placement_model::unlogged::health::ShardCounts;
+use placement_model::unlogged::requests::Creation;
 use placement_model::{Command, NewGroup, Origin, Rejection, Reply, State, counted};
-use rest_types::groups::Creation;
 use state_machine::placement::Scan;
 
 /// A page ends after this many bytes of settings, because many clients accept only 4 MiB.

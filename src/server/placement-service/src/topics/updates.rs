@@ -12,11 +12,12 @@ use crate::{Result, Versioned};
 use conventions::compaction::{self, COMPACTION};
 use frontend::audit::{Failure, audit_change, wording};
 use frontend::error::ServiceError;
+use placement_model::entity::PolicyPatch;
 use placement_model::entity::*;
+use placement_model::unlogged::requests::Update;
 use placement_model::{
     Command, GroupChange, NewGroup, PENDING_MIN_ISR, Rejection, STATE_MACHINE, State,
 };
-use rest_types::groups::{PolicyPatch, Update};
 use scheduler::Hosts;
 
 /// Maximum attempts of a change that conflicts with concurrent changes.

@@ -5,7 +5,7 @@ pub(crate) mod plans;
 mod policy;
 
 pub use brokers::{Maintenance, Node, NodeCommand};
-pub use policy::{Mode, Policy, Rules, Spread};
+pub use policy::{Policy, Rules};
 
 use clap::{Args, Subcommand, ValueEnum};
 
@@ -18,6 +18,7 @@ use super::recover::Recover;
 use super::settings;
 use super::simulate::Simulate;
 use crate::local::arguments::ProcessCommand;
+use placement_model::entity::{Balance, GroupMode};
 use plans::{Operator, Plan, Rebalance};
 
 /// Top-level placement commands.
@@ -165,24 +166,6 @@ pub enum ClusterCommand {
     },
 }
 
-/// The rebalancing mode of a cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Balance {
-    /// The center rebalances once the set of brokers has been stable for a while
-    Automatic,
-    /// Only approved plans rebalance
-    Manual,
-}
-
-impl From<Balance> for placement_model::entity::Balance {
-    fn from(flag: Balance) -> Self {
-        match flag {
-            Balance::Automatic => Self::Automatic,
-            Balance::Manual => Self::Manual,
-        }
-    }
-}
-
 /// `group`
 #[derive(Debug, Args)]
 pub struct Group {
@@ -221,7 +204,7 @@ pub enum GroupCommand {
         policy: Policy,
         /// What the shards are [default: replicated]
         #[arg(long, value_enum, value_name = "WHAT")]
-        mode: Option<Mode>,
+        mode: Option<GroupMode>,
         /// Give the shards key ranges, so that they can be split and merged in key order
         #[arg(long)]
         elastic: bool,

@@ -1,17 +1,18 @@
 //! `placement-ctl group`
 
 use indicatif::BinaryBytes;
-use placement_model::entity::{GroupId, NodeId, is_default};
+use placement_model::entity::{GroupId, GroupMode, NodeId, is_default};
 use placement_model::unlogged::intents::IntentKind;
+use placement_model::unlogged::requests::{BATCH_GROUPS_MAX, BATCH_SHARDS_MAX, Creation, Update};
 use placement_model::{SHARDS_MAX, counted};
-use rest_types::groups::{BATCH_GROUPS_MAX, BATCH_SHARDS_MAX, GroupNames, GroupResults, NewGroups};
-use rest_types::groups::{Creation, GroupView, Groups, ShardSum, Update};
+use rest_types::groups::{GroupNames, GroupResults, NewGroups};
+use rest_types::groups::{GroupView, Groups, ShardSum};
 use serde_json::json;
 
 use super::super::Error;
 use super::super::http::Client;
 use super::super::output::Output;
-use super::arguments::{Group, GroupCommand, Mode};
+use super::arguments::{Group, GroupCommand};
 use super::{ClusterApi, typos};
 use crate::api_paths::segment;
 use crate::http::response::Response;
@@ -64,7 +65,7 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
                 name: name.clone(),
                 shards: *shards,
                 policy: policy.patch(),
-                mode: mode.map(Into::into),
+                mode: *mode,
                 rules: rules.given(),
                 assignment: None,
                 elastic: *elastic,
@@ -73,7 +74,7 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
             };
             let send = || create(&cluster_api, names, *shards, creation);
             let created = match mode {
-                Some(Mode::Assignment) => typos::check_new_cluster(client, send),
+                Some(GroupMode::Assignment) => typos::check_new_cluster(client, send),
                 _ => send(),
             };
             created.inspect(|()| {

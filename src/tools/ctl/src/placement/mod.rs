@@ -193,7 +193,7 @@ async fn clusters(center: &Center, output: &Output, command: &ClusterCommand) ->
         }
         ClusterCommand::Balance { balance, name } => {
             let cluster_api = ClusterApi::find(client, output, name.as_deref())?;
-            let balance = (*balance).into();
+            let balance = *balance;
             let path = format!("{}/balance", cluster_api.path);
             let changed = client.put(&path, &Balancing { balance })?;
             cluster_api.done(&changed, &format!("balance mode set to {}", cell(&balance)))?;

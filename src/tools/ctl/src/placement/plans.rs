@@ -1,7 +1,7 @@
 //! `placement-ctl plan`, `rebalance` and `operator`: planned and running moves.
 
 use placement_model::counted;
-use placement_model::entity::{PlanId, PlanState};
+use placement_model::entity::{Domain, PlanId, PlanState};
 use placement_model::unlogged::intents::IntentKind;
 use rest_types::moves::{
     Cancellation, OperatorView, Operators, PlanSummary, PlanView, Plans, Reverted,
@@ -11,7 +11,6 @@ use rest_types::planning::{CreatedPlan, Outcome, PlanRequest};
 use super::super::Error;
 use super::super::http::Client;
 use super::super::output::Output;
-use super::arguments::Spread;
 use super::arguments::plans::{Operator, OperatorCommand, Plan, PlanCommand, Rebalance};
 use super::intents::Wait;
 use super::{ClusterApi, load};
@@ -119,8 +118,7 @@ fn plan_details(PlanView { plan, moves, load }: &PlanView) -> String {
     lines.join("\n")
 }
 
-fn make(cluster_api: &ClusterApi<'_>, spread: Spread) -> Result<Response<CreatedPlan>, Error> {
-    let spread = spread.into();
+fn make(cluster_api: &ClusterApi<'_>, spread: Domain) -> Result<Response<CreatedPlan>, Error> {
     cluster_api.post("/plans", &PlanRequest { spread })
 }
 

@@ -2,12 +2,12 @@
 //! and prints the result.
 
 use super::copy_limits::{CopyRate, per_second};
-use rest_types::groups::Update;
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use placement_model::entity::{self, Domain, NodeState, Strictness};
 use placement_model::unlogged::edit::LimitsChange;
+use placement_model::unlogged::requests::Update;
 use rest_types::brokers::{BrokerPatch, BrokerView, Brokers};
 use rest_types::clusters::{ClusterView, Settings, SettingsChange};
 use rest_types::groups::{GroupView, Groups};

@@ -4,13 +4,12 @@ use std::str::FromStr;
 
 use clap::Args;
 use placement_model::counted;
-use placement_model::entity::NodeId;
+use placement_model::entity::{Domain, NodeId};
 use rest_types::planning::{AddedBroker, BrokerLoad, Event, SimulationRequest, SimulationResult};
 
 use super::super::Error;
 use super::super::http::Client;
 use super::super::output::Output;
-use super::arguments::Spread;
 use super::plans::obstacles;
 use super::{ClusterApi, load};
 use crate::http::response::Response;
@@ -33,7 +32,7 @@ pub enum Selector {
     /// The broker with this id.
     Node(u32),
     /// All brokers with this label.
-    Label(Spread, String),
+    Label(Domain, String),
 }
 
 impl FromStr for Selector {
@@ -44,9 +43,9 @@ impl FromStr for Selector {
         let (what, name) = text.split_once('=').ok_or(options)?;
         let spread = match what {
             "broker" | "node" => return name.parse().map(Selector::Node).map_err(|_| options),
-            "rack" => Spread::Rack,
-            "zone" => Spread::Zone,
-            "host" => Spread::Host,
+            "rack" => Domain::Rack,
+            "zone" => Domain::Zone,
+            "host" => Domain::Host,
             _ => return Err(options),
         };
         Ok(Selector::Label(spread, name.to_owned()))
@@ -77,7 +76,7 @@ fn request_body(Simulate { fail, add, .. }: &Simulate) -> Result<SimulationReque
         Selector::Node(_) => None,
     };
     let mut spreads = fail.iter().chain(add).filter_map(label);
-    let spread = spreads.next().unwrap_or(Spread::Rack);
+    let spread = spreads.next().unwrap_or(Domain::Rack);
     if spreads.any(|other| other != spread) {
         return Err(Error::MixedDomains);
     }
@@ -93,7 +92,7 @@ fn request_body(Simulate { fail, add, .. }: &Simulate) -> Result<SimulationReque
         })),
     });
     Ok(SimulationRequest {
-        spread: Some(spread.into()),
+        spread: Some(spread),
         events: lost.chain(added).collect(),
     })
 }

@@ -3,8 +3,8 @@
 use crate::grpc::translate::{cluster_from, session_from, shard_from, shard_id_from};
 use crate::shards::elastic::Led;
 use crate::{Result, Services};
+use placement_model::unlogged::requests::Resharding;
 use protocol::placement::v1::*;
-use rest_types::elastic::Resharding;
 
 fn led_from(led: LedShard) -> Result<Led> {
     Ok(Led {

@@ -1,8 +1,8 @@
 //! The arguments of `plan`, `rebalance` and `operator`.
 
 use clap::{Args, Subcommand};
+use placement_model::entity::Domain;
 
-use super::Spread;
 use crate::placement::intents::Wait;
 
 /// `rebalance`
@@ -10,7 +10,7 @@ use crate::placement::intents::Wait;
 pub struct Rebalance {
     /// Plan for the groups that are spread over this failure domain
     #[arg(long, value_enum, value_name = "WHAT", default_value = "rack")]
-    pub(crate) spread: Spread,
+    pub(crate) spread: Domain,
     /// Only create the plan, like `plan make`
     #[arg(long, conflicts_with = "wait")]
     pub(crate) dry_run: bool,
@@ -74,7 +74,7 @@ pub enum PlanCommand {
     Make {
         /// Plan for the groups that are spread over this failure domain
         #[arg(long, value_enum, value_name = "WHAT", default_value = "rack")]
-        spread: Spread,
+        spread: Domain,
     },
     /// List the plans, newest first
     #[command(after_help = "Example:\n  placement-ctl plan list")]
