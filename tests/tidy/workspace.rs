@@ -36,8 +36,8 @@ const DIRECTION: &[(&str, &[&str])] = &[
     ("storage", &[]),
     ("protocol", &[]),
     ("planner", &[]),
-    ("placement-model", &["planner"]),
-    ("scheduler", &["placement-model", "planner"]),
+    ("placement-model", &["conventions", "planner"]),
+    ("scheduler", &["conventions", "placement-model", "planner"]),
     (
         "controller",
         &["conventions", "placement-model", "planner", "scheduler"],
@@ -45,7 +45,10 @@ const DIRECTION: &[(&str, &[&str])] = &[
     ("network", &[]),
     ("host", &[]),
     ("conventions", &["host"]),
-    ("placement-client", &["host", "network", "protocol"]),
+    (
+        "placement-client",
+        &["conventions", "host", "network", "protocol"],
+    ),
     ("registry", &["placement-model"]),
     ("consensus", &["storage"]),
     ("replica", &["consensus", "network", "protocol", "storage"]),
@@ -104,6 +107,7 @@ const DIRECTION: &[(&str, &[&str])] = &[
         "state-machine",
         &[
             "consensus",
+            "conventions",
             "placement-model",
             "protocol",
             "registry",

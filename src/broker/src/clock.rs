@@ -67,7 +67,7 @@ impl fmt::Display for Skew {
             .round();
         let difference = humantime::format_duration(Duration::from_secs(seconds as u64));
         let skew = detail::Skew {
-            difference: &difference.to_string(),
+            difference: difference.to_string(),
             direction: self.direction,
         };
         skew.fmt(formatter)

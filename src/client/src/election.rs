@@ -6,6 +6,7 @@ use crate::lock::lost;
 use crate::members::MemberCursor;
 use crate::{Condition, Error, Item, Lease};
 use bytes::Bytes;
+use conventions::refusal::Refusal;
 use protocol::v3electionpb::election_client::ElectionClient;
 use protocol::v3electionpb::{
     CampaignRequest, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
@@ -109,7 +110,11 @@ impl Client {
                 Ok(response.kv.map(Item::from))
             }
             // etcd's error text.
-            Err(Error::Refused { message, .. }) if message == "election: no leader" => Ok(None),
+            Err(Error::Refused { message, .. })
+                if Refusal::of(&message) == Some(Refusal::NoElectedLeader) =>
+            {
+                Ok(None)
+            }
             Err(error) => Err(error),
         }
     }

@@ -1,5 +1,6 @@
 //! Classifies failed attempts. The only place that interprets gRPC statuses. Pure.
 
+use conventions::refusal::Refusal;
 use protocol::metadata::{LEADER_ADDRESS_METADATA, OUTCOME_METADATA, RETRY_METADATA};
 use std::error::Error as _;
 use tonic::{Code, ConnectError, Status};
@@ -107,7 +108,7 @@ fn was_never_sent(status: &Status) -> bool {
 /// Classifies a status without outcome metadata. Some codes imply that nothing was applied; the others may have been
 /// generated locally, after a missing or undecodable response.
 fn classify_by_code(status: &Status) -> RetryDecision {
-    let too_large = status.message().contains("larger than max");
+    let too_large = Refusal::of(status.message()) == Some(Refusal::MessageTooLarge);
     match status.code() {
         Code::Unimplemented
         | Code::Unauthenticated

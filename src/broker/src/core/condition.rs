@@ -106,8 +106,8 @@ impl Condition {
             Condition::Rebuilding => "rebuilding its state".to_owned(),
             Condition::Verifying => Detail::Verifying.to_string(),
             Condition::Warning(warning) => {
-                let finding = warning.finding();
-                Detail::Warning(detail::Warning::new(&finding, warning.remedy())).to_string()
+                let warning = detail::Warning::new(&warning.finding(), warning.remedy());
+                Detail::Warning(Box::new(warning)).to_string()
             }
             Condition::Ready => String::new(),
         }

@@ -94,7 +94,7 @@ impl Core {
                 number: lost.shards - 1,
             }),
             state: ShardState::Ready.into(),
-            detail: Detail::Lost(&lost.name).to_string(),
+            detail: Detail::Lost(lost.name.clone()).to_string(),
             ..ShardStatus::default()
         }));
         status

@@ -3,6 +3,7 @@
 use super::GroupSettings;
 use super::elastic::{KeyRanges, Lineage, key_hash, lineage_of};
 use super::excerpt::ChangeLog;
+use conventions::crash::{CrashEvidence, LAST_CRASH};
 use protocol::placement::v1::{
     Config, Group, Node, Shard, ShardId, WatchClusterResponse, change::Change,
 };
@@ -15,12 +16,6 @@ pub const COPY_RATE: &str = "placement.copy_rate";
 pub const RESTART_SOAK: &str = "placement.restart_soak_ms";
 /// The broker setting behind [`Layout::are_moves_paused`].
 pub const MOVES_PAUSED: &str = "placement.moves_paused";
-/// The setting of a broker in which the center records its last crash: the epoch of that run, and the evidence.
-const LAST_CRASH: &str = "placement.last_crash";
-/// The kinds of evidence in [`LAST_CRASH`] behind [`Layout::is_silent`].
-const SILENCES: [&str; 2] = ["silent", "cut_off"];
-/// The kinds of evidence in [`LAST_CRASH`] behind [`Layout::has_crashed`].
-const CRASHES: [&str; 2] = ["refused", "restarted"];
 
 /// A cluster's brokers, groups and shards.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -105,25 +100,27 @@ impl Layout {
     /// broker still counts as serving. Only a view of the [whole cluster](crate::Client::follow) knows this of all
     /// brokers.
     pub fn is_silent(&self, node: u32) -> bool {
-        self.has_evidence(node, &SILENCES)
+        matches!(
+            self.evidence(node),
+            Some(CrashEvidence::Silent | CrashEvidence::CutOff)
+        )
     }
 
     /// Whether the center has found that the process of a broker's current registration has ended. Such a broker counts
     /// as serving until its lease expires. Only a view of the [whole cluster](crate::Client::follow) knows this of all
     /// brokers.
     pub fn has_crashed(&self, node: u32) -> bool {
-        self.has_evidence(node, &CRASHES)
+        matches!(
+            self.evidence(node),
+            Some(CrashEvidence::Refused | CrashEvidence::Restarted)
+        )
     }
 
-    /// Whether [`LAST_CRASH`] has one of these `kinds` of evidence against a broker's current registration.
-    fn has_evidence(&self, node: u32, kinds: &[&str]) -> bool {
-        let config = self.configs.get(&node);
-        let record = config.and_then(|config| config.values.get(LAST_CRASH)?.split_once(' '));
-        record
-            .zip(self.nodes.get(&node))
-            .is_some_and(|((epoch, evidence), broker)| {
-                epoch.parse() == Ok(broker.epoch) && kinds.contains(&evidence)
-            })
+    /// What the center has recorded about a broker's current registration.
+    fn evidence(&self, node: u32) -> Option<CrashEvidence> {
+        let (epoch, evidence) =
+            CrashEvidence::parse(self.configs.get(&node)?.values.get(LAST_CRASH)?)?;
+        (epoch == self.nodes.get(&node)?.epoch).then_some(evidence)
     }
 
     /// The highest configuration version, which a broker confirms once it has applied it.

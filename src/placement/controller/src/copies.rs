@@ -1,7 +1,7 @@
 //! Measures the progress of drains, repairs and plans in bytes, from what the learners report while they copy their
 //! replicas. `status` shows the result.
 
-mod status;
+pub(crate) mod status;
 
 use placement_model::entity::*;
 use placement_model::unlogged::health::CopyProgress;

@@ -164,8 +164,12 @@ impl Failover<'_> {
         let (evidence, id) = (self.evidence, self.id);
         let cause = evidence
             .leader(id)
-            .map_or("", |leader| evidence.detail(id, leader));
-        let shares_cause = !evidence.is_job(id) && is_alike(cause, evidence.detail(id, node));
+            .map(|leader| evidence.detail(id, leader).to_string());
+        let shares_cause = !evidence.is_job(id)
+            && is_alike(
+                &cause.unwrap_or_default(),
+                &evidence.detail(id, node).to_string(),
+            );
         let may_try = self.is_first_try(node) || !self.health.backoff.is_running(evidence.now);
         let failed_at = self.health.failures.get(&node).map(|failure| failure.time);
         let is_doubtful = self.is_avoided(node) || self.is_affected(node);

@@ -34,6 +34,7 @@ mod surplus;
 mod term;
 #[cfg(test)]
 mod tests;
+mod wording;
 
 pub use failsafe::check_cancellation;
 pub use load::Sample;
@@ -51,7 +52,8 @@ use placement_model::unlogged::offsets::LogEnd;
 use placement_model::unlogged::settings::Settings;
 use placement_model::{LogReport, Missing, Rejection, Session, State};
 use scheduler::DownNodes;
-use std::collections::BTreeSet;
+use scheduler::verdict::{PeerSign, Signs};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use term::TermMemory;
 
@@ -223,19 +225,27 @@ impl<H: Host> Core<H> {
 
     /// The brokers of a cluster that are not fenced yet, although their lease has expired, or they have crashed or
     /// are silent. Statuses count them as down.
-    pub fn expired_leases(&self, cluster: ClusterId) -> Result<Vec<ExpiredLease>, NotLeader> {
-        let mut down = self.leading()?.expired_leases(cluster, self.host.now_ms());
+    pub fn unresponsive_brokers(&self, cluster: ClusterId) -> Result<Vec<ExpiredLease>, NotLeader> {
+        let mut signs: BTreeMap<Session, Signs> = BTreeMap::new();
+        for ExpiredLease { session, .. } in
+            self.leading()?.expired_leases(cluster, self.host.now_ms())
+        {
+            signs.entry(session).or_default().expired = Some(session.epoch);
+        }
         let memory = self.memory();
         let crashes = memory.crashes.lock();
-        for session in (crashes.crashed(cluster)).chain(crashes.silences.silent(cluster)) {
-            if down.iter().all(|lease| lease.session != session) {
-                down.push(ExpiredLease {
-                    session,
-                    frozen: false,
-                });
-            }
+        for session in crashes.crashed(cluster) {
+            signs.entry(session).or_default().has_crashed = true;
         }
-        Ok(down)
+        for session in crashes.silences.silent(cluster) {
+            signs.entry(session).or_default().peers = Some(PeerSign::Confirmed);
+        }
+        signs.retain(|_, signs| signs.verdict().is_unresponsive);
+        let lease = |session| ExpiredLease {
+            session,
+            frozen: false,
+        };
+        Ok(signs.into_keys().map(lease).collect())
     }
 
     /// Records the log ends that a broker reports for its replicas of leaderless shards.
@@ -261,7 +271,7 @@ impl<H: Host> Core<H> {
 
     /// The status of the work in a cluster, with what this member knows about the load.
     pub fn intents(&self, cluster: ClusterId) -> Result<Vec<Intent>, NotLeader> {
-        let expired = self.expired_leases(cluster)?;
+        let expired = self.unresponsive_brokers(cluster)?;
         let is_expired = |broker: &Node| {
             let mut sessions = expired.iter().map(|lease| lease.session);
             sessions.any(|session| (session.node.node, session.epoch) == (broker.id, broker.epoch))

@@ -15,9 +15,10 @@ mod turn;
 use super::health::timing::{REPLACEMENT_MS, SOAK_DEADLINE_PERCENT};
 use super::health::{ClusterHealth, Evidence, OutageSummary};
 use super::{Core, Host};
+use crate::wording::PausedBalancing;
 use placement_model::entity::*;
 use placement_model::unlogged::health::Runs;
-use placement_model::unlogged::intents::{Intent, IntentKind, IntentState};
+use placement_model::unlogged::intents::Intent;
 use placement_model::{Command, Session};
 use rollout::{Rollout, Trouble, is_broken};
 use scheduler::Observations;
@@ -366,15 +367,10 @@ impl<H: Host> Core<H> {
             let job = format!("{}/{number}", evidence.state.group(group)?.name);
             Some((restart.id, job))
         })?;
-        let reason = format!(
-            "balancing is paused since rolling restart {id} has stopped, because a move could start the new version; \
-             it goes on once the jobs that may run that version, such as {job}, have worked for a while"
-        );
-        let remedy = "install a version that works, and restart the workers on which jobs fail";
-        let title = Intent::PAUSED_BALANCING.to_owned();
-        let mut intent = Intent::new(IntentKind::Rebalance, 0, title, 0);
-        intent.state = IntentState::Progressing;
-        Some(intent.blocked_by(Some((reason, remedy.to_owned()))))
+        Some(Intent::paused_balancing(PausedBalancing {
+            restart: id,
+            job,
+        }))
     }
 
     /// Describes for people what the turn of a registration is waiting for.

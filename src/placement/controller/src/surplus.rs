@@ -51,7 +51,7 @@ impl Removals {
             let status = reported.shards.get(&operator.shard);
             reported.revision >= revision
                 && reports.state(state, leader, operator.shard) == Some(ShardState::Ready)
-                && status.is_some_and(|status| Detail::parse(&status.detail) != Detail::Verifying)
+                && status.is_some_and(|status| status.detail != Detail::Verifying)
         });
     }
 }

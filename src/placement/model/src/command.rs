@@ -387,7 +387,7 @@ pub struct Cursor {
 }
 
 /// A broker and the epoch that it acts under.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Session {
     /// The broker.
     pub node: NodeKey,

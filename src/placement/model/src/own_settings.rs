@@ -3,6 +3,7 @@
 
 use crate::entity::{ClusterId, ConfigScope, Millis, NodeId, NodeKey};
 use crate::{Command, ConfigChange, Session, State};
+pub use conventions::crash::{CrashEvidence, LAST_CRASH};
 
 /// The setting with the bytes per second that a broker copies in, and out.
 pub const COPY_RATE: &str = "placement.copy_rate";
@@ -15,9 +16,6 @@ pub const RESTART_SOAK: &str = "placement.restart_soak_ms";
 /// The setting of a broker in which the center records for how many milliseconds it has last served without the center.
 /// Each change leaves an event, for which data format 5 has no command of its own.
 pub const LAST_OUTAGE: &str = "placement.served_without_center_ms";
-/// The setting of a broker in which the center records its last crash or silence: the epoch of that run, and the
-/// evidence. Each change leaves an event, like that of [`LAST_OUTAGE`].
-pub const LAST_CRASH: &str = "placement.last_crash";
 /// The setting of a cluster with the names of the group settings that its brokers' program reads itself, separated by
 /// commas. The center accepts any value for those.
 pub const OWN_SETTINGS: &str = "placement.own_settings";
@@ -27,102 +25,29 @@ pub const PENDING_MIN_ISR: &str = "placement.pending_min_isr";
 pub const STATE_MACHINE: &str = "placement.state_machine";
 const DEFAULT_SOAK_MS: u32 = 30_000;
 
-/// Why the center takes a broker for down before its lease has expired, or no longer does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CrashEvidence {
-    /// The broker's port refuses the center and another broker.
-    Refused,
-    /// A new process has the broker's directory.
-    Restarted,
-    /// The broker has sent a heartbeat after it was taken for crashed.
-    Refuted,
-    /// Neither the center nor another broker hears the broker.
-    Silent,
-    /// The center hears the broker, but its followers do not.
-    CutOff,
-    /// The broker is neither silent nor cut off any more.
-    Heard,
-}
-
-impl CrashEvidence {
-    /// Whether the evidence says that the broker cannot serve its shards.
-    pub fn is_unresponsive(self) -> bool {
-        !matches!(self, CrashEvidence::Refuted | CrashEvidence::Heard)
-    }
-
-    fn name(self) -> &'static str {
-        match self {
-            CrashEvidence::Refused => "refused",
-            CrashEvidence::Restarted => "restarted",
-            CrashEvidence::Refuted => "refuted",
-            CrashEvidence::Silent => "silent",
-            CrashEvidence::CutOff => "cut_off",
-            CrashEvidence::Heard => "heard",
-        }
-    }
-
-    /// What the evidence says about a broker, as the rest of a sentence that begins with the broker.
-    pub fn describe(self) -> &'static str {
-        match self {
-            CrashEvidence::Refused => {
-                "has crashed: its heartbeat stream has closed, and its port refuses the center and another broker"
-            }
-            CrashEvidence::Restarted => {
-                "was restarted after a crash: a new process on its machine has its directory"
-            }
-            CrashEvidence::Refuted => {
-                "has not crashed, since it sends heartbeats again: check its firewall and its proxies"
-            }
-            CrashEvidence::Silent => {
-                "is silent: it has missed two heartbeats, and another broker does not hear it either"
-            }
-            CrashEvidence::CutOff => {
-                "is cut off: it sends heartbeats, but is silent to the brokers that share its shards"
-            }
-            CrashEvidence::Heard => "is heard again, without a restart",
-        }
-    }
-
-    /// Reads a value of [`LAST_CRASH`].
-    fn parse(value: &str) -> Option<(u64, CrashEvidence)> {
-        let (epoch, name) = value.split_once(' ')?;
-        let mut all = [
-            CrashEvidence::Refused,
-            CrashEvidence::Restarted,
-            CrashEvidence::Refuted,
-            CrashEvidence::Silent,
-            CrashEvidence::CutOff,
-            CrashEvidence::Heard,
-        ]
-        .into_iter();
-        Some((
-            epoch.parse().ok()?,
-            all.find(|evidence| evidence.name() == name)?,
-        ))
-    }
-
-    /// The command that records the crash of a run.
-    pub fn record(self, Session { node: key, epoch }: Session) -> Command {
+impl Session {
+    /// The command that records the evidence on this run of a broker.
+    pub fn record_crash(self, evidence: CrashEvidence) -> Command {
+        let NodeKey { cluster, node } = self.node;
         Command::SetConfig(ConfigChange {
             scope: ConfigScope {
-                cluster: key.cluster,
-                node: Some(key.node),
+                cluster,
+                node: Some(node),
             },
             expected: None,
-            values: vec![(
-                LAST_CRASH.to_owned(),
-                Some(format!("{epoch} {}", self.name())),
-            )],
+            values: vec![(LAST_CRASH.to_owned(), Some(evidence.value(self.epoch)))],
         })
     }
+}
 
-    /// The broker and the evidence, if a change records a crash.
-    pub fn recorded_by(change: &ConfigChange) -> Option<(NodeKey, CrashEvidence)> {
-        let [(name, Some(value))] = &change.values[..] else {
+impl ConfigChange {
+    /// The broker and the evidence, if this change records a crash.
+    pub fn recorded_crash(&self) -> Option<(NodeKey, CrashEvidence)> {
+        let [(name, Some(value))] = &self.values[..] else {
             return None;
         };
         let (_, evidence) = CrashEvidence::parse(value).filter(|_| name == LAST_CRASH)?;
-        let ConfigScope { cluster, node } = change.scope;
+        let ConfigScope { cluster, node } = self.scope;
         Some((
             NodeKey {
                 cluster,

@@ -1,6 +1,8 @@
 //! Whether a broker can be stopped without costing a shard its writes.
 
 use crate::availability::DownNodes;
+use crate::blocker::{Absence, Blocker};
+use conventions::stop::missing_replica;
 use placement_model::constraints::{Candidate, Duty};
 use placement_model::entity::*;
 use placement_model::{State, mutant};
@@ -57,22 +59,15 @@ pub fn replacement_worker(state: &State, key: NodeKey, since: Millis) -> Option<
         .filter(|_| state.node(key).is_none())
 }
 
-/// Why a rolling restart must not stop a broker now, and the remedy.
-pub fn restart_blocker(state: &State, key: NodeKey, down: &DownNodes) -> Option<(String, String)> {
-    let (reason, remedy) = stop_blocker(state, key, down).filter(|_| !mutant!(RestartUnchecked))?;
-    Some((
-        reason,
-        format!("{remedy}; to accept the outage, stop the restart and start it with --force"),
-    ))
+/// Why a rolling restart must not stop a broker now.
+pub fn restart_blocker(state: &State, key: NodeKey, down: &DownNodes) -> Option<Blocker> {
+    let cause = stop_blocker(state, key, down).filter(|_| !mutant!(RestartUnchecked))?;
+    Some(Blocker::NextRestart(Box::new(cause)))
 }
 
-/// Names a shard that needs the broker for its writes because another one is absent, and the remedy. A shard that
+/// Names a shard that needs the broker for its writes because another one is absent. A shard that
 /// always needs all of its replicas does not count, since no wait would help it.
-pub(crate) fn stop_blocker(
-    state: &State,
-    key: NodeKey,
-    down: &DownNodes,
-) -> Option<(String, String)> {
+pub(crate) fn stop_blocker(state: &State, key: NodeKey, down: &DownNodes) -> Option<Blocker> {
     let NodeKey {
         cluster,
         node: stopped,
@@ -103,16 +98,20 @@ pub(crate) fn stop_blocker(
                 absent.id,
             )
         } else {
-            let stays = |slot: &&Slot| {
+            let stays = |slot: &Slot| {
                 slot.sync == InSync::Yes && slot.role != Role::Removing && works(slot.node)
             };
-            shards.find_map(|(number, shard)| {
-                let others = || shard.slots().iter().filter(|slot| slot.node != stopped);
-                let is_needed = shard.isr().any(|node| node == stopped)
-                    && others().filter(stays).count() < usize::from(group.policy.min_isr);
+            let mut in_sync = shards.filter(|(_, shard)| shard.isr().any(|node| node == stopped));
+            in_sync.find_map(|(number, shard)| {
+                let others = shard
+                    .slots()
+                    .iter()
+                    .rev()
+                    .filter(|slot| slot.node != stopped);
+                let absences = others.map(|slot| (!stays(slot)).then_some(slot.node));
                 Some((
                     number,
-                    others().rfind(|slot| is_needed && !stays(slot))?.node,
+                    missing_replica(group.policy.min_isr.into(), absences)?,
                 ))
             })?
         };
@@ -122,17 +121,16 @@ pub(crate) fn stop_blocker(
                 node: absent,
             })
             .and_then(|broker| broker.suspicion);
-        let (verb, condition, remedy) = match suspicion {
-            _ if down.contains(absent) => ("would", "is down", format!("start broker {absent}")),
-            Some(suspicion) => ("could", "is suspect", suspicion.remedy(absent)),
-            None => (
-                "would",
-                "is not reliably in sync",
-                format!("wait for broker {absent}, or check its log"),
-            ),
+        let absence = match suspicion {
+            _ if down.contains(absent) => Absence::Down,
+            Some(suspicion) => Absence::Suspect(suspicion),
+            None => Absence::OutOfSync,
         };
-        let effect =
-            format!("stopping broker {stopped} {verb} stop the writes to shard {name}/{number}");
-        Some((format!("{effect}: broker {absent} {condition}"), remedy))
+        Some(Blocker::Needed {
+            broker: stopped,
+            shard: format!("{name}/{number}"),
+            absent,
+            absence,
+        })
     })
 }

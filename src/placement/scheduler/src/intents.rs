@@ -5,12 +5,12 @@ mod blockers;
 mod rules;
 
 use crate::availability::DownNodes;
+use crate::blocker::Blocker;
 use crate::checkers::plans::first_obstacle;
 use crate::disruption::stop_blocker;
 use crate::load::Figures;
 use crate::steady::is_stable;
 use crate::targets::Targets;
-use blockers::Blocker;
 use placement_model::constraints::{Candidate, Duty};
 use placement_model::entity::*;
 use placement_model::unlogged::intents::{Intent, IntentKind, IntentState};
@@ -101,9 +101,13 @@ impl IntentContext<'_> {
         let why = if is_lost { Kind::Repair } else { Kind::Drain };
         let blocker = self.first_if_all_blocked(running, why, shards.map(|(it, _)| (it, Some(id))));
         let is_dead = kind == IntentKind::Repair && node.liveness == Liveness::Fenced;
-        let first_step = is_dead.then(|| format!("start broker {id}; if it will not return, "));
-        let blocker =
-            blocker.map(|(reason, remedy)| (reason, first_step.unwrap_or_default() + &remedy));
+        let blocker = match blocker {
+            Some(cause) if is_dead => Some(Blocker::Repair {
+                dead: id,
+                cause: Box::new(cause),
+            }),
+            other => other,
+        };
         let is_moving = self.operators().any(|it| it.from == Some(id));
         let blocker = blocker.or_else(|| self.grace_period(node).filter(|_| !is_moving));
         Some(intent.blocked_by(blocker))
@@ -236,12 +240,13 @@ impl IntentContext<'_> {
         let mut operators = self.operators().map(|it| self.operator_blocker(it));
         let held = first_obstacle(self.state, plan, self.targets.clone())
             .filter(|_| running().next().is_none());
-        if let Some((node, obstacle)) = held {
-            let remedy = self
-                .remedy(node, obstacle)
-                .map_or(String::new(), |fix| fix + ", or ")
-                + "cancel the plan and make another one";
-            return Some(intent.blocked_by(Some((format!("broker {node} {obstacle}"), remedy))));
+        if let Some((broker, obstacle)) = held {
+            let fix = self.fix(broker, obstacle);
+            return Some(intent.blocked_by(Some(Blocker::PlanTarget {
+                broker,
+                obstacle,
+                fix,
+            })));
         }
         let blocker = match plan.moves.is_empty() {
             true => blockers::first_of_all(running().map(|it| self.operator_blocker(it))),
@@ -283,10 +288,7 @@ impl IntentContext<'_> {
         let title = format!("rebalance to the empty broker {}", empty.first()?.node.id);
         let mut intent = Intent::new(IntentKind::Rebalance, 0, title, empty.len());
         "brokers".clone_into(&mut intent.unit);
-        Some(intent.blocked_by(Some((
-            format!("no replicas are rebalanced while broker {absent} is in maintenance"),
-            format!("end the maintenance of broker {absent}"),
-        ))))
+        Some(intent.blocked_by(Some(Blocker::Maintenance(absent))))
     }
 
     fn moves(&self) -> impl Iterator<Item = Intent> {
@@ -326,16 +328,11 @@ impl IntentContext<'_> {
         let end =
             (node.since + delay.unwrap_or(&0)).saturating_add(self.cluster.limits.replace_after);
         let seconds = end.saturating_sub(self.now).div_ceil(1_000);
-        let remedy = match node.liveness {
-            Liveness::Fenced => {
-                format!(
-                    "start broker {id}, or replace its replicas now: `placement-ctl broker drain {id}`"
-                )
-            }
-            _ => format!("see the log of broker {id}, which has registered but is not serving yet"),
-        };
-        let reason = format!("broker {id} has {seconds} s left to return (replace_after_ms)");
-        (is_waited_for && seconds > 0).then_some((reason, remedy))
+        (is_waited_for && seconds > 0).then_some(Blocker::GracePeriod {
+            broker: id,
+            seconds,
+            is_fenced: node.liveness == Liveness::Fenced,
+        })
     }
 
     fn operators(&self) -> impl Iterator<Item = &Operator> {

@@ -8,6 +8,7 @@
 pub mod load;
 
 mod availability;
+mod blocker;
 mod caps;
 mod checkers;
 mod deletion;
@@ -29,8 +30,10 @@ mod steady;
 mod strays;
 mod targets;
 pub mod verdict;
+mod wording;
 
 pub use availability::{Availability, DownNodes, suspects};
+pub use blocker::{Blocker, Suspect};
 pub use caps::{above_caps, may_exceed_caps, shortage_after_loss, slots};
 pub use checkers::rules::rule_violations;
 pub use checkers::seals::overdue_seals;
@@ -55,3 +58,4 @@ pub use stability::{
 };
 pub use strays::{StrayAction, classify_stray};
 pub use targets::{NoTarget, Obstacle, Targets, Urgency};
+pub use wording::{LEADERLESS_REMEDY, UNREACHABLE_REMEDY};

@@ -1,4 +1,5 @@
-//! Combines what the detectors have found about a broker into one verdict. The checkers read only the verdict.
+//! Combines what the detectors have found about a broker into one verdict. The checkers, health and the APIs read only
+//! the verdict.
 
 use placement_model::Session;
 use placement_model::entity::{Millis, NodeEpoch, NodeKey};
@@ -58,6 +59,8 @@ pub enum Trust {
 pub struct Verdict {
     /// Why the broker counts as lost, if it does.
     pub loss: Option<Loss>,
+    /// Whether the broker is shown as down although it is not fenced: it is lost, or nothing hears it.
+    pub is_unresponsive: bool,
     /// What the broker may be given.
     pub trust: Trust,
     /// Whether a peer reports the broker as silent, rightly or not.
@@ -73,8 +76,10 @@ impl Signs {
             || self.has_crashed && self.may_follow
             || self.peers == Some(PeerSign::Confirmed);
         let crash = self.has_crashed.then_some(Loss::Crashed);
+        let loss = self.expired.map(Loss::Expired).or(crash);
         Verdict {
-            loss: self.expired.map(Loss::Expired).or(crash),
+            loss,
+            is_unresponsive: loss.is_some() || self.peers == Some(PeerSign::Confirmed),
             trust: match self.peers {
                 _ if is_silent => Trust::Silent,
                 Some(PeerSign::CutOff) => Trust::LastChoice,
@@ -200,6 +205,44 @@ mod tests {
                 "{signs:?}"
             );
             assert_eq!(verdict.is_reported, peers.is_some(), "{signs:?}");
+        }
+    }
+
+    #[test]
+    fn broker_is_unresponsive_only_if_it_is_lost_or_nothing_hears_it() {
+        let signs = Signs::default();
+        let of_peers = |sign| Signs {
+            peers: Some(sign),
+            ..signs
+        };
+        for (signs, expected) in [
+            (signs, false),
+            (
+                Signs {
+                    is_late: true,
+                    ..signs
+                },
+                false,
+            ),
+            (
+                Signs {
+                    expired: Some(7),
+                    ..signs
+                },
+                true,
+            ),
+            (
+                Signs {
+                    has_crashed: true,
+                    ..signs
+                },
+                true,
+            ),
+            (of_peers(Unconfirmed), false),
+            (of_peers(CutOff), false),
+            (of_peers(Confirmed), true),
+        ] {
+            assert_eq!(signs.verdict().is_unresponsive, expected, "{signs:?}");
         }
     }
 

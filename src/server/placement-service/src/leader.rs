@@ -4,24 +4,22 @@ use super::store::accepted;
 use crate::Result;
 use crate::controller::Controller;
 use crate::controller::calls::{self, Call};
+use crate::unresponsive::UnresponsiveBrokers;
 use config::PlacementConfig;
-use controller::Host;
 use frontend::error::{Outcome, ServiceError};
 use frontend::raft::peers::BROKERS;
 use frontend::raft::reply::typed;
 use frontend::raft::write::{is_between_leaders, permitted};
 use frontend::raft::{Deadline, Raft, last_known, not_applied};
-use placement_model::entity::{ClusterId, Liveness, Node, NodeEpoch, NodeId, NodeKey, ShardId};
+use placement_model::entity::{ClusterId, Node, NodeEpoch, NodeId, ShardId};
 use placement_model::unlogged::edit::PartialUpdate;
 use placement_model::unlogged::health::Readiness;
-use placement_model::unlogged::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
-use placement_model::unlogged::settings::Freeze;
-use placement_model::{LogReport, Rejection, State};
-use scheduler::DownNodes;
+use placement_model::unlogged::liveness::{Heartbeat, HeartbeatAck, LastHeartbeat};
+use placement_model::{LogReport, Rejection};
 use state_machine::machine::decode_reply;
 use state_machine::placement::messages::{BrokerRequest, BrokerResponse};
 use state_machine::placement::{decode_peer_message, encode_peer_message};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -82,9 +80,13 @@ impl Leader<'_> {
         Ok(Contacts(contacts.collect()))
     }
 
-    pub async fn expired_leases(self, cluster: ClusterId) -> Result<ExpiredLeases> {
-        let expired = self.ask(calls::expired_leases(cluster)).await?;
-        Ok(ExpiredLeases::new(self.controller, cluster, expired))
+    pub async fn unresponsive_brokers(self, cluster: ClusterId) -> Result<UnresponsiveBrokers> {
+        let unresponsive = self.ask(calls::unresponsive_brokers(cluster)).await?;
+        Ok(UnresponsiveBrokers::new(
+            self.controller,
+            cluster,
+            unresponsive,
+        ))
     }
 
     /// What the brokers report about their shards. A new leader waits for their first reports if the result must be
@@ -174,72 +176,5 @@ pub(crate) struct Contacts(BTreeMap<(NodeId, NodeEpoch), LastHeartbeat>);
 impl Contacts {
     pub(crate) fn of(&self, broker: &Node) -> Option<&LastHeartbeat> {
         self.0.get(&(broker.id, broker.epoch))
-    }
-}
-
-/// The brokers of one cluster whose lease has expired and that are not fenced yet.
-#[derive(Debug)]
-pub struct ExpiredLeases {
-    cluster: ClusterId,
-    expired: BTreeSet<(NodeId, NodeEpoch)>,
-    freeze: Freeze,
-    /// See [`scheduler::frozen_brokers`].
-    frozen: Vec<NodeId>,
-    /// The brokers that are stopping only because a new process is to replace their crashed one.
-    replaced: Vec<NodeId>,
-}
-
-impl ExpiredLeases {
-    /// Reads the placement state, which must not be locked.
-    pub fn new(
-        controller: &Controller,
-        cluster: ClusterId,
-        leases: impl IntoIterator<Item = ExpiredLease>,
-    ) -> ExpiredLeases {
-        let entry = |ExpiredLease { session, .. }| (session.node.node, session.epoch);
-        let expired = leases.into_iter().map(entry).collect();
-        let host = &controller.core.host;
-        let freeze = controller.core.settings.freeze;
-        let frozen = host
-            .read(|state| scheduler::frozen_brokers(freeze, state, cluster, host.log_time_ms()));
-        let replaced = host.read(|state| {
-            let stopping = state
-                .nodes(cluster)
-                .filter(|broker| broker.stopping)
-                .map(|broker| broker.id);
-            stopping
-                .filter(|&node| state.is_being_replaced(NodeKey { cluster, node }))
-                .collect()
-        });
-        ExpiredLeases {
-            cluster,
-            expired,
-            freeze,
-            frozen,
-            replaced,
-        }
-    }
-
-    /// Whether the lease of a broker has expired and it is not fenced yet.
-    pub fn is_expired(&self, broker: &Node) -> bool {
-        broker.liveness == Liveness::Serving && self.expired.contains(&(broker.id, broker.epoch))
-    }
-
-    /// Whether a broker that is marked as stopping has crashed, and so has not stopped in order.
-    pub fn is_replaced(&self, broker: &Node) -> bool {
-        self.replaced.contains(&broker.id)
-    }
-
-    /// Whether the broker is down, and `fence_percent` delays the replacement of its replicas.
-    pub fn is_frozen(&self, broker: &Node) -> bool {
-        self.frozen.binary_search(&broker.id).is_ok()
-    }
-
-    pub fn down(&self, state: &State) -> DownNodes {
-        DownNodes::of(state, self.cluster, |broker| self.is_expired(broker)).frozen_by(
-            self.freeze,
-            state,
-            self.cluster,
-        )
     }
 }

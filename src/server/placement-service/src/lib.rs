@@ -27,6 +27,7 @@ pub mod metrics;
 pub mod names;
 mod plain_text;
 pub mod store;
+pub mod unresponsive;
 
 use crate::controller::Controller;
 use config::PlacementConfig;

@@ -5,8 +5,8 @@ mod load;
 mod pool;
 
 use super::controller::Controller;
-use crate::leader::ExpiredLeases;
 use crate::shards::counts::count_shards;
+use crate::unresponsive::UnresponsiveBrokers;
 use controller::Host;
 use frontend::metrics::count;
 use frontend::metrics::text::{Kind, Page};
@@ -124,13 +124,13 @@ fn availability(
     page.family(Kind::Gauge, name, help);
     let (mut unavailable, mut under_min_isr, mut stalled, mut under_replicated) = (0, 0, 0, 0);
     for cluster in clusters {
-        let expired = controller
+        let unresponsive = controller
             .core
-            .expired_leases(cluster.id)
+            .unresponsive_brokers(cluster.id)
             .unwrap_or_default();
-        page.sample(name, &labels(cluster), expired.len());
-        let expired = ExpiredLeases::new(controller, cluster.id, expired);
-        let down = placement.read(|state| expired.down(state));
+        page.sample(name, &labels(cluster), unresponsive.len());
+        let unresponsive = UnresponsiveBrokers::new(controller, cluster.id, unresponsive);
+        let down = placement.read(|state| unresponsive.down(state));
         let readiness = controller.core.readiness(cluster.id).unwrap_or_default();
         let down = down.with(controller::health::unready_shards(&readiness));
         let counts = count_shards(placement, Scan::new(cluster.id, None, None), &down);

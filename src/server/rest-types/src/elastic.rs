@@ -5,9 +5,6 @@ use placement_model::entity::{KeyRange, Lineage, Phase};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Begins the refusal to delete a shard that is being taken from a consumer. The request should be repeated.
-pub const STILL_HELD: &str = "a consumer still holds the shard";
-
 /// The keys whose XXH3-64 is from `first` to `last`, both as 16 hexadecimal digits.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = KeyRange)]

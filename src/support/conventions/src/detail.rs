@@ -1,6 +1,7 @@
 //! The `detail` of a replica's status: free text, in which a few released forms have a meaning for the center.
 //!
-//! Brokers write these forms and the center reads them, so both sides take them from this module.
+//! Brokers write these forms and the center reads them, so both sides take them from this module. The center parses a
+//! text where it arrives, and decides by the [`Detail`].
 
 use std::fmt;
 
@@ -12,33 +13,42 @@ const SKEW_PREFIX: &str = "clock was found ";
 const SKEW_SUFFIX: &str = " the center's";
 
 /// What the detail of a replica's status means.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Detail<'a> {
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Detail {
     /// The leader has yet to read all of its own log, so the center keeps the shard's surplus replicas.
     Verifying,
     /// The broker has a fault that stops no shard, such as a wrong clock.
-    Warning(Warning<'a>),
+    Warning(Box<Warning>),
     /// The broker has known this shard as the last of its group, but the center lacks it. Contains the group's name,
     /// which is empty if the broker does not know it.
-    Lost(&'a str),
+    Lost(String),
     /// Any other text, which the center only shows.
-    Other(&'a str),
+    Other(String),
 }
 
 /// A fault that a broker has found in itself, and what an administrator can do about it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Warning<'a> {
-    /// Completes the sentence "broker 1 reports that ...".
-    pub finding: &'a str,
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Warning {
+    /// What is wrong.
+    pub finding: Finding,
     /// What to do about the fault, if the broker says so.
-    pub remedy: Option<&'a str>,
+    pub remedy: Option<String>,
+}
+
+/// A fault whose text completes the sentence "broker 1 reports that ...".
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Finding {
+    /// The broker's clock is wrong, unless the center's is.
+    Clock(Skew),
+    /// Any other fault, which the center only shows.
+    Other(String),
 }
 
 /// A difference between a broker's wall clock and the center's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Skew<'a> {
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Skew {
     /// The size of the difference, such as `1day 2h`.
-    pub difference: &'a str,
+    pub difference: String,
     /// Where the broker's clock stands.
     pub direction: Direction,
 }
@@ -122,9 +132,9 @@ impl Direction {
     }
 }
 
-impl fmt::Display for Skew<'_> {
+impl fmt::Display for Skew {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (difference, direction) = (self.difference, self.direction.as_str());
+        let (difference, direction) = (&self.difference, self.direction.as_str());
         write!(
             formatter,
             "{SKEW_PREFIX}{difference} {direction}{SKEW_SUFFIX}"
@@ -132,58 +142,75 @@ impl fmt::Display for Skew<'_> {
     }
 }
 
-impl<'a> Detail<'a> {
+impl Detail {
+    /// The detail of a status that has none.
+    pub const NONE: Detail = Detail::Other(String::new());
+
     /// Reads the text that a broker has reported. Every text has a meaning, so this cannot fail.
-    pub fn parse(text: &'a str) -> Detail<'a> {
-        match text.strip_prefix(WARNING_PREFIX) {
-            Some(warning) => Detail::Warning(Warning::parse(warning)),
-            None if text == VERIFYING => Detail::Verifying,
-            None => text
-                .strip_prefix(LOST_PREFIX)
-                .map_or(Detail::Other(text), Detail::Lost),
+    pub fn parse(text: &str) -> Detail {
+        if let Some(warning) = text.strip_prefix(WARNING_PREFIX) {
+            Detail::Warning(Box::new(Warning::parse(warning)))
+        } else if let Some(name) = text.strip_prefix(LOST_PREFIX) {
+            Detail::Lost(name.to_owned())
+        } else if text == VERIFYING {
+            Detail::Verifying
+        } else {
+            Detail::Other(text.to_owned())
         }
     }
 }
 
-impl<'a> Warning<'a> {
-    /// A warning with a remedy.
-    pub fn new(finding: &'a str, remedy: &'a str) -> Warning<'a> {
+impl Warning {
+    /// A warning with a remedy, for a broker to send.
+    pub fn new(finding: &str, remedy: &str) -> Warning {
         Warning {
-            finding,
-            remedy: Some(remedy),
+            finding: Finding::Other(finding.to_owned()),
+            remedy: Some(remedy.to_owned()),
         }
     }
 
-    /// The skew, if the finding is one of the broker's clock.
-    pub fn skew(&self) -> Option<Skew<'a>> {
-        let text = self
-            .finding
+    fn parse(text: &str) -> Warning {
+        let (finding, remedy) = text.split_once(REMEDY_SEPARATOR).unzip();
+        let finding = finding.unwrap_or(text);
+        Warning {
+            finding: Skew::parse(finding)
+                .map_or_else(|| Finding::Other(finding.to_owned()), Finding::Clock),
+            remedy: remedy.map(str::to_owned),
+        }
+    }
+}
+
+impl Skew {
+    fn parse(finding: &str) -> Option<Skew> {
+        let text = finding
             .strip_prefix("its ")?
             .strip_prefix(SKEW_PREFIX)?
             .strip_suffix(SKEW_SUFFIX)?;
         [Direction::Ahead, Direction::Behind]
             .into_iter()
             .find_map(|direction| {
-                let difference = text.strip_suffix(direction.as_str())?.trim_end();
+                let difference = text
+                    .strip_suffix(direction.as_str())?
+                    .strip_suffix(' ')?
+                    .to_owned();
                 Some(Skew {
                     difference,
                     direction,
                 })
             })
     }
+}
 
-    fn parse(text: &'a str) -> Warning<'a> {
-        match text.split_once(REMEDY_SEPARATOR) {
-            Some((finding, remedy)) => Warning::new(finding, remedy),
-            None => Warning {
-                finding: text,
-                remedy: None,
-            },
+impl fmt::Display for Finding {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Finding::Clock(skew) => write!(formatter, "its {skew}"),
+            Finding::Other(text) => formatter.write_str(text),
         }
     }
 }
 
-impl fmt::Display for Detail<'_> {
+impl fmt::Display for Detail {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Detail::Verifying => formatter.write_str(VERIFYING),
@@ -194,10 +221,10 @@ impl fmt::Display for Detail<'_> {
     }
 }
 
-impl fmt::Display for Warning<'_> {
+impl fmt::Display for Warning {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(self.finding)?;
-        match self.remedy {
+        self.finding.fmt(formatter)?;
+        match &self.remedy {
             Some(remedy) => write!(formatter, "{REMEDY_SEPARATOR}{remedy}"),
             None => Ok(()),
         }
@@ -210,13 +237,31 @@ mod tests {
 
     #[test]
     fn released_texts_are_read_and_written_unchanged() {
-        let warning = |finding, remedy| Detail::Warning(Warning { finding, remedy });
+        let with = |finding, remedy: Option<&str>| {
+            let remedy = remedy.map(str::to_owned);
+            Detail::Warning(Box::new(Warning { finding, remedy }))
+        };
+        let warning = |finding: &str, remedy| with(Finding::Other(finding.to_owned()), remedy);
+        let skew = Skew {
+            difference: "1day 2h".to_owned(),
+            direction: Direction::Ahead,
+        };
         for (text, detail) in [
             ("verifying", Detail::Verifying),
-            ("verifying a backup", Detail::Other("verifying a backup")),
-            ("", Detail::Other("")),
-            ("lost group: orders", Detail::Lost("orders")),
-            ("slow; remedy: wait", Detail::Other("slow; remedy: wait")),
+            (
+                "verifying a backup",
+                Detail::Other("verifying a backup".to_owned()),
+            ),
+            ("", Detail::Other("".to_owned())),
+            ("lost group: orders", Detail::Lost("orders".to_owned())),
+            (
+                "slow; remedy: wait",
+                Detail::Other("slow; remedy: wait".to_owned()),
+            ),
+            (
+                "warning: its clock was found 1day 2h ahead of the center's",
+                with(Finding::Clock(skew), None),
+            ),
             ("warning: verifying", warning("verifying", None)),
             ("warning: slow; remedy: wait", warning("slow", Some("wait"))),
             (

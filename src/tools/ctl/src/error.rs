@@ -10,6 +10,7 @@ use super::endpoint::Endpoint;
 use super::output::{printable, printable_lines};
 use backup::RestoreError;
 use backup::file::FileError;
+use conventions::refusal::Refusal;
 use local::LocalError;
 use placement_model::counted;
 use protocol::metadata::{OUTCOME_METADATA, REASON_METADATA};
@@ -345,9 +346,17 @@ impl Error {
             lacks_login: match status.metadata().get(REASON_METADATA) {
                 Some(reason) => reason == "user_missing",
                 // As from etcd.
-                None => status.message().contains("user name is empty"),
+                None => Refusal::of(status.message()) == Some(Refusal::LoginMissing),
             },
             outcome_unknown: write && reported_unknown.unwrap_or(broken_off),
+        }
+    }
+
+    /// The cause of a refusal that has no code of its own.
+    pub fn refusal(&self) -> Option<Refusal> {
+        match self {
+            Error::Refused { message, .. } | Error::Http { message, .. } => Refusal::of(message),
+            _ => None,
         }
     }
 

@@ -21,7 +21,7 @@ use super::output::{Output, notify};
 use crate::error::local::LocalError;
 use crate::tables::{Column, cell, listed};
 use arguments::{LaunchOptions, LocalCommand, ProcessCommand, Selection, Start};
-use member::{Member, POLL_INTERVAL, Ports, Row};
+use member::{Member, POLL_INTERVAL, Ports, Progress, Row};
 
 /// Timeout for a member to start serving or to exit.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -215,7 +215,7 @@ async fn until_serving(children: &mut Vec<(&Member, Child)>) -> Result<(), Error
             .position(|(_, child)| !matches!(child.try_wait(), Ok(None)))
         {
             let (id, printed) = (children[at].0.id(), children[at].0.printed());
-            if children.len() == 1 || !printed.contains("was removed from the cluster") {
+            if children.len() == 1 || Progress::of(&printed) != Progress::Removed {
                 return Err(LocalError::DidNotStart(id, printed).into());
             }
             notify(&format!(
@@ -225,7 +225,7 @@ async fn until_serving(children: &mut Vec<(&Member, Child)>) -> Result<(), Error
         }
         match children
             .iter()
-            .find(|(member, _)| !member.printed().contains(" serving: "))
+            .find(|(member, _)| Progress::of(&member.printed()) != Progress::Serving)
         {
             None => return Ok(()),
             Some((member, _)) if Instant::now() > deadline => {

@@ -162,7 +162,7 @@ impl Center {
                 ShardStatus {
                     leader_epoch: status.leader_epoch,
                     state,
-                    detail: status.detail,
+                    detail: conventions::detail::Detail::parse(&status.detail),
                     needs_administrator: false,
                     stopping_ms: status.stopping_ms,
                     restarts: 0,

@@ -340,7 +340,7 @@ fn leader_that_gets_no_layouts_does_not_count_as_ready() -> Checked {
         let readiness = world.center.0.readiness(CLUSTER).expect("it leads");
         let unready = readiness.unready.iter();
         unready
-            .filter(|report| report.leads && report.detail.contains("its layout is"))
+            .filter(|report| report.leads && report.detail.to_string().contains("its layout is"))
             .count()
     };
     let mut world = World::new(0);

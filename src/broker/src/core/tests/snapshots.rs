@@ -354,7 +354,7 @@ fn follower_whose_applier_waits_joins_the_isr_as_rebuilding() -> Checked {
         world.run(200)?;
         let readiness = world.center.0.readiness(CLUSTER).expect("it leads");
         let unready = readiness.unready.iter();
-        let rebuilding = unready.filter(|report| report.detail.contains("rebuilding"));
+        let rebuilding = unready.filter(|report| report.detail.to_string().contains("rebuilding"));
         Ok(rebuilding.count() == SHARDS as usize)
     };
     ensure(

@@ -7,14 +7,13 @@ use placement_model::unlogged::intents::{CopyStatus, Intent, IntentKind, IntentS
 use scheduler::Targets;
 use scheduler::load::Figures;
 use std::collections::BTreeSet;
-use std::fmt;
 
 /// A copy that reports the same size for this long is blocked.
 const STALL_MS: Millis = 30_000;
 
 /// Why work that copies replicas cannot finish without an administrator. `shard` is a name such as `orders/3`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Blocker {
+pub(crate) enum Blocker {
     MovesPaused,
     /// The learner has reported the same size for at least [`STALL_MS`].
     Stalled {
@@ -27,41 +26,6 @@ enum Blocker {
         write_rate: u64,
         copy_rate: u64,
     },
-}
-
-impl Blocker {
-    /// What an administrator can do about the blocker.
-    fn remedy(&self) -> &'static str {
-        match self {
-            Blocker::MovesPaused => "`placement-ctl cluster resume-moves`",
-            Blocker::Stalled { .. } => {
-                "check the copy rate, the target's disk, and that it reaches the leader"
-            }
-            Blocker::TooSlow { .. } => "raise it: `placement-ctl cluster limits --copy-rate RATE`",
-        }
-    }
-}
-
-impl fmt::Display for Blocker {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Blocker::MovesPaused => formatter.write_str("moves are paused"),
-            Blocker::Stalled { shard, seconds } => {
-                write!(
-                    formatter,
-                    "the copy of {shard} has not advanced for {seconds} s"
-                )
-            }
-            Blocker::TooSlow {
-                shard,
-                write_rate,
-                copy_rate,
-            } => write!(
-                formatter,
-                "the copy of {shard} can never finish: the shard grows by {write_rate} bytes a second, and the copy rate is {copy_rate}"
-            ),
-        }
-    }
 }
 
 impl Copies {
@@ -169,9 +133,7 @@ impl Copies {
                     .reduce(|first, other| other.and(first))
                     .flatten()
             };
-            let reason_and_remedy =
-                blocker.map(|blocker| (blocker.to_string(), blocker.remedy().to_owned()));
-            *intent = intent.clone().blocked_by(reason_and_remedy);
+            *intent = intent.clone().blocked_by(blocker);
             if let Some(copy) = intent
                 .copy
                 .as_mut()

@@ -187,7 +187,7 @@ impl Crashes {
             .drain(..)
             .filter(|broker| !state.is_being_replaced(broker.node));
         let mut commands =
-            Vec::from_iter(refuted.map(|broker| CrashEvidence::Refuted.record(broker)));
+            Vec::from_iter(refuted.map(|broker| broker.record_crash(CrashEvidence::Refuted)));
         let crashed = self.with_evidence();
         for (&node, case) in &mut self.cases {
             let (Some(evidence), Some(decided_at)) = (case.evidence, case.decided_at) else {
@@ -198,7 +198,7 @@ impl Crashes {
                 epoch: case.epoch,
             };
             if state.crash_evidence(node) != Some(evidence) {
-                commands.push(evidence.record(session));
+                commands.push(session.record_crash(evidence));
             }
             let mut reporters = self.reports.about(session);
             let awaits_report = reporters.is_empty() && state.node_load(node).leaders > 0;

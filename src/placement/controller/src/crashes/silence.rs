@@ -184,7 +184,7 @@ impl Silences {
                     Some(CrashEvidence::Refused | CrashEvidence::Restarted)
                 );
                 if is_news && !is_crash && recorded != Some(evidence) {
-                    commands.push(evidence.record(session));
+                    commands.push(session.record_crash(evidence));
                 }
                 choices.extend(deposed);
             }
@@ -219,7 +219,7 @@ impl Silences {
             node,
             epoch: entry.node.epoch,
         });
-        Vec::from_iter(sessions.map(|session| CrashEvidence::Heard.record(session)))
+        Vec::from_iter(sessions.map(|session| session.record_crash(CrashEvidence::Heard)))
     }
 }
 

@@ -3,6 +3,7 @@
 use super::reports::{Reported, Reports};
 use super::timing::EVIDENCE_VALID_MS;
 use super::timing::FIRST_REPORTS_MS;
+use conventions::detail::Detail;
 use placement_model::State;
 use placement_model::entity::*;
 use placement_model::unlogged::health::ShardState;
@@ -69,9 +70,9 @@ impl<'a> Evidence<'a> {
     }
 
     /// The cause or progress that a broker has last reported for a shard.
-    pub fn detail(self, id: ShardId, node: NodeId) -> &'a str {
+    pub fn detail(self, id: ShardId, node: NodeId) -> &'a Detail {
         let status = self.reports.status(self.key(node), id);
-        status.map_or("", |status| &status.detail)
+        status.map_or(const { &Detail::NONE }, |status| &status.detail)
     }
 
     /// Whether a shard has a leader that is ready, or that sends no reports.

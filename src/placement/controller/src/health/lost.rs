@@ -31,7 +31,7 @@ pub(super) fn lost_shards(evidence: Evidence<'_>) -> impl Iterator<Item = Unread
             node,
             leads: false,
             state: ShardState::Ready,
-            detail: evidence.detail(shard, node).to_owned(),
+            detail: evidence.detail(shard, node).clone(),
         })
 }
 
@@ -39,7 +39,7 @@ pub(super) fn lost_shards(evidence: Evidence<'_>) -> impl Iterator<Item = Unread
 pub fn lost_groups(readiness: &Readiness) -> Vec<LostGroup> {
     let mut groups = BTreeMap::new();
     for Unready { shard, detail, .. } in &readiness.unready {
-        let Detail::Lost(name) = Detail::parse(detail) else {
+        let Detail::Lost(name) = detail else {
             continue;
         };
         let id = shard.group.0;

@@ -250,7 +250,7 @@ impl<H: Host> Core<H> {
 
     /// The reported state of a cluster's shards.
     pub fn readiness(&self, cluster: ClusterId) -> Result<Readiness, NotLeader> {
-        let expired = self.expired_leases(cluster)?;
+        let expired = self.unresponsive_brokers(cluster)?;
         let is_live = |broker: &Node, epoch| {
             (broker.epoch, broker.liveness) == (epoch, Liveness::Serving)
                 && expired

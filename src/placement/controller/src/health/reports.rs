@@ -80,7 +80,7 @@ impl Reports {
             epoch,
             sequence,
             rebuilding: select(&|status| uses_library && status.state == ShardState::Starting),
-            lost: select(&|status| matches!(Detail::parse(&status.detail), Detail::Lost(_))),
+            lost: select(&|status| matches!(status.detail, Detail::Lost(_))),
             failing: failing.map(|(id, _)| *id).collect(),
             shards,
             unseen: self

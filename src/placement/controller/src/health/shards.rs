@@ -76,7 +76,7 @@ impl Shards {
             self.last_outages.insert(node, evidence.now);
         }
         let was_ready = before == ShardState::Ready;
-        shard.stop(node, &status.detail, was_ready, evidence.now);
+        shard.stop(node, &status.detail.to_string(), was_ready, evidence.now);
         shard.outage.is_serious |= is_failing;
     }
 
@@ -89,7 +89,7 @@ impl Shards {
                 time: now,
                 node_epoch: leader.epoch,
                 leader_epoch: shard.leader_epoch,
-                cause: evidence.detail(id, leader.id).to_owned(),
+                cause: evidence.detail(id, leader.id).to_string(),
             };
             self.records.entry(id).or_default().fail(leader.id, failure);
         }

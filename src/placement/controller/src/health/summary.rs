@@ -42,7 +42,7 @@ impl fmt::Display for OutageSummary {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum UnreadyCause<'a> {
     /// The broker has reported this detail.
-    Reported(&'a str),
+    Reported(&'a Detail),
     /// The shard's leader has stopped reporting, so its last status no longer counts.
     NoReport { age_ms: Millis },
     /// The shard's leader gets no layouts, so it may wait for a follower that has left the ISR.
@@ -51,15 +51,24 @@ pub(super) enum UnreadyCause<'a> {
     AwaitsHandover(NodeId),
     /// The shard is starting, and has not worked since it failed on a broker.
     StartingAfterFailure {
-        progress: &'a str,
+        progress: &'a Detail,
         failed_on: NodeId,
     },
+}
+
+impl From<UnreadyCause<'_>> for Detail {
+    fn from(cause: UnreadyCause<'_>) -> Detail {
+        match cause {
+            UnreadyCause::Reported(detail) => detail.clone(),
+            found => Detail::Other(found.to_string()),
+        }
+    }
 }
 
 impl fmt::Display for UnreadyCause<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
-            UnreadyCause::Reported(detail) => formatter.write_str(detail),
+            UnreadyCause::Reported(detail) => detail.fmt(formatter),
             UnreadyCause::NoReport { age_ms } => {
                 write!(formatter, "no report for {} s", age_ms / 1_000)
             }
@@ -73,10 +82,10 @@ impl fmt::Display for UnreadyCause<'_> {
                 progress,
                 failed_on,
             } => {
-                let progress = if progress.is_empty() {
-                    "starting"
+                let progress = if *progress == Detail::NONE {
+                    "starting".to_owned()
                 } else {
-                    progress
+                    progress.to_string()
                 };
                 write!(
                     formatter,
@@ -108,7 +117,7 @@ impl ClusterHealth {
                 let count = details.entry(found.state).or_default();
                 *count += 1;
                 if *count > DETAILS_MAX {
-                    found.detail = String::new();
+                    found.detail = Detail::NONE;
                 }
                 summary.unready.push(found);
             }
@@ -146,14 +155,14 @@ impl ClusterHealth {
                 progress: &unready.detail,
                 failed_on: node,
             };
-            unready.detail = cause.to_string();
+            unready.detail = cause.into();
         }
     }
 }
 
 /// A fault that the broker has found in itself although the replica works, such as a wrong clock.
-pub fn warning(unready: &Unready) -> Option<Warning<'_>> {
-    match (unready.state, Detail::parse(&unready.detail)) {
+pub fn warning(unready: &Unready) -> Option<&Warning> {
+    match (unready.state, &unready.detail) {
         (ShardState::Ready, Detail::Warning(warning)) => Some(warning),
         _ => None,
     }
@@ -195,7 +204,7 @@ fn unready_replica(
         node,
         leads: is_leader && state != ShardState::Ready,
         state,
-        detail: cause.to_string(),
+        detail: cause.into(),
     };
     (state != ShardState::Ready || warning(&unready).is_some()).then_some(unready)
 }

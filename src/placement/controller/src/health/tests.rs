@@ -2,6 +2,7 @@ use super::broker_state::{AvoidedBy, Suspected};
 use super::shard::Condition::*;
 use super::summary::UnreadyCause;
 use super::*;
+use conventions::detail::Detail;
 
 /// Reports the shard as failing on `leader`, whose id also serves as the leader epoch.
 fn fail(shard: &mut ShardHealth, leader: u32, cause: &str, second: u64) {
@@ -145,11 +146,11 @@ fn causes_have_their_released_texts() {
             "waits for broker 2 to stop",
         ),
         (
-            after_failure(""),
+            after_failure(&Detail::NONE),
             "starting, after it has failed on broker 2",
         ),
         (
-            after_failure("loading"),
+            after_failure(&Detail::parse("loading")),
             "loading, after it has failed on broker 2",
         ),
     ] {

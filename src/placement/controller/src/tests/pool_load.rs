@@ -175,7 +175,7 @@ fn a_worker_whose_programs_fail_does_not_stop_the_balancing() {
                     ShardStatus {
                         leader_epoch: shard.leader_epoch,
                         state,
-                        detail: String::new(),
+                        detail: conventions::detail::Detail::NONE,
                         needs_administrator: false,
                         stopping_ms: 0,
                         restarts: 0,

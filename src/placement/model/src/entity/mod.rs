@@ -31,7 +31,7 @@ pub use policy::{Domain, Policy, PolicyPatch, Strictness, Unclean};
 pub use resource::{Resource, Resources, Unit};
 pub use rules::{GroupMode, GroupOptions, Rules};
 pub use shard::{Handover, InSync, Leader, ReplicaAddress, Role, Shard, Slot};
-pub use suspicion::{LEADERLESS_REMEDY, Suspicion, Symptom, UNREACHABLE_REMEDY};
+pub use suspicion::{Suspicion, Symptom};
 
 use serde::{Deserialize, Serialize};
 use std::fmt;

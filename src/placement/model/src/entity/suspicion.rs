@@ -1,15 +1,8 @@
 //! A broker that sends heartbeats but does not work.
 
-use super::{Millis, NodeId};
+use super::Millis;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-
-/// The way out for a shard that no replica can take from its unreachable leader.
-pub const UNREACHABLE_REMEDY: &str = "fix the unreachable broker; to give up the records that only it has, stop it and \
-     run `placement-ctl shard recover --all --dry-run`";
-/// What to do about shards without a leader.
-pub const LEADERLESS_REMEDY: &str = "start the brokers that are down, with an empty directory if a disk is lost; for shards \
-    that still have no leader, see `placement-ctl shard recover --all --dry-run`";
 
 /// Why a broker gets only what no other broker can take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,30 +51,5 @@ impl Symptom {
                 "it sends heartbeats, but its followers and the center could not reach its address"
             }
         }
-    }
-}
-
-impl Suspicion {
-    /// What an administrator can do about it.
-    pub fn remedy(self, broker: NodeId) -> String {
-        let cause = match self.symptom {
-            Symptom::Slow | Symptom::Lagging => {
-                "its disk, its load and its connections to the other brokers"
-            }
-            Symptom::Failing => "its log",
-            Symptom::Flapping => "it for crashes, pauses and packet loss",
-            Symptom::Isolated => "that the other brokers can replicate from its address",
-            Symptom::Unreachable => "its firewall and its registered address",
-        };
-        if self.symptom == Symptom::Failing {
-            return format!(
-                "check {cause}; then run `placement-ctl broker uncordon {broker}`, or drain the broker"
-            );
-        }
-        let seconds = self.probation / 1_000;
-        format!(
-            "check {cause}, or drain the broker; it is trusted again after {seconds} s without the fault, or after \
-             `placement-ctl broker uncordon {broker}`"
-        )
     }
 }

@@ -1,6 +1,7 @@
 //! What brokers report about their shards, and the Raft leader's summaries of those reports.
 
 use crate::entity::*;
+use conventions::detail::Detail;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use utoipa::ToSchema;
@@ -26,7 +27,7 @@ pub struct ShardStatus {
     pub state: ShardState,
     /// The cause of a failure or the progress of a start, for people. `broker_contract::detail` parses the few texts
     /// that have a meaning for the center.
-    pub detail: String,
+    pub detail: Detail,
     /// Whether only an administrator can end the failure, so that another leader would not help. The old leader in a
     /// handover sets this if its successor may be unable to catch up.
     pub needs_administrator: bool,
@@ -120,7 +121,7 @@ pub struct Unready {
     pub state: ShardState,
     /// The cause or the progress, for people: the broker's [detail](ShardStatus::detail), or what the center
     /// knows better.
-    pub detail: String,
+    pub detail: Detail,
 }
 
 /// What has happened to a cluster's shards under this leader of the center.

@@ -84,9 +84,25 @@ pub enum IntentState {
     Cancelled,
 }
 
+/// What keeps work from proceeding. Its `Display` is the reason. Members exchange an [`Intent`] with both as text.
+pub trait Blocks: std::fmt::Display {
+    /// What an administrator can do about it.
+    fn remedy(&self) -> String;
+}
+
 impl Intent {
-    /// The title of the work that a stopped rolling restart holds back.
-    pub const PAUSED_BALANCING: &str = "balance the jobs";
+    /// The balancing of jobs, while a stopped rolling restart holds it back.
+    pub fn paused_balancing(blocker: impl Blocks) -> Intent {
+        let title = "balance the jobs".to_owned();
+        let mut intent = Intent::new(IntentKind::Rebalance, 0, title, 0);
+        intent.state = IntentState::Progressing;
+        intent.blocked_by(Some(blocker))
+    }
+
+    /// Whether this is [`Intent::paused_balancing`]. Any other blocked rebalancing has a plan, or work that remains.
+    pub fn is_paused_balancing(&self) -> bool {
+        (self.kind, self.id, self.remaining) == (IntentKind::Rebalance, 0, 0)
+    }
 
     /// Work that is progressing, or done if nothing remains.
     pub fn new(kind: IntentKind, id: u64, title: String, remaining: usize) -> Intent {
@@ -115,12 +131,12 @@ impl Intent {
         }
     }
 
-    /// Marks progressing work as blocked, if `blocker` gives a reason and a remedy.
+    /// Marks progressing work as blocked, if there is a `blocker`.
     #[must_use]
-    pub fn blocked_by(mut self, blocker: Option<(String, String)>) -> Intent {
-        if self.state == IntentState::Progressing && blocker.is_some() {
+    pub fn blocked_by(mut self, blocker: Option<impl Blocks>) -> Intent {
+        if let Some(blocker) = blocker.filter(|_| self.state == IntentState::Progressing) {
             self.state = IntentState::Blocked;
-            (self.reason, self.remedy) = blocker.unzip();
+            (self.reason, self.remedy) = (Some(blocker.to_string()), Some(blocker.remedy()));
         }
         self
     }

@@ -1,7 +1,8 @@
 //! The status of repairing rule violations and of relieving full brokers.
 
 use super::IntentContext;
-use super::blockers::{Blocker, SHARDS_MAX, first_of_all, label_remedy, space};
+use super::blockers::{SHARDS_MAX, first_of_all};
+use crate::blocker::{Blocker, NoRelief};
 use crate::checkers::relief::{relief_candidates, relief_kind, relieving_transfer};
 use crate::checkers::rules::repairs_leader;
 use crate::targets::{Obstacle, Targets};
@@ -54,20 +55,11 @@ impl IntentContext<'_> {
             cluster,
             node: shard.leader?.node,
         })?;
-        if let Some(unmet) = options.rules.unmet(&owner.labels) {
-            let reason = format!(
-                "no broker that meets the rule for {} can own shard {name}",
-                unmet.0
-            );
-            return Some((reason, label_remedy(unmet)));
+        let label = options.rules.unmet(&owner.labels).map(Into::into);
+        if label.is_some() || options.is_assignment() {
+            return Some(Blocker::NoOwner { shard: name, label });
         }
-        if options.is_assignment() {
-            let reason = format!("no broker that matches the rules can own shard {name}");
-            let remedy = "change the group's rules, or start or label a broker that matches them";
-            return Some((reason, remedy.to_owned()));
-        }
-        let reason = format!("no in-sync replica in a preferred zone can lead shard {name}");
-        let of_replica = shard.replicas().find_map(|node| {
+        let replica = shard.replicas().find_map(|node| {
             let key = NodeKey { cluster, node };
             let broker = self
                 .state
@@ -78,15 +70,13 @@ impl IntentContext<'_> {
             } else {
                 self.state.leader_constraint(id.group, shard, key)?
             };
-            let fix = self.remedy(broker.id, Obstacle::Constraint(constraint));
-            let fix = fix.unwrap_or(format!("see the log of broker {node}"));
-            Some((
-                format!("{reason}: broker {node} {constraint}"),
-                format!("{fix}, or change the group's rules"),
-            ))
+            let fix = self.fix(broker.id, Obstacle::Constraint(constraint));
+            Some((node, constraint, fix))
         });
-        let remedy = "change the group's rules, or move a replica to a preferred zone with `placement-ctl shard move`";
-        of_replica.or(Some((reason, remedy.to_owned())))
+        Some(Blocker::NoPreferredLeader {
+            shard: name,
+            replica,
+        })
     }
 
     /// One intent for each disk and each memory above the high watermark.
@@ -132,15 +122,7 @@ impl IntentContext<'_> {
             };
             let mut shards = relief_candidates(self.state, key, size, &self.targets).peekable();
             if shards.peek().is_none() {
-                let reason =
-                    format!("broker {node} has no replica left whose move would free space");
-                return Some((
-                    reason,
-                    format!(
-                        "free {} on broker {node}, or raise the watermarks",
-                        space(size)
-                    ),
-                ));
+                return Some(Blocker::NothingToMove { broker: node, size });
             }
             let shards = shards.take(SHARDS_MAX);
             let mut targets = self.targets.clone();
@@ -151,18 +133,15 @@ impl IntentContext<'_> {
         let newest = self.state.operators().rev().find(leaves);
         let last = newest.map_or(since, |operator| operator.created.max(since));
         let interval = self.state.load_settings(self.cluster.id).report_interval_ms;
-        let (reason, remedy) = match excess {
-            Some(_) => (
-                "has not freed the space of the replicas that have left",
-                format!("see the log of broker {node}"),
-            ),
-            None if self.down.contains(node) => ("is down", format!("start broker {node}")),
-            None => (
-                "sends no load reports with its usage",
-                format!("fix the load reports of broker {node}"),
-            ),
+        let cause = match excess {
+            Some(_) => NoRelief::NotFreed,
+            None if self.down.contains(node) => NoRelief::Down,
+            None => NoRelief::NoReports,
         };
         let is_overdue = self.now.saturating_sub(last) > RELIEF_INTERVALS * interval;
-        is_overdue.then(|| (format!("broker {node} {reason}"), remedy))
+        is_overdue.then_some(Blocker::NotRelieved {
+            broker: node,
+            cause,
+        })
     }
 }

@@ -211,12 +211,12 @@ impl Registration<'_> {
         let wait_deadline = self.store.deadline.no_later_than(PROPAGATION_WAIT);
         loop {
             let contacts = self.leader.contacts(cluster).await?;
-            let expired = self.leader.expired_leases(cluster).await?;
+            let unresponsive = self.leader.unresponsive_brokers(cluster).await?;
             let all_applied = self.store.local().read(|state| {
                 let mut others = state.nodes(cluster).filter(|broker| {
                     broker.id != node
                         && broker.liveness == Liveness::Serving
-                        && !expired.is_expired(broker)
+                        && !unresponsive.contains(broker)
                 });
                 others.all(|broker| {
                     (contacts.of(broker))

@@ -1,8 +1,9 @@
 //! Lists and changes brokers, for administrators.
 
-use crate::leader::{ExpiredLeases, Leader};
+use crate::leader::Leader;
 use crate::names::{ClusterName, missing};
 use crate::store::Store;
+use crate::unresponsive::UnresponsiveBrokers;
 use crate::{Result, Versioned};
 use frontend::audit::{audit_change, wording};
 use frontend::error::ServiceError;
@@ -13,13 +14,13 @@ use placement_model::{Command, NodeLoad};
 use rest_types::brokers::BrokerStatus;
 use serde_json::json;
 
-pub(crate) fn broker_status(broker: &Node, expired: &ExpiredLeases) -> BrokerStatus {
-    let is_expired = expired.is_expired(broker);
+pub(crate) fn broker_status(broker: &Node, unresponsive: &UnresponsiveBrokers) -> BrokerStatus {
+    let is_expired = unresponsive.contains(broker);
     match broker.liveness {
         Liveness::Removed => BrokerStatus::Removed,
         Liveness::Registered => BrokerStatus::Registered,
-        Liveness::Fenced if expired.is_replaced(broker) => BrokerStatus::Fenced,
-        Liveness::Serving if expired.is_replaced(broker) => BrokerStatus::Unresponsive,
+        Liveness::Fenced if unresponsive.is_replaced(broker) => BrokerStatus::Fenced,
+        Liveness::Serving if unresponsive.is_replaced(broker) => BrokerStatus::Unresponsive,
         Liveness::Fenced if broker.stopping => BrokerStatus::Stopped,
         Liveness::Fenced => BrokerStatus::Fenced,
         Liveness::Serving if broker.stopping && is_expired => BrokerStatus::Stopped,
@@ -37,9 +38,9 @@ pub struct BrokerInfo<'a> {
     pub counts: NodeLoad,
     pub contact: Option<&'a LastHeartbeat>,
     pub status: BrokerStatus,
-    /// See [`ExpiredLeases::is_expired`].
+    /// See [`UnresponsiveBrokers::contains`].
     pub is_expired: bool,
-    /// See [`ExpiredLeases::is_frozen`].
+    /// See [`UnresponsiveBrokers::is_frozen`].
     pub is_frozen: bool,
 }
 
@@ -112,7 +113,7 @@ impl Brokers<'_> {
     ) -> Result<Versioned<Vec<T>>> {
         let cluster = self.store.cluster(cluster).await?;
         let contacts = self.leader.contacts(cluster).await?;
-        let expired = self.leader.expired_leases(cluster).await?;
+        let unresponsive = self.leader.unresponsive_brokers(cluster).await?;
         self.store.local().read(|state| {
             let brokers = state.nodes(cluster);
             let brokers = brokers.filter(|broker| only.is_none_or(|id| id == broker.id));
@@ -123,9 +124,9 @@ impl Brokers<'_> {
                     identity: state.node_identity(NodeKey { cluster, node }),
                     counts: state.node_load(NodeKey { cluster, node }),
                     contact: contacts.of(broker),
-                    status: broker_status(broker, &expired),
-                    is_expired: expired.is_expired(broker),
-                    is_frozen: expired.is_frozen(broker),
+                    status: broker_status(broker, &unresponsive),
+                    is_expired: unresponsive.contains(broker),
+                    is_frozen: unresponsive.is_frozen(broker),
                 })
             });
             match (views.collect::<Vec<_>>(), only) {

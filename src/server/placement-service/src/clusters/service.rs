@@ -158,12 +158,12 @@ impl Clusters<'_> {
 
     /// Counts a cluster's shards by availability, which depends on the brokers' leases.
     pub(crate) async fn count_shards(self, cluster: ClusterId) -> Result<ShardCounts> {
-        let expired = self.leader.expired_leases(cluster).await?;
+        let unresponsive = self.leader.unresponsive_brokers(cluster).await?;
         let (local, scan) = (self.store.local(), Scan::new(cluster, None, None));
         Ok(count_shards(
             local,
             scan,
-            &local.read(|state| expired.down(state)),
+            &local.read(|state| unresponsive.down(state)),
         ))
     }
 

@@ -86,8 +86,8 @@ calls! {
         = leader.renew_leases(beats).await?;
     contacts: Contacts(cluster: ClusterId) -> Contacts(contacts: Vec<LastHeartbeat>)
         = core.contacts(*cluster)?, or Vec::new();
-    expired_leases: ExpiredLeases(cluster: ClusterId) -> ExpiredLeases(expired: Vec<ExpiredLease>)
-        = core.expired_leases(*cluster)?, or Vec::new();
+    unresponsive_brokers: ExpiredLeases(cluster: ClusterId) -> ExpiredLeases(unresponsive: Vec<ExpiredLease>)
+        = core.unresponsive_brokers(*cluster)?, or Vec::new();
     crash: Crash(sign: CrashSign) -> Reported
         = core.record_crash_sign(sign).map(|()| leader.has_news.notify_one())?;
     /// What a rolling restart awaits of a broker, for an operator to read.

@@ -9,7 +9,7 @@ use controller::Host;
 use controller::liveness::ProbeOutcome;
 use futures::future::BoxFuture;
 use placement_model::entity::{ClusterId, Millis, NodeKey, Symptom};
-use placement_model::{Command, CrashEvidence, Recovery, Session, State};
+use placement_model::{Command, Recovery, Session, State};
 use state_machine::machine::{self, Reply};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -233,7 +233,7 @@ impl Controller {
                 shard.number
             ),
             (Command::SetConfig(change), _)
-                if let Some((key, evidence)) = CrashEvidence::recorded_by(change) =>
+                if let Some((key, evidence)) = change.recorded_crash() =>
             {
                 let is_false_sign = !evidence.is_unresponsive();
                 (self.counters.false_signs).fetch_add(is_false_sign.into(), Relaxed);

@@ -1,16 +1,17 @@
 //! The status of long-running work: the scheduler's intents and the registry's rolling restart.
 
+use super::blocker::Blocker;
 use super::caveats::{drain_caveat, left_out};
 use super::problems::describe;
 use crate::Result;
 use crate::controller::calls;
-use crate::leader::ExpiredLeases;
 use crate::load::service::Load;
 use crate::names::shard_name;
 use crate::store::Store;
 use crate::topics::redis_groups::removal_caveat;
+use crate::unresponsive::UnresponsiveBrokers;
 use placement_model::Session;
-use placement_model::entity::{ClusterId, Liveness, Millis, NodeId, NodeKey, ShardId};
+use placement_model::entity::{ClusterId, Liveness, Millis, NodeKey, ShardId};
 use placement_model::unlogged::health::{Readiness, ShardState, Unready};
 use placement_model::unlogged::intents::{Intent, IntentKind, IntentState};
 use registry::entity::{Entry, Key, Restart, RestartState};
@@ -26,10 +27,10 @@ const RETURN_GRACE: Millis = 60_000;
 pub(crate) async fn of(
     load: Load<'_>,
     cluster: ClusterId,
-    expired: &ExpiredLeases,
+    unresponsive: &UnresponsiveBrokers,
 ) -> Result<Vec<Intent>> {
     let newest = newest_restart(load.store, cluster);
-    let mut intents = statuses(load, cluster, expired, newest.clone()).await?;
+    let mut intents = statuses(load, cluster, unresponsive, newest.clone()).await?;
     load.store.local().read(|state| {
         for intent in &mut intents {
             let caveat = match (intent.kind, intent.node, &newest) {
@@ -66,7 +67,7 @@ pub(crate) fn newest_restart(store: Store<'_>, cluster: ClusterId) -> Option<(u6
 async fn statuses(
     load: Load<'_>,
     cluster: ClusterId,
-    expired: &ExpiredLeases,
+    unresponsive: &UnresponsiveBrokers,
     newest: Option<(u64, Restart)>,
 ) -> Result<Vec<Intent>> {
     let store = load.store;
@@ -94,7 +95,7 @@ async fn statuses(
             scheduler::intents(
                 state,
                 cluster,
-                &expired.down(state),
+                &unresponsive.down(state),
                 &Figures::Unmeasured,
                 &Default::default(),
                 now,
@@ -103,7 +104,7 @@ async fn statuses(
         let mut intents = of_leader.unwrap_or_else(by_counts);
         let restart = newest.map(|(id, restart)| {
             let blocker = restart_blocker(state, cluster, &restart, &intents, now)
-                .or_else(|| next_blocker(state, cluster, &restart, expired));
+                .or_else(|| next_blocker(state, cluster, &restart, unresponsive));
             rolling_restart(id, restart).blocked_by(blocker)
         });
         intents.extend(restart);
@@ -159,16 +160,9 @@ fn add_readiness(state: &placement_model::State, intent: &mut Intent, readiness:
     let leaderless = handed_over
         .iter()
         .find(|id| state.shard(**id).is_some_and(|it| it.leader.is_none()));
-    let leaderless = leaderless.map(|id| {
-        let first_step = if waits_for_room(id) {
-            "add a worker, raise the workers' caps"
-        } else {
-            "start the brokers that are down"
-        };
-        (
-            format!("{} has no leader", shard_name(state, *id)),
-            format!("{first_step}, or put this broker back into service"),
-        )
+    let leaderless = leaderless.map(|id| Blocker::Leaderless {
+        shard: shard_name(state, *id),
+        waits_for_room: waits_for_room(id),
     });
     let mut awaited: Vec<&Unready> = handed_over
         .iter()
@@ -202,28 +196,15 @@ fn add_readiness(state: &placement_model::State, intent: &mut Intent, readiness:
     let failing = awaited
         .into_iter()
         .find(|it| it.state == ShardState::Failing);
-    let otherwise = restarted.map_or(
-        "",
-        |_| ", or stop the restart and start it with --force, which checks nothing",
-    );
-    let blocker = failing.map(|it| {
-        (
-            describe(state, it),
-            format!("see the log of broker {}{otherwise}", it.node),
-        )
+    let blocker = failing.map(|report| Blocker::Failing {
+        report: describe(state, report),
+        broker: report.node,
+        is_restart: restarted.is_some(),
     });
     let failed = restarted
         .zip(readiness.runs.failed_restart.clone())
-        .map(|(node, reason)| (reason, rollback(node)));
+        .map(|(broker, reason)| Blocker::NewVersionFails { broker, reason });
     *intent = intent.clone().blocked_by(leaderless.or(failed).or(blocker));
-}
-
-fn rollback(node: NodeId) -> String {
-    format!(
-        "install the previous version, and restart broker {node} or, if each job has its own process, run \
-         `placement-ctl broker uncordon {node}`; the restart goes on once the shards have lasted. To roll out a fix \
-         instead, run `placement-ctl restart stop` and start again"
-    )
 }
 
 /// The center's own reasons are replicated state, whose wording cannot change.
@@ -259,13 +240,13 @@ fn rolling_restart(id: u64, restart: Restart) -> Intent {
     }
 }
 
-/// Why the next broker cannot be stopped although the current one has caught up, and the remedy.
+/// Why the next broker cannot be stopped although the current one has caught up.
 fn next_blocker(
     state: &placement_model::State,
     cluster: ClusterId,
     restart: &Restart,
-    expired: &ExpiredLeases,
-) -> Option<(String, String)> {
+    unresponsive: &UnresponsiveBrokers,
+) -> Option<Blocker> {
     let is_back = restart.turn().is_none_or(|(node, epoch)| {
         let key = NodeKey { cluster, node };
         let counts = state.node_load(key);
@@ -278,44 +259,33 @@ fn next_blocker(
         .waiting
         .first()
         .filter(|_| is_back && restart.is_active() && !restart.is_forced())?;
-    scheduler::restart_blocker(state, NodeKey { cluster, node }, &expired.down(state))
+    scheduler::restart_blocker(state, NodeKey { cluster, node }, &unresponsive.down(state))
+        .map(Blocker::NextBroker)
 }
 
-/// Why the current broker's restart is blocked, and the remedy.
+/// Why the current broker's restart is blocked.
 fn restart_blocker(
     state: &placement_model::State,
     cluster: ClusterId,
     restart: &Restart,
     others: &[Intent],
     now: Millis,
-) -> Option<(String, String)> {
+) -> Option<Blocker> {
     let RestartState::Running { node, epoch, since } = restart.state else {
         return None;
     };
     let elapsed = now.saturating_sub(since);
     let known = state.node(NodeKey { cluster, node });
     match known.filter(|it| it.liveness == Liveness::Serving && !it.stopping) {
-        Some(known) if known.epoch == epoch => (elapsed >= SHUTDOWN_GRACE).then(|| {
-            let reason = format!("broker {node} has not begun to shut down");
-            let remedy = "see its log, or restart it by hand; a broker has to watch for its turn \
-                 (docs/reference/coordination.md)";
-            (reason, remedy.to_owned())
-        }),
+        Some(known) if known.epoch == epoch => {
+            (elapsed >= SHUTDOWN_GRACE).then_some(Blocker::NotStopping(node))
+        }
         None if scheduler::replacement_worker(state, NodeKey { cluster, node }, since)
             .is_some() =>
         {
             None
         }
-        None => (elapsed >= RETURN_GRACE).then(|| {
-            let reason = format!("broker {node} is not back");
-            (
-                reason,
-                format!(
-                    "start broker {node}, and have a supervisor restart brokers that exit; if it \
-                     runs, see its log; if it has left for good, stop the restart and start another"
-                ),
-            )
-        }),
+        None => (elapsed >= RETURN_GRACE).then_some(Blocker::NotBack(node)),
         Some(_) if restart.is_forced() => None,
         // The next broker waits until every shard has all of its replicas in sync.
         Some(_) => others.iter().find_map(|other| {
@@ -326,12 +296,8 @@ fn restart_blocker(
                     known.is_some_and(|it| it.liveness != Liveness::Serving)
                 }),
             };
-            let reason = other
-                .reason
-                .as_ref()
-                .filter(|_| other.state == IntentState::Blocked)?;
-            let reason = format!("not every shard is fully replicated: {reason}");
-            lacks_replicas.then_some(reason).zip(other.remedy.clone())
+            (lacks_replicas && other.state == IntentState::Blocked)
+                .then(|| Blocker::NotReplicated(Box::new(other.clone())))
         }),
     }
 }

@@ -4,7 +4,8 @@ use placement_model::entity::{Node, NodeId};
 use rest_types::brokers::BrokerStatus;
 
 use crate::brokers::service::broker_status;
-use crate::leader::{Contacts, ExpiredLeases};
+use crate::leader::Contacts;
+use crate::unresponsive::UnresponsiveBrokers;
 
 /// Brokers that do not serve, by cause.
 #[derive(Debug, Default)]
@@ -21,13 +22,13 @@ pub(super) struct Outages {
 impl Outages {
     pub(super) fn of<'a>(
         nodes: impl Iterator<Item = &'a Node>,
-        expired: &ExpiredLeases,
+        unresponsive: &UnresponsiveBrokers,
         contacts: &Contacts,
     ) -> Outages {
         let mut outages = Outages::default();
         // Hidden brokers never serve, and ephemeral workers are not expected back.
         for node in nodes.filter(|node| !node.run.hidden && !node.is_ephemeral) {
-            match broker_status(node, expired) {
+            match broker_status(node, unresponsive) {
                 BrokerStatus::Serving | BrokerStatus::Draining => {
                     outages
                         .unheard
@@ -42,7 +43,7 @@ impl Outages {
             outages.not_serving.push(node.id);
             outages
                 .frozen
-                .extend(expired.is_frozen(node).then_some(node.id));
+                .extend(unresponsive.is_frozen(node).then_some(node.id));
         }
         outages
     }

@@ -2,6 +2,7 @@
 
 use super::outages::Outages;
 use crate::names::shard_name;
+use conventions::detail::Detail;
 use conventions::labels::{FAILSAFE_LABEL, SERVES_WITHOUT_CENTER};
 use placement_model::entity::{ClusterId, GroupId, Liveness, Node, NodeId, NodeKey, ShardId};
 use placement_model::unlogged::health::{Readiness, ShardCounts, ShardState, Unready};
@@ -71,7 +72,7 @@ pub(crate) fn find(
                 },
             ),
             if has_unreachable && outages.not_serving.is_empty() {
-                placement_model::entity::UNREACHABLE_REMEDY
+                scheduler::UNREACHABLE_REMEDY
             } else if may_lead_unseen {
                 "check the network to the brokers, since a leader in failsafe mode may still serve without the \
                  center; then start those that are down. Its successor waits for all replicas but one: give up those \
@@ -79,7 +80,7 @@ pub(crate) fn find(
             } else if may_serve_on {
                 CHECK_NETWORK
             } else {
-                placement_model::entity::LEADERLESS_REMEDY
+                scheduler::LEADERLESS_REMEDY
             },
         ),
         (
@@ -228,7 +229,11 @@ pub(crate) fn of_suspects(state: &State, cluster: ClusterId) -> Vec<Problem> {
         .take(NAMED_MAX)
         .map(|(broker, suspicion)| {
             let message = format!("broker {broker} is suspect: {}", suspicion.symptom.reason());
-            warning("suspect", message, &suspicion.remedy(broker))
+            warning(
+                "suspect",
+                message,
+                &scheduler::Suspect { broker, suspicion }.remedy(),
+            )
         });
     problems.collect()
 }
@@ -371,7 +376,7 @@ pub(crate) fn describe(
     } else {
         "starting"
     };
-    let separator = if detail.is_empty() { "" } else { ": " };
+    let separator = if *detail == Detail::NONE { "" } else { ": " };
     format!(
         "{} is {state} on broker {node}{separator}{detail}",
         shard_name(placement, *shard)
@@ -383,7 +388,7 @@ fn blocked(intent: &Intent) -> Option<Problem> {
     // that pause balancing.
     if intent.state != IntentState::Blocked
         || intent.kind == IntentKind::Repair
-        || intent.title == Intent::PAUSED_BALANCING
+        || intent.is_paused_balancing()
     {
         return None;
     }

@@ -4,7 +4,7 @@ use super::problems::{NAMED_MAX, warning};
 use crate::topics::ignored_settings;
 use crate::topics::lost_groups::{self, LostGroups};
 use crate::topics::redis_groups;
-use conventions::detail::{Direction, Warning};
+use conventions::detail::{Direction, Finding, Warning};
 use placement_model::entity::{ClusterId, NodeId, NodeKey};
 use placement_model::unlogged::health::Readiness;
 use placement_model::{State, counted};
@@ -33,7 +33,7 @@ pub(crate) fn problems(state: &State, cluster: ClusterId, readiness: &Readiness)
             warning(
                 BROKER_WARNING,
                 message,
-                reported.remedy.unwrap_or("see the broker's log"),
+                reported.remedy.as_deref().unwrap_or("see the broker's log"),
             )
         });
     let lost = LostGroups::of(state, cluster, readiness).missing;
@@ -70,13 +70,13 @@ pub(crate) fn notes(state: &State, cluster: ClusterId, readiness: &Readiness) ->
 /// Blames the center's clock if most brokers, and at least two, differ from it in the same `direction`. Their warnings
 /// are then taken out of `warnings`.
 fn outvoted_clock(
-    warnings: &mut Vec<(NodeId, Warning<'_>)>,
+    warnings: &mut Vec<(NodeId, &Warning)>,
     voters: &[NodeId],
     direction: Direction,
 ) -> Option<Problem> {
-    let difference = |reported: &Warning<'_>| {
-        let skew = reported.skew().filter(|skew| skew.direction == direction)?;
-        Some(skew.difference.to_owned())
+    let difference = |reported: &Warning| match &reported.finding {
+        Finding::Clock(skew) if skew.direction == direction => Some(skew.difference.clone()),
+        _ => None,
     };
     let differs = |node: &&NodeId| {
         warnings

@@ -93,8 +93,8 @@ impl<'a> Health<'a> {
     pub async fn intents(self, cluster: &ClusterName) -> Result<Vec<Intent>> {
         require_leader()?;
         let cluster = self.store.cluster(cluster).await?;
-        let expired = self.leader.expired_leases(cluster).await?;
-        let mut intents = intents::of(self.load, cluster, &expired).await?;
+        let unresponsive = self.leader.unresponsive_brokers(cluster).await?;
+        let mut intents = intents::of(self.load, cluster, &unresponsive).await?;
         self.store
             .local()
             .read(|state| remedies::of_intents(state, cluster, &mut intents));
@@ -119,7 +119,7 @@ impl<'a> Health<'a> {
     async fn scan(self, cluster: &ClusterName) -> Result<Report> {
         require_leader()?;
         let cluster = self.store.cluster(cluster).await?;
-        let expired = self.leader.expired_leases(cluster).await?;
+        let unresponsive = self.leader.unresponsive_brokers(cluster).await?;
         let readiness = self.leader.readiness(cluster, true).await?;
         let contacts = self.leader.contacts(cluster).await?;
         let mut scan = Scan::new(cluster, None, None);
@@ -129,10 +129,10 @@ impl<'a> Health<'a> {
         let mut broken_spreads = BTreeMap::new();
         let placement = self.store.local();
         let (mut forecast, down, outages) = placement.read(|state| {
-            let outages = Outages::of(state.nodes(cluster), &expired, &contacts);
+            let outages = Outages::of(state.nodes(cluster), &unresponsive, &contacts);
             (
                 LossForecast::new(state, cluster),
-                expired
+                unresponsive
                     .down(state)
                     .with(controller::health::unready_shards(&readiness)),
                 outages,
@@ -158,7 +158,7 @@ impl<'a> Health<'a> {
             // Lets other tasks run, and ends the scan if the client has disconnected.
             tokio::task::yield_now().await;
         }
-        let mut intents = intents::of(self.load, cluster, &expired).await?;
+        let mut intents = intents::of(self.load, cluster, &unresponsive).await?;
         intents.retain(|intent| {
             matches!(
                 intent.state,

@@ -5,13 +5,13 @@ use crate::leader::Leader;
 use crate::names::{ClusterName, SessionName, ShardName, find_group, missing};
 use crate::store::Store;
 use crate::{Result, Versioned};
+use conventions::refusal::STILL_HELD;
 use frontend::audit::audit_change;
 use frontend::error::{Outcome, ServiceError};
 use futures::future::try_join_all;
 use placement_model::entity::{GroupId, Lineage, Phase, Reshard, ShardId};
 use placement_model::unlogged::requests::Resharding;
 use placement_model::{Command, Missing, Rejection, SealReport, Session, State, counted};
-use rest_types::elastic::STILL_HELD;
 use scheduler::Preparation;
 use std::time::Duration;
 

@@ -1,10 +1,11 @@
 //! Reads and explains shards, accepts their leaders' reports and transfers their leadership.
 
 use super::problems::{ProblemChecker, ShardProblem};
-use crate::leader::{ExpiredLeases, Leader};
+use crate::leader::Leader;
 use crate::load::service::Load;
 use crate::names::{ClusterName, SessionName, ShardName, find_group};
 use crate::store::Store;
+use crate::unresponsive::UnresponsiveBrokers;
 use crate::{Page, Result, Versioned};
 use frontend::audit::audit_change;
 use frontend::error::ServiceError;
@@ -96,20 +97,20 @@ impl Shards<'_> {
     ) -> Result<Versioned<Page<T>>> {
         let range = |state: &State, cluster| Ok((cluster, selection.range(state, cluster)?));
         let ((cluster, (group, after)), revision) = self.store.read_cluster(cluster, range).await?;
-        let (expired, readiness) = match selection.problem {
+        let (unresponsive, readiness) = match selection.problem {
             None | Some(ShardProblem::Unhealthy) => (
-                ExpiredLeases::new(self.leader.controller, cluster, []),
+                UnresponsiveBrokers::new(self.leader.controller, cluster, []),
                 Readiness::default(),
             ),
             Some(_) => (
-                self.leader.expired_leases(cluster).await?,
+                self.leader.unresponsive_brokers(cluster).await?,
                 self.leader.readiness(cluster, true).await?,
             ),
         };
         let down = self
             .store
             .local()
-            .read(|state| expired.down(state))
+            .read(|state| unresponsive.down(state))
             .with(controller::health::unready_shards(&readiness));
         let (mut scan, mut shards) = (Scan::new(cluster, group, after), Vec::new());
         let mut step = |state: &State| {

@@ -285,10 +285,10 @@ impl<'a> Groups<'a> {
     /// Returns a function that counts the shards of a cluster's group by availability.
     pub async fn counter(self, cluster: &ClusterName) -> Result<impl Fn(GroupId) -> ShardCounts> {
         let (cluster, local) = (self.store.cluster(cluster).await?, self.store.local());
-        let expired = self.leader.expired_leases(cluster).await?;
+        let unresponsive = self.leader.unresponsive_brokers(cluster).await?;
         let readiness = self.leader.readiness(cluster, true).await?;
         let down = local
-            .read(|state| expired.down(state))
+            .read(|state| unresponsive.down(state))
             .with(controller::health::unready_shards(&readiness));
         Ok(move |group| count_shards(local, Scan::new(cluster, Some(group), None), &down))
     }

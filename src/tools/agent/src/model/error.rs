@@ -1,17 +1,9 @@
 //! The two ways in which serving ends: the agent exits, or it registers anew.
 
+use conventions::refusal::Refusal;
 use placement_client::Code;
 use std::io;
 use std::path::{Path, PathBuf};
-
-/// Marks the invalid arguments that a new user, a restore of the center or a late mount makes valid.
-const CURABLE: [&str; 5] = [
-    "authentication failed",
-    "auth store",
-    "this center",
-    "data directory",
-    "data belongs to",
-];
 
 /// Ends the agent.
 #[derive(Debug, thiserror::Error)]
@@ -51,9 +43,10 @@ impl Error {
     /// Explains a refused registration in terms of the configuration.
     pub fn registration(error: placement_client::Error) -> Error {
         // Like etcd, the center reports a missing login as an invalid argument.
-        let text = error.to_string();
-        let lacks_login = text.ends_with("user name is empty");
-        let may_pass = CURABLE.iter().any(|phrase| text.contains(phrase));
+        let refusal = Refusal::of(&error.to_string());
+        let lacks_login = refusal == Some(Refusal::LoginMissing);
+        // A new user, a restore of the center or a late mount makes these requests valid.
+        let may_pass = matches!(refusal, Some(Refusal::LoginFailed | Refusal::OtherIdentity));
         match error.code() {
             Some(Code::Unimplemented) => Error::NotACenter,
             Some(Code::PermissionDenied) => Error::Access(error),

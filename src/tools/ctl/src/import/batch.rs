@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use conventions::refusal::Refusal;
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::{
@@ -266,16 +267,18 @@ impl Import {
 
 /// Whether the center rejected a transaction for its size or number of operations.
 fn is_too_large(error: &Error) -> bool {
-    let texts = ["too large", "larger than max", "too many operations"];
-    matches!(error, Error::Refused { message, .. } if texts.iter().any(|text| message.contains(text)))
+    matches!(
+        error.refusal(),
+        Some(Refusal::MessageTooLarge | Refusal::RequestTooLarge)
+    )
 }
 
 /// Whether a retry may succeed.
 fn is_transient(error: &Error) -> bool {
     match error {
         Error::Timeout { .. } | Error::Unreachable { .. } => true,
-        Error::Refused { code, message, .. } => {
-            let is_full = message.contains("space exceeded");
+        Error::Refused { code, .. } => {
+            let is_full = error.refusal() == Some(Refusal::NoSpace);
             matches!(
                 code,
                 Code::Unavailable | Code::ResourceExhausted | Code::DeadlineExceeded

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use conventions::refusal::Refusal;
 use protocol::etcdserverpb::{PutRequest, RangeRequest};
 use protocol::mvccpb::KeyValue;
 
@@ -22,9 +23,6 @@ const KEYS_MAX: i64 = 2000;
 /// Target page size in bytes.
 const PAGE_BYTES: usize = 4 << 20;
 
-/// etcd's error text for a compacted revision.
-const COMPACTED: &str = "required revision has been compacted";
-
 impl Import {
     /// Copies everything as of the newest revision.
     pub(super) async fn copy(&mut self) -> Result<StageResult, Error> {
@@ -39,7 +37,7 @@ impl Import {
         let (mut done, mut leased) = (0, Vec::new());
         loop {
             let page = match range(&self.source, next.clone()).await {
-                Err(Error::Refused { message, .. }) if message.contains(COMPACTED) => {
+                Err(error) if error.refusal() == Some(Refusal::Compacted) => {
                     return Ok(StageResult::Recopy("etcd was compacted during the copy"));
                 }
                 page => page?,

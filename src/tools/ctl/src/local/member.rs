@@ -89,6 +89,33 @@ pub struct Row {
     pub pid: Option<i32>,
 }
 
+/// Precedes the addresses in the line with which a server announces that it serves.
+const SERVING: &str = " serving: ";
+
+/// How far a member's start has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Progress {
+    /// The member has announced nothing yet.
+    Starting,
+    /// The member has announced its addresses.
+    Serving,
+    /// The center has removed the member.
+    Removed,
+}
+
+impl Progress {
+    /// Reads what a server has printed, which may be one of any version.
+    pub fn of(printed: &str) -> Progress {
+        if printed.contains("was removed from the cluster") {
+            Progress::Removed
+        } else if printed.contains(SERVING) {
+            Progress::Serving
+        } else {
+            Progress::Starting
+        }
+    }
+}
+
 impl Member {
     /// The member with this id under `directory`.
     pub fn new(id: u64, directory: &Path) -> Result<Member, Error> {
@@ -109,7 +136,7 @@ impl Member {
         let printed = self.printed();
         let announced = |label: &str| {
             printed
-                .split_once(" serving: ")?
+                .split_once(SERVING)?
                 .1
                 .split_once(label)?
                 .1

@@ -6,10 +6,11 @@ use crate::api_paths::segment;
 use crate::error::Error;
 use crate::output::{notify, printable};
 use clap::{Args, Subcommand};
+use conventions::refusal::{Refusal, STILL_HELD};
 use host::quantity::Unit;
 use placement_model::scaling::{MAX_SHARDS, MERGE_AFTER, MIN_SHARDS, TARGET_RATE};
 use placement_model::unlogged::requests::Resharding;
-use rest_types::elastic::{RangeView, Resharded, STILL_HELD, ShardPhase};
+use rest_types::elastic::{RangeView, Resharded, ShardPhase};
 use rest_types::groups::GroupView;
 use rest_types::shards::ShardView;
 use std::collections::BTreeMap;
@@ -139,14 +140,15 @@ async fn delete(api: &ClusterApi<'_>, shard: &ShardName) -> Result<(), Error> {
     let path = format!("{}{}", api.path, names::path(shard, ""));
     let mut deleted = api.client.delete(&path);
     for attempt in 0..POLLS_MAX {
-        let Err(Error::Http { message, .. }) = &deleted else {
+        let Err(error @ Error::Http { message, .. }) = &deleted else {
             break;
         };
-        let Some((_, cause)) = message.split_once(STILL_HELD) else {
+        if error.refusal() != Some(Refusal::StillHeld) {
             break;
-        };
+        }
         if attempt == 0 {
-            notify(&printable(&format!("waiting, because {STILL_HELD}{cause}")));
+            let cause = &message[message.find(STILL_HELD).unwrap_or(0)..];
+            notify(&printable(&format!("waiting, because {cause}")));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
         deleted = api.client.delete(&path);

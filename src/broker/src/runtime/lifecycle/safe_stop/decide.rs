@@ -1,10 +1,9 @@
 //! Decides whether a broker that has been asked to stop may go. The decision does no I/O.
-//!
-//! The rule is that of the center's rolling restart: a shard needs a broker if too few other in-sync replicas stay.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use conventions::stop::missing_replica;
 use placement_client::cluster::{
     Group, IsrMember, Layout, Node, NodeState, Shard, is_assignment_group,
 };
@@ -154,8 +153,8 @@ impl Waiter {
         if facts.failing.contains(&(group.id, number)) && !others().any(may_work) {
             return None;
         }
-        if staying().count() < min_isr {
-            return others().find_map(absence);
+        if let Some(cause) = missing_replica(min_isr, others().map(absence)) {
+            return Some(cause);
         }
         let lacks_successor = facts.machine_groups.contains(&group.id)
             && staying().all(|node| announced.rebuilding.contains(&node));

@@ -215,7 +215,7 @@ impl Fleet {
                         leader_epoch: shard.leader_epoch,
                         state: state(*id, node).0,
                         restarts: state(*id, node).1,
-                        detail: String::new(),
+                        detail: conventions::detail::Detail::NONE,
                         needs_administrator: false,
                         stopping_ms: 0,
                     },

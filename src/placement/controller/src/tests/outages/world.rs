@@ -145,7 +145,7 @@ impl World {
 
     /// The brokers that health reports as down.
     pub(super) fn down(&self) -> DownNodes {
-        let expired = self.core.expired_leases(CLUSTER).expect("it leads");
+        let expired = self.core.unresponsive_brokers(CLUSTER).expect("it leads");
         DownNodes::of(self.state(), CLUSTER, |broker| {
             expired
                 .iter()

@@ -4,7 +4,7 @@ use super::RegistryController;
 use controller::Phase;
 use placement_model::Session;
 use placement_model::entity::{Liveness, NodeKey};
-use placement_service::leader::ExpiredLeases;
+use placement_service::unresponsive::UnresponsiveBrokers;
 use registry::Command;
 use registry::entity::{ClusterId, Restart, RestartState};
 
@@ -51,8 +51,11 @@ impl RegistryController {
                 _ => return None,
             }
         }
-        let expired =
-            ExpiredLeases::new(&self.brokers, cluster, core.expired_leases(cluster).ok()?);
+        let unresponsive = UnresponsiveBrokers::new(
+            &self.brokers,
+            cluster,
+            core.unresponsive_brokers(cluster).ok()?,
+        );
         let command = self.placement.read(|state| {
             let command = match restart.state {
                 RestartState::Running { node, .. } if state.node(key(node)).is_none() => {
@@ -83,7 +86,7 @@ impl RegistryController {
                 cluster,
                 (returned, next),
                 restart.is_forced(),
-                &expired.down(state),
+                &unresponsive.down(state),
             )
             .then_some(command)
         })?;

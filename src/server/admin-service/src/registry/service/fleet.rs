@@ -149,15 +149,19 @@ impl Fleet<'_> {
 
     /// Why a broker, by default the first that serves, must not be stopped now.
     async fn blocker(&self, cluster: ClusterId, broker: Option<NodeId>) -> Result<Option<String>> {
-        let expired = self.registry.leader.expired_leases(cluster).await?;
+        let unresponsive = self.registry.leader.unresponsive_brokers(cluster).await?;
         Ok(self.registry.store.raft.published.placement.read(|state| {
             let mut serving = state
                 .nodes(cluster)
                 .filter(|known| known.liveness == Liveness::Serving);
             let node = broker.or_else(|| Some(serving.next()?.id))?;
             Some(
-                scheduler::restart_blocker(state, NodeKey { cluster, node }, &expired.down(state))?
-                    .0,
+                scheduler::restart_blocker(
+                    state,
+                    NodeKey { cluster, node },
+                    &unresponsive.down(state),
+                )?
+                .to_string(),
             )
         }))
     }

@@ -3,6 +3,7 @@
 use crate::grpc::translate;
 use crate::{Result, Services};
 use config::check_reachable;
+use conventions::detail::Detail;
 use frontend::error::ServiceError;
 use placement_model::NewAddress;
 use placement_model::entity::{NodeId, ShardId};
@@ -148,7 +149,7 @@ fn status_from(status: v1::ShardStatus) -> Result<(ShardId, ShardStatus)> {
     let converted = ShardStatus {
         leader_epoch: status.leader_epoch,
         state,
-        detail: status.detail,
+        detail: Detail::parse(&status.detail),
         needs_administrator: status.needs_administrator,
         stopping_ms: status.stopping_ms,
         restarts: 0,

@@ -308,6 +308,17 @@ enums! {
     }
 }
 
+/// Members exchange a detail as the text that the broker has reported.
+impl super::Encodable for conventions::detail::Detail {
+    fn write(&self, output: &mut super::Writer) {
+        self.to_string().write(output);
+    }
+
+    fn read(input: &mut super::Reader<'_>) -> super::Decoded<Self> {
+        Ok(Self::parse(&String::read(input)?))
+    }
+}
+
 /// Like `Leader { node, epoch }` in `structs!`, which cannot borrow the fields of a packed struct.
 impl super::Encodable for Leader {
     fn write(&self, output: &mut super::Writer) {

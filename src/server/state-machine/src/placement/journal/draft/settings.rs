@@ -22,7 +22,7 @@ fn setting_change(name: &str, value: Option<&str>) -> String {
 
 pub(super) fn draft_of(change: &ConfigChange) -> Draft {
     let cluster = change.scope.cluster;
-    if let Some((key, evidence)) = CrashEvidence::recorded_by(change) {
+    if let Some((key, evidence)) = change.recorded_crash() {
         let text = format!("broker {} {}", key.node, evidence.describe());
         let kind = match evidence {
             CrashEvidence::Refused => "crashed",

@@ -1,0 +1,81 @@
+//! What health, the APIs and the metrics take from the Raft leader's verdicts on brokers.
+
+use std::collections::BTreeSet;
+
+use controller::Host;
+use placement_model::State;
+use placement_model::entity::{ClusterId, Liveness, Node, NodeEpoch, NodeId, NodeKey};
+use placement_model::unlogged::liveness::ExpiredLease;
+use placement_model::unlogged::settings::Freeze;
+use scheduler::DownNodes;
+
+use crate::controller::Controller;
+
+/// The brokers of one cluster that the [verdict](scheduler::Verdict::is_unresponsive) of the Raft leader calls
+/// unresponsive.
+#[derive(Debug)]
+pub struct UnresponsiveBrokers {
+    cluster: ClusterId,
+    unresponsive: BTreeSet<(NodeId, NodeEpoch)>,
+    freeze: Freeze,
+    /// See [`scheduler::frozen_brokers`].
+    frozen: Vec<NodeId>,
+    /// The brokers that are stopping only because a new process is to replace their crashed one.
+    replaced: Vec<NodeId>,
+}
+
+impl UnresponsiveBrokers {
+    /// Reads the placement state, which must not be locked.
+    pub fn new(
+        controller: &Controller,
+        cluster: ClusterId,
+        leases: impl IntoIterator<Item = ExpiredLease>,
+    ) -> UnresponsiveBrokers {
+        let entry = |ExpiredLease { session, .. }| (session.node.node, session.epoch);
+        let unresponsive = leases.into_iter().map(entry).collect();
+        let host = &controller.core.host;
+        let freeze = controller.core.settings.freeze;
+        let frozen = host
+            .read(|state| scheduler::frozen_brokers(freeze, state, cluster, host.log_time_ms()));
+        let replaced = host.read(|state| {
+            let stopping = state
+                .nodes(cluster)
+                .filter(|broker| broker.stopping)
+                .map(|broker| broker.id);
+            stopping
+                .filter(|&node| state.is_being_replaced(NodeKey { cluster, node }))
+                .collect()
+        });
+        UnresponsiveBrokers {
+            cluster,
+            unresponsive,
+            freeze,
+            frozen,
+            replaced,
+        }
+    }
+
+    /// Whether a broker is unresponsive, and not fenced yet.
+    pub fn contains(&self, broker: &Node) -> bool {
+        broker.liveness == Liveness::Serving
+            && self.unresponsive.contains(&(broker.id, broker.epoch))
+    }
+
+    /// Whether a broker that is marked as stopping has crashed, and so has not stopped in order.
+    pub fn is_replaced(&self, broker: &Node) -> bool {
+        self.replaced.contains(&broker.id)
+    }
+
+    /// Whether the broker is down, and `fence_percent` delays the replacement of its replicas.
+    pub fn is_frozen(&self, broker: &Node) -> bool {
+        self.frozen.binary_search(&broker.id).is_ok()
+    }
+
+    pub fn down(&self, state: &State) -> DownNodes {
+        DownNodes::of(state, self.cluster, |broker| self.contains(broker)).frozen_by(
+            self.freeze,
+            state,
+            self.cluster,
+        )
+    }
+}
