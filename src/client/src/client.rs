@@ -8,11 +8,12 @@ use crate::members::{MemberCursor, Members};
 use crate::retry::{self, RetryDecision, classify};
 use crate::{Error, Options};
 use attempt_errors::AttemptErrors;
+use parking_lot::Mutex;
 use protocol::etcdserverpb::auth_client::AuthClient;
 use protocol::metadata::REASON_METADATA;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -203,11 +204,7 @@ impl Client {
 
     /// Spawns a background task owned by the client.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let mut tasks = self
-            .shared
-            .tasks
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut tasks = self.shared.tasks.lock();
         while tasks.try_join_next().is_some() {}
         tasks.spawn(task);
     }

@@ -2,9 +2,9 @@
 
 use host::encoding;
 use network::{ClientConfig, Renewal};
+use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 /// Bounds a read, in case of a path such as /dev/zero.
 pub(crate) const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -71,7 +71,7 @@ impl TlsFiles {
 
 impl Renewal for TlsFiles {
     fn current(&self) -> io::Result<ClientConfig> {
-        let (usable, logged) = &mut *self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let (usable, logged) = &mut *self.last.lock();
         match self.reread(usable.clone()) {
             Ok((config, pem)) => {
                 *usable = pem;

@@ -2,10 +2,10 @@
 //! client logs in again whenever its token is rejected.
 
 use crate::credential_files::{FILE_BYTES_MAX, lasting};
+use parking_lot::Mutex;
 use protocol::etcdserverpb::AuthenticateRequest;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 
 /// Credentials and the current token. `Debug` omits the secrets.
@@ -74,16 +74,12 @@ impl Login {
     pub(crate) fn last_request(&self) -> AuthenticateRequest {
         AuthenticateRequest {
             name: self.name.clone(),
-            password: self
-                .password
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .clone(),
+            password: self.password.lock().clone(),
         }
     }
 
     pub(crate) fn remember(&self, accepted: AuthenticateRequest) {
-        *self.password.lock().unwrap_or_else(PoisonError::into_inner) = accepted.password;
+        *self.password.lock() = accepted.password;
     }
 
     /// Adds the newest token to a request's metadata.
@@ -93,13 +89,13 @@ impl Login {
 
     /// The newest token. Its number is 0 before the first login.
     pub(crate) fn token(&self) -> Token {
-        let token = self.token.lock().unwrap_or_else(PoisonError::into_inner);
+        let token = self.token.lock();
         token.clone()
     }
 
     /// Stores a login's token, or a placeholder if authentication is disabled and the center issued none.
     pub fn renew(&self, value: Option<MetadataValue<Ascii>>) {
-        let mut token = self.token.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut token = self.token.lock();
         token.number += 1;
         token.value = value.or_else(|| self.placeholder());
     }

@@ -9,10 +9,11 @@ use crate::data_dir::FormatFile;
 use crate::engine::{Change, Changes, Durability, Engine, EngineView, LOG_FAMILY};
 use crate::{Error, Family, Order, Result};
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use std::borrow::Cow;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Named values, and the index the log starts at.
 pub(crate) const META_FAMILY: Family = Family("meta");
@@ -349,8 +350,7 @@ impl LogStore {
 
     fn writing(&self) -> MutexGuard<'_, Stamper> {
         // A panic under the lock leaves the engine's batch atomic, and at worst skips a write number.
-        let guard = self.shared.writing.lock();
-        guard.unwrap_or_else(PoisonError::into_inner)
+        self.shared.writing.lock()
     }
 }
 

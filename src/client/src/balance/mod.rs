@@ -19,12 +19,13 @@ mod round_robin;
 mod sticky;
 
 use crate::random;
+use parking_lot::{Mutex, RwLock};
 use ring::Ring;
 use std::collections::HashMap;
 use std::fmt;
 use std::ops::Deref;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use sticky::Sticky;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -206,7 +207,7 @@ impl<T> Balancer<T> {
             Policy::LeastOutstanding | Policy::SourceHash => Order::None,
         };
         let table = Arc::new(Table { instances, order });
-        *self.table.write().unwrap_or_else(PoisonError::into_inner) = table;
+        *self.table.write() = table;
     }
 
     /// Picks an instance, or `None` if there are none. `source` is the key for the hash-based policies.
@@ -233,7 +234,7 @@ impl<T> Balancer<T> {
     }
 
     fn table(&self) -> Arc<Table<T>> {
-        let table = self.table.read().unwrap_or_else(PoisonError::into_inner);
+        let table = self.table.read();
         Arc::clone(&table)
     }
 
@@ -255,7 +256,7 @@ impl<T> Balancer<T> {
             }
             (Policy::SourceHash, _) => {
                 let source = xxh3_64(source);
-                let mut sticky = self.sticky.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut sticky = self.sticky.lock();
                 let known = instances
                     .iter()
                     .map(|instance| (instance.hash, instance.target.weight));

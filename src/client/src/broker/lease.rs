@@ -1,7 +1,8 @@
 //! A broker's leadership lease. Expiry needs no timer, which could fire late: the broker checks the lease before acting
 //! as a leader.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Tolerated clock drift between center and broker: one part in `DRIFT`. Quartz clocks are a hundred times better.
@@ -179,7 +180,7 @@ impl LeadershipLease {
     }
 
     fn grant(&self) -> MutexGuard<'_, Grant> {
-        let mut grant = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut grant = self.0.lock();
         grant.deduct_suspend(suspended_ms());
         grant
     }

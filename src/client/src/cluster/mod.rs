@@ -33,9 +33,10 @@ use crate::client::{CallOptions, Client, RESPONSE_BYTES_MAX};
 use crate::members::Member;
 use excerpt::ChangeLog;
 use layout::PendingUpdate;
+use parking_lot::Mutex;
 use protocol::placement::v1;
 use protocol::placement::v1::placement_service_client::PlacementServiceClient;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::sync::{oneshot, watch};
 use tokio::time::sleep;
 use tonic::Streaming;
@@ -121,7 +122,7 @@ impl ClusterView {
     /// that are unchanged since, if it can.
     pub fn excerpt(&self, since: Option<u64>) -> Excerpt {
         let layout = self.layout();
-        let changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
+        let changes = self.changes.lock();
         changes.excerpt(&layout, since)
     }
 
@@ -209,7 +210,7 @@ impl Follower {
             received = true;
             member.mark_heard();
             self.layout.send_if_modified(|layout| {
-                let mut changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut changes = self.changes.lock();
                 update.push(layout, &mut changes, message)
             });
         }

@@ -1,10 +1,11 @@
 //! The leaders of many groups over one stream.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tonic::transport::Channel;
 
 use futures::{Stream, StreamExt, stream};
+use parking_lot::{Mutex, MutexGuard};
 use protocol::placement::v1::shard_service_client::ShardServiceClient;
 use protocol::placement::v1::{FollowLeadersRequest, FollowLeadersResponse, GroupLeaders};
 use tokio::sync::{oneshot, watch};
@@ -101,7 +102,7 @@ impl LeaderTables {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     async fn follow(self: &Arc<Self>, client: &Client, first: &FollowLeadersRequest) {

@@ -6,10 +6,11 @@
 
 use super::{Member, MemberCursor, Members};
 use futures::future::select_all;
+use parking_lot::{Mutex, MutexGuard};
 use protocol::codec::Contiguous;
 use std::error::Error as _;
 use std::future::pending;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -59,7 +60,7 @@ struct Probe {
 
 impl Liveness {
     fn signs(&self) -> MutexGuard<'_, Signs> {
-        self.signs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.signs.lock()
     }
 }
 
@@ -92,9 +93,7 @@ impl Members {
     }
 
     fn quiet_max(&self) -> MutexGuard<'_, Duration> {
-        self.quiet_max
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.quiet_max.lock()
     }
 
     /// Returns when a member is found to hang. The rotation has left it by then. Cancel-safe.
@@ -125,7 +124,7 @@ impl Members {
                 cursor,
             };
             // All waiters share the probe, so it must progress even if the one that started it is not polled.
-            let mut probes = self.probes.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut probes = self.probes.lock();
             while probes.try_join_next().is_some() {}
             probes.spawn(timeout(PROBE_TIME_MAX, probe.run()));
         }

@@ -2,7 +2,7 @@
 //! that the leader wrote into the log.
 
 use crate::log_time::{ClockReading, LogTime, Reference};
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::time::{Interval, MissedTickBehavior};
 
@@ -78,7 +78,7 @@ impl LogClock {
             steady: self.started.elapsed(),
         };
         // Plain numbers: a panic cannot leave them inconsistent.
-        let mut time = self.time.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut time = self.time.lock();
         act(&mut time, now)
     }
 }

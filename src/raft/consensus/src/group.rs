@@ -16,9 +16,10 @@ use crate::maintenance::{self, MaintenanceThread, Save};
 use crate::peers::Links;
 use crate::unclaimed::Unclaimed;
 use crate::writer::{self, Writer};
+use parking_lot::Mutex;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 use storage::{DataDir, StateStore, Stores};
@@ -63,12 +64,7 @@ struct Threads(Arc<Mutex<Vec<thread::JoinHandle<()>>>>);
 impl Threads {
     /// Waits for the threads, which end when the driver is gone and their queues are empty.
     fn join(&self) {
-        let threads = std::mem::take(
-            &mut *self
-                .0
-                .lock()
-                .unwrap_or_else(std::sync::PoisonError::into_inner),
-        );
+        let threads = std::mem::take(&mut *self.0.lock());
         for thread in threads {
             // Each thread catches its own panics.
             let _ = thread.join();
@@ -201,7 +197,6 @@ impl Group {
     /// The data directory's instance ID and incarnation (the number of starts on it).
     pub fn instance(&self) -> (u128, u64) {
         let identity = self.workers.identity.lock();
-        let identity = identity.unwrap_or_else(std::sync::PoisonError::into_inner);
         (identity.instance(), identity.incarnation())
     }
 

@@ -8,9 +8,10 @@ use crate::identity::IdentityStore;
 use crate::log::codec;
 use crate::log::sizes::LogSizes;
 use crossbeam_channel::Receiver;
+use parking_lot::Mutex;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 use storage::{LogStore, Snapshot, StateStore};
 use tokio::sync::mpsc;
 
@@ -133,7 +134,7 @@ pub(crate) fn perform(
         state.flush().map_err(FatalError::Flush)?;
     }
     // A panic that poisons the lock also stops the group, and leaves the identity consistent.
-    let mut identity = identity.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut identity = identity.lock();
     identity
         .save_index(save.watermark)
         .map_err(FatalError::SaveWatermark)?;

@@ -1,7 +1,7 @@
 //! Measures for how long the driver, the log writer and apply have made no progress, for health checks.
 
 use crate::clock::Stopwatch;
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 use std::time::Duration;
 
 const STAGES: [&str; 3] = [
@@ -23,7 +23,7 @@ impl Stalls {
 
     /// Records a tick of the driver, with the oldest write and the oldest committed entry that are not done.
     pub(crate) fn tick(&self, write: Option<u64>, entry: Option<u64>) {
-        let mut stages = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stages = self.0.lock();
         for (stage, work) in stages.iter_mut().zip([None, write, entry]) {
             if work.is_none() || stage.0 != work {
                 *stage = (work, Stopwatch::start());
@@ -32,7 +32,7 @@ impl Stalls {
     }
 
     pub(crate) fn longest(&self) -> (&'static str, Duration) {
-        let stages = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let stages = *self.0.lock();
         // The driver always has work: its next tick.
         let mut longest = (STAGES[0], stages[0].1.elapsed());
         for (name, (work, since)) in STAGES.into_iter().zip(stages) {

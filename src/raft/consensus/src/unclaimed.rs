@@ -3,8 +3,8 @@
 
 use crate::core::Position;
 use crate::machine::ApplyContext;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The entries of one write whose replies are kept. At half a megabyte each, that is the default limit on proposals.
 const ENTRIES_MAX: usize = 128;
@@ -71,7 +71,7 @@ impl<R> Default for Unclaimed<R> {
 
 impl<R> Unclaimed<R> {
     fn writes(&self) -> MutexGuard<'_, [Write<R>; 2]> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Keeps the replies of an entry for which no caller waits on this member.

@@ -12,8 +12,9 @@ use crate::idle;
 use crate::log::codec;
 use bytes::Bytes;
 use crossbeam_channel::{Receiver, Sender};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 use storage::{LogStore, LogWrite, StagedSnapshot};
 use tokio::sync::mpsc;
 
@@ -186,7 +187,7 @@ impl<R> Writer<R> {
             return Ok(());
         };
         // A panic that poisons the lock also stops the group, and leaves the identity consistent.
-        let mut identity = self.identity.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut identity = self.identity.lock();
         identity
             .save_ballot(ballot)
             .map_err(FatalError::SaveWatermark)

@@ -7,9 +7,10 @@
 use super::files::{create_durably, may_precede_format, sync_dir};
 use crate::error::file_error;
 use crate::{Error, Result};
+use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 /// The oldest data format, which a directory has until its log raises it.
 pub const FORMAT_MIN: u8 = 1;
@@ -96,7 +97,7 @@ impl FormatFile {
             let path = self.directory.as_deref().unwrap_or(Path::new("in memory"));
             return Err(unknown(path, format.to_string()));
         }
-        let _raising = self.raising.lock().unwrap_or_else(PoisonError::into_inner);
+        let _raising = self.raising.lock();
         if let Some(path) = self.directory.as_ref().filter(|_| format > self.format()) {
             write(path, format)?;
             if !self.is_new() {

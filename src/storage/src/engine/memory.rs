@@ -9,8 +9,9 @@ use crate::cursor::{MapCursor, Table};
 use crate::error::EngineError;
 use crate::{Family, Order};
 use bytes::Bytes;
+use parking_lot::RwLock;
 use std::path::Path;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 type EngineResult<T> = std::result::Result<T, EngineError>;
 
@@ -117,7 +118,7 @@ impl MemoryEngine {
 
     pub(crate) fn view(&self) -> MemoryView {
         // Poisoning can be ignored: if `apply` panicked halfway, the test has already failed.
-        let image = self.image.read().unwrap_or_else(PoisonError::into_inner);
+        let image = self.image.read();
         MemoryView {
             image: Arc::clone(&image),
         }
@@ -129,7 +130,7 @@ impl MemoryEngine {
 
     pub(crate) fn write(&self, changes: &Changes<'_>, durability: Durability) -> EngineResult<()> {
         let batch = Arc::new(Batch::new(changes));
-        let mut image = self.image.write().unwrap_or_else(PoisonError::into_inner);
+        let mut image = self.image.write();
         self.device
             .write(Arc::clone(&batch), durability == Durability::Synced)?;
         Arc::make_mut(&mut image).apply(&batch);

@@ -15,9 +15,10 @@ use crate::data_dir::{DataDir, Stores};
 use crate::error::EngineError;
 use crate::{Error, Family, Result};
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 type EngineResult<T> = std::result::Result<T, EngineError>;
 
@@ -339,7 +340,7 @@ impl MemoryDisk {
 
     fn lock(&self) -> MutexGuard<'_, Contents> {
         // No method can panic between related updates, so poisoning can be ignored.
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.lock()
     }
 }
 

@@ -25,9 +25,10 @@ use crate::engine::{Engine, EngineView};
 use crate::{Error, FORMAT_MIN, Family, Order, Result};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use view::ViewCache;
 
 /// Reserved column family for the applied position, the membership and the data format.
@@ -229,8 +230,7 @@ impl StateStore {
 
     fn applied_slot(&self) -> MutexGuard<'_, Applied> {
         // Guards a plain copy, so a panic cannot leave it inconsistent.
-        let slot = self.shared.applied.lock();
-        slot.unwrap_or_else(PoisonError::into_inner)
+        self.shared.applied.lock()
     }
 }
 

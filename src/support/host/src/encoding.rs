@@ -4,9 +4,10 @@
 use std::fs::File;
 use std::io::{self, BufRead, Read};
 use std::path::Path;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::LazyLock;
 
 use encoding_rs::{Decoder, UTF_8};
+use parking_lot::Mutex;
 
 /// Input that is not text. The message shows none of its contents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -126,7 +127,7 @@ pub fn first_line(path: &Path, bytes_max: u64) -> io::Result<String> {
 /// As for [`read`].
 pub fn input_line(bytes_max: u64) -> io::Result<Option<String>> {
     static DECODER: LazyLock<Mutex<Decoder>> = LazyLock::new(|| Mutex::new(UTF_8.new_decoder()));
-    let mut decoder = DECODER.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut decoder = DECODER.lock();
     next_line(&mut io::stdin().lock(), &mut decoder, bytes_max)
 }
 

@@ -1,10 +1,10 @@
 //! The identity file in a broker's data directory, which ties the data to one cluster and one broker.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 const FILE: &str = "placement-identity";
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
@@ -166,7 +166,7 @@ impl IdentityFile {
     }
 
     fn stored(&self) -> MutexGuard<'_, Stored> {
-        self.stored.lock().unwrap_or_else(PoisonError::into_inner)
+        self.stored.lock()
     }
 }
 

@@ -3,7 +3,7 @@
 mod failover;
 
 use std::future::Future;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use network::Connector;
@@ -25,6 +25,7 @@ use super::Error;
 use super::endpoint::{Endpoint, Endpoints};
 use super::error::innermost;
 use failover::Health;
+use parking_lot::Mutex;
 use protocol::metadata::AUDIT_METADATA;
 
 /// Maximum response size: a full page of the largest values.
@@ -157,8 +158,8 @@ impl Session {
         Ok(self)
     }
 
-    fn current(&self) -> std::sync::MutexGuard<'_, Current> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+    fn current(&self) -> parking_lot::MutexGuard<'_, Current> {
+        self.current.lock()
     }
 
     fn channel(&self) -> Channel {

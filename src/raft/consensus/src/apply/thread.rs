@@ -20,6 +20,7 @@ const INLINE_COMMANDS_MAX: usize = 8;
 const INLINE_BYTES_MAX: usize = 32 << 10;
 
 /// Emptied by a failure, and poisoned by a panic: the machine may then be ahead of its store, and must not be used.
+/// The poisoning is why this mutex alone is not that of `parking_lot`.
 type Slot<S> = Mutex<Option<Apply<S>>>;
 
 /// State of the apply thread.

@@ -15,7 +15,6 @@ mod trigger;
 
 use config::settings::LogSettings;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
 
 use crate::monitoring::log_level::LogLevel;
 use frontend::audit::AuditLog;
@@ -28,6 +27,7 @@ use appender::Mode;
 use audit::LogFile;
 use config::settings::{Effective, Origin};
 use document::{Document, Level};
+use parking_lot::Mutex;
 use shared::SharedAppender;
 
 pub use document::fuzz_document;
@@ -147,12 +147,11 @@ impl AuditLog for Logging {
 
 impl LogLevel for Logging {
     fn level(&self) -> LevelFilter {
-        // A panic cannot leave the guarded value inconsistent.
-        *self.level.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.level.lock()
     }
 
     fn set_level(&self, level: LevelFilter) -> Result<(), String> {
-        let mut current = self.level.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.level.lock();
         let config = configuration(&self.document, &self.appenders, level)
             .map_err(|error| error.to_string())?;
         self.handle.set_config(config);

@@ -4,7 +4,6 @@
 //! that restarts every evening still rotates once a day.
 
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, bail, ensure};
 use log4rs::append::rolling_file::LogFile;
@@ -13,6 +12,7 @@ use log4rs::config::{Deserialize as Build, Deserializers};
 use serde::Deserialize;
 
 use host::clock;
+use parking_lot::Mutex;
 
 const SIZE_UNITS: &[(&str, u64)] = &[
     ("b", 1),
@@ -69,8 +69,7 @@ impl SizeOrTime {
 
 impl Trigger for SizeOrTime {
     fn trigger(&self, file: &LogFile<'_>) -> anyhow::Result<bool> {
-        // A panic cannot leave the guarded value inconsistent.
-        let mut interval = self.interval.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut interval = self.interval.lock();
         let current = (self.now)() / self.interval_seconds;
         if file.len_estimate() == 0 {
             *interval = Some(current);

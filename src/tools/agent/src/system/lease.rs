@@ -3,10 +3,11 @@
 use super::guard::Link;
 use crate::core::LeaseState;
 use crate::model::clock::{self, Time};
+use parking_lot::{Mutex, MutexGuard};
 use placement_client::broker::{Broker, LeadershipLease};
 use std::cell::Cell;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use std::{io, thread};
 use tokio::time::Instant;
@@ -198,7 +199,7 @@ impl Guards {
 }
 
 fn lock(guards: &Mutex<Guards>) -> MutexGuard<'_, Guards> {
-    guards.lock().unwrap_or_else(PoisonError::into_inner)
+    guards.lock()
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! The benchmark's load generator: schedules operations, sends them and records the results.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use super::Bench;
 use crate::Error;
 use crate::session::{Effect, Session};
 use host::clock;
+use parking_lot::Mutex;
 
 /// Backoff after a failure, so that a center that is down does not cause a busy loop.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -143,7 +144,7 @@ impl Shared {
     }
 
     fn observe(&self, is_read: bool, latency: Duration, outcome: Result<(), String>) {
-        let mut records = self.records.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut records = self.records.lock();
         records.0.observe(is_read, latency, outcome.clone());
         records.1.observe(is_read, latency, outcome);
     }
@@ -186,11 +187,7 @@ impl Load {
 
     /// Takes the results since the last call.
     pub fn interval(&self) -> Record {
-        let mut records = self
-            .shared
-            .records
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut records = self.shared.records.lock();
         std::mem::replace(&mut records.1, Record::new())
     }
 
@@ -199,11 +196,7 @@ impl Load {
         while let Some(ended) = self.clients.join_next().await {
             ended.map_err(|error| Error::Runtime(error.into()))?;
         }
-        let records = self
-            .shared
-            .records
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let records = self.shared.records.lock();
         let mut record = records.0.clone();
         record.time = self.shared.begin.elapsed();
         let missed = self.shared.missed(&record);

@@ -1,9 +1,9 @@
 //! The server's own log, which alone says why it has exited. Without a file, it shares the agent's output.
 
 use crate::system::records;
+use parking_lot::Mutex;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 /// Redis follows the cause of a failed start with up to two general lines.
 pub(super) const LAST_LINES: usize = 3;
@@ -20,16 +20,12 @@ impl LogFile {
             let length = path.metadata().map_or(0, |metadata| metadata.len());
             (path, length)
         });
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = start;
+        *self.0.lock() = start;
     }
 
     /// The last lines of the current run.
     pub(super) fn last_lines(&self) -> Vec<String> {
-        let start = self
-            .0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let start = self.0.lock().clone();
         let bytes = start
             // Reading a pipe or a terminal would block.
             .filter(|(path, _)| path.is_file())
