@@ -74,7 +74,6 @@
 //! [`Log`] is the storage, [`StateMachine`] derives a state from a shard, a [`Compactor`] keeps the last record of each
 //! key, [`Producer`] helps your clients, and [`core`] has the rules without the runtime.
 
-mod backoff;
 mod cause;
 mod clock;
 mod compaction;

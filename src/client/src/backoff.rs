@@ -1,5 +1,6 @@
 //! Retry backoff and deadlines. Pure except for the clock.
 
+use network::backoff::Backoff as Doubling;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -14,7 +15,9 @@ pub(crate) const FOREVER: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 #[derive(Debug)]
 pub(crate) struct Backoff {
     members: usize,
-    failures: u32,
+    /// The failures in this round.
+    failures: usize,
+    rounds: Doubling,
 }
 
 impl Backoff {
@@ -23,23 +26,24 @@ impl Backoff {
         Backoff {
             members,
             failures: 0,
+            rounds: Doubling::new(DELAY_FIRST, DELAY_MAX),
         }
     }
 
     /// Resets after a success.
     pub(crate) fn reset(&mut self) {
         self.failures = 0;
+        self.rounds.reset();
     }
 
     /// The delay after another failure. Zero until every member has been tried in this round.
     pub(crate) fn next_delay(&mut self) -> Duration {
-        self.failures = self.failures.saturating_add(1);
-        let members = u32::try_from(self.members).unwrap_or(u32::MAX).max(1);
-        if !self.failures.is_multiple_of(members) {
+        self.failures += 1;
+        if self.failures < self.members {
             return Duration::ZERO;
         }
-        let rounds = (self.failures / members - 1).min(16);
-        DELAY_MAX.min(DELAY_FIRST * 2_u32.pow(rounds))
+        self.failures = 0;
+        self.rounds.next_delay()
     }
 }
 

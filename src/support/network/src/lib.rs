@@ -2,6 +2,7 @@
 //! certificate validation with its error messages, and the format of metrics.
 
 mod accept;
+pub mod backoff;
 mod channel;
 mod dial;
 mod host;

@@ -10,7 +10,7 @@ pub use startup::step_down;
 
 use crate::config::Config;
 use crate::core::{Event, Fate, ProgramEvent};
-use crate::model::backoff::Backoff;
+use crate::model::backoff::{Backoff, LONG_BACKOFF};
 use crate::model::error::{Error, Failure};
 use crate::servers::endpoint::{self, Published};
 use crate::servers::health;
@@ -132,7 +132,7 @@ async fn bind(address: Option<SocketAddr>) -> Result<Option<TcpListener>, Error>
 
 impl Agent {
     async fn run(mut self) -> Result<(), Error> {
-        let mut backoff = Backoff::long();
+        let mut backoff = LONG_BACKOFF;
         let mut program = Rc::new(Program::default());
         loop {
             let started = Instant::now();

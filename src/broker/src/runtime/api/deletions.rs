@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use network::backoff::Backoff;
 use tokio::time::Instant;
 
 use super::Broker;
-use crate::backoff::Backoff;
 use crate::cause::Unknown;
 use crate::core::Deletion;
 use crate::runtime::driver::state::State;

@@ -6,6 +6,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use network::backoff::Backoff;
 use placement_client::cluster::Layout;
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
@@ -13,7 +14,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Driver;
 use super::state::State;
-use crate::backoff::Backoff;
 use crate::cause::MachineFault;
 use crate::core::{Chance, ChunkOutcome, Feed, Fetched};
 use crate::pool::{self, Offloaded};

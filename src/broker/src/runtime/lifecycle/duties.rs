@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use network::backoff::Backoff;
 use placement_client::cluster::{NewGroup, is_assignment_group};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::backoff::Backoff;
 use crate::runtime::api::Broker;
 use crate::runtime::driver::meters::Gauge;
 use crate::runtime::log_target;

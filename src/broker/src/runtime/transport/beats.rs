@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt, future, stream};
+use network::backoff::Backoff;
 use parking_lot::Mutex;
 use placement_client::cluster::Layout;
 use tokio::runtime::Handle;
@@ -20,7 +21,6 @@ use super::peer_access::exclusion;
 use super::peers::{BEATS_METHOD, Failure};
 use super::tls::Identity;
 use super::upstreams::Upstream;
-use crate::backoff::Backoff;
 use crate::core::{BEATS_PER_LIMIT, Beat};
 use crate::runtime::driver::Driver;
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use network::Connector;
+use network::backoff::Backoff;
 use placement_client::cluster::{IsrMember, Layout, NodeState};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -23,7 +24,6 @@ use super::peers::{
     WINDOW_BYTES, outgoing,
 };
 use super::tls::Identity;
-use crate::backoff::Backoff;
 use crate::cause::OutdatedPeer;
 use crate::core::{Envelope, Lane, Link, Message, serves_without_center};
 use crate::runtime::driver::Driver;

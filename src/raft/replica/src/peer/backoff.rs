@@ -1,6 +1,7 @@
 //! Reconnect backoff of a link: exponential with jitter, and longer after rejections, which usually need an
 //! administrator.
 
+use network::backoff::Backoff as Doubling;
 use std::time::Duration;
 
 /// Initial and maximum delay after a network failure.
@@ -16,8 +17,8 @@ const STABLE_AFTER: Duration = Duration::from_secs(1);
 /// The backoff state of one link.
 #[derive(Debug)]
 pub(super) struct Backoff {
-    next: Duration,
-    next_refused: Duration,
+    failures: Doubling,
+    refusals: Doubling,
     /// Jitter state, seeded per pair of members.
     salt: u64,
 }
@@ -25,8 +26,8 @@ pub(super) struct Backoff {
 impl Backoff {
     pub(super) fn new(from: u64, to: u64) -> Backoff {
         Backoff {
-            next: FIRST,
-            next_refused: FIRST_REFUSED,
+            failures: Doubling::new(FIRST, LONGEST),
+            refusals: Doubling::new(FIRST_REFUSED, LONGEST_REFUSED),
             salt: mixed(from.rotate_left(32) ^ to),
         }
     }
@@ -34,22 +35,20 @@ impl Backoff {
     /// Resets the backoff if the connection lasted long enough.
     pub(super) fn connected(&mut self, lasted: Duration) {
         if lasted >= STABLE_AFTER {
-            self.next = FIRST;
-            self.next_refused = FIRST_REFUSED;
+            self.failures.reset();
+            self.refusals.reset();
         }
     }
 
     /// The delay after a network failure.
     pub(super) fn failed(&mut self) -> Duration {
-        let backoff = self.next;
-        self.next = (backoff * 2).min(LONGEST);
+        let backoff = self.failures.next_delay();
         self.jittered(backoff)
     }
 
     /// The delay after a rejection.
     pub(super) fn refused(&mut self) -> Duration {
-        let backoff = self.next_refused;
-        self.next_refused = (backoff * 2).min(LONGEST_REFUSED);
+        let backoff = self.refusals.next_delay();
         self.jittered(backoff)
     }
 

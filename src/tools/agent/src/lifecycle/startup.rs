@@ -2,7 +2,7 @@
 
 use crate::config::Config;
 use crate::core::Held;
-use crate::model::backoff::Backoff;
+use crate::model::backoff::{Backoff, SHORT_BACKOFF};
 use crate::model::error::{Error, Failure};
 use crate::model::hook::{HookError, Kind};
 use crate::model::sample::Sample;
@@ -53,7 +53,7 @@ pub(super) async fn reclaim(
     let mut held = held(&session.records)?;
     let mut thaw_requests =
         signal(SignalKind::user_defined1()).map_err(Error::system("handle signals"))?;
-    let mut backoff = Backoff::short();
+    let mut backoff = SHORT_BACKOFF;
     let release = || {
         session.lease.bind(&running.link, false);
         running.link.thaw();
@@ -77,7 +77,7 @@ pub(super) async fn reclaim(
 /// Waits until the program is healthy and leads none of the shards that it had. Returns its status.
 pub(super) async fn prepare(config: &Config, held: &mut [Held], published: &Published) -> Sample {
     let names: Vec<String> = held.iter().map(|it| it.record.name.to_string()).collect();
-    let (started, mut backoff) = (Instant::now(), Backoff::short());
+    let (started, mut backoff) = (Instant::now(), SHORT_BACKOFF);
     let mut attempt = async || -> Result<Sample, HookError> {
         // First, because a program that outlived the last agent may still lead.
         let stopped = stop_all(config, held).await;

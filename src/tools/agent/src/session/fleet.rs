@@ -2,7 +2,7 @@
 
 use super::call::Call;
 use crate::config::Config;
-use crate::model::backoff::Backoff;
+use crate::model::backoff::{Backoff, LONG_BACKOFF};
 use crate::model::hook::Kind;
 use crate::session::Session;
 use crate::system::process;
@@ -76,7 +76,7 @@ pub async fn create_config_file(config: &Config) {
 /// Writes each version of the configuration and runs the hook, until both have succeeded.
 pub async fn apply_config(session: &Session) -> ! {
     let mut wanted = session.broker_config.wanted.subscribe();
-    let mut backoff = Backoff::long();
+    let mut backoff = LONG_BACKOFF;
     loop {
         let current = wanted.borrow_and_update().clone();
         if let Some((version, values)) = current {
@@ -86,7 +86,7 @@ pub async fn apply_config(session: &Session) -> ! {
                 continue;
             }
             session.broker_config.applied.set(version);
-            backoff = Backoff::long();
+            backoff = LONG_BACKOFF;
         }
         // The session holds the sender.
         let _ = wanted.changed().await;
@@ -132,7 +132,7 @@ pub async fn write(
 /// Answers broadcasts, and takes the broker's turn in rolling restarts.
 pub async fn obey(session: &Session) -> ! {
     let mut commands = session.broker.commands();
-    let mut backoff = Backoff::long();
+    let mut backoff = LONG_BACKOFF;
     loop {
         match commands.next().await {
             Ok(FleetCommand::Broadcast(request)) => {

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::fleet;
-use crate::model::backoff::Backoff;
+use crate::model::backoff::{Backoff, LONG_BACKOFF};
 use crate::session::Session;
 
 type ByGroup = BTreeMap<String, BTreeMap<String, String>>;
@@ -73,7 +73,7 @@ impl GroupSettings {
 pub async fn deliver(session: &Session) -> ! {
     let settings = &session.group_settings;
     let mut wanted = settings.wanted.subscribe();
-    let mut backoff = Backoff::long();
+    let mut backoff = LONG_BACKOFF;
     loop {
         let current = wanted.borrow_and_update().clone();
         if let Some(groups) = current {
@@ -87,7 +87,7 @@ pub async fn deliver(session: &Session) -> ! {
                 let _ = timeout(backoff.next_delay(), wanted.changed()).await;
                 continue;
             }
-            backoff = Backoff::long();
+            backoff = LONG_BACKOFF;
             if settings.were_set() || !groups.is_empty() {
                 settings.were_set.set(true);
                 session.broker_config.deliver_again();

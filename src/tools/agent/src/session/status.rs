@@ -3,7 +3,7 @@
 use super::call::Call;
 use crate::config::Config;
 use crate::core::Event;
-use crate::model::backoff::Backoff;
+use crate::model::backoff::{Backoff, SHORT_BACKOFF};
 use crate::model::clock;
 use crate::model::figures::Figures;
 use crate::model::hook::{HookError, Kind};
@@ -65,7 +65,7 @@ pub async fn watch(session: &Session) -> ! {
     if session.config.hook(Kind::Status).is_none() {
         std::future::pending().await
     }
-    let mut backoff = Backoff::short();
+    let mut backoff = SHORT_BACKOFF;
     let mut retry = None;
     loop {
         match retry.take() {
@@ -85,7 +85,7 @@ pub async fn watch(session: &Session) -> ! {
         };
         match session.program.while_online(attempt).await {
             (_, Ok(sample)) => {
-                backoff = Backoff::short();
+                backoff = SHORT_BACKOFF;
                 if let Some(Figures(Ok(load))) = sample.status.load {
                     session.broker.busy(load.into());
                 }
@@ -103,7 +103,7 @@ pub async fn watch(session: &Session) -> ! {
 pub async fn after_restart(session: &Session) -> Result<(), String> {
     let timing = &session.config.timing;
     let deadline = clock::now() + timing.start;
-    let mut backoff = Backoff::short();
+    let mut backoff = SHORT_BACKOFF;
     loop {
         sleep(backoff.next_delay()).await;
         match sample(

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use network::backoff::Backoff;
 use parking_lot::Mutex;
 use placement_client::cluster::{IsrMember, Layout};
 use tokio::sync::Semaphore;
@@ -11,7 +12,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Anywhere;
 use super::connections::REQUEST_BYTES_MIN;
-use crate::backoff::Backoff;
 use crate::cause::{Unavailable, Unknown};
 use crate::relay::{Effect, Next, Operation, Request, Response, Retries, relay_producer};
 use crate::runtime::api::appends::REJECTION_TIME;

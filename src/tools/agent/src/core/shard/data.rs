@@ -1,6 +1,7 @@
 //! Decides which data is a shard's. Only that is ever overwritten by `follow` or deleted by `drop`.
 
 use super::*;
+use crate::model::backoff::SHORT_BACKOFF;
 use crate::model::sample::ShardStatus;
 use std::time::Duration;
 
@@ -178,7 +179,7 @@ impl Step<'_> {
                 kind: Some(Kind::Drop),
                 since,
                 retry_at: since,
-                backoff: Backoff::short(),
+                backoff: SHORT_BACKOFF,
             });
             return;
         }

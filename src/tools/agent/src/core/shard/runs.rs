@@ -1,6 +1,7 @@
 //! The periods in which the program leads a shard: its own process, the `ready` hook, and crash loops.
 
 use super::*;
+use crate::model::backoff::LONG_BACKOFF;
 use std::time::Duration;
 
 /// Without a `ready` hook, a process is ready when it has run for this long.
@@ -37,7 +38,7 @@ impl Runs {
             probation: Duration::ZERO,
             crashes: 0,
             restarts: 0,
-            backoff: Backoff::long(),
+            backoff: LONG_BACKOFF,
             restart_at: Time::ZERO,
         }
     }

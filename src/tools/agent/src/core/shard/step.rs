@@ -1,6 +1,7 @@
 //! Brings the program to the state that the center wants for a shard, one task at a time.
 
 use super::*;
+use crate::model::backoff::SHORT_BACKOFF;
 
 impl Step<'_> {
     pub fn run(core: &mut Core, shard: &mut Shard, event: Option<ShardEvent>) {
@@ -236,7 +237,7 @@ impl Step<'_> {
             kind,
             since: started,
             retry_at: started,
-            backoff: Backoff::short(),
+            backoff: SHORT_BACKOFF,
         };
         let failing = self.shard.failing.get_or_insert(first);
         failing.retry_at = self.core.now + failing.backoff.next_delay();

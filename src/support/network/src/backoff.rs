@@ -1,10 +1,10 @@
-//! A delay between attempts that doubles within a range.
+//! A delay between attempts that doubles within a range. The delays are exact, because simulations replay them.
 
 use std::time::Duration;
 
 /// An exponential backoff without jitter.
-#[derive(Clone, Copy)]
-pub(crate) struct Backoff {
+#[derive(Clone, Copy, Debug)]
+pub struct Backoff {
     first: Duration,
     min: Duration,
     max: Duration,
@@ -13,7 +13,7 @@ pub(crate) struct Backoff {
 
 impl Backoff {
     /// A backoff whose delays double from `min` up to `max`.
-    pub(crate) const fn new(min: Duration, max: Duration) -> Backoff {
+    pub const fn new(min: Duration, max: Duration) -> Backoff {
         Backoff {
             first: min,
             min,
@@ -23,7 +23,8 @@ impl Backoff {
     }
 
     /// Puts a delay of zero before the others.
-    pub(crate) const fn starting_at_zero(self) -> Backoff {
+    #[must_use]
+    pub const fn starting_at_zero(self) -> Backoff {
         Backoff {
             first: Duration::ZERO,
             next: Duration::ZERO,
@@ -32,18 +33,26 @@ impl Backoff {
     }
 
     /// The longest delay.
-    pub(crate) const fn max(self) -> Duration {
+    pub const fn max(self) -> Duration {
         self.max
     }
 
     /// Returns the delay that is due, and doubles the following one.
-    pub(crate) fn next_delay(&mut self) -> Duration {
+    pub fn next_delay(&mut self) -> Duration {
         let doubled = (2 * self.next).clamp(self.min, self.max);
         std::mem::replace(&mut self.next, doubled)
     }
 
+    /// The delay before restarting something that ran for `uptime`. A run beyond the longest delay resets the backoff.
+    pub fn after_run(&mut self, uptime: Duration) -> Duration {
+        if uptime > self.max {
+            self.reset();
+        }
+        self.next_delay()
+    }
+
     /// Begins again with the first delay.
-    pub(crate) fn reset(&mut self) {
+    pub fn reset(&mut self) {
         self.next = self.first;
     }
 }
