@@ -23,8 +23,6 @@ pub(super) const CONTACT_TIME: Duration = Duration::from_secs(3);
 pub(super) const CONTACT_PAUSE: Duration = Duration::from_millis(500);
 /// The name of the [`EvidenceFile`] in the data directory.
 const FILE_NAME: &str = "OTHER_CENTER";
-/// The extension of that file while it is being written.
-const TEMPORARY_EXTENSION: &str = "new";
 
 /// `nodes` lists servers that may belong to another center than the one that this server would bootstrap.
 #[derive(Debug)]
@@ -183,11 +181,8 @@ impl EvidenceFile {
     /// Replaces the file atomically and durably. A failure is only logged, because waiting is right in any case.
     async fn write(&self, evidence: Evidence) {
         let written = self.access(move |path| {
-            let temporary = path.with_extension(TEMPORARY_EXTENSION);
-            let mut file = File::create(&temporary)?;
-            file.write_all(&serde_json::to_vec_pretty(&evidence)?)?;
-            file.sync_all()?;
-            fs::rename(temporary, &path)?;
+            let content = serde_json::to_vec_pretty(&evidence)?;
+            host::files::replace(&path, 0o666, |file| file.write_all(&content))?;
             sync_directory_of(path)
         });
         if let Err(error) = written.await {

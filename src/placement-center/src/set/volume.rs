@@ -7,7 +7,6 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use storage::DataDir;
-use tempfile::NamedTempFile;
 
 /// Holds the [`Enrollment`].
 const ENROLLMENT: &str = "member.toml";
@@ -79,11 +78,7 @@ impl Volume {
     pub(super) fn enroll(&self, enrollment: &Enrollment) -> Result<()> {
         let text = toml::to_string(enrollment)?;
         self.change("write", &self.root.join(ENROLLMENT), |path| {
-            let mut file = NamedTempFile::new_in(&self.root)?;
-            file.write_all(text.as_bytes())?;
-            file.as_file().sync_all()?;
-            file.persist(path)?;
-            Ok(())
+            host::files::replace(path, 0o600, |file| file.write_all(text.as_bytes()))
         })
     }
 

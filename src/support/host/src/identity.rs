@@ -152,16 +152,9 @@ impl IdentityFile {
     }
 
     fn replace(&self, text: &str) -> io::Result<()> {
-        let temporary = self.path.join(format!("{FILE}.new"));
-        let mut file = File::options()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o660)
-            .open(&temporary)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(temporary, self.path.join(FILE))?;
+        crate::files::replace(&self.path.join(FILE), 0o660, |file| {
+            file.write_all(text.as_bytes())
+        })?;
         self.handle.sync_all()
     }
 

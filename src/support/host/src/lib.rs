@@ -4,6 +4,7 @@ pub mod cgroup;
 pub mod clock;
 pub mod duration;
 pub mod encoding;
+pub mod files;
 pub mod identity;
 pub mod kubernetes;
 pub mod log_text;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use crc32c::crc32c;
 use prost::Message;
+use std::io::Write;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
@@ -32,14 +33,10 @@ pub(crate) fn read(directory: &Path) -> Option<Settings> {
 }
 
 fn write(directory: &Path, message: &[u8]) -> io::Result<()> {
-    let path = directory.join(FILE);
-    let temporary = path.with_extension("new");
-    broker_log::private::write(
-        &temporary,
-        &[&crc32c(message).to_be_bytes()[..], message].concat(),
-    )?;
-    sync_path(&temporary)?;
-    fs::rename(temporary, path)?;
+    let content = [&crc32c(message).to_be_bytes()[..], message].concat();
+    host::files::replace(&directory.join(FILE), 0o660, |file| {
+        file.write_all(&content)
+    })?;
     sync_path(directory)
 }
 

@@ -10,7 +10,6 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use storage::DataDir;
-use tempfile::NamedTempFile;
 
 /// The file and the working directory of the systemd unit.
 const UNIT_FILE: &str = "/etc/placement-center/placement-center.toml";
@@ -130,18 +129,11 @@ fn read(path: &Path) -> Record {
 }
 
 fn write(path: &Path, record: &Record) -> io::Result<()> {
-    let directory = path.parent().unwrap_or(path);
-    fs::create_dir_all(directory)?;
-    let mut file = NamedTempFile::new_in(directory)?;
-    file.write_all(
-        toml::to_string(record)
-            .map_err(io::Error::other)?
-            .as_bytes(),
-    )?;
-    // Other users who start the server with this file need it too, and it holds only paths.
-    file.as_file()
-        .set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o644))?;
-    file.as_file().sync_all()?;
-    file.persist(path)?;
-    Ok(())
+    fs::create_dir_all(path.parent().unwrap_or(path))?;
+    let text = toml::to_string(record).map_err(io::Error::other)?;
+    host::files::replace(path, 0o644, |file| {
+        // Other users who start the server with this file need it whatever the umask, and it holds only paths.
+        file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o644))?;
+        file.write_all(text.as_bytes())
+    })
 }

@@ -97,17 +97,7 @@ impl Records {
 
 /// Replaces a file atomically. The directory may belong to the program's user, so no link in it is followed.
 pub fn replace(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
-    let temporary = path.with_added_extension("new");
-    let _ = fs::remove_file(&temporary);
-    let mut file = File::options()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&temporary)?;
-    let result = write(&mut file)
-        .and_then(|()| file.sync_all())
-        .and_then(|()| fs::rename(&temporary, path));
-    result.inspect_err(|_| drop(fs::remove_file(&temporary)))
+    host::files::replace(path, 0o600, write)
 }
 
 /// Opens a file in such a directory for reading, unless it is a link.

@@ -54,12 +54,7 @@ fn write_new(path: &Path, content: &str, mode: u32) -> io::Result<()> {
 
 /// Replaces a file atomically.
 pub fn replace(path: &Path, content: &str) -> Result<(), Error> {
-    let mut new = path.as_os_str().to_owned();
-    new.push(".new");
-    let new = PathBuf::from(new);
-    // Discard a leftover from an earlier run.
-    let _ = fs::remove_file(&new);
-    let replaced = write_new(&new, content, PUBLIC).and_then(|()| fs::rename(&new, path));
+    let replaced = host::files::replace(path, PUBLIC, |file| file.write_all(content.as_bytes()));
     replaced.map_err(|error| failed(path, &error))
 }
 

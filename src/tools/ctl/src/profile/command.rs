@@ -130,11 +130,8 @@ fn set_default(path: &Path, name: &str) -> io::Result<()> {
     if fs::read(&path)?.contains(&b'\r') {
         text = text.replace('\n', "\r\n");
     }
-    let mut file = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(&path))?;
-    file.write_all(text.as_bytes())?;
-    file.as_file()
-        .set_permissions(path.metadata()?.permissions())?;
-    file.as_file().sync_all()?;
-    file.persist(path)?;
-    Ok(())
+    host::files::replace(&path, 0o600, |file| {
+        file.set_permissions(path.metadata()?.permissions())?;
+        file.write_all(text.as_bytes())
+    })
 }
