@@ -105,11 +105,7 @@ impl Login {
     /// token would instead be attributed to the user in the client certificate, and be denied permanently if there is
     /// no such user.
     fn placeholder(&self) -> Option<MetadataValue<Ascii>> {
-        let digits: String = self
-            .name
-            .bytes()
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
+        let digits = const_hex::encode(&self.name);
         format!("user-{digits}").parse().ok()
     }
 }

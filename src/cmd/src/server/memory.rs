@@ -10,6 +10,7 @@ use host::cgroup::Cgroups;
 use mimalloc::sys::{mi_option_allow_thp, mi_option_arena_purge_mult, mi_option_purge_delay};
 use placement_center::config::Config;
 use placement_center::config::settings::{Effective, Origin};
+use procfs::Current;
 
 const MIB: usize = 1 << 20;
 
@@ -77,16 +78,7 @@ pub fn disable_huge_pages() {
 
 /// The memory of this machine.
 pub fn physical() -> Option<usize> {
-    let text = fs::read_to_string("/proc/meminfo").ok()?;
-    let total = text
-        .lines()
-        .find_map(|line| line.strip_prefix("MemTotal:"))?;
-    total
-        .trim()
-        .strip_suffix(" kB")?
-        .parse::<usize>()
-        .ok()?
-        .checked_mul(1024)
+    usize::try_from(procfs::Meminfo::current().ok()?.mem_total).ok()
 }
 
 /// The memory limit of this process, if it has one.

@@ -51,11 +51,7 @@ impl View {
             keys: backup.header.keys,
             bytes: backup.length,
             cluster_id: format!("{:016x}", backup.header.cluster_id),
-            sha256: backup
-                .digest
-                .iter()
-                .map(|byte| format!("{byte:02x}"))
-                .collect(),
+            sha256: const_hex::encode(backup.digest),
         }
     }
 

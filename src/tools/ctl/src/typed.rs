@@ -23,16 +23,17 @@ pub fn was_typed() -> bool {
 
 /// The command line of the nearest ancestor other than `sudo`, with a zero after each word.
 fn caller() -> Option<String> {
-    let mut process = getppid().to_string();
+    let mut process = getppid().as_raw();
     for _ in 0..ANCESTORS_MAX {
-        let read = |file| fs::read_to_string(format!("/proc/{process}/{file}")).ok();
-        let line = read("cmdline")?;
+        let line = fs::read_to_string(format!("/proc/{process}/cmdline")).ok()?;
         if program(&line) != "sudo" {
             return Some(line);
         }
-        let status = read("status")?;
-        let parent = status.lines().find_map(|line| line.strip_prefix("PPid:"))?;
-        process = parent.trim().to_owned();
+        process = procfs::process::Process::new(process)
+            .ok()?
+            .stat()
+            .ok()?
+            .ppid;
     }
     None
 }

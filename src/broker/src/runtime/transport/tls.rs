@@ -32,10 +32,7 @@ pub(crate) struct Identity {
 }
 
 fn key_of(certificate: &CertificateDer<'_>) -> String {
-    Sha256::digest(certificate)
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    const_hex::encode(Sha256::digest(certificate))
 }
 
 impl Identity {

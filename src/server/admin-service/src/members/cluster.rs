@@ -239,7 +239,7 @@ impl Cluster {
             peer_address: record.peer_address,
             client_urls: record.client_urls,
             http_url: record.http_url,
-            instance: hex(&record.instance),
+            instance: const_hex::encode(&record.instance),
             progress: self.progress_of(&status, id, link.as_ref()),
             unreachable: link.and_then(|link| match link.state {
                 LinkState::Failed(reason) => Some(reason),
@@ -367,10 +367,6 @@ pub(crate) fn describe_stall(handle: &Handle<Reply>, stall_max: Duration) -> Opt
 
 fn millis(age: Duration) -> u64 {
     u64::try_from(age.as_millis()).unwrap_or(u64::MAX)
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// The error for a response that does not match the request.

@@ -25,9 +25,7 @@ fn presented(user: Option<String>, client: &Client, metadata: &MetadataMap) -> O
     if !(1..=2 * NAME_BYTES_MAX).contains(&digits.len()) {
         return None;
     }
-    let byte = |at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
-    let name: Option<Vec<u8>> = (0..digits.len()).step_by(2).map(byte).collect();
-    String::from_utf8(name?).ok()
+    String::from_utf8(const_hex::decode(digits).ok()?).ok()
 }
 
 #[cfg(test)]

@@ -212,10 +212,8 @@ impl Budget {
 
 /// The resident memory of this process that the kernel cannot reclaim.
 fn anonymous_bytes() -> Option<usize> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|it| it.strip_prefix("RssAnon:"))?;
-    let kibibytes: usize = line.split_whitespace().next()?.parse().ok()?;
-    kibibytes.checked_mul(1024)
+    let memory = procfs::process::Process::myself().ok()?.statm().ok()?;
+    usize::try_from(memory.resident.saturating_sub(memory.shared) * procfs::page_size()).ok()
 }
 
 /// A share of [`Budget::allow_unmeasured`], until it is dropped.

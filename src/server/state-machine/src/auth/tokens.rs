@@ -35,9 +35,7 @@ impl Token {
     pub fn random() -> std::io::Result<Token> {
         let mut bytes = [0; RANDOM_BYTES];
         getrandom::fill(&mut bytes).map_err(std::io::Error::other)?;
-        Ok(Token(
-            bytes.iter().map(|byte| format!("{byte:02x}")).collect(),
-        ))
+        Ok(Token(const_hex::encode(bytes)))
     }
 
     /// Wraps a JWT, or a token that a client has presented.

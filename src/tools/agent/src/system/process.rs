@@ -85,23 +85,29 @@ pub fn find_user(name: &str) -> io::Result<User> {
 }
 
 pub fn children(parent: Pid) -> Vec<Pid> {
-    let entries = |path: &str| fs::read_dir(path).into_iter().flatten().flatten();
-    let parse = |text: &str| Pid::from_raw(text.parse().ok()?);
+    let parent = parent.as_raw_nonzero().get();
     if Path::new("/proc/thread-self/children").exists() {
-        let threads = entries(&format!("/proc/{}/task", parent.as_raw_nonzero()));
-        let lists: String = threads
-            .filter_map(|it| fs::read_to_string(it.path().join("children")).ok())
+        let tasks = procfs::process::Process::new(parent).and_then(|process| process.tasks());
+        let lists = tasks
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter_map(|task| task.children().ok());
+        return lists
+            .flatten()
+            .filter_map(|pid| Pid::from_raw(pid.cast_signed()))
             .collect();
-        return lists.split_whitespace().filter_map(parse).collect();
     }
     // The kernel was built without those lists.
-    let found = entries("/proc").filter_map(|entry| {
-        let pid = parse(entry.file_name().to_str()?)?;
-        let stat = fs::read(entry.path().join("stat")).ok()?;
-        let stat = String::from_utf8_lossy(&stat);
-        (parse(stat.rsplit_once(')')?.1.split_whitespace().nth(1)?)? == parent).then_some(pid)
-    });
-    found.collect()
+    let all = procfs::process::all_processes()
+        .into_iter()
+        .flatten()
+        .flatten();
+    let stats = all.filter_map(|process| process.stat().ok());
+    stats
+        .filter(|stat| stat.ppid == parent)
+        .filter_map(|stat| Pid::from_raw(stat.pid))
+        .collect()
 }
 
 /// All processes below this one, parents first. Those that fork or exit meanwhile can hide some.

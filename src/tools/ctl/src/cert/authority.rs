@@ -78,13 +78,9 @@ impl Authority {
         let key = KeyPair::generate().map_err(cert_error)?;
         let mut params = params(name, &[], days)?;
         // Revocation lists name their issuer, so two CAs that are trusted during a rotation need different subjects.
-        let id: String = key
-            .public_key_raw()
-            .iter()
-            .rev()
-            .take(CA_ID_BYTES)
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
+        let id = const_hex::encode(Vec::from_iter(
+            key.public_key_raw().iter().rev().take(CA_ID_BYTES).copied(),
+        ));
         params
             .distinguished_name
             .push(DnType::OrganizationalUnitName, id);

@@ -227,11 +227,7 @@ fn is_locked(data: &Path) -> bool {
     let Ok(lock) = fs::metadata(data.join("LOCK")) else {
         return false;
     };
-    let file = format!(":{}", lock.ino());
-    let locks = fs::read_to_string("/proc/locks").unwrap_or_default();
-    locks
-        .lines()
-        .any(|line| line.split_whitespace().any(|word| word.ends_with(&file)))
+    procfs::locks().is_ok_and(|locks| locks.iter().any(|held| held.inode == lock.ino()))
 }
 
 #[cfg(test)]

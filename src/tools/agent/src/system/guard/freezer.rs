@@ -3,6 +3,7 @@
 
 use crate::system::process::{self, KILL_INTERVAL};
 use nix::sys::ptrace;
+use procfs::process::Process;
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeSet;
 use std::fs;
@@ -59,20 +60,12 @@ impl Freezer {
 
 /// The threads of a process, each with the letter of its state.
 fn threads(pid: Pid) -> impl Iterator<Item = (nix::unistd::Pid, char)> {
-    let entries = fs::read_dir(format!("/proc/{}/task", pid.as_raw_nonzero()))
-        .into_iter()
-        .flatten()
-        .flatten();
-    entries.filter_map(|entry| {
-        let thread = nix::unistd::Pid::from_raw(entry.file_name().to_str()?.parse().ok()?);
-        let stat = fs::read(entry.path().join("stat")).ok()?;
+    let tasks = Process::new(pid.as_raw_nonzero().get()).and_then(|process| process.tasks());
+    let tasks = tasks.into_iter().flatten().flatten();
+    tasks.filter_map(|task| {
         Some((
-            thread,
-            String::from_utf8_lossy(&stat)
-                .rsplit_once(") ")?
-                .1
-                .chars()
-                .next()?,
+            nix::unistd::Pid::from_raw(task.tid),
+            task.stat().ok()?.state,
         ))
     })
 }
