@@ -10,7 +10,6 @@ use host::cgroup::Cgroups;
 use mimalloc::sys::{mi_option_allow_thp, mi_option_arena_purge_mult, mi_option_purge_delay};
 use placement_center::config::Config;
 use placement_center::config::settings::{Effective, Origin};
-use procfs::Current;
 
 const MIB: usize = 1 << 20;
 
@@ -76,9 +75,18 @@ pub fn disable_huge_pages() {
     let _ = rustix::thread::disable_transparent_huge_pages(true);
 }
 
-/// The memory of this machine.
+/// The memory of this machine. `procfs` fails if the file lacks one of many other lines, as it may in a sandbox.
 pub fn physical() -> Option<usize> {
-    usize::try_from(procfs::Meminfo::current().ok()?.mem_total).ok()
+    let text = fs::read_to_string("/proc/meminfo").ok()?;
+    let total = text
+        .lines()
+        .find_map(|line| line.strip_prefix("MemTotal:"))?;
+    total
+        .trim()
+        .strip_suffix(" kB")?
+        .parse::<usize>()
+        .ok()?
+        .checked_mul(1024)
 }
 
 /// The memory limit of this process, if it has one.

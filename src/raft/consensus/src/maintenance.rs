@@ -133,7 +133,6 @@ pub(crate) fn perform(
     if save.flush {
         state.flush().map_err(FatalError::Flush)?;
     }
-    // A panic that poisons the lock also stops the group, and leaves the identity consistent.
     let mut identity = identity.lock();
     identity
         .save_index(save.watermark)

@@ -186,7 +186,6 @@ impl<R> Writer<R> {
         let Some(ballot) = ballot else {
             return Ok(());
         };
-        // A panic that poisons the lock also stops the group, and leaves the identity consistent.
         let mut identity = self.identity.lock();
         identity
             .save_ballot(ballot)

@@ -117,7 +117,6 @@ impl MemoryEngine {
     }
 
     pub(crate) fn view(&self) -> MemoryView {
-        // Poisoning can be ignored: if `apply` panicked halfway, the test has already failed.
         let image = self.image.read();
         MemoryView {
             image: Arc::clone(&image),

@@ -339,7 +339,6 @@ impl MemoryDisk {
     }
 
     fn lock(&self) -> MutexGuard<'_, Contents> {
-        // No method can panic between related updates, so poisoning can be ignored.
         self.shared.lock()
     }
 }

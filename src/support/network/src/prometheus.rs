@@ -1,7 +1,7 @@
 //! Writes the Prometheus text exposition format, version 0.0.4.
 //!
-//! Written by hand because the names are a contract: dashboards and alerts made for etcd read gauges
-//! that end in `_total`, which a client library would rename.
+//! Written by hand because the names are a contract: dashboards and alerts made for etcd read them.
+//! `prometheus-client` writes only OpenMetrics, which names the families of counters differently.
 
 use std::fmt::{Display, Write};
 

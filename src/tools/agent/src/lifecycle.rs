@@ -10,7 +10,7 @@ pub use startup::step_down;
 
 use crate::config::Config;
 use crate::core::{Event, Fate, ProgramEvent};
-use crate::model::backoff::{Backoff, LONG_BACKOFF};
+use crate::model::backoff::LONG_BACKOFF;
 use crate::model::error::{Error, Failure};
 use crate::servers::endpoint::{self, Published};
 use crate::servers::health;

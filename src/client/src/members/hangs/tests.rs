@@ -167,7 +167,7 @@ async fn member_that_responds_once_it_was_left_gets_a_longer_probe_delay() {
     let (client, [own, _], _servers) = start([Behavior::Saturated, Behavior::Responds]);
     assert_eq!(call(&client, CallOptions::IDEMPOTENT).await, Ok(2));
     own.receives(PROBE_METHOD, 3).await;
-    let mut probes = std::mem::take(&mut *client.rotation().probes.lock().expect("a lock"));
+    let mut probes = std::mem::take(&mut *client.rotation().probes.lock());
     while probes.join_next().await.is_some() {}
     let (_, member) = client.rotation().at(MemberCursor(0));
     assert!(member.liveness.signs().probe_delay() > PROBE_DELAY_MIN);

@@ -66,6 +66,13 @@ impl Files {
             !resolved.contains("${"),
             "{text:?} has a placeholder other than {PATH_PLACEHOLDER}"
         );
+        // log4rs expands these only inside its appenders, and the file is also checked and reopened here.
+        let variables = std::env::vars_os().filter_map(|(name, value)| {
+            Some((name.into_string().ok()?, value.into_string().ok()?))
+        });
+        let resolved = variables.fold(resolved, |path, (name, value)| {
+            path.replace(&format!("$ENV{{{name}}}"), &value)
+        });
         let expanded = spelling::expanded(Path::new(&resolved));
         Ok(expanded.display().to_string())
     }

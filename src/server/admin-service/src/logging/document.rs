@@ -1,4 +1,5 @@
-//! Strict parsing of log4rs.yaml: an unknown field or an invalid component is an error, where log4rs would ignore it.
+//! Reads log4rs.yaml with log4rs's own format. The appenders are built here, because each gets a queue, and because
+//! log4rs would go on without one that is invalid.
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
@@ -7,10 +8,9 @@ use std::path::Path;
 use anyhow::Context;
 use log::LevelFilter;
 use log4rs::append::AppenderConfig;
-use log4rs::config::Deserializers;
 use log4rs::config::runtime::ConfigErrors;
+use log4rs::config::{Deserializers, RawConfig};
 use serde::Deserialize;
-use serde::de::{Deserializer, Error as _};
 use serde_json::{Map, Value, json};
 
 use super::appender::{self, Mode};
@@ -30,72 +30,14 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024;
 pub struct Document {
     /// The file name, for messages.
     name: String,
-    /// The root logger.
-    pub root: RootEntry,
-    /// By target prefix.
-    pub loggers: BTreeMap<String, LoggerEntry>,
+    text: String,
     appenders: BTreeMap<String, AppenderConfig>,
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Yaml {
-    root: RootEntry,
-    #[serde(default)]
-    loggers: BTreeMap<String, LoggerEntry>,
+/// The part of the file that [`RawConfig`] does not give out.
+#[derive(Deserialize)]
+struct Appenders {
     appenders: BTreeMap<String, AppenderConfig>,
-}
-
-/// The `root` entry.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct RootEntry {
-    level: Level,
-    /// Names of appenders.
-    #[serde(default)]
-    pub appenders: Vec<String>,
-}
-
-/// One entry of `loggers`.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct LoggerEntry {
-    /// Its level.
-    pub level: Level,
-    /// Names of appenders.
-    #[serde(default)]
-    pub appenders: Vec<String>,
-    /// Whether root's appenders get the records too.
-    #[serde(default = "additive_by_default")]
-    pub additive: bool,
-}
-
-fn additive_by_default() -> bool {
-    true
-}
-
-/// A level in the file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Level {
-    /// The placeholder: follows the configured level and runtime changes.
-    Follow,
-    /// A fixed level.
-    Fixed(LevelFilter),
-}
-
-impl<'de> Deserialize<'de> for Level {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Level, D::Error> {
-        let text = String::deserialize(deserializer)?;
-        if text == LEVEL_PLACEHOLDER {
-            return Ok(Level::Follow);
-        }
-        text.parse().map(Level::Fixed).map_err(|_| {
-            let allowed = "off, error, warn, info, debug, trace";
-            D::Error::custom(format!(
-                "level {text:?} is not one of {allowed} or {LEVEL_PLACEHOLDER}"
-            ))
-        })
-    }
 }
 
 impl Document {
@@ -115,44 +57,33 @@ impl Document {
     }
 
     fn parse(name: &str, text: &str) -> Result<Document, Error> {
+        let invalid = |error| invalid(name, text, &error);
         // Only an untyped mapping rejects a name that appears twice. A map keeps the last entry.
-        let parsed = yaml_serde::from_str(text)
-            .and_then(|yaml| yaml_serde::from_str::<yaml_serde::Value>(text).map(|_| yaml));
-        let yaml: Yaml = parsed.map_err(|error| Error::Invalid {
-            name: name.to_owned(),
-            reason: error.to_string() + &encoding::lookalike_hint(text),
-        })?;
+        yaml_serde::from_str::<yaml_serde::Value>(text).map_err(invalid)?;
+        let Appenders { appenders } = yaml_serde::from_str(text).map_err(invalid)?;
         Ok(Document {
             name: name.to_owned(),
-            root: yaml.root,
-            loggers: yaml.loggers,
-            appenders: yaml.appenders,
+            text: text.to_owned(),
+            appenders,
         })
     }
 
-    /// The root level: the configured one, unless the file fixes it and none was set explicitly.
-    pub fn root_level(&self, configured: LevelFilter, explicit: bool) -> LevelFilter {
-        match self.root.level {
-            Level::Fixed(fixed) if !explicit => fixed,
-            _ => configured,
-        }
+    /// The loggers, with `level` in place of the placeholder.
+    pub fn at_level(&self, level: LevelFilter) -> Result<RawConfig, Error> {
+        let text = self.text.replace(LEVEL_PLACEHOLDER, level.as_str());
+        yaml_serde::from_str(&text).map_err(|error| invalid(&self.name, &text, &error))
     }
 
-    /// The first file that a logger writes to.
-    pub fn file_of(&self, logger: &str, log_path: &Path) -> Option<LogFile> {
-        let names = self.loggers.get(logger)?.appenders.iter();
-        let mut entries = names.filter_map(|name| self.appenders.get(name));
+    /// The first file that some appenders write to.
+    pub fn file_of(&self, names: &[String], log_path: &Path) -> Option<LogFile> {
+        let mut entries = names.iter().filter_map(|name| self.appenders.get(name));
         entries.find_map(|entry| appender::file(entry, log_path))
     }
 
-    /// Whether root writes to the console.
-    pub fn root_reaches_console(&self) -> bool {
-        let is_console = |name: &String| {
-            self.appenders
-                .get(name)
-                .is_some_and(|entry| entry.kind == "console")
-        };
-        self.root.appenders.iter().any(is_console)
+    /// Whether one of some appenders writes to the console.
+    pub fn has_console(&self, names: &[String]) -> bool {
+        let mut entries = names.iter().filter_map(|name| self.appenders.get(name));
+        entries.any(|entry| entry.kind == "console")
     }
 
     /// Builds all appenders.
@@ -181,6 +112,13 @@ impl Document {
             name: self.name.clone(),
             reason: reasons.join(", "),
         }
+    }
+}
+
+fn invalid(name: &str, text: &str, error: &yaml_serde::Error) -> Error {
+    Error::Invalid {
+        name: name.to_owned(),
+        reason: error.to_string() + &encoding::lookalike_hint(text),
     }
 }
 
@@ -216,6 +154,6 @@ fn build(
 /// Fuzz entry point for the logging configuration.
 pub fn fuzz_document(text: &str) {
     if let Ok(document) = Document::parse("fuzzed.yaml", text) {
-        document.root_reaches_console();
+        drop(document.at_level(LevelFilter::Info));
     }
 }

@@ -21,12 +21,12 @@ use frontend::audit::AuditLog;
 use log::LevelFilter;
 use log4rs::Handle;
 use log4rs::append::Append;
-use log4rs::config::{Config, Logger, Root};
+use log4rs::config::{Config, RawConfig};
 
 use appender::Mode;
 use audit::LogFile;
 use config::settings::{Effective, Origin};
-use document::{Document, Level};
+use document::Document;
 use parking_lot::Mutex;
 use shared::SharedAppender;
 
@@ -76,8 +76,8 @@ impl LogOptions {
 /// What is wrong with the file or with a path in it.
 pub fn check(options: &LogOptions) -> Result<(), Error> {
     let document = Document::read(options)?;
+    let level = root_level(&document.at_level(options.level)?, options);
     let appenders = document.appenders(options, Mode::Check)?;
-    let level = document.root_level(options.level, options.is_level_explicit);
     configuration(&document, &appenders, level).map(drop)
 }
 
@@ -89,6 +89,9 @@ pub struct Logging {
     handle: Handle,
     level: Mutex<LevelFilter>,
     audit: Option<LogFile>,
+    audit_appenders: Vec<String>,
+    reaches_console: bool,
+    has_refresh_rate: bool,
 }
 
 impl Logging {
@@ -100,20 +103,37 @@ impl Logging {
         let (logger, logging) = Logging::open(options)?;
         log::set_max_level(logger.max_log_level());
         log::set_boxed_logger(Box::new(targets::Renaming(logger))).map_err(|_| Error::Installed)?;
+        if logging.has_refresh_rate {
+            log::warn!(
+                "refresh_rate in {} has no effect: restart to apply changes, or use PUT /v1/log-level",
+                options.file.display()
+            );
+        }
         Ok(logging)
     }
 
     /// Opens the log files and returns the logger without installing it.
     fn open(options: &LogOptions) -> Result<(log4rs::Logger, Logging), Error> {
         let document = Document::read(options)?;
+        let file = document.at_level(options.level)?;
+        let level = root_level(&file, options);
         let appenders = document.appenders(options, Mode::Open)?;
-        let level = document.root_level(options.level, options.is_level_explicit);
-        let audit = document.file_of(AUDIT, &options.path);
+        let audit = file
+            .loggers()
+            .into_iter()
+            .find(|logger| logger.name() == AUDIT);
+        let audit_appenders = audit
+            .map(|logger| logger.appenders().to_vec())
+            .unwrap_or_default();
+        let audit = document.file_of(&audit_appenders, &options.path);
         let logger = log4rs::Logger::new(configuration(&document, &appenders, level)?);
         let handle = logger.handle();
         Ok((
             logger,
             Logging {
+                reaches_console: document.has_console(file.root().appenders()),
+                has_refresh_rate: file.refresh_rate().is_some(),
+                audit_appenders,
                 document,
                 appenders,
                 handle,
@@ -125,7 +145,7 @@ impl Logging {
 
     /// Whether logged errors reach the console. If not, the caller must print them itself.
     pub fn reaches_console(&self) -> bool {
-        self.document.root_reaches_console()
+        self.reaches_console
     }
 }
 
@@ -133,7 +153,7 @@ impl AuditLog for Logging {
     fn newest(&self, count: usize) -> Result<Vec<String>, String> {
         let file = self.audit.as_ref();
         let file = file.ok_or("the audit log is not written to a file; see log.log_config")?;
-        let names = &self.document.loggers[AUDIT].appenders;
+        let names = &self.audit_appenders;
         let is_audit =
             |appender: &&SharedAppender| names.iter().any(|name| name == appender.lines_lost().0);
         self.appenders
@@ -167,28 +187,27 @@ impl LogLevel for Logging {
     }
 }
 
+/// The level that the file gives to root, unless one was set explicitly.
+fn root_level(file: &RawConfig, options: &LogOptions) -> LevelFilter {
+    if options.is_level_explicit {
+        options.level
+    } else {
+        file.root().level()
+    }
+}
+
 /// Builds a log4rs configuration with this level for root and the loggers that follow it.
 fn configuration(
     document: &Document,
     appenders: &[SharedAppender],
     level: LevelFilter,
 ) -> Result<Config, Error> {
-    let root = Root::builder()
-        .appenders(document.root.appenders.clone())
-        .build(level);
-    let loggers = document.loggers.iter().map(|(name, logger)| {
-        let own = match logger.level {
-            Level::Follow => level,
-            Level::Fixed(own) => own,
-        };
-        Logger::builder()
-            .appenders(logger.appenders.clone())
-            .additive(logger.additive)
-            .build(name, own)
-    });
+    let file = document.at_level(level)?;
+    let mut root = file.root();
+    root.set_level(level);
     Config::builder()
         .appenders(appenders.iter().map(SharedAppender::entry))
-        .loggers(loggers)
+        .loggers(file.loggers())
         .build(root)
         .map_err(|errors| document.inconsistent(&errors))
 }

@@ -294,7 +294,7 @@ fn invalid_files_are_rejected_with_location() {
         (good.replace("level: ", "levle: "), "unknown field `levle`"),
         (
             good.replace("\"${log_level}\"", "loud"),
-            "level \"loud\" is not one of off, error",
+            "`loud`, expected one of `OFF`, `ERROR`",
         ),
         (
             good.replace("kind: rolling_file", "kind: floppy"),
@@ -344,10 +344,7 @@ fn invalid_files_are_rejected_with_location() {
             good.replace("server.{}.log", "server.log"),
             "pattern does not contain",
         ),
-        (
-            format!("{good}refresh_rate: 1 second\n"),
-            "unknown field `refresh_rate`",
-        ),
+        (format!("{good}refresh_rate: often\n"), "refresh_rate"),
     ];
     for (yaml, expected) in table {
         let message = fixture(Some(&yaml)).check_error();
@@ -357,6 +354,20 @@ fn invalid_files_are_rejected_with_location() {
         );
         assert!(message.contains("log4rs.yaml"), "{message}");
     }
+}
+
+#[test]
+fn file_of_an_ordinary_log4rs_program_is_read() {
+    let fixture = fixture(Some(
+        "refresh_rate: 30 seconds\nappenders:\n  main:\n    kind: file\n    \
+         path: ${log_path}/$ENV{CARGO_PKG_NAME}.log\n    encoder: { kind: json }\nroot:\n  appenders: [main]\n",
+    ));
+    let (logger, _logging) = fixture.open();
+    emit(&logger, "a", Severity::Debug, "hello");
+    assert_eq!(fixture.files(), ["admin-service.log"]);
+    let line: serde_json::Value =
+        serde_json::from_str(&fixture.text("admin-service.log")).expect("JSON");
+    assert_eq!(line["message"], "hello");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use crate::config::Config;
 use crate::core::Held;
-use crate::model::backoff::{Backoff, SHORT_BACKOFF};
+use crate::model::backoff::SHORT_BACKOFF;
 use crate::model::error::{Error, Failure};
 use crate::model::hook::{HookError, Kind};
 use crate::model::sample::Sample;

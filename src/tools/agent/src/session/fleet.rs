@@ -2,7 +2,7 @@
 
 use super::call::Call;
 use crate::config::Config;
-use crate::model::backoff::{Backoff, LONG_BACKOFF};
+use crate::model::backoff::LONG_BACKOFF;
 use crate::model::hook::Kind;
 use crate::session::Session;
 use crate::system::process;

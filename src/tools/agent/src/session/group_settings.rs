@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::fleet;
-use crate::model::backoff::{Backoff, LONG_BACKOFF};
+use crate::model::backoff::LONG_BACKOFF;
 use crate::session::Session;
 
 type ByGroup = BTreeMap<String, BTreeMap<String, String>>;

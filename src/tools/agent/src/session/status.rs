@@ -3,7 +3,7 @@
 use super::call::Call;
 use crate::config::Config;
 use crate::core::Event;
-use crate::model::backoff::{Backoff, SHORT_BACKOFF};
+use crate::model::backoff::SHORT_BACKOFF;
 use crate::model::clock;
 use crate::model::figures::Figures;
 use crate::model::hook::{HookError, Kind};

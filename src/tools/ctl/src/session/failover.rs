@@ -1,4 +1,7 @@
 //! Moves a session to a healthy member when its own fails.
+//!
+//! `placement-client` has a failover too, but it retries a refused connection until its deadline and hides which member
+//! has served a call. A command has to fail at once, name the member, and also work on etcd.
 
 use std::time::Duration;
 

@@ -382,7 +382,7 @@ async fn watermark_follows_log() {
     node.put("x").await.unwrap();
     let identity = Arc::clone(&node.group.workers.identity);
     let saved = async {
-        while identity.lock().unwrap().watermark().index < 2 {
+        while identity.lock().watermark().index < 2 {
             tokio::task::yield_now().await;
         }
     };

@@ -6,7 +6,6 @@ use nix::sys::ptrace;
 use procfs::process::Process;
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeSet;
-use std::fs;
 use tokio::time::sleep;
 
 #[derive(Default)]

@@ -1,5 +1,7 @@
 //! Decompresses gzip request messages before the codec sees them, for every service and for the fast path.
 //! Responses are never compressed, which gRPC allows whatever the request used.
+//!
+//! tonic's own decompression would come after the checks of a message's size and elements, and lack etcd's error texts.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use flate2::read::MultiGzDecoder;
