@@ -25,8 +25,8 @@ RUN_FLAGS := $(FLAGS)
 BINARIES := $(TARGET_DIR)/release
 else
 QUICK := $(FLAGS) --config .config/quick.toml --config 'build.build-dir="$(TARGET_DIR)"'
-# The simulator needs these features. They do nothing unless a test plants a mutant.
-RUN_FLAGS := $(QUICK) --features broker-log/mutants,consensus/mutants,state-machine/mutants --target-dir "$(TARGET_DIR)/quick"
+# The simulations need this feature. It does nothing unless a test plants a mutant.
+RUN_FLAGS := $(QUICK) --features mutants/plantable --target-dir "$(TARGET_DIR)/quick"
 BINARIES := $(TARGET_DIR)/quick/release
 endif
 # The commit of the last release, whose programs must keep working.

@@ -35,7 +35,6 @@ const BROKER_CORE: Layers = Layers {
             "event",
             "key",
             "message",
-            "mutation",
             "payload",
             "report",
             "timing",

@@ -33,6 +33,7 @@ const DIRECTION: &[(&str, &[&str])] = &[
             "storage",
         ],
     ),
+    ("mutants", &[]),
     ("storage", &[]),
     ("protocol", &[]),
     ("planner", &[]),
@@ -257,7 +258,8 @@ fn manifest(path: &str, text: &str) -> Vec<Finding> {
     };
     let mut findings = Vec::new();
     for (dependency, development) in dependency_names(&table) {
-        let ours = DIRECTION.iter().any(|(name, _)| *name == dependency);
+        // Any crate may have mutants.
+        let ours = dependency != "mutants" && DIRECTION.iter().any(|(name, _)| *name == dependency);
         let is_inherited = below.contains(&"frontend")
             && DIRECTION
                 .iter()

@@ -81,6 +81,7 @@ pub mod core;
 mod error;
 #[cfg(feature = "flags")]
 mod flags;
+mod mutation;
 mod pool;
 mod port;
 mod producer;

@@ -10,11 +10,11 @@ use std::sync::Arc;
 
 use broker_log::compaction::{clip_gaps, gap, is_gap, thinned, with_value};
 use bytes::Bytes;
+use mutants::mutant;
 
 use super::key_map::KeyMap;
 use super::runs::{Run, Runs};
 use super::{Compactor, RecordKey};
-use crate::core::mutant;
 use crate::storage::{bytes_of, end_of, numbered};
 use crate::{CompactionMarks, Record, StoredBatch};
 

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use broker_log::compaction::GAP_OFFSETS_MAX;
+use mutants::mutant;
 
 use crate::Record;
 
@@ -38,7 +39,7 @@ impl Run {
     /// Appends the run that directly follows, if one gap can take both. No gap crosses a leader epoch, by which
     /// replicas compare their logs.
     pub(super) fn merge(&mut self, next: &Run) -> bool {
-        let fits = (self.epoch == next.epoch || crate::core::mutant!(MergesEpochs))
+        let fits = (self.epoch == next.epoch || mutant!(MergesEpochs))
             && self.offsets.end == next.offsets.start
             && next.offsets.end - self.offsets.start <= GAP_OFFSETS_MAX;
         if fits {

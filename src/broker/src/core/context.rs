@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use conventions::labels::{PROGRAM_VERSION, SERVES_WITHOUT_CENTER};
+use mutants::mutant;
 use placement_client::cluster::{IsrMember, Node, NodeState};
 
 use super::event::Event;
 use super::key::Key;
 use super::message::GapSupport;
-use super::mutation::mutant;
 use super::node::admission::Admission;
 use super::node::authority::Authority;
 use super::node::clocks::Clocks;

@@ -6,11 +6,11 @@ use std::ops::Range;
 use super::Core;
 use super::event::Batch;
 use super::key::key;
-use super::mutation::mutant;
 use super::node::authority::Authority;
 use super::node::lease::Lease;
 use super::requests::leading;
 use crate::{Error, ShardId};
+use mutants::mutant;
 
 /// The result of a request that reads.
 pub(crate) struct Answer<T> {

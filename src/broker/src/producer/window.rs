@@ -3,8 +3,8 @@
 
 use std::collections::VecDeque;
 
-use crate::core::mutant;
 use crate::{BATCHES_IN_FLIGHT_MAX, Error, Sequence};
+use mutants::mutant;
 
 /// The batches in flight under one producer id, oldest first.
 pub(crate) struct Window<T> {

@@ -4,8 +4,8 @@
 //! and is given up when a write ends in doubt. So a late attempt can only be taken for a repeat of its own write.
 
 use crate::cause::Unavailable;
-use crate::core::mutant;
 use crate::{Error, Sequence};
+use mutants::mutant;
 
 /// The highest bits of a relay producer's id. They keep these ids apart from a builder's among the forgotten ones.
 const PRODUCER_PREFIX: u128 = 0xffff_fffe;

@@ -19,9 +19,9 @@ use bytes::Bytes;
 
 use crate::batch::Content;
 use crate::cause::MachineFault;
-use crate::core::mutant;
 use crate::{Record, StoredBatch};
 pub(crate) use chunks::{Assembly, Chunks, NewChunk, Part};
+use mutants::mutant;
 use results::Results;
 use schedule::Schedule;
 pub(crate) use schedule::{Due, exceeds};

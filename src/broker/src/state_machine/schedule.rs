@@ -5,7 +5,7 @@
 //! uncommitted until their snapshot is complete, and so the next leader can remove them.
 
 use super::Snapshot;
-use crate::core::mutant;
+use mutants::mutant;
 
 /// A snapshot is due after this many bytes of commands, and after this many times the size of the last one.
 const SNAPSHOT_BYTES: u64 = if cfg!(test) { 2 << 10 } else { 1 << 20 };

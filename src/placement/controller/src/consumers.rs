@@ -8,9 +8,10 @@ mod balance;
 use super::extents::ExtentReports;
 use super::{Core, Host, NotLeader};
 use balance::balance;
+use mutants::mutant;
 use placement_model::entity::*;
 use placement_model::unlogged::consumers::ConsumerActivity;
-use placement_model::{Command, ConsumerGroup, Reading, Session, State, mutant};
+use placement_model::{Command, ConsumerGroup, Reading, Session, State};
 use scheduler::verdict::Verdicts;
 use std::collections::BTreeMap;
 

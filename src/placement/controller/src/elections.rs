@@ -8,9 +8,10 @@
 
 use super::health::Reports;
 use super::log_ends::{LogEnds, Position};
+use mutants::mutant;
 use placement_model::constraints::{Candidate, Duty};
 use placement_model::entity::*;
-use placement_model::{Command, LeaderChoice, Session, State, mutant};
+use placement_model::{Command, LeaderChoice, Session, State};
 use scheduler::Observations;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

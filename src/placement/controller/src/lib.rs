@@ -40,6 +40,11 @@ pub use failsafe::check_cancellation;
 pub use load::Sample;
 pub use log_ends::possible_holders;
 pub use pass::Pass;
+#[allow(
+    unused_imports,
+    reason = "`mutant!` looks for the mutants here, if they can be planted"
+)]
+use placement_model::mutation;
 pub use progress::LAG_INTERVAL_MS;
 pub use restart::{Phase, RestartFailure, Turn};
 

@@ -6,10 +6,11 @@
 
 use super::lag_trend::LagTrend;
 use super::{Core, Host, NotLeader};
+use mutants::mutant;
+use placement_model::State;
 use placement_model::entity::*;
 use placement_model::unlogged::consumers::{LagStatus, LagStatuses, Setback, Setbacks};
 use placement_model::unlogged::offsets::Extent;
-use placement_model::{State, mutant};
 use std::collections::BTreeMap;
 use std::ops::Range;
 

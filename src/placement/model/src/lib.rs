@@ -16,9 +16,7 @@ pub mod unlogged;
 
 mod apply;
 mod command;
-#[cfg(feature = "mutants")]
-mod mutants;
-mod mutation;
+pub mod mutation;
 mod own_settings;
 mod record;
 mod reply;
@@ -28,8 +26,6 @@ pub use apply::advance::PLAN_WINDOW;
 pub use apply::election::ELECTION_SCAN_MAX;
 pub use command::*;
 pub use constraints::{Spread, place};
-#[cfg(feature = "mutants")]
-pub use mutants::{Mutation, is_active_mutant, plant, plant_shard};
 pub use own_settings::{
     COPY_RATE, CrashEvidence, LAST_CRASH, LAST_OUTAGE, MOVES_PAUSED, OWN_SETTINGS, PENDING_MIN_ISR,
     RESTART_SOAK, STATE_MACHINE, UNLIMITED, is_recorded_by_center, lists_setting,

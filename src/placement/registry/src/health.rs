@@ -2,7 +2,7 @@
 
 use crate::apply::FLAPS_MAX;
 use crate::entity::{Check, Health, Instance};
-use crate::mutation::mutant;
+use mutants::mutant;
 
 /// Consecutive probes of one instance with the same result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]

@@ -10,7 +10,7 @@ pub mod invariants;
 
 mod apply;
 mod command;
-mod mutation;
+pub mod mutation;
 mod reply;
 mod state;
 #[cfg(test)]
@@ -19,7 +19,5 @@ pub mod trailing;
 
 pub use apply::{CommandContext, TIMEOUT_MAX};
 pub use command::*;
-#[cfg(any(test, feature = "mutants"))]
-pub use mutation::{Mutation, plant};
 pub use reply::{Event, Outcome, Rejection, Reply};
 pub use state::{Counters, RestoreError, State};

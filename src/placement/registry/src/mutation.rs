@@ -1,33 +1,6 @@
-//! Mutants for mutation testing, each of which disables one guard. Compiled only for this crate's tests and the
-//! simulator; in production `mutant!` is `false`. The active mutant is thread-local.
+//! The mutants of the registry, each of which disables one guard.
 
-#[cfg(any(test, feature = "mutants"))]
-pub(crate) use plant::is_active_mutant;
-#[cfg(any(test, feature = "mutants"))]
-pub use plant::{Mutation, plant};
-
-/// Whether the mutant is active.
-#[cfg(any(test, feature = "mutants"))]
-macro_rules! mutant {
-    ($name:ident) => {
-        $crate::mutation::is_active_mutant($crate::mutation::Mutation::$name)
-    };
-}
-
-/// Always `false` in production.
-#[cfg(not(any(test, feature = "mutants")))]
-macro_rules! mutant {
-    ($name:ident) => {
-        false
-    };
-}
-
-pub(crate) use mutant;
-
-#[cfg(any(test, feature = "mutants"))]
-mod plant {
-    use std::cell::Cell;
-
+mutants::mutations! {
     /// A deliberate bug that the invariant checks must detect.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub enum Mutation {
@@ -75,18 +48,5 @@ mod plant {
             Mutation::DeathIgnored,
             Mutation::SuccessorUnnoticed,
         ];
-    }
-
-    thread_local! {
-        static ACTIVE: Cell<Option<Mutation>> = const { Cell::new(None) };
-    }
-
-    /// Activates a mutant on this thread, replacing the previous one.
-    pub fn plant(mutation: Option<Mutation>) {
-        ACTIVE.set(mutation);
-    }
-
-    pub(crate) fn is_active_mutant(mutation: Mutation) -> bool {
-        ACTIVE.get() == Some(mutation)
     }
 }

@@ -3,9 +3,10 @@
 use crate::availability::DownNodes;
 use crate::blocker::{Absence, Blocker};
 use conventions::stop::missing_replica;
+use mutants::mutant;
+use placement_model::State;
 use placement_model::constraints::{Candidate, Duty};
 use placement_model::entity::*;
-use placement_model::{State, mutant};
 
 /// Whether a rolling restart may go on from the broker that has `returned` to the `next` one. If it `is_forced`, it
 /// waits only until the former has caught up wherever a shard has a leader.

@@ -2,10 +2,11 @@
 
 use crate::availability::{Availability, DownNodes};
 use crate::simulate::remove_lost;
+use mutants::mutant;
+use placement_model::State;
 use placement_model::entity::*;
 use placement_model::unlogged::health::Readiness;
 use placement_model::unlogged::what_if::WhatIf;
-use placement_model::{State, mutant};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The effect of one broker's failure, before any replica is copied.

@@ -11,10 +11,11 @@ use crate::disruption::stop_blocker;
 use crate::load::Figures;
 use crate::steady::is_stable;
 use crate::targets::Targets;
+use mutants::mutant;
 use placement_model::constraints::{Candidate, Duty};
 use placement_model::entity::*;
 use placement_model::unlogged::intents::{Intent, IntentKind, IntentState};
-use placement_model::{NodeEntry, Session, State, counted, mutant};
+use placement_model::{NodeEntry, Session, State, counted};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The inputs from which a cluster's intents are derived.

@@ -48,6 +48,11 @@ pub use intents::intents;
 pub use min_isr::follow_replicas;
 pub use owners::owners;
 pub use place::{book, place_by_load};
+#[allow(
+    unused_imports,
+    reason = "`mutant!` looks for the mutants here, if they can be planted"
+)]
+use placement_model::mutation;
 pub use proposal::{PlannerInput, omitted_moves, restricted_plan};
 pub use revert::revert;
 pub use setting_checks::{check_setting, check_setting_names};

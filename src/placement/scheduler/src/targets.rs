@@ -7,9 +7,10 @@
 
 use crate::hosts;
 use crate::load::{BUSY, Figures, Ledger, PERCENT, Unknown};
+use mutants::mutant;
 use placement_model::constraints::{Candidate, Duty, Rank, TargetCheck, Usage};
 use placement_model::entity::*;
-use placement_model::{Constraint, NewPlan, NodeEntry, State, mutant};
+use placement_model::{Constraint, NewPlan, NodeEntry, State};
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -102,6 +102,8 @@ pub mod fuzzing;
 mod identity;
 mod idle;
 mod log_time;
+#[doc(hidden)]
+pub mod mutation;
 pub mod payload;
 mod peers;
 pub mod simulation;

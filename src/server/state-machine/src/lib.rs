@@ -10,7 +10,6 @@ pub mod kv;
 pub mod lease;
 pub mod machine;
 pub mod members;
-#[cfg(feature = "mutants")]
 pub mod mutation;
 pub mod placement;
 pub mod registry;

@@ -1,54 +1,40 @@
-//! Mutants of the state machine, leases and watches, each removing one safeguard. Compiled only for the simulator's
-//! tests. A mutant is active per thread.
+//! The mutants of the state machine, leases and watches, each of which disables one safeguard.
 
-use std::cell::Cell;
-
-/// A mutant.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mutation {
-    /// A watcher also receives the event types that it filtered out, if a batch contains them.
-    KindForgotten,
-    /// A stream's queued responses are sent newest first.
-    NewestFirst,
-    /// Catch-up after a gap starts one revision too early.
-    LastAgain,
-    /// Each change of a revision is sent separately.
-    RevisionInParts,
-    /// A watcher that starts in the past counts as synced.
-    PastForgotten,
-    /// A full stream drops new events and later continues.
-    FullMisses,
-    /// Lagging watchers also receive progress notifications.
-    ProgressAhead,
-    /// The last of a key's watchers decides whether the previous version is read.
-    PreviousOfLast,
-    /// Every put is reported as creating its key.
-    AlwaysNew,
-    /// A lease expiry applies in whatever term it is committed.
-    ExpiryOfAnyTerm,
-    /// A lease checkpoint applies in whatever term it is committed.
-    CheckpointOfAnyTerm,
-    /// A new leader ignores checkpoints and gives every lease its full TTL.
-    RemainingForgotten,
-    /// A new leader uses checkpoints of leases that were renewed since.
-    CheckpointKept,
-    /// The registry is not notified of expired leases.
-    DeathUntold,
-    /// The registry history is kept when a snapshot replaces the state.
-    HistoryKept,
-    /// A follower that received part of a change counts as having received all of it.
-    PartCounts,
-}
-
-thread_local! {
-    static PLANTED: Cell<Option<Mutation>> = const { Cell::new(None) };
-}
-
-/// Activates a mutant on this thread, replacing the previous one.
-pub fn plant(mutation: Option<Mutation>) {
-    PLANTED.set(mutation);
-}
-
-pub(crate) fn is_mutant_active(mutation: Mutation) -> bool {
-    PLANTED.get() == Some(mutation)
+mutants::mutations! {
+    /// A mutant.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum Mutation {
+        /// A watcher also receives the event types that it filtered out, if a batch contains them.
+        KindForgotten,
+        /// A stream's queued responses are sent newest first.
+        NewestFirst,
+        /// Catch-up after a gap starts one revision too early.
+        LastAgain,
+        /// Each change of a revision is sent separately.
+        RevisionInParts,
+        /// A watcher that starts in the past counts as synced.
+        PastForgotten,
+        /// A full stream drops new events and later continues.
+        FullMisses,
+        /// Lagging watchers also receive progress notifications.
+        ProgressAhead,
+        /// The last of a key's watchers decides whether the previous version is read.
+        PreviousOfLast,
+        /// Every put is reported as creating its key.
+        AlwaysNew,
+        /// A lease expiry applies in whatever term it is committed.
+        ExpiryOfAnyTerm,
+        /// A lease checkpoint applies in whatever term it is committed.
+        CheckpointOfAnyTerm,
+        /// A new leader ignores checkpoints and gives every lease its full TTL.
+        RemainingForgotten,
+        /// A new leader uses checkpoints of leases that were renewed since.
+        CheckpointKept,
+        /// The registry is not notified of expired leases.
+        DeathUntold,
+        /// The registry history is kept when a snapshot replaces the state.
+        HistoryKept,
+        /// A follower that received part of a change counts as having received all of it.
+        PartCounts,
+    }
 }

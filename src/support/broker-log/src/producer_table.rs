@@ -10,8 +10,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 
 use crate::batch::{Content, Numbering};
-use crate::mutation::{has_small_tables, mutant};
+use crate::mutation::has_small_tables;
 use crate::{Appended, BATCHES_IN_FLIGHT_MAX, Record, Sequence};
+use mutants::mutant;
 
 /// A producer is evicted once another one has appended a batch this much later than its last.
 const IDLE_MS: u64 = 7 * 24 * 3_600_000;

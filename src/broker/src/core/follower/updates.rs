@@ -1,12 +1,12 @@
 //! Carries out a leader's update: appends its records, or cuts the log until that is a prefix of the leader's.
 
 use broker_log::compaction::clip_gaps;
+use mutants::mutant;
 
 use super::Following;
 use crate::cause::LogFault;
 use crate::core::event::Event;
 use crate::core::message::{Kind, Update};
-use crate::core::mutation::mutant;
 use crate::storage::{bytes_of, end_of, numbered};
 use crate::{Error, ProducerTable, Record};
 

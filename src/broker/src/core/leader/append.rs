@@ -13,7 +13,6 @@ use crate::cause::{LacksBatches, Unavailable};
 use crate::core::context::UnknownProducers;
 use crate::core::event::Event;
 use crate::core::key::key;
-use crate::core::mutation::mutant;
 use crate::core::node::admission::Append;
 use crate::core::node::clocks::Stamp;
 use crate::core::node::settings::Settings;
@@ -23,6 +22,7 @@ use crate::core::timing::RETRY_MS;
 use crate::relay::is_relay_producer;
 use crate::storage::{HEADER_BYTES, bytes_of};
 use crate::{APPEND_BYTES_MAX, Appended, Error, Record};
+use mutants::mutant;
 
 /// A plain record whose time is this far ahead had a wrong clock, and does not raise the times of later records.
 const FUTURE_MS: u64 = 3_600_000;

@@ -2,9 +2,9 @@
 
 use super::Leading;
 use super::progress::Progress;
-use crate::core::mutation::mutant;
 use crate::core::node::slowness::Wait;
 use crate::core::timing::SLOW_FACTOR;
+use mutants::mutant;
 
 /// Commits wait for a follower outside the ISR that is at most this far behind. Under steady load, a follower with a
 /// slower disk would otherwise never have all committed records, and so never join.

@@ -9,10 +9,10 @@ use super::{Leader, Leading};
 use crate::CompactionMarks;
 use crate::core::context::Context;
 use crate::core::message::{CompactionOrder, GapSupport, Position};
-use crate::core::mutation::mutant;
 use crate::core::shard::assignment::Assignment;
 use crate::core::shard::log::{ReplicaLog, mix};
 use crate::core::timing::RETRY_MS;
+use mutants::mutant;
 
 /// Fewer uncleaned bytes than this begin no pass by their size.
 const UNCLEANED_BYTES_MIN: u64 = if cfg!(test) { 1_000 } else { 1 << 20 };

@@ -7,7 +7,7 @@ use super::Leading;
 use super::progress::Progress;
 use crate::Error;
 use crate::cause::Unavailable;
-use crate::core::mutation::mutant;
+use mutants::mutant;
 
 /// A request to delete the committed records before `offset`.
 #[derive(Clone, Copy, Debug)]

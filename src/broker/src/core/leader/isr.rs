@@ -4,8 +4,8 @@
 //! stores new records, so it leaves only if the shard stays writable without it.
 //! So does one that seems to have crashed or is silent, since a fault of the leader's network gives the same signs.
 
-use crate::core::mutation::mutant;
 use crate::core::node::silences::Presence;
+use mutants::mutant;
 
 /// Crashed or silent followers leave only if the ISR keeps this many members, so that the leader still has a successor.
 const MEMBERS_WITH_SUCCESSOR: usize = 2;

@@ -44,7 +44,6 @@ pub(crate) use self::snapshots::{Chance, ChunkOutcome};
 use super::context::Context;
 use super::event::Event;
 use super::message::Kind;
-use super::mutation::mutant;
 use super::node::authority::Authority;
 use super::shard::Traffic;
 use super::shard::assignment::Assignment;
@@ -53,6 +52,7 @@ use super::shard::machine::MachineSlot;
 use super::shard::pending::PendingAppends;
 use crate::Error;
 use crate::cause::{NO_MACHINE, Unavailable};
+use mutants::mutant;
 
 /// The state of a replica that leads. It begins anew with each leader epoch.
 #[derive(Default)]

@@ -1,12 +1,12 @@
 //! Takes a follower's position: checks that its log is a prefix of the leader's, or finds what it has to remove.
 
+use mutants::mutant;
 use placement_client::cluster::IsrMember;
 
 use super::Leading;
 use super::progress::Control;
 use crate::Error;
 use crate::core::message::{Kind, Position, Sender};
-use crate::core::mutation::mutant;
 use crate::core::shard::log::UNREADABLE_EPOCH;
 
 /// What a position shows of a follower's log.

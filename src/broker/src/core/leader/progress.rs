@@ -2,12 +2,12 @@
 
 use std::collections::VecDeque;
 
+use mutants::mutant;
 use placement_client::cluster::IsrMember;
 
 use crate::ShardId;
 use crate::core::context::Context;
 use crate::core::message::{GapSupport, Kind, Position};
-use crate::core::mutation::mutant;
 use crate::core::node::outbox::{Lane, Link, Queue};
 use crate::core::node::slowness::Wait;
 use crate::core::shard::log::ReplicaLog;

@@ -1,5 +1,6 @@
 //! The leader's reports to the center, above all its proposals for the ISR. A shard has one report in flight at a time.
 
+use mutants::mutant;
 use placement_client::cluster::IsrMember;
 
 use super::isr::{self, FollowerStatus, LeaderStatus, Listing};
@@ -8,7 +9,6 @@ use super::seal::EXPIRY_INTERVAL_MS;
 use super::{Leader, Leading};
 use crate::core::assertions::CHECKS_BOOKKEEPING;
 use crate::core::event::Event;
-use crate::core::mutation::mutant;
 use crate::core::report::{Report, Subject, Verdict};
 use crate::core::shard::assignment::Assignment;
 use crate::core::shard::log::ReplicaLog;

@@ -6,10 +6,10 @@ use super::{Leader, Leading};
 use crate::Error;
 use crate::cause::Unavailable;
 use crate::core::event::Batch;
-use crate::core::mutation::mutant;
 use crate::core::node::reads::{Fetched, Read, Reader};
 use crate::core::shard::log::ReplicaLog;
 use crate::storage::{bytes_of, end_of};
+use mutants::mutant;
 
 impl Leader {
     /// The offsets that can be read, once this leader has committed all that an earlier leader may have.

@@ -6,12 +6,12 @@ use std::ops::Range;
 use super::{Leader, Leading};
 use crate::core::context::Context;
 use crate::core::message::MESSAGE_BYTES;
-use crate::core::mutation::mutant;
 use crate::core::node::outbox::PatchTask;
 use crate::core::node::reads::{Fetched, Reader};
 use crate::core::shard::assignment::Assignment;
 use crate::core::shard::log::{RepairStep, ReplicaLog};
 use crate::storage::{bytes_of, end_of};
+use mutants::mutant;
 
 /// The bytes that all leaders of a broker together read in one scan to verify their logs.
 pub(crate) const VERIFY_BYTES: u64 = 4 << 20;

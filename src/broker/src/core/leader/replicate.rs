@@ -1,6 +1,7 @@
 //! What a leader sends to its followers, and when. A follower is first only queued on its link. Its update is built
 //! once that link can send, and so has the latest records and offsets.
 
+use mutants::mutant;
 use placement_client::cluster::IsrMember;
 
 use super::compaction::gist;
@@ -10,7 +11,6 @@ use crate::Record;
 use crate::cause::LacksBatches;
 use crate::core::context::Context;
 use crate::core::message::{Entry, Kind, MESSAGE_BYTES, Update};
-use crate::core::mutation::mutant;
 use crate::core::node::outbox::{Lane, Queue};
 use crate::core::node::reads::{Fetched, Reader};
 use crate::core::shard::assignment::Assignment;

@@ -17,6 +17,7 @@
 
 use std::collections::VecDeque;
 
+use mutants::mutant;
 use placement_client::cluster::IsrMember;
 
 use super::progress::{Control, Progress};
@@ -26,7 +27,6 @@ use crate::cause::Unavailable;
 use crate::core::context::Context;
 use crate::core::event::Event;
 use crate::core::message::{Departure, Kind};
-use crate::core::mutation::mutant;
 use crate::core::node::authority::Authority;
 use crate::core::node::outbox::{Link, Queue};
 use crate::core::timing::RETRY_MS;

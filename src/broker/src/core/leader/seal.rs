@@ -1,8 +1,8 @@
 //! The leader of an elastic shard: when it reports the shard's end, and when it requests the shard's deletion.
 
 use super::Leading;
-use crate::core::mutation::mutant;
 use crate::core::report::Subject;
+use mutants::mutant;
 
 /// How often a leader requests the deletion of its sealed shard. Only the center knows the sizes of the descendants.
 pub(super) const EXPIRY_INTERVAL_MS: u64 = 5_000;

@@ -8,11 +8,11 @@ use super::Leading;
 use crate::ProducerTable;
 use crate::core::assertions::CHECKS_BOOKKEEPING;
 use crate::core::event::Event;
-use crate::core::mutation::mutant;
 use crate::core::node::admission::Append;
 use crate::core::node::settings::Settings;
 use crate::core::payload::Payload;
 use crate::state_machine::{Cursor, Due, NewChunk, Part};
+use mutants::mutant;
 
 /// Each byte of a command lets this many bytes of the snapshot pass, so that a flood of commands cannot outrun it.
 const PACE_FACTOR: u64 = 2;

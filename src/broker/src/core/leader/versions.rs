@@ -5,7 +5,7 @@
 
 use super::Leading;
 use crate::Error;
-use crate::core::mutation::mutant;
+use mutants::mutant;
 
 impl Leading<'_> {
     /// The lowest version among the shard's replicas and learners, with a broker that has it. A broker that is down

@@ -1,7 +1,7 @@
 //! What entitles a broker's leaders to serve. That follows from the lease and the builder's options alone.
 
 use super::lease::{Lease, LeaseOptions, Leases};
-use crate::core::mutation::mutant;
+use mutants::mutant;
 
 /// What excludes that a leader has a successor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,7 +15,7 @@ use std::ops::RangeInclusive;
 
 use super::contacts::Contacts;
 use crate::clock::TOLERANCE_MS;
-use crate::core::mutation::mutant;
+use mutants::mutant;
 
 /// With this many followers, the leader's clock counts for retention only if another clock agrees. A single follower
 /// may share the center's machine.

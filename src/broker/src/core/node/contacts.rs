@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::slowness::{Slowness, Wait};
-use crate::core::mutation::mutant;
 use crate::core::timing::RETRY_MS;
+use mutants::mutant;
 
 /// One shard probes a follower that has sent nothing for this time.
 const PROBE_ONE_MS: u64 = 1_000;

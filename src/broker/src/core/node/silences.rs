@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mutants::mutant;
 use placement_client::cluster::IsrMember;
 
 use crate::core::message::Beat;
-use crate::core::mutation::mutant;
 use crate::core::timing::SCAN_MS;
 
 /// The beats that a broker sends within its limit.

@@ -1,6 +1,6 @@
 //! Tells a disk or a follower that stays slow from one that has stalled once.
 
-use crate::core::mutation::mutant;
+use mutants::mutant;
 
 /// A disk or follower counts as slow once its long waits after the first add up to this time.
 const CONFIRM_MS: u64 = 2_500;

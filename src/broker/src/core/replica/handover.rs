@@ -3,6 +3,7 @@
 //! The old leader refuses new requests at once, but first commits the appends in flight, and its followers stay with
 //! it. This is as safe as if the layout had reached them all late.
 
+use mutants::mutant;
 use placement_client::cluster::{Lineage, Shard};
 
 use super::{Replica, Role};
@@ -11,7 +12,6 @@ use crate::cause::Unknown;
 use crate::core::context::Context;
 use crate::core::event::Event;
 use crate::core::key::key;
-use crate::core::mutation::mutant;
 use crate::core::shard::assignment::Handover;
 
 /// A handover ends when an append has waited this long. A fault holds that append up, and must not keep the shard from

@@ -5,10 +5,10 @@ use crate::Record;
 use crate::cause::MachineFault;
 use crate::core::context::Context;
 use crate::core::event::Event;
-use crate::core::mutation::mutant;
 use crate::core::node::reads::{Fetched, Read, Reader};
 use crate::core::shard::machine::{IsrStatus, Machines};
 use crate::state_machine::Cursor;
+use mutants::mutant;
 
 /// An applier gets about this many bytes of records at a time.
 const FEED_BYTES: usize = 256 << 10;

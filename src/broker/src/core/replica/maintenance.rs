@@ -6,9 +6,9 @@ use super::{Replica, Role};
 use crate::cause::{LogFault, Unknown};
 use crate::core::context::Context;
 use crate::core::message::Patch;
-use crate::core::mutation::mutant;
 use crate::core::node::outbox::{Link, PatchTask};
 use crate::core::node::reads::Fetched;
+use mutants::mutant;
 
 /// How often a sealed replica is checked for timeouts.
 const SEALED_SCAN_MS: u64 = 1_000;

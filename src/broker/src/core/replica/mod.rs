@@ -7,6 +7,7 @@ mod machine;
 mod maintenance;
 mod status;
 
+use mutants::mutant;
 use placement_client::cluster::{IsrMember, Lineage, Policy, Shard};
 
 pub(crate) use self::machine::Feed;
@@ -16,7 +17,6 @@ use super::event::Event;
 use super::follower::{Follower, Following};
 use super::leader::{Leader, Leading, Rounds};
 use super::message::{Departure, Position, Sender, Update};
-use super::mutation::mutant;
 use super::node::authority::Authority;
 use super::node::outbox::{Link, Queue};
 use super::shard::Traffic;

@@ -9,8 +9,8 @@ use crate::cause::{MachineFault, Unavailable};
 use crate::core::condition::Warning;
 use crate::core::context::Context;
 use crate::core::event::Event;
-use crate::core::mutation::mutant;
 use crate::state_machine::{Cursor, Phase};
+use mutants::mutant;
 
 /// Requests are refused while this many committed records are not applied.
 const BACKLOG_MAX: u64 = 16_384;

@@ -10,10 +10,10 @@ use crate::Appended;
 use crate::cause::Unknown;
 use crate::core::context::Context;
 use crate::core::event::Event;
-use crate::core::mutation::mutant;
 use crate::core::node::admission::{Charge, Unstored};
 use crate::core::payload::AppenderSlot;
 use crate::core::timing::transfer_ms;
+use mutants::mutant;
 
 /// An append waits for its commit this much longer than it takes a lagging follower to leave the ISR.
 const COMMIT_GRACE_MS: u64 = 5_000;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use controller::{Core as Controller, Host, Pass};
+use mutants::mutant;
 use parking_lot::Mutex;
 use placement_client::cluster::{self as view, IsrMember, Layout};
 use placement_model::entity::*;
@@ -14,7 +15,7 @@ use placement_model::{Command, IsrReport, Registration, ReplicaReport, Reply, Se
 use scheduler::StrayAction;
 
 use crate::core::report::Subject;
-use crate::core::{Report, Status, Verdict, mutant};
+use crate::core::{Report, Status, Verdict};
 
 pub(super) const CLUSTER: ClusterId = ClusterId(1);
 pub(super) const GROUP: GroupId = GroupId(1);

@@ -30,107 +30,16 @@ mod surplus;
 mod versions;
 mod world;
 
-use std::cell::Cell;
-
+use crate::mutation::Mutation;
 use digest::Digest;
 use signals::Signals;
 use world::World;
 
-/// A bug that `mutant!` switches on in the code under test, and that the simulation must find.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mutation {
-    SkipsTruncation,
-    AcknowledgesUnsynced,
-    ReadsUncommitted,
-    IgnoresProposal,
-    ForgetsUnansweredProposal,
-    CommitsBelowMinIsr,
-    AdmitsIncomplete,
-    IgnoresLease,
-    SealsEarly,
-    AppendsWhileSealing,
-    TrustsOwnClock,
-    TrustsRecordTimes,
-    ForgetsCommit,
-    IgnoresSilence,
-    DiscardsDamagedLog,
-    AdmitsEverything,
-    SendsOneBatch,
-    StepsDownAtOnce,
-    ReadsInline,
-    UsesOneLane,
-    KeepsOutliers,
-    KeepsTruncatedBatches,
-    AcknowledgesRepeatEarly,
-    RetriesInChild,
-    AnswersSealedFirst,
-    AllowsGaps,
-    TakesForgottenForNew,
-    RestartsWithoutProducers,
-    SendsBatchesToAnyLog,
-    GoesOnAfterFailure,
-    LetsTimesDecrease,
-    TrimsBeforeSnapshotEnds,
-    CountsAbandonedSnapshots,
-    IgnoresShrinking,
-    HoldsNoChunks,
-    CommitsHeldChunks,
-    NeverHealsBySnapshot,
-    EmptyLeaderErases,
-    HidesRebuilding,
-    TrustsWaitingApplier,
-    DiscardsStateFirst,
-    ForgetsStalls,
-    TrustsSharedClock,
-    ForgetsCopiedProducers,
-    ReadsEndWithoutRound,
-    ConfirmsAfterLaterEpoch,
-    CommitsWithIsrAlone,
-    ConfirmsWithIsrAlone,
-    ReusesEarlierRound,
-    ForgetsReportedLearner,
-    RefusesWithoutRound,
-    DropsEveryCrashed,
-    FencesRestarted,
-    AnswersByLease,
-    ConfirmsWithOneFollower,
-    RenumbersInDoubt,
-    ForgetsDoubt,
-    ReusesDoubtfulNumber,
-    DeletesAlone,
-    JoinsWithoutFloor,
-    TrustsShortEligibleLog,
-    CommitsWithoutSilent,
-    CountsOverdueFollowers,
-    HearsDeafPeers,
-    ForgetsPauses,
-    AdoptsNoState,
-    AdoptsOlderStates,
-    DropsTombstonesAtOnce,
-    IgnoresLifetime,
-    MixesAnyLogs,
-    TakesAnyPatch,
-    ForgetsCleanedProducers,
-    SendsGapsToAnyLog,
-    SendsWholeGaps,
-    MergesEpochs,
-    IgnoresBasis,
-    LowersMinIsrInHandover,
-    AppliesNewerCommands,
-    RisesWithLeaderAlone,
-    RestoresWithoutVersion,
-    PromotesOutdatedLearner,
-}
-
-thread_local! {
-    pub(crate) static MUTANT: Cell<Option<Mutation>> = const { Cell::new(None) };
-}
-
 /// Plants a mutant on this thread, in this crate or in the storage.
 fn plant(mutant: Option<Mutation>) {
     use broker_log::mutation::{self, Mutation as InStorage};
-    MUTANT.set(mutant);
-    mutation::MUTANT.set(match mutant {
+    crate::mutation::plant(mutant);
+    mutation::plant(match mutant {
         Some(Mutation::KeepsTruncatedBatches) => Some(InStorage::KeepsTruncatedBatches),
         Some(Mutation::ForgetsCopiedProducers) => Some(InStorage::ForgetsCopiedProducers),
         Some(Mutation::TakesForgottenForNew) => Some(InStorage::TakesForgottenForNew),
@@ -392,7 +301,7 @@ fn deposed_leader_commits_nothing_alone_when_the_min_isr_is_lowered() {
 
 #[test]
 fn every_mutant_of_the_center_is_found() {
-    use placement_model::Mutation::*;
+    use placement_model::mutation::Mutation::*;
     // A search begins at the seed that is known to find its mutant, and goes on if that one no longer does.
     for (mutant, group, first) in [
         (SilenceWaitExpires, Group::Sites, 97),
@@ -402,11 +311,11 @@ fn every_mutant_of_the_center_is_found() {
         (OneReportSuffices, Group::Silences, 46),
         (AnyFollowersSuffice, Group::Silences, 12),
     ] {
-        placement_model::plant(Some(mutant));
+        placement_model::mutation::plant(Some(mutant));
         let found = (first..first + 2_000).find_map(|seed| Some((seed, play(seed, group).err()?)));
         let (seed, violation) = found.unwrap_or_else(|| panic!("{mutant:?} survives"));
         println!("{mutant:?}: {violation:.120}");
-        placement_model::plant(None);
+        placement_model::mutation::plant(None);
         assert_eq!(play(seed, group).err(), None);
     }
 }

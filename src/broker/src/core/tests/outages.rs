@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use controller::Pass;
 use controller::liveness::ProbeOutcome;
 use conventions::labels::SERVES_WITHOUT_CENTER;
+use mutants::mutant;
 use placement_client::cluster::IsrMember;
 use placement_model::entity::{Labels, NodeId};
 use placement_model::{Command, Recovery};
@@ -14,7 +15,7 @@ use super::center::{CLUSTER, GROUP, shard_id};
 use super::pressure::ensure;
 use super::world::{Process, World};
 use crate::core::message::{Envelope, LEVEL, Position};
-use crate::core::{Lease, Message, mutant};
+use crate::core::{Lease, Message};
 use crate::{Error, ShardId};
 
 /// For how long a broker serves without the center.

@@ -260,6 +260,8 @@ fn is_eligible_after_quick_restart() -> bool {
 #[test]
 fn broker_that_restarts_before_the_others_are_silent_stays_eligible() {
     assert!(is_eligible_after_quick_restart());
-    placement_model::plant(Some(placement_model::Mutation::RestartIgnoresUnheard));
+    placement_model::mutation::plant(Some(
+        placement_model::mutation::Mutation::RestartIgnoresUnheard,
+    ));
     assert!(!is_eligible_after_quick_restart());
 }

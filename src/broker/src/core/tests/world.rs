@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use mutants::mutant;
 use placement_client::cluster::{IsrMember, Layout};
 use placement_model::entity::{NodeId, Policy};
 use placement_model::{Command, NewGroup, Reply};
@@ -17,7 +18,7 @@ use super::pressure::Pressure;
 use super::signals::Signals;
 use crate::clock::Reference;
 use crate::core::{
-    Beat, Cleaning, Core, Event, Lane, Link, Message, Read, Reader, Report, Verdict, mutant,
+    Beat, Cleaning, Core, Event, Lane, Link, Message, Read, Reader, Report, Verdict,
 };
 use crate::{Error, ShardId, SyncJob};
 

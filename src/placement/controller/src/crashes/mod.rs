@@ -21,9 +21,10 @@ use super::health::timing::RECENT_MS;
 use super::liveness::Disconnection;
 use super::{Core, Host, NotLeader};
 use conventions::labels::REPLICATION_LISTENER;
+use mutants::mutant;
 use placement_model::entity::*;
 use placement_model::unlogged::crashes::CrashSign;
-use placement_model::{BATCH_MAX, Command, CrashEvidence, Session, State, mutant};
+use placement_model::{BATCH_MAX, Command, CrashEvidence, Session, State};
 use scheduler::Observations;
 use std::collections::{BTreeMap, BTreeSet};
 

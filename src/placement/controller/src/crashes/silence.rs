@@ -7,8 +7,9 @@
 use super::is_widespread;
 use super::reports::{REPORT_VALID_MS, Reporters, Reports};
 use super::takeover::Takeover;
+use mutants::mutant;
 use placement_model::entity::*;
-use placement_model::{BATCH_MAX, Command, CrashEvidence, Session, State, mutant};
+use placement_model::{BATCH_MAX, Command, CrashEvidence, Session, State};
 use scheduler::Observations;
 use scheduler::verdict::PeerSign;
 use std::collections::{BTreeMap, BTreeSet};

@@ -36,9 +36,10 @@ pub(super) use shard::*;
 pub(super) use shards::Shards;
 
 use super::{Core, Host, NotLeader};
+use mutants::mutant;
 use placement_model::entity::*;
 use placement_model::unlogged::health::{Readiness, ShardReport};
-use placement_model::{Rejection, Session, State, mutant};
+use placement_model::{Rejection, Session, State};
 use scheduler::Observations;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -7,8 +7,8 @@ use super::reports::Reported;
 use super::shard::{Condition, Failure, ShardHealth};
 use super::summary::OutageSummary;
 use super::timing::*;
+use mutants::mutant;
 use placement_model::entity::*;
-use placement_model::mutant;
 use placement_model::unlogged::health::{ShardState, ShardStatus};
 use std::collections::{BTreeMap, BTreeSet};
 

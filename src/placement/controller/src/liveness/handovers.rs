@@ -2,10 +2,11 @@
 //! leader has applied the change or lost its lease.
 
 use super::Sessions;
+use mutants::mutant;
+use placement_model::Session;
 use placement_model::entity::{ClusterId, Liveness, NodeEpoch, NodeKey};
 use placement_model::unlogged::liveness::Heartbeat;
 use placement_model::unlogged::settings::LivenessConfig;
-use placement_model::{Session, mutant};
 use std::collections::BTreeMap;
 
 /// Leases that a deposed leader gets to apply the change; enough to detect a dead connection and reconnect. After that

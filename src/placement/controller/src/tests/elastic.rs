@@ -192,7 +192,7 @@ fn unclean_election_moves_consumers_back_and_fences_their_commits() {
         .iter_mut()
         .for_each(|slot| slot.sync = InSync::No);
     let expected = lost.shard_epoch;
-    placement_model::plant_shard(&mut center.state, id(0), lost);
+    placement_model::mutation::plant_shard(&mut center.state, id(0), lost);
     let log = LogReport {
         node: NodeId(2),
         node_epoch: center.session(2).epoch,

@@ -1,7 +1,7 @@
 //! Random histories preserve every invariant, and each mutant violates one.
 
 use super::model::{operations, run, run_keeping_roles, run_with_scheduling};
-use placement_model::{Mutation, plant};
+use placement_model::mutation::{Mutation, plant};
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use std::cell::Cell;

@@ -4,12 +4,12 @@
 use super::cluster::check_name;
 use super::{ApplyResult, Edit};
 use crate::entity::*;
-use crate::mutant;
 use crate::state::NodeEntry;
 use crate::{
     Command, ConsumerGroup, ConsumptionChange, Key, NewConsumer, NewGroup, NodeLoad, OffsetCommit,
     Registration, Rejection, Reply,
 };
+use mutants::mutant;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 

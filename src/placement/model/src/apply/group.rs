@@ -7,11 +7,11 @@ use super::{ApplyResult, Edit};
 use crate::command::{GroupChange, NewGroup, Origin, SHARDS_MAX};
 use crate::constraints::{self, DomainLimit, Duty, FailureDomain};
 use crate::entity::*;
-use crate::mutant;
 use crate::record::Key;
 use crate::reply::{Constraint, Rejection, Reply};
 use crate::scaling::Scaling;
 use crate::{counted, counted_as};
+use mutants::mutant;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 

@@ -3,9 +3,9 @@
 use super::{ApplyResult, Edit};
 use crate::command::Registration;
 use crate::entity::*;
-use crate::mutant;
 use crate::record::Key;
 use crate::reply::Reply;
+use mutants::mutant;
 
 /// Tombstones per cluster. A broker that was away while more groups were deleted keeps the replicas of the oldest.
 const TOMBSTONES_MAX: usize = 100_000;

@@ -21,10 +21,10 @@ mod settings;
 
 use crate::command::{Command, Session};
 use crate::entity::*;
-use crate::mutant;
 use crate::record::Key;
 use crate::reply::{Missing, Outcome, Rejection, Reply};
 use crate::state::State;
+use mutants::mutant;
 use std::collections::BTreeSet;
 
 type ApplyResult = Result<Reply, Rejection>;

@@ -4,10 +4,10 @@ use super::cluster::check_name;
 use super::{ApplyResult, Edit};
 use crate::command::{Description, Registration, Session};
 use crate::entity::*;
-use crate::mutant;
 use crate::record::Key;
 use crate::reply::{Rejection, Reply};
 use crate::state::{NodeEntry, NodeLoad, State, split_port};
+use mutants::mutant;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum weight, chosen so that products of weights and loads cannot overflow.

@@ -6,10 +6,10 @@ use crate::command::MoveRequest;
 use crate::constraints::Usage;
 use crate::counted;
 use crate::entity::*;
-use crate::mutant;
 use crate::record::Key;
 use crate::reply::{Constraint, Missing, Rejection};
 use crate::state::State;
+use mutants::mutant;
 
 /// Finished operators retained.
 const ENDED_MAX: usize = 1_000;

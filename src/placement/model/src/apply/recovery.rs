@@ -4,9 +4,9 @@
 use super::{ApplyResult, Edit};
 use crate::command::{LogReport, Recovery};
 use crate::entity::*;
-use crate::mutant;
 use crate::reply::{Constraint, Missing, Rejection};
 use crate::state::State;
+use mutants::mutant;
 
 impl Edit<'_> {
     pub(super) fn recover(&mut self, recovery: &Recovery) -> ApplyResult {

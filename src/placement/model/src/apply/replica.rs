@@ -3,8 +3,8 @@
 use super::{ApplyResult, Edit};
 use crate::command::{IsrReport, ReplicaReport, Session};
 use crate::entity::*;
-use crate::mutant;
 use crate::reply::{Constraint, Rejection};
+use mutants::mutant;
 
 impl Edit<'_> {
     /// Checks that a session leads a shard in a leader epoch.

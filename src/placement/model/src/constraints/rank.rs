@@ -2,7 +2,7 @@
 
 use super::filters::{Candidate, Duty, Force};
 use crate::entity::{Node, Symptom};
-use crate::mutant;
+use mutants::mutant;
 use std::cmp::Ordering;
 
 /// Lower is better, and the first field that differs decides.

@@ -3,8 +3,8 @@
 
 use crate::counted;
 use crate::entity::*;
-use crate::mutant;
 use crate::state::State;
+use mutants::mutant;
 use std::collections::BTreeMap;
 
 /// Running moves by target, source and rack.

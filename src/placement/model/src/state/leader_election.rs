@@ -10,7 +10,7 @@ use super::{NodeEntry, State};
 use crate::command::LeaderChoice;
 use crate::constraints::{Candidate, Duty, Rank};
 use crate::entity::*;
-use crate::mutant;
+use mutants::mutant;
 
 impl State {
     fn node_entry(&self, cluster: ClusterId, node: NodeId) -> Option<&NodeEntry> {

@@ -1,8 +1,8 @@
 //! The offsets that brokers report about their logs.
 
 use crate::entity::*;
-use crate::mutant;
 use crate::state::State;
+use mutants::mutant;
 use std::collections::BTreeMap;
 
 /// The time whose offset is the end of a shard.

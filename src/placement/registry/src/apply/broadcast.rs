@@ -2,8 +2,8 @@
 
 use super::{ApplyResult, Edit, check_length, check_name};
 use crate::entity::*;
-use crate::mutation::mutant;
 use crate::reply::{Rejection, Reply};
+use mutants::mutant;
 use std::ops::Bound;
 
 /// Maximum payload size in bytes. The payload is sent to watchers again with every acknowledgement.

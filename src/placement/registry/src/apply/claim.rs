@@ -3,8 +3,8 @@
 use super::{ADDRESS_MAX, ApplyResult, Edit, check_length, check_name};
 use crate::command::ClaimRequest;
 use crate::entity::*;
-use crate::mutation::mutant;
 use crate::reply::{Rejection, Reply};
+use mutants::mutant;
 use std::collections::BTreeMap;
 
 /// Maximum length of a holder id, in bytes.

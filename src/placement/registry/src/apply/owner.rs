@@ -2,8 +2,8 @@
 
 use super::{CommandContext, Edit};
 use crate::entity::*;
-use crate::mutation::mutant;
 use crate::reply::Rejection;
+use mutants::mutant;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Edit<'_> {

@@ -4,8 +4,8 @@
 use super::broadcast::check_timeout;
 use super::{ApplyResult, Edit, check_length};
 use crate::entity::*;
-use crate::mutation::mutant;
 use crate::reply::{Rejection, Reply};
+use mutants::mutant;
 use std::collections::BTreeSet;
 
 /// Restarts retained per cluster.

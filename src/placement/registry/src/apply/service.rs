@@ -3,8 +3,8 @@
 use super::{ADDRESS_MAX, ApplyResult, Edit, check_length, check_name};
 use crate::command::{HealthReport, Registration};
 use crate::entity::*;
-use crate::mutation::mutant;
 use crate::reply::{Rejection, Reply};
+use mutants::mutant;
 
 const WEIGHT_MAX: u8 = 100;
 /// Maximum entries and maximum total bytes of an instance's metadata.

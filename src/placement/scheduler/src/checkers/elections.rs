@@ -4,9 +4,10 @@
 use super::Observations;
 use crate::targets::{Targets, Urgency};
 use crate::verdict::Trust;
+use mutants::mutant;
 use placement_model::entity::*;
 use placement_model::{
-    BATCH_MAX, Command, Cursor, ELECTION_SCAN_MAX, Evacuation, EvacuationKind, State, mutant,
+    BATCH_MAX, Command, Cursor, ELECTION_SCAN_MAX, Evacuation, EvacuationKind, State,
 };
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

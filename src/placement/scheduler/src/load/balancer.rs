@@ -5,8 +5,9 @@ use super::layout::Layout;
 use super::reports::Reports;
 use super::smoothing::{ReportCursors, Smoother};
 use super::snapshot::Snapshot;
+use mutants::mutant;
+use placement_model::Command;
 use placement_model::entity::{Millis, NodeId};
-use placement_model::{Command, mutant};
 use std::collections::BTreeMap;
 
 /// Consecutive samples in which a cluster must be unbalanced before it gets a plan.

@@ -13,8 +13,8 @@ use super::eligibility::Eligibility;
 use super::model::Model;
 use super::scale::Scale;
 use super::{BUSY, FULL, SIZES, percent_of};
+use mutants::mutant;
 use placement_model::entity::*;
-use placement_model::mutant;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 

@@ -4,8 +4,8 @@
 use super::layout::{Layout, ShardLayout};
 use super::per_shard::PerShard;
 use super::smoothing::{Measured, ReportCursors};
+use mutants::mutant;
 use placement_model::entity::*;
-use placement_model::mutant;
 use std::collections::BTreeMap;
 
 /// A shard has the cooldown to grow back, and at least this many report intervals.

@@ -5,9 +5,10 @@ use super::reports::{Reading, Reports};
 use super::smoothing::ReportCursors;
 use super::snapshot::{BrokerLoad, Snapshot};
 use super::{START_INTERVALS, percent_of};
+use mutants::mutant;
+use placement_model::Command;
 use placement_model::entity::*;
 use placement_model::unlogged::load::Freshness;
-use placement_model::{Command, mutant};
 use std::collections::BTreeMap;
 
 /// A cluster that is balanced by counts may have stopped reporting for good. A watermark of such a cluster is forgotten

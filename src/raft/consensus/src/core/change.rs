@@ -2,6 +2,7 @@
 //! stays available afterwards.
 
 use super::{Core, MemberChange, ProposalRefused};
+use mutants::mutant;
 use std::collections::BTreeSet;
 
 /// Why a membership change was not proposed.
@@ -77,9 +78,7 @@ impl Core {
         if let Err(ProposalRefused::NotLeader { leader }) = self.refuse_unless_leader() {
             return Err(ChangeRefused::NotLeader { leader });
         }
-        let pending = self.raw.raft.has_pending_conf();
-        #[cfg(feature = "mutants")]
-        let pending = super::mutation::still_pending(pending);
+        let pending = self.raw.raft.has_pending_conf() && !mutant!(PendingChangeAllowed);
         if pending || !self.conf_state.voters_outgoing.is_empty() {
             return Err(ChangeRefused::Pending);
         }

@@ -6,8 +6,7 @@
 //! collide because they see different memberships or leaders only lose one election round.
 
 use super::Core;
-#[cfg(feature = "mutants")]
-use super::mutation;
+use mutants::mutant;
 use raft::StateRole;
 use std::collections::BTreeSet;
 
@@ -57,8 +56,7 @@ pub(super) struct ElectionState {
 impl Core {
     /// Overwrites the timeout that raft-rs drew. Runs after every input, so the result is cached.
     pub(super) fn fix_election_timeout(&mut self) {
-        #[cfg(feature = "mutants")]
-        if mutation::is_mutant_active(mutation::Mutation::ElectionTimeoutKept) {
+        if mutant!(ElectionTimeoutKept) {
             return;
         }
         let election_state = ElectionState {

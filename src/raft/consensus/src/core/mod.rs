@@ -18,8 +18,6 @@ mod inspect;
 mod logger;
 mod loss;
 mod message;
-#[cfg(feature = "mutants")]
-pub mod mutation;
 mod open;
 mod progress;
 mod reads;
@@ -48,6 +46,7 @@ use crate::status::Role;
 use bytes::Bytes;
 use election::ElectionState;
 use loss::Loss;
+use mutants::mutant;
 use raft::eraftpb::{ConfChangeV2, ConfState, EntryType, HardState, MessageType};
 use raft::{RawNode, StateRole};
 use raft_prost::Message as _;
@@ -139,9 +138,6 @@ impl Core {
         let conf_state = log.conf_state().clone();
         let hard_state = log.hard_state().clone();
         log.settled(config.applied.index);
-        #[cfg(not(feature = "mutants"))]
-        let raft_config = config.raft();
-        #[cfg(feature = "mutants")]
         let raft_config = config.raft_mutated(hard_state.commit);
         let raw = RawNode::new(&raft_config, log, &logger::logger())?;
         let mut core = Core {
@@ -299,9 +295,7 @@ impl Core {
         context: &[u8],
     ) -> Result<Position, ProposalRefused> {
         self.refuse_unless_leader()?;
-        let pending = self.raw.raft.has_pending_conf();
-        #[cfg(feature = "mutants")]
-        let pending = mutation::still_pending(pending);
+        let pending = self.raw.raft.has_pending_conf() && !mutant!(PendingChangeAllowed);
         if pending {
             return Err(ProposalRefused::ChangePending);
         }
@@ -417,8 +411,7 @@ impl Core {
     }
 
     fn refuse_unless_leader(&self) -> Result<(), ProposalRefused> {
-        #[cfg(feature = "mutants")]
-        if mutation::is_mutant_active(mutation::Mutation::ProposalForwarded) {
+        if mutant!(ProposalForwarded) {
             return Ok(());
         }
         // raft-rs 0.7 forwards a follower's proposal and reports success, so the caller would wait for an index that

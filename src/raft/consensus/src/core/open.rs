@@ -5,6 +5,7 @@ use super::reads::Origin;
 use crate::log::codec::{self, CodecError};
 use crate::log::{CACHE_BYTES_MAX, LogError, LogView};
 use bytes::Bytes;
+use mutants::mutant;
 use raft::ReadOnlyOption;
 use raft::eraftpb::ConfState;
 use storage::{Applied, LogStore};
@@ -92,14 +93,12 @@ impl CoreConfig {
     }
 
     /// The raft-rs configuration with the active mutant applied.
-    #[cfg(feature = "mutants")]
     pub(super) fn raft_mutated(&self, commit: u64) -> raft::Config {
-        use super::mutation::{Mutation, is_mutant_active};
         let mut config = self.raft();
-        if is_mutant_active(Mutation::ReadByLease) {
+        if mutant!(ReadByLease) {
             config.read_only_option = ReadOnlyOption::LeaseBased;
         }
-        if is_mutant_active(Mutation::AppliedIsCommit) {
+        if mutant!(AppliedIsCommit) {
             config.applied = commit;
         }
         config
@@ -219,8 +218,7 @@ pub(super) fn open_log(config: &CoreConfig, store: LogStore) -> Result<LogView, 
             hard_state: hard_state_term,
         });
     }
-    #[cfg(feature = "mutants")]
-    if super::mutation::is_mutant_active(super::mutation::Mutation::CommitNotRaised) {
+    if mutant!(CommitNotRaised) {
         return Ok(log);
     }
     log.set_commit(commit.max(applied.index));

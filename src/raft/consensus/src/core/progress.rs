@@ -1,6 +1,7 @@
 //! Replication progress of the peers, as seen by the leader, and leadership transfer.
 
 use super::{Core, Role};
+use mutants::mutant;
 use raft::ProgressState;
 use raft::eraftpb::{Message, MessageType};
 
@@ -128,8 +129,7 @@ impl Core {
     /// Steps down if this member is no longer a voter. raft-rs would keep it as leader and depend on it for every
     /// commit.
     pub(super) fn step_down_unless_voter(&mut self) {
-        #[cfg(feature = "mutants")]
-        if super::mutation::is_mutant_active(super::mutation::Mutation::LeadsWithoutVote) {
+        if mutant!(LeadsWithoutVote) {
             return;
         }
         let state = &self.conf_state;

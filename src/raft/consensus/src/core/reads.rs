@@ -6,6 +6,7 @@
 //! - retries are bounded, and do not invalidate earlier attempts, whose responses may merely be slow;
 //! - a response is only valid under the term and leader of its request.
 
+use mutants::mutant;
 use std::collections::BTreeMap;
 
 /// Identifies a read round within one core.
@@ -119,8 +120,7 @@ impl Reads {
     /// Context for a new request, unique across members and restarts.
     pub(crate) fn next_context(&mut self) -> (u64, Vec<u8>) {
         self.counter += 1;
-        #[cfg(feature = "mutants")]
-        if super::mutation::is_mutant_active(super::mutation::Mutation::ReadContextReused) {
+        if mutant!(ReadContextReused) {
             self.counter = 1;
         }
         let mut context = Vec::with_capacity(CONTEXT_BYTES);
@@ -151,8 +151,7 @@ impl Reads {
         context: &[u8],
         leader_term: LeaderTerm,
     ) -> Option<ReadRound> {
-        #[cfg(feature = "mutants")]
-        if super::mutation::is_mutant_active(super::mutation::Mutation::ReadAnswerUnchecked) {
+        if mutant!(ReadAnswerUnchecked) {
             return self.rounds.pop_first().map(|(_, round)| round.round);
         }
         let counter = self.counter_of(context)?;

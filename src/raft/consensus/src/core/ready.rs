@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::machine::Membership;
+use mutants::mutant;
 use raft::eraftpb::{ConfChange, ConfChangeSingle, ConfChangeTransition, ConfChangeType, Entry};
 use raft::{ReadState, Ready};
 
@@ -69,8 +70,12 @@ impl Core {
             let early = waiting.extract_if(.., |message| message.promises_only_term());
             self.queue_messages(early);
         }
-        #[cfg(feature = "mutants")]
-        let waiting = mutation::released_early(&mut self.effects, waiting);
+        let waiting = if mutant!(PromiseBeforePersist) {
+            self.effects.send.extend(waiting);
+            Vec::new()
+        } else {
+            waiting
+        };
         self.persist_ready(&mut ready, waiting);
         // From here on, raft-rs expects the entries to be readable through the log.
         self.raw.advance_append_async(ready);
@@ -93,9 +98,7 @@ impl Core {
         let bytes_max = self.config.bounds.message_bytes_max;
         let messages = split_messages(ready.take_messages(), bytes_max).collect();
         let vote_pending = self.is_ballot_pending(ready);
-        #[cfg(feature = "mutants")]
-        let vote_pending =
-            vote_pending && !mutation::is_mutant_active(mutation::Mutation::LeadsBeforeVote);
+        let vote_pending = vote_pending && !mutant!(LeadsBeforeVote);
         if vote_pending {
             return messages;
         }
@@ -275,8 +278,7 @@ impl Core {
     fn change_membership(&mut self, entry: &Entry) -> (Option<Bytes>, Bytes) {
         let data = entry.data.as_slice();
         let mut context = Vec::new();
-        #[cfg(feature = "mutants")]
-        if mutation::is_mutant_active(mutation::Mutation::MembershipTwice)
+        if mutant!(MembershipTwice)
             && let Ok(change) = ConfChangeV2::decode(data)
         {
             let _ = self.raw.apply_conf_change(&change);

@@ -2,6 +2,7 @@
 
 use super::reads::{self, LeaderTerm};
 use super::*;
+use mutants::mutant;
 
 impl Core {
     /// Opens a read round: once its index is applied, a local read sees everything acknowledged
@@ -35,8 +36,7 @@ impl Core {
             return Err(StepError::Sender(node_id));
         }
         let seen = self.reads_seen.entry(node_id).or_default();
-        #[cfg(feature = "mutants")]
-        if mutation::is_mutant_active(mutation::Mutation::ReadContextReused) {
+        if mutant!(ReadContextReused) {
             return Ok(());
         }
         if (epoch, counter) <= *seen {
@@ -55,9 +55,7 @@ impl Core {
         let raft = &self.raw.raft;
         let witnesses = [raft.id, request.from].into_iter().collect();
         let is_majority = raft.prs().has_quorum(&witnesses);
-        #[cfg(feature = "mutants")]
-        let is_majority =
-            is_majority || mutation::is_mutant_active(mutation::Mutation::ReadConfirmedByAny);
+        let is_majority = is_majority || mutant!(ReadConfirmedByAny);
         // Until it commits in its own term, its commit index may be behind what an earlier leader acknowledged.
         is_majority && request.log_term == raft.term && raft.commit_to_current_term()
     }

@@ -9,6 +9,7 @@ pub(crate) mod sizes;
 use crate::core::Position;
 use cache::EntryCache;
 use codec::CodecError;
+use mutants::mutant;
 use offers::Offers;
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, StorageError};
@@ -242,10 +243,7 @@ impl LogView {
             "truncation stays within the log"
         );
         self.boundary_term = self.term_at(first - 1)?;
-        #[cfg(feature = "mutants")]
-        if crate::core::mutation::is_mutant_active(
-            crate::core::mutation::Mutation::BoundaryForgotten,
-        ) {
+        if mutant!(BoundaryForgotten) {
             self.boundary_term = 0;
         }
         self.first_index = first;
@@ -277,8 +275,7 @@ impl LogView {
 
     /// Entries of `low..high`, up to `bytes_max` encoded bytes but at least one.
     fn read(&self, low: u64, high: u64, bytes_max: u64) -> Result<Vec<Entry>, LogError> {
-        #[cfg(feature = "mutants")]
-        let low = crate::core::mutation::read_from(low, high);
+        let low = low + u64::from(mutant!(EntriesOffByOne) && low + 1 < high);
         let mut entries = Vec::new();
         let mut bytes = 0_u64;
         let cached_from = self.cache.first_index().unwrap_or(u64::MAX);

@@ -1,8 +1,8 @@
 //! Mutation tests: each mutant must be detected within a fixed number of seeds. A survivor reveals a gap in the faults
 //! or the checkers.
 
-use consensus::core::mutation::{self, Mutation};
-use registry::Mutation as Flaw;
+use consensus::mutation::{self, Mutation};
+use registry::mutation::Mutation as Flaw;
 use simulator::{Mutant, Plan, Violation, simulate};
 use state_machine::mutation::{self as product, Mutation as Bug};
 use std::fmt::Debug;
@@ -144,9 +144,9 @@ fn every_registry_mutant_is_detected() {
 #[ignore = "takes minutes even when optimized: make test-long"]
 fn every_coordination_mutant_is_detected() {
     find_each(&FLAWS, |flaw| {
-        registry::plant(Some(flaw));
+        registry::mutation::plant(Some(flaw));
         let found = detect(None);
-        registry::plant(None);
+        registry::mutation::plant(None);
         found
     });
 }

@@ -3,6 +3,7 @@
 use super::CURRENT;
 use super::record::{Record, Value};
 use bytes::Bytes;
+use mutants::mutant;
 use prost::Message;
 use protocol::mvccpb::event::EventType;
 use protocol::mvccpb::{self, KeyValue};
@@ -67,10 +68,7 @@ impl Event {
     /// Builds the proto message. Values share the event's memory.
     pub fn to_message(&self, with_previous: bool) -> mvccpb::Event {
         let (kind, kv) = match &self.version {
-            #[cfg(feature = "mutants")]
-            Some(version)
-                if crate::mutation::is_mutant_active(crate::mutation::Mutation::AlwaysNew) =>
-            {
+            Some(version) if mutant!(AlwaysNew) => {
                 let put = KeyValue {
                     create_revision: self.revision,
                     version: 1,
@@ -129,7 +127,6 @@ impl Revision {
     }
 
     /// Splits the revision into one per event. Used only by a mutant.
-    #[cfg(feature = "mutants")]
     pub fn parts(&self) -> Vec<Arc<Revision>> {
         let parts = self.events.iter().map(|event| {
             let event = Event {

@@ -9,6 +9,7 @@
 mod succession;
 
 use super::{Checkpoint, LeaseInfo, LeaseRef};
+use mutants::mutant;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 
@@ -187,7 +188,6 @@ impl Deadlines {
         let mut wakes = Vec::with_capacity(self.leases.len());
         for (id, tracked) in &mut self.leases {
             let info = tracked.info;
-            #[cfg(feature = "mutants")]
             let info = ignore_checkpoint(info);
             let (left, phase) = match info.remaining_ms {
                 0 => (ttl_ms(&info), Phase::Clean),
@@ -232,8 +232,7 @@ impl Deadlines {
         tracked.deadline = tracked.deadline.max(now + ttl_ms(&tracked.info));
         tracked.since = now;
         tracked.is_assumed = false;
-        #[cfg(feature = "mutants")]
-        if crate::mutation::is_mutant_active(crate::mutation::Mutation::CheckpointKept) {
+        if mutant!(CheckpointKept) {
             tracked.phase = Phase::Clean;
         }
         if tracked.phase == Phase::Checkpointed {
@@ -432,10 +431,8 @@ impl TrackedLease {
 }
 
 /// Mutant: ignores the lease's checkpoint.
-#[cfg(feature = "mutants")]
 fn ignore_checkpoint(info: LeaseInfo) -> LeaseInfo {
-    use crate::mutation::{Mutation, is_mutant_active};
-    if is_mutant_active(Mutation::RemainingForgotten) {
+    if mutant!(RemainingForgotten) {
         LeaseInfo {
             remaining_ms: 0,
             ..info

@@ -6,6 +6,7 @@ use crate::kv::Rejection;
 use crate::lease::{Checkpoint, LeaseRef};
 use bytes::Bytes;
 use consensus::ApplyContext;
+use mutants::mutant;
 use protocol::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeRequest, LeaseRevokeResponse, ResponseHeader,
 };
@@ -58,9 +59,7 @@ impl Machine {
         batch: &mut ApplyBatch<'_>,
     ) -> Result<bool, storage::Error> {
         let same_term = expire.term == context.term;
-        #[cfg(feature = "mutants")]
-        let same_term = same_term
-            || crate::mutation::is_mutant_active(crate::mutation::Mutation::ExpiryOfAnyTerm);
+        let same_term = same_term || mutant!(ExpiryOfAnyTerm);
         if !same_term {
             return Ok(false);
         }
@@ -71,8 +70,7 @@ impl Machine {
                 ended.push(id);
             }
         }
-        #[cfg(feature = "mutants")]
-        if crate::mutation::is_mutant_active(crate::mutation::Mutation::DeathUntold) {
+        if mutant!(DeathUntold) {
             return Ok(true);
         }
         self.registry.end_leases(context, &ended, batch);
@@ -87,9 +85,7 @@ impl Machine {
         batch: &mut ApplyBatch<'_>,
     ) -> bool {
         let same_term = checkpoint.term == context.term;
-        #[cfg(feature = "mutants")]
-        let same_term = same_term
-            || crate::mutation::is_mutant_active(crate::mutation::Mutation::CheckpointOfAnyTerm);
+        let same_term = same_term || mutant!(CheckpointOfAnyTerm);
         if !same_term {
             return false;
         }

@@ -4,6 +4,7 @@
 //! the next part when it has room.
 
 use super::{RegistryReader, history};
+use mutants::mutant;
 use registry::entity::{ClusterId, Entry, EntryKey, Key};
 use registry::{Event, State};
 use std::collections::VecDeque;
@@ -158,8 +159,7 @@ impl Follower {
             self.known = Some(revision);
             self.pending = Pending::Nothing;
         }
-        #[cfg(feature = "mutants")]
-        if crate::mutation::is_mutant_active(crate::mutation::Mutation::PartCounts) {
+        if mutant!(PartCounts) {
             self.known = Some(revision);
         }
         let revision = match told {

@@ -2,6 +2,7 @@
 //! must hold it briefly.
 
 use super::history::{Delta, History};
+use mutants::mutant;
 use parking_lot::RwLock;
 use registry::entity::ClusterId;
 use registry::{Counters, Event, State};
@@ -83,8 +84,7 @@ impl RegistryReader {
     /// Replaces the state.
     pub(super) fn replace(&self, state: State) {
         let fresh = Inner::new(state);
-        #[cfg(feature = "mutants")]
-        let fresh = if crate::mutation::is_mutant_active(crate::mutation::Mutation::HistoryKept) {
+        let fresh = if mutant!(HistoryKept) {
             Inner {
                 history: self.inner.read().history.clone(),
                 ..fresh

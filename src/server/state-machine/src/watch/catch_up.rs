@@ -6,6 +6,7 @@ use super::index::Index;
 use super::spec::Spec;
 use super::tuning::Tuning;
 use crate::kv::{self, Interest, ReplayRequest, Replayed, Revision, Skipped};
+use mutants::mutant;
 use std::sync::Arc;
 use storage::StateStore;
 
@@ -135,9 +136,7 @@ fn from_store(
         index.find(key, |WatcherId(slot)| {
             let LaggingWatcher { spec, next, .. } = &group[slot as usize];
             let is_decided = interest == Interest::WithPrevious;
-            #[cfg(feature = "mutants")]
-            let is_decided = is_decided
-                && !crate::mutation::is_mutant_active(crate::mutation::Mutation::PreviousOfLast);
+            let is_decided = is_decided && !mutant!(PreviousOfLast);
             if revision >= *next && spec.matches_kind(is_delete) && !is_decided {
                 interest = if spec.previous {
                     Interest::WithPrevious

@@ -6,6 +6,7 @@ use super::signals::Signals;
 use super::spec::{Rejection, Spec};
 use super::tuning::Tuning;
 use crate::kv::{Event, Revision};
+use mutants::mutant;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -131,11 +132,9 @@ impl Batch {
             .iter()
             .filter(|revision| revision.number() >= self.from);
         let matches = |event: &&Event| self.spec.matches(event);
-        #[cfg(feature = "mutants")]
         let matches = move |event: &&Event| {
-            use crate::mutation::{Mutation, is_mutant_active};
             let is_of_keys = self.spec.keys.contain(event.key());
-            matches(event) || (is_of_keys && is_mutant_active(Mutation::KindForgotten))
+            matches(event) || (is_of_keys && mutant!(KindForgotten))
         };
         undelivered
             .flat_map(|revision| revision.events())
@@ -319,8 +318,7 @@ impl Outbox {
     /// The next notice, or the reason the stream ended.
     pub(super) fn poll(&self, task: &mut Context<'_>) -> Poll<Result<Notice, End>> {
         let mut inner = self.inner.lock();
-        #[cfg(feature = "mutants")]
-        if crate::mutation::is_mutant_active(crate::mutation::Mutation::NewestFirst) {
+        if mutant!(NewestFirst) {
             reorder(&mut inner.notices);
         }
         let Some(notice) = inner.notices.pop_front() else {
@@ -383,7 +381,6 @@ impl Outbox {
 }
 
 /// Mutant: moves the last batch to the front if only batches are queued.
-#[cfg(feature = "mutants")]
 fn reorder(notices: &mut VecDeque<Notice>) {
     let is_batch = |notice: &Notice| matches!(notice, Notice::Events(_));
     if !notices.is_empty() && notices.iter().all(is_batch) {

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use super::ReplicaLog;
 use crate::cause::CompactionFault;
 use crate::core::context::Context;
-use crate::core::mutation::mutant;
 use crate::{CompactionMarks, Error, ProducerTable, Record, ShardId, SyncJob};
+use mutants::mutant;
 
 /// A log's part in compaction.
 #[derive(Default)]

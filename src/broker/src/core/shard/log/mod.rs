@@ -31,10 +31,10 @@ use crate::core::assertions::CHECKS_OFFSETS;
 use crate::core::context::Context;
 use crate::core::event::Event;
 use crate::core::key::key;
-use crate::core::mutation::mutant;
 use crate::core::timing::RETRY_MS;
 use crate::storage::{bytes_of, corrupt, end_of};
 use crate::{Error, Log, ProducerTable, Record, ShardId};
+use mutants::mutant;
 
 /// A commit offset waits this long for a sync of later records, before it gets a sync of its own.
 const COMMIT_SYNC_MS: u64 = 500;

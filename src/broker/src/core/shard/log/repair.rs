@@ -12,13 +12,13 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 
 use broker_log::compaction::clip_gaps;
+use mutants::mutant;
 
 use super::ReplicaLog;
 use crate::cause::Corruption;
 use crate::core::context::Context;
 use crate::core::event::Event;
 use crate::core::message::{Entry, PATCH_BYTES, Patch};
-use crate::core::mutation::mutant;
 use crate::core::node::outbox::{Link, PatchTask};
 use crate::core::node::reads::{Fetched, Read, Reader};
 use crate::core::timing::RETRY_MS;

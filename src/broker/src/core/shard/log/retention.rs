@@ -2,13 +2,13 @@
 
 use conventions::compaction::lifetime_ms;
 use conventions::retention::{Limit, is_unlimited};
+use mutants::mutant;
 
 use super::ReplicaLog;
 use crate::Retention;
 use crate::clock::TOLERANCE_MS;
 use crate::core::context::Context;
 use crate::core::event::Event;
-use crate::core::mutation::mutant;
 use crate::core::node::settings::Settings;
 
 /// The number of [`AgeMark`]s within one retention time. A record with a wrong time outlasts the retention by at most

@@ -10,7 +10,7 @@ mod search;
 use super::fleet::{CLUSTER, Fleet};
 use checks::Observer;
 use placement_model::entity::{Millis, Shard};
-use placement_model::{Mutation, plant};
+use placement_model::mutation::{Mutation, plant};
 
 /// How long the fleet is left alone after the last event.
 const SETTLE_SECONDS: u64 = 900;

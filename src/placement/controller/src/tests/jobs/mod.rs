@@ -8,8 +8,8 @@ mod world;
 use super::closed_loop::seeds;
 use super::fleet::Process;
 use placement_model::entity::*;
+use placement_model::mutation::{Mutation, plant};
 use placement_model::unlogged::health::ShardState;
-use placement_model::{Mutation, plant};
 use world::{Fault, World};
 
 const DISTURBANCES: usize = 2;

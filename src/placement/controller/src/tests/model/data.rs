@@ -1,7 +1,7 @@
 //! A model of broker replication: append, fetch and acknowledge.
 
+use mutants::mutant;
 use placement_model::entity::*;
-use placement_model::mutant;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A record: its leader epoch and a unique id.

@@ -8,7 +8,7 @@ mod statuses;
 mod world;
 
 use placement_model::entity::Millis;
-use placement_model::{Mutation, plant};
+use placement_model::mutation::{Mutation, plant};
 use std::collections::BTreeMap;
 use world::World;
 

@@ -5,8 +5,8 @@ use super::{Booked, Figures, Ledger};
 use crate::load::sizes::{Room, SIZES, Unknown};
 use crate::load::snapshot::{BrokerLoad, Snapshot};
 use crate::targets::Obstacle;
+use mutants::mutant;
 use placement_model::entity::*;
-use placement_model::mutant;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Ledger<'_> {

@@ -4,6 +4,7 @@ use super::{Core, SyncState, WatcherId};
 use crate::kv::Revision;
 use crate::watch::metrics::increment;
 use crate::watch::outbox::{Batch, Revisions};
+use mutants::mutant;
 use std::sync::Arc;
 
 impl Core {
@@ -39,8 +40,7 @@ impl Core {
     }
 
     fn offer_all(&mut self, found: &mut Vec<WatcherId>, revision: &Arc<Revision>) {
-        #[cfg(feature = "mutants")]
-        if crate::mutation::is_mutant_active(crate::mutation::Mutation::RevisionInParts) {
+        if mutant!(RevisionInParts) {
             return self.offer_parts(found, revision);
         }
         for id in found.drain(..) {
@@ -49,7 +49,6 @@ impl Core {
     }
 
     /// Mutant: delivers each event of a revision separately.
-    #[cfg(feature = "mutants")]
     fn offer_parts(&mut self, found: &mut Vec<WatcherId>, revision: &Arc<Revision>) {
         for id in found.drain(..) {
             for part in revision.parts() {
@@ -80,9 +79,7 @@ impl Core {
             spec: Arc::clone(&watcher.spec),
         };
         let is_queued = stream.outbox.push(batch).is_ok();
-        #[cfg(feature = "mutants")]
-        let is_queued =
-            is_queued || crate::mutation::is_mutant_active(crate::mutation::Mutation::FullMisses);
+        let is_queued = is_queued || mutant!(FullMisses);
         if is_queued {
             watcher.next = number + 1;
             watcher.is_idle = false;
@@ -108,8 +105,7 @@ impl Core {
         for id in skipped {
             if let Some(watcher) = self.watchers.get_mut(&id) {
                 watcher.next = watcher.next.max(first);
-                #[cfg(feature = "mutants")]
-                if crate::mutation::is_mutant_active(crate::mutation::Mutation::LastAgain) {
+                if mutant!(LastAgain) {
                     watcher.next = (first - 1).max(watcher.spec.start);
                 }
             }

@@ -2,6 +2,7 @@
 
 use super::{Core, Limits, StreamId, SyncState, WatcherId};
 use crate::watch::outbox::Notice;
+use mutants::mutant;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
@@ -86,8 +87,7 @@ impl Core {
     /// behind.
     fn min_stream_progress(&self, stream: StreamId) -> Option<i64> {
         let open = self.streams.get(&stream)?;
-        #[cfg(feature = "mutants")]
-        if crate::mutation::is_mutant_active(crate::mutation::Mutation::ProgressAhead) {
+        if mutant!(ProgressAhead) {
             return Some(0);
         }
         if open.unsynced > 0 {

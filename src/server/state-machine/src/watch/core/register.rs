@@ -4,6 +4,7 @@ use super::{Core, StreamId, SyncState, Watcher, WatcherId};
 use crate::watch::metrics::increment;
 use crate::watch::outbox::{Cause, Notice};
 use crate::watch::spec::{Rejection, Spec};
+use mutants::mutant;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -111,9 +112,7 @@ impl Core {
         }
         self.progress.invalidate(stream);
         let is_behind = next <= self.distributed;
-        #[cfg(feature = "mutants")]
-        let is_behind = is_behind
-            && !crate::mutation::is_mutant_active(crate::mutation::Mutation::PastForgotten);
+        let is_behind = is_behind && !mutant!(PastForgotten);
         if is_behind {
             self.fall_behind(id);
         }
