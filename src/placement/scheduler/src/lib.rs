@@ -64,3 +64,9 @@ pub use stability::{
 pub use strays::{StrayAction, classify_stray};
 pub use targets::{NoTarget, Obstacle, Targets, Urgency};
 pub use wording::{LEADERLESS_REMEDY, UNREACHABLE_REMEDY};
+
+// The fixtures name this crate as the controller's tests do.
+#[cfg(test)]
+extern crate self as scheduler;
+#[cfg(test)]
+mod tests;

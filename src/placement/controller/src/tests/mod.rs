@@ -1,5 +1,4 @@
-//! Tests of the scheduler and the controller, which share their fixtures: examples on small clusters, and random
-//! histories checked against the invariants.
+//! Tests of the controller: examples on small clusters, and simulations of fleets.
 
 /// Returns the violation of a simulation's check.
 macro_rules! ensure {
@@ -10,39 +9,26 @@ macro_rules! ensure {
     };
 }
 
-mod addresses;
-mod assignments;
-mod balanced;
 mod bursts;
-mod changed;
 mod closed_loop;
 mod combined;
 mod consumer_statuses;
 mod consumers;
 mod deletions;
-mod disruption;
 mod elastic;
-mod explained;
-mod failover;
+#[allow(dead_code, reason = "the tests of the scheduler use the rest")]
+#[path = "../../../scheduler/src/tests/fixture.rs"]
 mod fixture;
 mod fleet;
-mod hidden;
-mod histories;
-mod identities;
-mod intents;
+#[allow(dead_code, reason = "the tests of the scheduler use the rest")]
+#[path = "../../../scheduler/src/tests/invariants/mod.rs"]
 mod invariants;
 mod jobs;
 mod load;
-mod model;
-mod moves;
 mod outages;
-mod planned;
 mod pool;
 mod pool_load;
 mod predicted;
-mod refusals;
-mod restored;
 mod rules;
-mod scale;
 mod scaling;
 mod slow_consumers;
