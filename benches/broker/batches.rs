@@ -61,11 +61,9 @@ impl Fleet {
     async fn start(server: &Server) -> Result<Fleet> {
         let center = Client::new([server.url()])?;
         let starts = (1..).zip(ports::several::<3>()?).map(async |(node, port)| {
-            let address = format!("127.0.0.1:{port}");
-            let registration = Registration::new(cluster("log", "main"), node)?.address(&address);
-            let options = Options::new(registration, server.dir().join(node.to_string()))
-                .replication(&address)
-                .state_machine(|group| group == "state", Store::default);
+            let options =
+                harness::embedded::options(node, port, server.dir().join(node.to_string()))?
+                    .state_machine(|group| group == "state", Store::default);
             let (broker, running) = Broker::start(center.clone(), options, FileLog::open).await?;
             anyhow::Ok(((address, broker), running))
         });

@@ -495,9 +495,7 @@ async fn broker_that_is_too_old_for_a_replica_is_not_ready() -> Result<()> {
     let directory = rig.server.dir().join("brokers/3");
     let is_unlocked = || Directory::open(&directory).is_ok();
     wait::until_async("the directory's lock", DEADLINE, is_unlocked).await?;
-    let address = format!("127.0.0.1:{}", ports::several::<1>()?[0]);
-    let registration = Registration::new(cluster("log", "main"), 3)?.address(&address);
-    let options = Options::new(registration, directory).replication(address);
+    let options = harness::embedded::options(3, ports::several::<1>()?[0], directory)?;
     let (old, _running) =
         Broker::start(Client::new([rig.server.url()])?, options, FileLog::open).await?;
     let failing = "placement_broker_local_replicas{state=\"failing\"} 1\n";

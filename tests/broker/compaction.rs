@@ -71,11 +71,9 @@ impl Fleet {
     }
 
     async fn spawn(&mut self, node: u32) -> Result<()> {
-        let address = format!("127.0.0.1:{}", self.ports[node as usize - 1]);
-        let registration = Registration::new(cluster("log", "main"), node)?.address(&address);
-        let options = Options::new(registration, self.data(node))
-            .replication(address)
-            .compactor(self.compactor.clone());
+        let options =
+            harness::embedded::options(node, self.ports[node as usize - 1], self.data(node))?
+                .compactor(self.compactor.clone());
         let center = Client::new([self.center.url()])?;
         let started = Broker::start(center, options, FileLog::open).await?;
         self.brokers.insert(node, started);

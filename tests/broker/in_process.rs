@@ -32,9 +32,7 @@ pub(super) async fn start_with(
     configure: impl Fn(Options) -> Options,
 ) -> Result<(BTreeMap<String, Broker>, Vec<Running>)> {
     let starts = (1..).zip(ports::several::<3>()?).map(async |(node, port)| {
-        let address = format!("127.0.0.1:{port}");
-        let registration = Registration::new(cluster("log", "main"), node)?.address(&address);
-        let options = Options::new(registration, data.join(node.to_string())).replication(&address);
+        let options = harness::embedded::options(node, port, data.join(node.to_string()))?;
         let (broker, running) =
             Broker::start(center.clone(), configure(options), FileLog::open).await?;
         wait::until_async("it serves", DEADLINE, || {

@@ -74,10 +74,7 @@ fn log_without_the_optional_methods_conforms() -> Result<()> {
 async fn log_that_blocks_in_a_layout_stops_neither_the_runtime_nor_the_heartbeats() -> Result<()> {
     let server = Server::center()?;
     let [port] = ports::several()?;
-    let registration =
-        Registration::new(cluster("log", "main"), 1)?.address(format!("127.0.0.1:{port}"));
-    let options = Options::new(registration, server.dir().join("broker"))
-        .replication(format!("127.0.0.1:{port}"));
+    let options = harness::embedded::options(1, port, server.dir().join("broker"))?;
     let gate = Arc::new(Gate::default());
     let shared = Arc::clone(&gate);
     let open = |directory: &Directory| Ok(Basic(FileLog::open(directory)?, shared));

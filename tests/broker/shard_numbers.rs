@@ -143,12 +143,10 @@ impl StateMachine for Counter {
 /// Starts broker `node`, which runs a [`Counter`] in the group `counter`.
 async fn start_node(server: &Server, node: u32, width: Width) -> Result<(Broker, Running)> {
     let [port] = ports::several()?;
-    let address = format!("127.0.0.1:{port}");
-    let registration = Registration::new(cluster("log", "main"), node)?.address(&address);
-    let options = Options::new(registration, server.dir().join(format!("broker{node}")))
-        .replication(address)
-        .shutdown_timeout(Duration::ZERO)
-        .state_machine(|group| group == "counter", Counter::default);
+    let options =
+        harness::embedded::options(node, port, server.dir().join(format!("broker{node}")))?
+            .shutdown_timeout(Duration::ZERO)
+            .state_machine(|group| group == "counter", Counter::default);
     let center = Client::new([server.url()])?;
     let starting = async {
         loop {

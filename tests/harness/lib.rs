@@ -11,6 +11,7 @@ pub mod cluster;
 pub mod control;
 mod ctl;
 pub mod disk;
+pub mod embedded;
 pub mod etcdctl;
 pub mod examples;
 pub mod fleet;

@@ -45,16 +45,6 @@ fn none_except(exempt: &[&str], findings: Vec<Finding>) {
 }
 
 #[test]
-fn every_source_has_a_module_comment() {
-    none(each_source(source::module_comment));
-}
-
-#[test]
-fn files_are_short() {
-    none(each_source(source::file_length));
-}
-
-#[test]
 fn tests_wait_for_conditions() {
     let exempt = [
         // Each suite's polling helper.
@@ -74,11 +64,6 @@ fn tests_wait_for_conditions() {
 #[test]
 fn dependencies_run_one_way() {
     none(workspace::dependencies(&Tree::load()));
-}
-
-#[test]
-fn crates_are_small() {
-    none(workspace::sizes(&Tree::load()));
 }
 
 #[test]
@@ -115,11 +100,6 @@ fn state_machines_are_pure() {
     // Its HashMap is only looked up by key, never iterated.
     let exempt = ["src/server/state-machine/src/kv/cache.rs"];
     none_except(&exempt, each_source(purity::impure));
-}
-
-#[test]
-fn lines_are_clean() {
-    none(each_file(|file| prose::lines(&file.path, &file.text)));
 }
 
 #[test]

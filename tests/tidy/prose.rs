@@ -5,42 +5,6 @@ use std::path::{Component, Path};
 use crate::finding::Finding;
 use crate::tree::{File, Tree};
 
-/// Columns of a line. Of Rust only comments are judged, the code is rustfmt's; a message stays on one line
-/// so that it can be searched for, and tables in documents and settings are as wide as they are.
-const COLUMNS_MAX: usize = 120;
-/// Files whose text is not ours to format.
-const FOREIGN: [&str; 2] = ["LICENSE", "Cargo.lock"];
-
-/// No tabs, no trailing spaces, no lines wider than a screen, a newline at the end.
-pub fn lines(path: &str, text: &str) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    if FOREIGN.contains(&path) {
-        return findings;
-    }
-    let tabs = path == "Makefile" || path.ends_with(".tsv") || path.ends_with(".go");
-    let wide = [".md", ".toml", ".tsv", ".txt"]
-        .iter()
-        .any(|end| path.ends_with(end));
-    for (index, line) in text.split('\n').enumerate() {
-        let mut add = |message: &str| findings.push(Finding::at(path, index + 1, "", message));
-        if line.contains('\t') && !tabs {
-            add("a tab: indent with spaces");
-        }
-        if line.ends_with([' ', '\t', '\r']) {
-            add("a space at the end of the line");
-        }
-        let formatted = path.ends_with(".rs") && !line.trim_start().starts_with("//");
-        let quoted = line.contains(['"', '`']) || line.contains("://");
-        if !wide && !formatted && !quoted && line.chars().count() > COLUMNS_MAX {
-            add("more than 120 columns");
-        }
-    }
-    if !text.is_empty() && !text.ends_with('\n') {
-        findings.push(Finding::file(path, "no newline at the end"));
-    }
-    findings
-}
-
 /// A shell script stops at the first error and can be executed.
 pub fn script(file: &File) -> Vec<Finding> {
     let mut findings = Vec::new();

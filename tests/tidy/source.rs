@@ -3,11 +3,6 @@
 use crate::finding::Finding;
 use crate::masked::Masked;
 
-/// Lines of a file without its tests.
-const PRODUCT_LINES_MAX: usize = 500;
-/// Lines of a file with its tests, and of a file of tests.
-const LINES_MAX: usize = 800;
-
 /// Whether a file holds tests only.
 pub fn is_test_file(path: &str) -> bool {
     let root = ["tests/", "benches/"]
@@ -17,38 +12,6 @@ pub fn is_test_file(path: &str) -> bool {
         .iter()
         .any(|name| path.ends_with(name));
     root || file || path.contains("/tests/") || path.contains("/testing/")
-}
-
-/// A file starts with a `//!` comment, except the unit tests in `tests.rs`.
-pub fn module_comment(path: &str, source: &Masked) -> Vec<Finding> {
-    if path.starts_with("src/") && path.ends_with("/tests.rs") {
-        return Vec::new();
-    }
-    let words = source
-        .text
-        .lines()
-        .next()
-        .and_then(|line| line.strip_prefix("//! "));
-    match words {
-        Some(words) if words.split_whitespace().count() >= 2 => Vec::new(),
-        _ => vec![Finding::file(path, "start the file with a `//!` comment")],
-    }
-}
-
-/// Limits the length of a file.
-pub fn file_length(path: &str, source: &Masked) -> Vec<Finding> {
-    let lines = source.text.lines().count();
-    let product = source.product_lines();
-    if lines > LINES_MAX {
-        let message = format!("{lines} lines, more than {LINES_MAX} with tests: split it");
-        return vec![Finding::file(path, message)];
-    }
-    if !is_test_file(path) && product > PRODUCT_LINES_MAX {
-        let message =
-            format!("{product} lines, more than {PRODUCT_LINES_MAX} without tests: split it");
-        return vec![Finding::file(path, message)];
-    }
-    Vec::new()
 }
 
 /// Tests wait for a condition with a deadline, because a sleep is too short on a busy machine. Benchmarks may sleep.

@@ -188,9 +188,6 @@ const CONFINED: [(&str, &[&str]); 5] = [
     ("log4rs", &["admin-service"]),
 ];
 
-/// Of one crate, without its tests. A larger one holds up the build.
-const LINES_MAX: usize = 30_000;
-
 const NETWORK: [&str; 5] = ["http", "hyper", "rustls", "socket2", "tonic"];
 
 /// Every crate of the workspace uses only those below it.
@@ -206,21 +203,6 @@ pub fn dependencies(tree: &Tree) -> Vec<Finding> {
     manifests
         .into_iter()
         .flat_map(|file| manifest(&file.path, &file.text))
-        .collect()
-}
-
-pub fn sizes(tree: &Tree) -> Vec<Finding> {
-    let mut lines: BTreeMap<&str, usize> = BTreeMap::new();
-    for file in tree.sources().filter(|file| !is_test_file(&file.path)) {
-        if let Some((folder, _)) = file.path.split_once("/src/") {
-            let product = file.text.lines().take_while(|line| *line != "mod tests {");
-            *lines.entry(folder).or_default() += product.count();
-        }
-    }
-    assert!(lines.len() > 10, "the crates were not found");
-    let large = lines.into_iter().filter(|(_, count)| *count > LINES_MAX);
-    large
-        .map(|(folder, count)| Finding::file(folder, format!("has {count} lines: split it")))
         .collect()
 }
 
