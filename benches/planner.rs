@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use clap::Parser;
 use planner::{
-    Event, GroupInput, GroupToPlace, Hold, NodeForGroup, NodeInput, Problem, Racks, Replica,
+    BrokerForGroup, BrokerInput, Event, GroupInput, GroupToPlace, Hold, Problem, Racks, Replica,
     ShardInput, failover_load, place, plan,
 };
 
@@ -73,14 +73,14 @@ const FLEETS: [Fleet; 4] = [
 impl Fleet {
     /// The fleet with all groups placed in sequence.
     fn problem(&self) -> Problem {
-        let node = |at| NodeInput::new((self.weight)(at), at / self.per_rack);
-        let nodes: Vec<NodeInput> = (0..self.racks * self.per_rack).map(node).collect();
-        let seat = |node: &NodeInput| NodeForGroup {
+        let node = |at| BrokerInput::new((self.weight)(at), at / self.per_rack);
+        let nodes: Vec<BrokerInput> = (0..self.racks * self.per_rack).map(node).collect();
+        let seat = |node: &BrokerInput| BrokerForGroup {
             node: *node,
             replicas: 0,
             leaders: 0,
         };
-        let mut seats: Vec<NodeForGroup> = nodes.iter().map(seat).collect();
+        let mut seats: Vec<BrokerForGroup> = nodes.iter().map(seat).collect();
         let mut problem = Problem {
             nodes,
             ..Problem::default()
@@ -120,7 +120,7 @@ impl Fleet {
 
     /// One more node for each rack.
     fn growth(&self) -> Vec<Event> {
-        let node = |rack| Event::AddNode(NodeInput::new((self.weight)(rack), rack));
+        let node = |rack| Event::AddNode(BrokerInput::new((self.weight)(rack), rack));
         (0..self.racks).map(node).collect()
     }
 }

@@ -11,11 +11,10 @@ use futures::{StreamExt, TryStreamExt, stream};
 use harness::usage::Usage;
 use harness::{Server, binary, ports};
 use placement_broker::{
-    Broker, Bytes, Delivery, FileLog, NewBatch, Options, Producer, Record, Running, Sequence,
-    ShardId, Snapshot, StateMachine,
+    Broker, Bytes, Delivery, FileLog, NewBatch, Producer, Record, Running, Sequence, ShardId,
+    Snapshot, StateMachine,
 };
 use placement_client::Client;
-use placement_client::broker::Registration;
 use placement_client::cluster::{NewGroup, cluster};
 
 use super::{DEADLINE, Flags, MIB};
@@ -65,7 +64,7 @@ impl Fleet {
                 harness::embedded::options(node, port, server.dir().join(node.to_string()))?
                     .state_machine(|group| group == "state", Store::default);
             let (broker, running) = Broker::start(center.clone(), options, FileLog::open).await?;
-            anyhow::Ok(((address, broker), running))
+            anyhow::Ok(((format!("127.0.0.1:{port}"), broker), running))
         });
         let (brokers, running) = try_join_all(starts).await?.into_iter().unzip();
         server.ctl().run("cluster balance manual")?;

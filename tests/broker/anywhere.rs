@@ -16,8 +16,7 @@ use placement_broker::{
     Sequence, ShardId, Snapshot, StateMachine,
 };
 use placement_client::Client;
-use placement_client::broker::Registration;
-use placement_client::cluster::{NewGroup, Policy, cluster};
+use placement_client::cluster::{NewGroup, Policy};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;

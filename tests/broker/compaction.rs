@@ -10,12 +10,10 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use anyhow::{Context, Result, ensure};
 use harness::{Server, binary, ports, wait};
 use placement_broker::{
-    Broker, Bytes, Compactor, Error, FileLog, NewBatch, Options, RecordKey, Running, Sequence,
-    ShardId, StoredBatch,
+    Broker, Bytes, Compactor, Error, FileLog, NewBatch, RecordKey, Running, Sequence, ShardId,
+    StoredBatch,
 };
 use placement_client::Client;
-use placement_client::broker::Registration;
-use placement_client::cluster::cluster;
 
 use super::DEADLINE;
 use super::compaction_guide::{KeyValues, load};

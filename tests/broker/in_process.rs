@@ -12,7 +12,6 @@ use anyhow::{Result, ensure};
 use futures::future::{join_all, try_join_all};
 use harness::{Ctl, Kind, Server, binary, ports, wait};
 use placement_broker::{Broker, Delivery, Exit, FileLog, Options, Producer, Running};
-use placement_client::broker::Registration;
 use placement_client::cluster::{NewGroup, NodeState, cluster};
 use placement_client::{Client, Tls};
 use tempfile::TempDir;
@@ -41,7 +40,7 @@ pub(super) async fn start_with(
         .await?;
         // The first lease comes with a later heartbeat, and a broker that never had one does not serve on.
         wait::until_async("its lease", DEADLINE, || broker.has_lease()).await?;
-        anyhow::Ok(((address, broker), running))
+        anyhow::Ok(((format!("127.0.0.1:{port}"), broker), running))
     });
     let started = try_join_all(starts).await?.into_iter().unzip();
     center

@@ -7,12 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::{Server, binary, ports, wait};
-use placement_broker::{
-    Broker, Directory, Extent, FileLog, Log, Options, Record, ShardId, conformance,
-};
+use placement_broker::{Broker, Directory, Extent, FileLog, Log, Record, ShardId, conformance};
 use placement_client::Client;
-use placement_client::broker::Registration;
-use placement_client::cluster::cluster;
 use tempfile::TempDir;
 
 use super::DEADLINE;

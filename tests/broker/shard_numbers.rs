@@ -8,12 +8,11 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use harness::{Server, binary, ports, wait};
 use placement_broker::{
-    Broker, Bytes, Directory, Error, Extent, FileLog, Log, Options, ProducerTable, Record,
-    Retention, Running, ShardId, Snapshot, StateMachine, conformance,
+    Broker, Bytes, Directory, Error, Extent, FileLog, Log, ProducerTable, Record, Retention,
+    Running, ShardId, Snapshot, StateMachine, conformance,
 };
 use placement_client::Client;
-use placement_client::broker::Registration;
-use placement_client::cluster::{NewGroup, Policy, cluster};
+use placement_client::cluster::{NewGroup, Policy};
 use tempfile::TempDir;
 
 use super::DEADLINE;

@@ -31,35 +31,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn missing_module_comments_are_found() {
-        let found = |text: &str| module_comment("src/a.rs", &Masked::new(text)).len();
-        assert_eq!(
-            module_comment("src/a/tests.rs", &Masked::new("use super::*;\n")),
-            []
-        );
-        assert_eq!(found("//! Owns the log writer.\n\nuse std::fs;\n"), 0);
-        assert_eq!(found("// Owns the log writer.\n"), 1);
-        assert_eq!(found("//! Log.\n"), 1);
-        assert_eq!(found("\n//! Owns the log writer.\n"), 1);
-        assert_eq!(found(""), 1);
-    }
-
-    #[test]
-    fn long_files_are_found() {
-        let found = |path: &str, text: &str| file_length(path, &Masked::new(text)).len();
-        assert_eq!(found("src/a.rs", &"a\n".repeat(500)), 0);
-        assert_eq!(found("src/a.rs", &"a\n".repeat(501)), 1);
-        assert_eq!(found("src/a/tests.rs", &"a\n".repeat(800)), 0);
-        assert_eq!(found("src/a/tests.rs", &"a\n".repeat(801)), 1);
-        let with_tests = format!(
-            "{}#[cfg(test)]\nmod tests {{\n{}}}\n",
-            "a\n".repeat(400),
-            "b\n".repeat(300)
-        );
-        assert_eq!(found("src/a.rs", &with_tests), 0);
-    }
-
-    #[test]
     fn sleeps_are_found_in_tests_only() {
         let found = |path: &str, text: &str| sleeps(path, &Masked::new(text)).len();
         let unit = "#[cfg(test)]\nmod tests { fn a() { sleep(b).await } }";

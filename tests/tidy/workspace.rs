@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use toml::{Table, Value};
 
 use crate::finding::Finding;
-use crate::source::is_test_file;
 use crate::tree::{File, Tree};
 
 /// The workspace crates that each crate may depend on. One that may use `frontend` may also use what that does.

@@ -18,7 +18,9 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use placement_center::config::Config;
-use placement_center::node::{Listeners, Node, NotReady, Readiness, StartError, preflight};
+use placement_center::node::{
+    Listeners, NotReady, Readiness, RunningMember, StartError, preflight,
+};
 use placement_center::set::{Pod, SetMember};
 use placement_center::tls::Renewal;
 use tokio::runtime::{Builder, Runtime};
@@ -383,7 +385,7 @@ async fn node(
         "http"
     };
     let node = tokio::select! {
-        started = Node::start(config, listeners, logging) => started.map_err(remedies::explain_start)?,
+        started = RunningMember::start(config, listeners, logging) => started.map_err(remedies::explain_start)?,
         // Nothing has been served yet, and startup is crash-safe at any point.
         () = stop.due.cancelled() => return Ok(()),
     };

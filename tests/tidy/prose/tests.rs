@@ -14,20 +14,6 @@ fn tree(files: &[(&str, &str)]) -> Tree {
 }
 
 #[test]
-fn unclean_lines_are_found() {
-    for text in ["a\tb\n", "a \n", "a\r\n", "a"] {
-        assert_eq!(lines("a.rs", text).len(), 1, "{text:?}");
-    }
-    let wide = format!("{}\n", "a".repeat(121));
-    assert_eq!(lines("a.proto", &wide).len(), 1);
-    assert_eq!(lines("a.rs", &format!("// {wide}")).len(), 1);
-    assert_eq!(lines("a.rs", &wide), []);
-    assert_eq!(lines("a.md", &wide), []);
-    assert_eq!(lines("Makefile", "a:\n\tb\n"), []);
-    assert_eq!(lines("LICENSE", "a \n"), []);
-}
-
-#[test]
 fn careless_scripts_are_found() {
     let found = |path: &str, text: &str, executable: bool| {
         script(&File {

@@ -58,7 +58,7 @@ const FLUSH_TIME_MIN: Duration = Duration::from_millis(500);
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A running server.
-pub struct Node {
+pub struct RunningMember {
     addresses: Addresses,
     pub(crate) tls: Tls,
     pub(crate) auth: Arc<AuthService>,
@@ -81,9 +81,9 @@ enum Cause {
     Task(TaskEnd),
 }
 
-impl Node {
+impl RunningMember {
     /// Starts a server on bound listeners: validates the configuration, locks and opens the data directory, starts
-    /// consensus and serves. Returns once requests are accepted; [`Node::ready`] waits until they can be served.
+    /// consensus and serves. Returns once requests are accepted; [`RunningMember::ready`] waits until they can be served.
     ///
     /// # Errors
     /// The step that failed. Nothing keeps running then, and the directory is unlocked.
@@ -91,7 +91,7 @@ impl Node {
         config: Config,
         listeners: Listeners,
         log_level: Arc<dyn LogLevel>,
-    ) -> BoxFuture<'static, Result<Node, StartError>> {
+    ) -> BoxFuture<'static, Result<RunningMember, StartError>> {
         Box::pin(start::start(config, listeners, log_level))
     }
 

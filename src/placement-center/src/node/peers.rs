@@ -25,7 +25,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 /// Handles requests from other members.
-pub(super) struct NodeHost {
+pub(super) struct MemberHost {
     pub(super) handle: Handle<Reply>,
     pub(super) members: Arc<members::MembersReader>,
     pub(super) cluster: Arc<Cluster>,
@@ -35,14 +35,14 @@ pub(super) struct NodeHost {
     pub(super) visits_tx: mpsc::Sender<Visit>,
 }
 
-impl NodeHost {
+impl MemberHost {
     pub(super) fn new(
         opened: &Opened,
         cluster: &Arc<Cluster>,
         responder: &Arc<Responder>,
         visits_tx: mpsc::Sender<Visit>,
-    ) -> NodeHost {
-        NodeHost {
+    ) -> MemberHost {
+        MemberHost {
             handle: opened.handle.clone(),
             members: Arc::clone(&opened.published.members),
             cluster: Arc::clone(cluster),
@@ -62,7 +62,7 @@ pub(super) fn connect(
     listener: TcpListener,
     tls: &Tls,
     opened: &Opened,
-    host: NodeHost,
+    host: MemberHost,
 ) -> Result<(MemberRecord, peer::Settings), StartError> {
     let cluster = Arc::clone(&host.cluster);
     let (instance, incarnation) = opened.group.instance();
@@ -99,7 +99,7 @@ pub(super) fn connect(
     Ok((record, settings))
 }
 
-impl Host for NodeHost {
+impl Host for MemberHost {
     fn admit(&self, hello: &Hello) -> Result<(), HandshakeRejection> {
         let (members, id) = (self.members.members(), hello.from);
         let admission = members.admit(id, &hello.instance, hello.incarnation, hello.boot);

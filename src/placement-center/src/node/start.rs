@@ -8,11 +8,11 @@ use super::inquiry::{Responder, ServerState};
 use super::listeners::into_tokio;
 use super::open::{Opened, blocking, open};
 use super::peer_probes::probe_peers;
-use super::peers::{NodeHost, connect, follow_members, watch_transport};
+use super::peers::{MemberHost, connect, follow_members, watch_transport};
 use super::predecessor::{self, Lookout};
 use super::services::{Parts, Services};
 use super::tasks::Tasks;
-use super::{Listeners, Node, admission, probes, replay};
+use super::{Listeners, RunningMember, admission, probes, replay};
 use admin_service::Http;
 use admin_service::dns;
 use admin_service::maintenance::Schedule;
@@ -51,7 +51,7 @@ pub(super) async fn start(
     config: Config,
     listeners: Listeners,
     log_level: Arc<dyn LogLevel>,
-) -> Result<Node, StartError> {
+) -> Result<RunningMember, StartError> {
     config.validate()?;
     if !config.is_founded() {
         config.validate_bootstrap()?;
@@ -110,7 +110,7 @@ pub(super) async fn start(
         monitoring: OnceLock::new(),
         state_if_ready: ServerState::Ready.into(),
     });
-    let host = NodeHost::new(&opened, &cluster, &responder, visits_tx);
+    let host = MemberHost::new(&opened, &cluster, &responder, visits_tx);
     let (record, settings) = connect(&config, record, listeners.peer, &tls, &opened, host)?;
     sockets.lookout = lookout.map(|lookout| (lookout, settings));
     Ok(serve(
@@ -142,7 +142,7 @@ fn serve(
     cluster: Arc<Cluster>,
     record: MemberRecord,
     responder: Arc<Responder>,
-) -> Node {
+) -> RunningMember {
     let (stop, cut) = (CancellationToken::new(), CancellationToken::new());
     let requester = cluster.requester.clone();
     let mut tasks = Tasks::default();
@@ -215,7 +215,7 @@ fn serve(
     listen(
         config, sockets, quiet_time, &services, &responder, &mut tasks, &stop,
     );
-    Node {
+    RunningMember {
         addresses,
         tls,
         auth: services.auth,

@@ -1,7 +1,7 @@
 //! Tests startup and shutdown with real directories and sockets.
 #![allow(clippy::disallowed_methods, reason = "tests spawn what they wait for")]
 
-use super::{Listeners, Node, RunError, StartError};
+use super::{Listeners, RunError, RunningMember, StartError};
 use crate::testing::NEVER;
 use crate::testing::http_client::{TIMEOUT, get, read_answer, send};
 use crate::testing::log_level::FacadeLevel;
@@ -24,12 +24,12 @@ fn config(directory: &Path) -> Config {
     }
 }
 
-async fn start(config: Config) -> Result<Node, StartError> {
+async fn start(config: Config) -> Result<RunningMember, StartError> {
     let listeners = Listeners::bind(&config).expect("free ports");
-    Node::start(config, listeners, Arc::new(FacadeLevel)).await
+    RunningMember::start(config, listeners, Arc::new(FacadeLevel)).await
 }
 
-async fn start_ready(config: Config) -> Node {
+async fn start_ready(config: Config) -> RunningMember {
     let node = start(config).await.expect("start");
     node.ready(TIMEOUT).await.expect("ready");
     node

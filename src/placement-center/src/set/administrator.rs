@@ -1,6 +1,6 @@
 //! Bootstraps a cluster with authentication enabled, so that no client ever finds it open.
 
-use crate::node::{Listeners, Node};
+use crate::node::{Listeners, RunningMember};
 use admin_service::monitoring::log_level::LogLevel;
 use anyhow::{Context, Result, ensure};
 use config::{BackupConfig, Config, DnsConfig};
@@ -72,7 +72,7 @@ pub(super) async fn bootstrap(
         ..config
     };
     let listeners = Listeners::bind(&config)?;
-    let node = Node::start(config, listeners, logging).await?;
+    let node = RunningMember::start(config, listeners, logging).await?;
     // No client can reach this server. The one that follows it waits for the set again.
     node.cluster.formed.cancel();
     node.ready(STEP_TIME).await?;

@@ -4,7 +4,7 @@
 use super::decide::{self, Intent, Need, StopTimer};
 use super::{Pod, SURVEY_INTERVAL, SetMember, WaitLog, notices};
 use crate::node::inquiry::{Responder, ServerState};
-use crate::node::{Node, peer_settings};
+use crate::node::{RunningMember, peer_settings};
 use admin_service::members::audit::audited;
 use admin_service::members::{Admin, Cluster, MemberRef};
 use futures::future::BoxFuture;
@@ -24,7 +24,7 @@ pub struct SafeStop {
 
 impl SetMember {
     /// Returns `None` unless `set.safe_stop` is on. The result keeps the node's stores open until it is dropped.
-    pub fn safe_stop(&self, node: &Node) -> Option<SafeStop> {
+    pub fn safe_stop(&self, node: &RunningMember) -> Option<SafeStop> {
         self.config.set.safe_stop.then(|| SafeStop {
             member: self.clone(),
             settings: Settings {

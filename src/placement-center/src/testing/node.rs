@@ -1,7 +1,7 @@
 //! A complete server in a temporary directory, for route tests.
 
 use super::http_client::{TIMEOUT, TestResponse, send};
-use crate::node::{Listeners, Node};
+use crate::node::{Listeners, RunningMember};
 use crate::testing::log_level::FacadeLevel;
 use admin_service::monitoring::log_level::LogLevel;
 use config::Config;
@@ -11,23 +11,23 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use tempfile::TempDir;
 
-pub struct TestNode {
-    node: Node,
+pub struct TestMember {
+    node: RunningMember,
     pub http: SocketAddr,
     pub grpc: SocketAddr,
     /// Removed after the node.
     _directory: TempDir,
 }
 
-impl TestNode {
-    pub async fn start() -> TestNode {
-        TestNode::with(|_| (), Arc::new(FacadeLevel)).await
+impl TestMember {
+    pub async fn start() -> TestMember {
+        TestMember::with(|_| (), Arc::new(FacadeLevel)).await
     }
 
     pub async fn with(
         configure: impl FnOnce(&mut Config),
         log_level: Arc<dyn LogLevel>,
-    ) -> TestNode {
+    ) -> TestMember {
         let directory = tempfile::tempdir().expect("a directory");
         let mut config = Config {
             data_path: directory.path().join("data"),
@@ -38,7 +38,7 @@ impl TestNode {
         };
         configure(&mut config);
         let listeners = Listeners::bind(&config).expect("free ports");
-        let node = Node::start(config, listeners, log_level)
+        let node = RunningMember::start(config, listeners, log_level)
             .await
             .expect("start");
         node.ready(TIMEOUT).await.expect("ready");
@@ -46,7 +46,7 @@ impl TestNode {
             .await
             .expect("announced");
         let addresses = node.addresses();
-        TestNode {
+        TestMember {
             node,
             http: addresses.http,
             grpc: addresses.grpc,
@@ -90,7 +90,7 @@ impl TestNode {
 }
 
 /// Waits until the member has announced its addresses, after which it makes no writes of its own.
-async fn announced(node: &Node) {
+async fn announced(node: &RunningMember) {
     let admin = node.admin();
     loop {
         let members = admin.members().await.expect("it leads").members;

@@ -1,7 +1,7 @@
 //! The less common `Maintenance` RPCs: hashes, defragmentation, leadership transfer, downgrade and backup.
 
 use crate::testing::audit::{is_recorded, record};
-use crate::testing::node::TestNode;
+use crate::testing::node::TestMember;
 use crate::testing::*;
 use backup::file::Reader;
 use protocol::etcdserverpb::downgrade_request::DowngradeAction;
@@ -142,7 +142,7 @@ async fn concurrent_backups_are_limited_until_one_is_dropped() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rest_backup_is_complete_and_audited() {
     record();
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     node.put("/v1/kv/large", &vec![7; 600_000]).await;
     let response = node.get("/v1/backup").await;
     let length = response.body.len().to_string();

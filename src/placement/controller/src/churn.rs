@@ -56,11 +56,11 @@ impl Churn {
     ) -> bool {
         let last = state.plans().rfind(|plan| plan.cluster == cluster);
         now < self.until
-            && moves <= MOVES_PER_BROKER_MAX * state.nodes(cluster).count()
+            && moves <= MOVES_PER_BROKER_MAX * state.brokers(cluster).count()
             && last.is_some_and(|last| {
                 now < last.created + PLAN_INTERVAL_MS
                     && state
-                        .nodes(cluster)
+                        .brokers(cluster)
                         .all(|broker| broker.since < last.created)
             })
     }

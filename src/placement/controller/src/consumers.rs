@@ -33,17 +33,17 @@ const EVICTION_MEMORY: u64 = 8;
 #[derive(Debug, Default)]
 pub(super) struct Consumers {
     next_check: Millis,
-    polls: BTreeMap<NodeId, Poll>,
+    polls: BTreeMap<BrokerId, Poll>,
     /// Since when a shard has waited for a member to release it, by member and revision of the handover. This time
     /// stands in for the poll age of a member that reports no polls.
-    awaited: BTreeMap<(NodeId, u64), Millis>,
+    awaited: BTreeMap<(BrokerId, u64), Millis>,
     evictions: BTreeMap<ShardId, Evictions>,
     /// Since when this Raft leader has seen each consumer group that can expire without a member.
     empty_since: BTreeMap<GroupId, Millis>,
     /// The placement revision at which a check last found nothing to balance. Balancing is skipped until that changes.
     balanced_revision: u64,
     /// The members whose last shard was taken by balancing.
-    emptied: BTreeMap<NodeId, Emptied>,
+    emptied: BTreeMap<BrokerId, Emptied>,
 }
 
 /// A member whose last shard was taken by balancing, with what is needed to undo that.
@@ -52,7 +52,7 @@ struct Emptied {
     /// The shard that the member has lost.
     shard: ShardId,
     /// All members that belong to the same program as this member.
-    program: Vec<NodeId>,
+    program: Vec<BrokerId>,
     /// Whether the program has then stalled, so that the member got the shard back.
     has_stalled: bool,
 }
@@ -147,8 +147,8 @@ impl Consumers {
     /// past an empty topic, because the other programs in these groups presumably run the same code.
     fn may_block(&self, state: &State, groups: &[GroupId]) -> bool {
         let members = || groups.iter().flat_map(|group| state.consumers(*group));
-        let is_idle = |member: &Node| shards_held(state, member.id) == 0;
-        let has_polled = |member: &Node| {
+        let is_idle = |member: &Broker| shards_held(state, member.id) == 0;
+        let has_polled = |member: &Broker| {
             let poll = self.polls.get(&member.id);
             poll.is_some_and(|poll| {
                 poll.reported.saturating_sub(poll.age) > poll.first + POLL_ERROR_MS
@@ -164,7 +164,7 @@ impl Consumers {
         }
         programs.retain(|_, members| members.len() > 1);
         let separate = || programs.values().flatten().copied();
-        let has_stalled = |member: &Node| {
+        let has_stalled = |member: &Broker| {
             let emptied = self.emptied.get(&member.id);
             emptied.is_some_and(|emptied| emptied.has_stalled)
         };
@@ -200,7 +200,7 @@ impl Consumers {
         let polls = &self.polls;
         self.emptied.retain(|member, _| polls.contains_key(member));
         let is_polling =
-            |member: &&NodeId| polls.get(member).is_some_and(|poll| poll.age < STALL_MS);
+            |member: &&BrokerId| polls.get(member).is_some_and(|poll| poll.age < STALL_MS);
         let mut commands = Vec::new();
         for (member, emptied) in &mut self.emptied {
             let polling = Vec::from_iter(emptied.program.iter().filter(is_polling).take(2));
@@ -243,12 +243,12 @@ impl Consumers {
     }
 
     /// The time since a member's last poll, as of its last heartbeat; `None` unless it reports that.
-    pub(super) fn poll_age(&self, member: NodeId) -> Option<Millis> {
+    pub(super) fn poll_age(&self, member: BrokerId) -> Option<Millis> {
         Some(self.polls.get(&member)?.age)
     }
 
     /// The time for which a member is known not to have polled.
-    fn time_without_poll(&self, member: NodeId, now: Millis) -> Millis {
+    fn time_without_poll(&self, member: BrokerId, now: Millis) -> Millis {
         let awaited = || {
             let (_, since) = self
                 .awaited
@@ -328,15 +328,15 @@ impl Consumers {
 }
 
 /// The number of shards that a member holds.
-fn shards_held(state: &State, node: NodeId) -> u32 {
+fn shards_held(state: &State, node: BrokerId) -> u32 {
     let cluster = ClusterId::CONSUMERS;
-    state.node_load(NodeKey { cluster, node }).leaders
+    state.broker_counts(BrokerKey { cluster, node }).leaders
 }
 
 impl<H: Host> Core<H> {
     /// Records the time since the last poll of each member in one heartbeat request. A request with several members
     /// comes from a subscription.
-    pub fn record_polls(&self, polls: &[(NodeId, Millis)]) {
+    pub fn record_polls(&self, polls: &[(BrokerId, Millis)]) {
         let reported = self.host.now_ms();
         let memory = self.memory();
         let known = &mut memory.consumers.lock().polls;

@@ -31,11 +31,11 @@ struct Work {
 #[derive(Debug, Default)]
 pub(super) struct Copies {
     /// The last report of each broker that enforces the copy rate, with the epoch of its registration.
-    reports: BTreeMap<NodeKey, (NodeEpoch, BTreeMap<ShardId, CopyProgress>)>,
+    reports: BTreeMap<BrokerKey, (BrokerEpoch, BTreeMap<ShardId, CopyProgress>)>,
     running: BTreeMap<OperatorId, Running>,
     /// The last reported size of each learner whose operator has ended without finishing, as after a crash. The next
     /// copy to that broker goes on from there, and must not count those bytes again.
-    interrupted: BTreeMap<(NodeKey, ShardId), u64>,
+    interrupted: BTreeMap<(BrokerKey, ShardId), u64>,
     throughputs: BTreeMap<Work, Throughput>,
     /// The time of the first update in this term. Bytes that were copied before that say nothing about the rate.
     since: Option<Millis>,
@@ -48,7 +48,7 @@ pub(super) struct Copies {
 struct Running {
     work: Work,
     shard: ShardId,
-    learner: NodeKey,
+    learner: BrokerKey,
     /// The learner's last report; `None` before its first.
     progress: Option<CopyProgress>,
     /// Whether the copy began under an earlier Raft leader, and its learner has not reported to this leader yet.
@@ -81,7 +81,7 @@ fn work_of(state: &State, operator: &Operator) -> Option<Work> {
     let cluster = state.group(operator.shard.group)?.cluster;
     let source = operator
         .from
-        .and_then(|node| state.node(NodeKey { cluster, node }));
+        .and_then(|node| state.broker(BrokerKey { cluster, node }));
     let (kind, id) = match (operator.plan, operator.kind, source) {
         (Some(plan), ..) => (IntentKind::Rebalance, plan.0),
         (_, Kind::Manual, _) => (IntentKind::Move, operator.id.0),
@@ -118,11 +118,11 @@ impl Copies {
         let is_first = *self.since.get_or_insert(now) == now;
         self.reports.retain(|key, (epoch, _)| {
             state
-                .node(*key)
+                .broker(*key)
                 .is_some_and(|broker| broker.epoch == *epoch)
         });
         self.interrupted.retain(|(learner, shard), _| {
-            state.node(*learner).is_some() && state.shard(*shard).is_some()
+            state.broker(*learner).is_some() && state.shard(*shard).is_some()
         });
         let mut ended = std::mem::take(&mut self.running);
         // The operator that resumes a copy may begin in the same update, so the interruptions are recorded first.
@@ -141,7 +141,7 @@ impl Copies {
             let Some((node, work)) = learner.zip(work_of(state, operator)) else {
                 continue;
             };
-            let learner = NodeKey {
+            let learner = BrokerKey {
                 cluster: work.cluster,
                 node,
             };

@@ -33,7 +33,7 @@ pub(super) struct Elections {
     stopped_since: BTreeMap<(ShardId, u64), Millis>,
     /// The pause after each leader's failed transfers. It is kept by registration, since a new process may have another
     /// configuration.
-    backoffs: BTreeMap<(NodeKey, NodeEpoch), Backoff>,
+    backoffs: BTreeMap<(BrokerKey, BrokerEpoch), Backoff>,
 }
 
 /// A pause in which the center takes no leadership from a broker.
@@ -63,11 +63,11 @@ pub(super) struct Inputs<'a> {
 pub(super) struct Decisions {
     pub(super) choices: Vec<LeaderChoice>,
     /// Successors that did not catch up in time.
-    pub(super) slow: BTreeSet<NodeKey>,
+    pub(super) slow: BTreeSet<BrokerKey>,
     /// Leaders that resume although their successor is not to blame.
-    resumed: BTreeSet<(NodeKey, NodeEpoch)>,
+    resumed: BTreeSet<(BrokerKey, BrokerEpoch)>,
     /// Leaders from which the center takes nothing for now, unless they fail or stop.
-    pub(super) backed_off: BTreeSet<NodeKey>,
+    pub(super) backed_off: BTreeSet<BrokerKey>,
     /// Leaderless shards that the checkers must leave to this module.
     pub(super) compared: BTreeSet<ShardId>,
 }
@@ -81,7 +81,7 @@ impl Elections {
             compared: inputs.vacant.clone(),
             ..Decisions::default()
         };
-        if !state.all_nodes().any(|(_, broker)| is_compared(broker))
+        if !state.all_brokers().any(|(_, broker)| is_compared(broker))
             && before.is_empty()
             && state.deposed_leaders().next().is_none()
         {
@@ -143,12 +143,12 @@ impl Elections {
             }
         }
         self.backoffs.retain(|(key, epoch), backoff| {
-            let works = |broker: &Node| {
+            let works = |broker: &Broker| {
                 broker.epoch == *epoch
                     && broker.may_follow()
                     && broker.symptom() != Some(Symptom::Unreachable)
             };
-            now < backoff.until + BACKOFF_MAX_MS && inputs.state.node(*key).is_some_and(works)
+            now < backoff.until + BACKOFF_MAX_MS && inputs.state.broker(*key).is_some_and(works)
         });
         let running = self
             .backoffs
@@ -159,12 +159,12 @@ impl Elections {
 }
 
 /// Whether the logs of a broker's leaderless shards are compared.
-fn is_compared(broker: &Node) -> bool {
+fn is_compared(broker: &Broker) -> bool {
     broker.is_asynchronous || broker.compares_logs
 }
 
 /// Whether a checker's command may take a leadership from any of `brokers`.
-pub(super) fn deposes(state: &State, command: &Command, brokers: &BTreeSet<NodeKey>) -> bool {
+pub(super) fn deposes(state: &State, command: &Command, brokers: &BTreeSet<BrokerKey>) -> bool {
     brokers.iter().any(|broker| {
         let leads = |id: ShardId| {
             state
@@ -201,26 +201,26 @@ struct Election<'a> {
 }
 
 impl Election<'_> {
-    fn key(&self, node: NodeId) -> NodeKey {
-        NodeKey {
+    fn key(&self, node: BrokerId) -> BrokerKey {
+        BrokerKey {
             cluster: self.group.cluster,
             node,
         }
     }
 
-    fn broker(&self, node: NodeId) -> Option<&Node> {
-        self.inputs.state.node(self.key(node))
+    fn broker(&self, node: BrokerId) -> Option<&Broker> {
+        self.inputs.state.broker(self.key(node))
     }
 
     /// The broker's log end, if it was reported at `since` or later.
-    fn position(&self, broker: &Node, since: Millis) -> Option<Position> {
+    fn position(&self, broker: &Broker, since: Millis) -> Option<Position> {
         self.inputs
             .log_ends
             .position((self.id, self.shard.leader_epoch), broker, since)
     }
 
     /// The deposed leader, unless it has restarted.
-    fn old_leader(&self) -> Option<&Node> {
+    fn old_leader(&self) -> Option<&Broker> {
         let from = self.shard.handover.as_ref()?.from;
         self.broker(from.node)
             .filter(|broker| broker.epoch == from.epoch)
@@ -233,22 +233,22 @@ impl Election<'_> {
     fn awaits_eligible_replica(&self) -> bool {
         let brokers = || self.shard.replicas().filter_map(|node| self.broker(node));
         let is_silent =
-            |broker: &Node| self.inputs.observed.verdicts.is_silent(self.key(broker.id));
-        let has_returned = |broker: &Node| broker.may_follow() && !is_silent(broker);
+            |broker: &Broker| self.inputs.observed.verdicts.is_silent(self.key(broker.id));
+        let has_returned = |broker: &Broker| broker.may_follow() && !is_silent(broker);
         let returned = || brokers().filter(|broker| has_returned(broker));
         let wait_ms = self
             .inputs
             .state
             .cluster(self.group.cluster)
             .map_or(0, |cluster| cluster.limits.replace_after);
-        let is_expected = |broker: &Node| {
+        let is_expected = |broker: &Broker| {
             self.shard.is_complete_on(broker.id)
                 && !has_returned(broker)
                 && broker.liveness != Liveness::Removed
                 && !broker.draining
         };
         let is_behind = || {
-            let position = |broker: &Node| self.position(broker, 0);
+            let position = |broker: &Broker| self.position(broker, 0);
             let best = self.candidates().filter_map(position).max();
             best.is_some()
                 && best < brokers().filter_map(position).max()
@@ -290,7 +290,7 @@ impl Election<'_> {
         };
         let mut stepped_down = self.inputs.observed.stepped_down.iter();
         // An asynchronous broker reports a log end only after it has stepped down, whatever its other shards do.
-        let has_reported = |old: &Node| old.is_asynchronous && self.position(old, 0).is_some();
+        let has_reported = |old: &Broker| old.is_asynchronous && self.position(old, 0).is_some();
         (handover.compares_logs || can_be_filled)
             && (stepped_down
                 .any(|(session, revision)| *session == from && *revision >= handover.revision)
@@ -298,7 +298,7 @@ impl Election<'_> {
     }
 
     /// The live replicas that have every committed record.
-    fn candidates(&self) -> impl Iterator<Item = &Node> {
+    fn candidates(&self) -> impl Iterator<Item = &Broker> {
         let complete = self.shard.isr().chain(self.shard.elr());
         let responsive =
             complete.filter(|node| !self.inputs.observed.verdicts.is_silent(self.key(*node)));
@@ -308,7 +308,7 @@ impl Election<'_> {
     }
 
     /// The old leader, if its followers can still get records from it.
-    fn source(&self) -> Option<&Node> {
+    fn source(&self) -> Option<&Broker> {
         self.old_leader().filter(|old| {
             old.liveness == Liveness::Serving
                 && (old.stopping || self.shard.isr().any(|node| node == old.id))
@@ -318,7 +318,7 @@ impl Election<'_> {
 
     /// The old leader and the end of its log, if followers can still get records from that leader and it has reported
     /// the end.
-    fn final_position(&self) -> Option<(&Node, Position)> {
+    fn final_position(&self) -> Option<(&Broker, Position)> {
         let old = self.source()?;
         Some((
             old,
@@ -331,11 +331,11 @@ impl Election<'_> {
     /// or stopping.
     fn after_catch_up(
         &self,
-        old: &Node,
+        old: &Broker,
         target: Position,
         since: Millis,
         decisions: &mut Decisions,
-    ) -> Option<NodeId> {
+    ) -> Option<BrokerId> {
         let successor = self.shard.leader?.node;
         let caught_up = || {
             self.candidates()
@@ -369,7 +369,7 @@ impl Election<'_> {
 
     /// Decides an election without the old leader's log end. Returns the best candidate once all expected replicas have
     /// reported, or the wait that began at `since` is over.
-    fn most_advanced(&self, since: Millis) -> Option<NodeId> {
+    fn most_advanced(&self, since: Millis) -> Option<BrokerId> {
         // A leader that was deposed for a fault has records that it can never commit.
         let deposed = self.old_leader().filter(|old| {
             self.source().is_some() || old.suspicion.is_some() || mutant!(HandoverSkipsCatchUp)
@@ -394,9 +394,9 @@ impl Election<'_> {
 
     /// The best of `brokers`: reachable if possible, and with the newest log. Among equals, the elected successor wins,
     /// and then the broker with the best rank.
-    fn best<'a>(&self, brokers: impl Iterator<Item = &'a Node>) -> Option<NodeId> {
+    fn best<'a>(&self, brokers: impl Iterator<Item = &'a Broker>) -> Option<BrokerId> {
         let best = brokers.min_by_key(|broker| {
-            let counts = self.inputs.state.node_load(self.key(broker.id));
+            let counts = self.inputs.state.broker_counts(self.key(broker.id));
             let candidate = Candidate::new(broker, &self.group.options.rules)
                 .holding(counts.replicas, counts.leaders);
             (

@@ -3,12 +3,12 @@
 
 use crate::health::Reports;
 use conventions::labels::{ENFORCED_MIN_ISR, ENFORCES_MIN_ISR, FAILSAFE_LABEL};
-use placement_model::entity::{ClusterId, Group, Node, NodeKey, ShardId};
+use placement_model::entity::{Broker, BrokerKey, ClusterId, Group, ShardId};
 use placement_model::unlogged::health::ShardState;
 use placement_model::{Command, GroupChange, State};
 
 /// Whether a broker is a Redis server that its group's min ISR binds, or will bind once its agent is upgraded.
-pub fn is_redis(broker: &Node) -> bool {
+pub fn is_redis(broker: &Broker) -> bool {
     broker.has_label(ENFORCES_MIN_ISR) || broker.has_label(FAILSAFE_LABEL)
 }
 
@@ -19,7 +19,7 @@ pub fn reached(group: &Group) -> Option<u8> {
 
 /// The commands that record the min ISRs which are reached now.
 pub(super) fn decide(state: &State, reports: &Reports, cluster: ClusterId) -> Vec<Command> {
-    if !state.nodes(cluster).any(is_redis) {
+    if !state.brokers(cluster).any(is_redis) {
         return Vec::new();
     }
     let due = state.groups_by_name(cluster, "").filter(|group| {
@@ -52,7 +52,7 @@ fn has_min_isr(state: &State, reports: &Reports, group: &Group) -> bool {
         );
         let working = shard.isr().filter(|&node| {
             shard.is_led_by(node)
-                || reports.state(state, NodeKey { cluster, node }, id) == Some(ShardState::Ready)
+                || reports.state(state, BrokerKey { cluster, node }, id) == Some(ShardState::Ready)
         });
         working.count() >= group.policy.min_isr.into()
     })

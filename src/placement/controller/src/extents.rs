@@ -25,7 +25,7 @@ const LOOKUPS_MAX: usize = 10_000;
 #[derive(Debug, Default)]
 pub(super) struct ExtentReports {
     /// Each broker's last report, with the time of its arrival.
-    brokers: BTreeMap<NodeKey, (Millis, Offsets)>,
+    brokers: BTreeMap<BrokerKey, (Millis, Offsets)>,
     /// The offsets that consumers have committed beyond the reported end of a shard, each with the time since when.
     ahead: BTreeMap<(ShardId, u64), Millis>,
     pub(super) progress: ProgressTracker,
@@ -44,7 +44,7 @@ struct Lookup {
 impl ExtentReports {
     /// The extent of a shard, if its current leader has reported it less than `age` ago.
     fn of(&self, state: &State, id: ShardId, now: Millis, age: Millis) -> Option<Extent> {
-        let (received, reported) = self.brokers.get(&NodeKey {
+        let (received, reported) = self.brokers.get(&BrokerKey {
             cluster: state.group(id.group)?.cluster,
             node: state.shard(id)?.leader?.node,
         })?;
@@ -234,7 +234,7 @@ impl<H: Host> Core<H> {
         let found = self.host.read(|state| {
             let memory = self.memory();
             let reports = memory.extents.lock();
-            let (received, reported) = reports.brokers.get(&NodeKey {
+            let (received, reported) = reports.brokers.get(&BrokerKey {
                 cluster: state.group(id.group)?.cluster,
                 node: state.shard(id)?.acting_leader()?.node,
             })?;

@@ -77,7 +77,7 @@ pub(super) fn move_failing_shards(
         } else if evidence.is_job(id) {
             // Only a first try is worth displacing another job.
             let candidates = state
-                .nodes(evidence.cluster)
+                .brokers(evidence.cluster)
                 .map(|broker| broker.id)
                 .filter(|node| !failover.is_avoided(*node) && failover.is_first_try(*node));
             unplaced.push((id, candidates.collect()));
@@ -137,18 +137,18 @@ impl Failover<'_> {
             && !self.evidence.is_job(self.id)
     }
 
-    fn is_avoided(&self, node: NodeId) -> bool {
+    fn is_avoided(&self, node: BrokerId) -> bool {
         self.brokers.get(node).is_avoided_by_failovers()
     }
 
     /// Whether the shard is a job and other jobs have just stopped on a broker, so that it would probably fail there
     /// too.
-    fn is_affected(&self, node: NodeId) -> bool {
+    fn is_affected(&self, node: BrokerId) -> bool {
         self.evidence.is_job(self.id) && self.shards.is_affected(node, self.health.outage.began_at)
     }
 
     /// Whether a broker is among the shard's first tries, which need no pause.
-    fn is_first_try(&self, node: NodeId) -> bool {
+    fn is_first_try(&self, node: BrokerId) -> bool {
         // A job starts afresh on its next broker, so only the failures of its current outage count.
         let is_job = self.evidence.is_job(self.id);
         let failures = self.health.failures.iter();
@@ -160,7 +160,7 @@ impl Failover<'_> {
     }
 
     /// Ranks a broker as the shard's successor; `None` if the broker must not be tried now.
-    fn rank_successor(&self, node: NodeId) -> Option<SuccessorRank> {
+    fn rank_successor(&self, node: BrokerId) -> Option<SuccessorRank> {
         let (evidence, id) = (self.evidence, self.id);
         let cause = evidence
             .leader(id)
@@ -187,7 +187,7 @@ impl Failover<'_> {
 pub(super) fn drop_deposed_from_isr(
     evidence: Evidence<'_>,
     id: ShardId,
-    deposed: NodeId,
+    deposed: BrokerId,
 ) -> Option<Command> {
     let shard = evidence.state.shard(id)?;
     let Leader { node, epoch } = shard.acting_leader()?;
@@ -216,7 +216,7 @@ pub(super) fn elect_for_stuck_shards(
     brokers: &mut Brokers,
     stuck_shards: &[StuckShard<'_>],
 ) -> Vec<LeaderChoice> {
-    let mut gained: BTreeMap<NodeId, u32> = BTreeMap::new();
+    let mut gained: BTreeMap<BrokerId, u32> = BTreeMap::new();
     let mut choices = Vec::new();
     for stuck in stuck_shards {
         let candidates = stuck
@@ -224,7 +224,7 @@ pub(super) fn elect_for_stuck_shards(
             .iter()
             .filter(|broker| may_succeed(stuck, broker, evidence.now));
         let best = candidates.min_by_key(|broker| {
-            let counts = evidence.state.node_load(evidence.key(broker.id));
+            let counts = evidence.state.broker_counts(evidence.key(broker.id));
             let leaders = counts.leaders + gained.get(&broker.id).unwrap_or(&0);
             let deposed_at = brokers.records[&broker.id].deposed_at;
             (
@@ -244,7 +244,7 @@ pub(super) fn elect_for_stuck_shards(
 
 /// Whether `broker` may take a stuck shard from its leader. The broker must have milder symptoms than the leader,
 /// unless the shard has been stuck for so long that any chance is better than none.
-fn may_succeed(stuck: &StuckShard<'_>, broker: &Node, now: Millis) -> bool {
+fn may_succeed(stuck: &StuckShard<'_>, broker: &Broker, now: Millis) -> bool {
     let leader = stuck.leader;
     let mut replicas = stuck.followers.iter().chain([&leader]);
     // An asynchronous leader that clients can reach has their writes, and no other replica does.
@@ -259,7 +259,7 @@ fn may_succeed(stuck: &StuckShard<'_>, broker: &Node, now: Millis) -> bool {
         && stuck.shard.is_complete_on(broker.id)
 }
 
-fn choice(id: ShardId, shard: &Shard, to: NodeId) -> LeaderChoice {
+fn choice(id: ShardId, shard: &Shard, to: BrokerId) -> LeaderChoice {
     LeaderChoice {
         shard: id,
         expected: shard.shard_epoch,

@@ -27,10 +27,10 @@ const CATCH_UP_MS: Millis = 30_000;
 #[derive(Debug, Default)]
 pub(super) struct Failsafe {
     /// The shard leader of each broker that follows in an ISR, unless the shard is vacant.
-    leaders: BTreeMap<NodeKey, NodeKey>,
+    leaders: BTreeMap<BrokerKey, BrokerKey>,
     vacancies: BTreeMap<ShardId, Vacancy>,
     /// The revision at which each broker was first due to leave its ISR.
-    departures: BTreeMap<NodeKey, u64>,
+    departures: BTreeMap<BrokerKey, u64>,
     /// The log with which each shard's last successor began.
     baselines: BTreeMap<ShardId, Baseline>,
     /// The time of the first pass in this term.
@@ -43,17 +43,17 @@ pub(super) struct Inputs<'a> {
     pub(super) log_ends: &'a LogEnds,
     pub(super) verdicts: &'a Verdicts,
     /// The revision in a broker's last heartbeat.
-    pub(super) applied_revision: &'a dyn Fn(NodeKey) -> u64,
+    pub(super) applied_revision: &'a dyn Fn(BrokerKey) -> u64,
     pub(super) now: Millis,
 }
 
 /// Whether a broker has announced failsafe mode.
-fn is_failsafe(broker: &Node) -> bool {
+fn is_failsafe(broker: &Broker) -> bool {
     broker.has_label(FAILSAFE_LABEL)
 }
 
 /// The brokers that may have a shard's confirmed writes: every replica that is not out of sync, and a deposed leader.
-fn witnesses(shard: &Shard) -> impl Iterator<Item = NodeId> {
+fn witnesses(shard: &Shard) -> impl Iterator<Item = BrokerId> {
     let deposed = shard.handover.as_ref().map(|handover| handover.from.node);
     let slots = shard.slots().iter();
     slots
@@ -70,17 +70,17 @@ impl Failsafe {
         let mut before = std::mem::take(&mut self.vacancies);
         for cluster in state.clusters().map(|cluster| cluster.id) {
             if !state
-                .nodes(cluster)
+                .brokers(cluster)
                 .any(|broker| broker.is_asynchronous && is_failsafe(broker))
             {
                 continue;
             }
-            let key = |node| NodeKey { cluster, node };
+            let key = |node| BrokerKey { cluster, node };
             // Rule 2 fences brokers, so it applies only to brokers with one replica, which lose nothing else by a
             // fence.
             let takes_part = |node| {
-                state.node(key(node)).is_some_and(is_failsafe)
-                    && state.node_load(key(node)).replicas == 1
+                state.broker(key(node)).is_some_and(is_failsafe)
+                    && state.broker_counts(key(node)).replicas == 1
             };
             for (cursor, shard) in state.walk(cluster, None) {
                 if witnesses(shard).count() < 2 || !witnesses(shard).all(takes_part) {
@@ -89,7 +89,7 @@ impl Failsafe {
                 let holder = shard.holder().map(|(leader, _)| leader);
                 let is_serving = |leader: &Leader| {
                     shard.leader.is_some()
-                        && state.node(key(leader.node)).is_some_and(|broker| {
+                        && state.broker(key(leader.node)).is_some_and(|broker| {
                             (broker.epoch, broker.liveness) == (leader.epoch, Liveness::Serving)
                                 && (broker.stopping || shard.isr().any(|node| node == broker.id))
                         })
@@ -182,15 +182,18 @@ impl Failsafe {
 
 /// The fence that has to precede the removal of a replica from `node`, if any. A leader sees a removal coming by the
 /// surplus replica. If the replica count was raised meanwhile, there is no surplus, and only a fence warns the leader.
-fn fence_before_removal(state: &State, command: &Command, node: NodeKey) -> Option<Command> {
+fn fence_before_removal(state: &State, command: &Command, node: BrokerKey) -> Option<Command> {
     let Command::StepOperator { operator, .. } = command else {
         return None;
     };
     let id = state.operator(*operator)?.shard;
     let wanted = usize::from(state.group(id.group)?.policy.replicas);
-    let epoch = state.node(node).filter(|broker| broker.may_follow())?.epoch;
+    let epoch = state
+        .broker(node)
+        .filter(|broker| broker.may_follow())?
+        .epoch;
     (state.shard(id)?.slots().len() == wanted)
-        .then_some(Command::FenceNode(Session { node, epoch }))
+        .then_some(Command::FenceBroker(Session { node, epoch }))
 }
 
 /// Checks a command that ends moves early, and so removes their new replicas without notice to the leaders.
@@ -225,7 +228,7 @@ fn is_counted_on(state: &State, operator: &Operator) -> Option<bool> {
     let node = shard
         .adding()
         .find(|node| operator.to == Some(*node) && shard.is_complete_on(*node))?;
-    let broker = state.node(NodeKey {
+    let broker = state.broker(BrokerKey {
         cluster: group.cluster,
         node,
     })?;
@@ -233,12 +236,12 @@ fn is_counted_on(state: &State, operator: &Operator) -> Option<bool> {
 }
 
 /// The broker that a command may take out of an ISR.
-fn departing(state: &State, command: &Command) -> Option<NodeKey> {
+fn departing(state: &State, command: &Command) -> Option<BrokerKey> {
     match command {
         Command::ShrinkBatch { node, .. } => Some(*node),
         Command::StepOperator { operator, .. } => {
             let operator = state.operator(*operator)?;
-            Some(NodeKey {
+            Some(BrokerKey {
                 cluster: state.group(operator.shard.group)?.cluster,
                 node: operator.from?,
             })

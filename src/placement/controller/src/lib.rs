@@ -50,13 +50,13 @@ pub use restart::{Phase, RestartFailure, Turn};
 
 use liveness::{ProbeOutcome, Sessions};
 use parking_lot::{Mutex, MutexGuard};
-use placement_model::entity::{ClusterId, Millis, Node, NodeKey, ShardId};
+use placement_model::entity::{Broker, BrokerKey, ClusterId, Millis, ShardId};
 use placement_model::unlogged::intents::Intent;
 use placement_model::unlogged::liveness::{ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat};
 use placement_model::unlogged::offsets::LogEnd;
 use placement_model::unlogged::settings::Settings;
 use placement_model::{LogReport, Missing, Rejection, Session, State};
-use scheduler::DownNodes;
+use scheduler::DownBrokers;
 use scheduler::verdict::{PeerSign, Signs};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -71,9 +71,9 @@ pub trait Host {
     /// The time that a command would get in the log.
     fn log_time_ms(&self) -> Millis;
     /// The brokers for which a new process has tried to register and was rejected, since the last call.
-    fn take_restarted(&self) -> BTreeSet<NodeKey>;
+    fn take_restarted(&self) -> BTreeSet<BrokerKey>;
     /// The brokers that were uncordoned since the last call, whether or not they were cordoned.
-    fn take_uncordoned(&self) -> BTreeSet<NodeKey> {
+    fn take_uncordoned(&self) -> BTreeSet<BrokerKey> {
         BTreeSet::new()
     }
     /// The running turns of rolling restarts.
@@ -172,9 +172,9 @@ impl<H: Host> Core<H> {
     /// Rejects a report that is not from a broker's current registration.
     fn check_session(&self, Session { node: key, epoch }: Session) -> Result<(), Rejection> {
         let node = key.node;
-        match self.host.read(|state| Some(state.node(key)?.epoch)) {
-            None => Err(Rejection::Unknown(Missing::Node(node))),
-            Some(current) if current != epoch => Err(Rejection::StaleNodeEpoch { node, current }),
+        match self.host.read(|state| Some(state.broker(key)?.epoch)) {
+            None => Err(Rejection::Unknown(Missing::Broker(node))),
+            Some(current) if current != epoch => Err(Rejection::StaleBrokerEpoch { node, current }),
             Some(_) => Ok(()),
         }
     }
@@ -212,7 +212,7 @@ impl<H: Host> Core<H> {
     /// Records whether a probed broker accepted a connection, for failure detection and for the broker's health.
     pub fn probed(&self, session: Session, outcome: ProbeOutcome) {
         self.sessions.lock().probed(session, outcome);
-        let NodeKey { cluster, node } = session.node;
+        let BrokerKey { cluster, node } = session.node;
         if let Some(health) = self.memory().pass.lock().health.clusters.get_mut(&cluster)
             && let Some(broker) = health.brokers.records.get_mut(&node)
         {
@@ -277,7 +277,7 @@ impl<H: Host> Core<H> {
     /// The status of the work in a cluster, with what this member knows about the load.
     pub fn intents(&self, cluster: ClusterId) -> Result<Vec<Intent>, NotLeader> {
         let expired = self.unresponsive_brokers(cluster)?;
-        let is_expired = |broker: &Node| {
+        let is_expired = |broker: &Broker| {
             let mut sessions = expired.iter().map(|lease| lease.session);
             sessions.any(|session| (session.node.node, session.epoch) == (broker.id, broker.epoch))
         };
@@ -285,7 +285,7 @@ impl<H: Host> Core<H> {
         let failed = self.with_health(cluster, |health, _| health.replicas.failed.clone());
         let paused = self.paused_balancing(cluster);
         Ok(self.host.read(|state| {
-            let down = DownNodes::of(state, cluster, is_expired).frozen_by(
+            let down = DownBrokers::of(state, cluster, is_expired).frozen_by(
                 self.settings.freeze,
                 state,
                 cluster,

@@ -6,7 +6,7 @@
 //! 1. [`Sessions::record_heartbeat`] records a heartbeat and renews the broker's lease.
 //! 2. [`super::Core::pass`] calls [`Sessions::check`]. A broker that has missed heartbeats for half a lease is
 //!    probed; a broker whose lease has expired is reported for fencing.
-//! 3. [`scheduler::checkers()`] turns the report into `FenceNode`, and on later passes into `ElectBatch` and
+//! 3. [`scheduler::checkers()`] turns the report into `FenceBroker`, and on later passes into `ElectBatch` and
 //!    `ShrinkBatch` commands, which elect new leaders and shrink the ISRs when they are applied.
 //!
 //! A broker counts its lease from the moment it sent a heartbeat. The center counts from the moment the heartbeat
@@ -24,7 +24,7 @@ pub use disconnections::Disconnection;
 use disconnections::Stream;
 use handovers::PendingHandovers;
 use mutants::mutant;
-use placement_model::entity::{ClusterId, Liveness, Millis, NodeKey, NodeState};
+use placement_model::entity::{BrokerKey, BrokerLifecycle, ClusterId, Liveness, Millis};
 use placement_model::unlogged::liveness::{Heartbeat, HeartbeatAck, LastHeartbeat};
 use placement_model::unlogged::settings::LivenessConfig;
 use placement_model::{Session, State};
@@ -48,14 +48,14 @@ pub struct LivenessReport {
     /// Brokers to probe for connectivity, because they have sent no heartbeat for half a lease.
     pub probes: Vec<Session>,
     /// Serving brokers that have sent no heartbeat for half a lease, including the expired brokers.
-    pub silent: BTreeSet<NodeKey>,
+    pub silent: BTreeSet<BrokerKey>,
     /// The silent brokers, and the serving ones that have sent no heartbeat in this term, each with the milliseconds
     /// since its last heartbeat; `u64::MAX` if that was in an earlier term.
-    pub unheard: BTreeMap<NodeKey, u64>,
+    pub unheard: BTreeMap<BrokerKey, u64>,
     /// Deposed leaders, each with the revision up to which it is known to have stepped down.
     pub stepped_down: Vec<(Session, u64)>,
     /// How long each registered or fenced broker has been out of service, in milliseconds.
-    pub away: BTreeMap<NodeKey, u64>,
+    pub away: BTreeMap<BrokerKey, u64>,
     /// Brokers that are not fenced, and have sent no heartbeat since their stream has closed.
     pub disconnected: Vec<Disconnection>,
 }
@@ -70,7 +70,7 @@ pub struct Sessions {
     revision: u64,
     /// Time of the last call of `tick`; `None` if stall detection is not in use.
     last_tick: Option<u64>,
-    brokers: BTreeMap<NodeKey, BrokerSession>,
+    brokers: BTreeMap<BrokerKey, BrokerSession>,
     handovers: PendingHandovers,
 }
 
@@ -192,8 +192,10 @@ impl Sessions {
 
     /// Updates the session of one broker, which may have just registered. When thousands start together, a full
     /// snapshot for each would block all heartbeats. An older snapshot must not be applied afterwards.
-    pub fn update_broker(&mut self, state: &State, key: NodeKey, now: u64) {
-        let Some(node) = state.node(key) else { return };
+    pub fn update_broker(&mut self, state: &State, key: BrokerKey, now: u64) {
+        let Some(node) = state.broker(key) else {
+            return;
+        };
         let (info, revision) = (BrokerInfo::of(state, key, node), state.revision());
         let broker = match self.brokers.get(&key) {
             Some(broker) => broker.updated(info, revision, now, &self.config),
@@ -236,7 +238,7 @@ impl Sessions {
         Some(HeartbeatAck {
             lease_ms: if may_lead { left } else { 0 },
             state: if broker.pending_fence {
-                NodeState::Fenced
+                BrokerLifecycle::Fenced
             } else {
                 state
             },
@@ -316,20 +318,20 @@ impl Sessions {
 
     /// Whether a broker has missed [`SILENT_HEARTBEATS`]. That time counts from the start of this term at the earliest,
     /// and only up to the last tick, because this member may have stalled since.
-    pub(super) fn is_silent(&self, key: NodeKey, now: u64) -> bool {
+    pub(super) fn is_silent(&self, key: BrokerKey, now: u64) -> bool {
         let limit_ms = SILENT_HEARTBEATS * self.config.heartbeat_ms;
         let broker = self.brokers.get(&key);
         broker.is_some_and(|broker| self.last_tick.unwrap_or(now) >= broker.renewed_at + limit_ms)
     }
 
     /// Whether a heartbeat has renewed a broker's session after `time`.
-    pub(super) fn is_heard_after(&self, key: NodeKey, time: u64) -> bool {
+    pub(super) fn is_heard_after(&self, key: BrokerKey, time: u64) -> bool {
         let broker = self.brokers.get(&key);
         broker.is_some_and(|broker| broker.heartbeat.is_some() && broker.renewed_at > time)
     }
 
     /// The revision in a broker's last heartbeat; 0 if it has sent none in this term.
-    pub(super) fn applied_revision(&self, key: NodeKey) -> u64 {
+    pub(super) fn applied_revision(&self, key: BrokerKey) -> u64 {
         let heartbeat = self.brokers.get(&key).and_then(|broker| broker.heartbeat);
         heartbeat.map_or(0, |heartbeat| heartbeat.applied_revision)
     }

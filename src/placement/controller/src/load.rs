@@ -160,7 +160,7 @@ impl<H: Host> Core<H> {
         self.term()?;
         let now = self.host.log_time_ms();
         let (mut layout, brokers) = self.host.read(|state| {
-            let brokers: Vec<NodeId> = state.nodes(cluster).map(|broker| broker.id).collect();
+            let brokers: Vec<BrokerId> = state.brokers(cluster).map(|broker| broker.id).collect();
             Some((Layout::of(state, cluster, now)?, brokers))
         })?;
         // Avoided brokers are left out before planning. Dropping the moves to them afterwards would leave the rest of a

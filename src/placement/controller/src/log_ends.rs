@@ -4,7 +4,7 @@
 //! A log does not shrink without a leader, so a report stays valid until the leader epoch changes.
 
 use conventions::bound::Bound;
-use placement_model::entity::{ClusterId, Liveness, Node, NodeId, NodeKey, ShardId, Unclean};
+use placement_model::entity::{Broker, BrokerId, BrokerKey, ClusterId, Liveness, ShardId, Unclean};
 use placement_model::unlogged::offsets::LogEnd;
 use placement_model::{LogReport, Recovery, Session, State};
 use std::collections::BTreeMap;
@@ -39,9 +39,9 @@ struct ReportedEnds {
     leader_epoch: u64,
     reports: Vec<LogReport>,
     /// When each broker's report arrived.
-    received: BTreeMap<NodeId, u64>,
+    received: BTreeMap<BrokerId, u64>,
     /// What brokers know in place of an end, which is 0 in their reports.
-    bounds: BTreeMap<NodeId, Bound>,
+    bounds: BTreeMap<BrokerId, Bound>,
 }
 
 impl ReportedEnds {
@@ -83,7 +83,7 @@ impl LogEnds {
     /// replica of a leaderless shard.
     pub fn record(&mut self, state: &State, session: Session, logs: &[LogEnd], now: u64) {
         let Session { node, epoch } = session;
-        if state.node(node).is_none_or(|known| known.epoch != epoch) {
+        if state.broker(node).is_none_or(|known| known.epoch != epoch) {
             return;
         }
         for log in logs {
@@ -120,7 +120,7 @@ impl LogEnds {
     pub(super) fn position(
         &self,
         (shard, leader_epoch): (ShardId, u64),
-        broker: &Node,
+        broker: &Broker,
         since: u64,
     ) -> Option<Position> {
         let reported = self
@@ -206,14 +206,14 @@ fn may_be_elsewhere(state: &State, id: ShardId, reports: &[LogReport]) -> bool {
     state.shard(id).is_some_and(|shard| shard.is_unverified()) && are_empty(reports)
 }
 
-fn fenced(state: &State, cluster: ClusterId) -> impl Iterator<Item = NodeId> {
-    let brokers = state.nodes(cluster);
+fn fenced(state: &State, cluster: ClusterId) -> impl Iterator<Item = BrokerId> {
+    let brokers = state.brokers(cluster);
     brokers.filter_map(|broker| (broker.liveness == Liveness::Fenced).then_some(broker.id))
 }
 
 /// The brokers that are down, if a restored center has found only empty logs of a shard. They may have its records,
 /// which an election would discard.
-pub fn possible_holders(state: &State, id: ShardId, reports: &[LogReport]) -> Vec<NodeId> {
+pub fn possible_holders(state: &State, id: ShardId, reports: &[LogReport]) -> Vec<BrokerId> {
     let cluster = state
         .cluster_of(id)
         .filter(|_| may_be_elsewhere(state, id, reports));
@@ -225,7 +225,7 @@ fn is_asynchronous(state: &State, id: ShardId, report: &LogReport) -> bool {
     let node = report.node;
     let broker = state
         .cluster_of(id)
-        .and_then(|cluster| state.node(NodeKey { cluster, node }));
+        .and_then(|cluster| state.broker(BrokerKey { cluster, node }));
     broker.is_some_and(|broker| broker.is_asynchronous)
 }
 
@@ -247,7 +247,7 @@ fn are_comparable(state: &State, id: ShardId, reports: &[LogReport]) -> bool {
 /// replica may lack only its disk.
 fn lossless_recovery(state: &State, id: ShardId, reports: &[LogReport]) -> Option<Recovery> {
     let (group, shard) = state.group(id.group).zip(state.shard(id))?;
-    let has_known_data = |node: NodeId| {
+    let has_known_data = |node: BrokerId| {
         let report = reports.iter().find(|report| report.node == node);
         report.is_some_and(|report| report.last_epoch > 0 && is_asynchronous(state, id, report))
     };
@@ -279,7 +279,7 @@ fn awaits_asynchronous(state: &State, id: ShardId) -> bool {
         .zip(state.shard(id))
         .is_some_and(|(group, shard)| {
             let mut eligible = shard.elr().filter_map(|node| {
-                state.node(NodeKey {
+                state.broker(BrokerKey {
                     cluster: group.cluster,
                     node,
                 })

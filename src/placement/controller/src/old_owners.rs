@@ -3,7 +3,7 @@
 //! A deletion leaves no handover behind. So the new group is created with a rule that no broker meets, which names the
 //! revision of the deletion. The controller removes the rule once every broker has acted on that revision or is fenced.
 
-use placement_model::entity::{ClusterId, Group, Liveness, NodeId, NodeKey, Rules};
+use placement_model::entity::{BrokerId, BrokerKey, ClusterId, Group, Liveness, Rules};
 use placement_model::{Command, GroupChange, State};
 use std::collections::BTreeSet;
 
@@ -28,19 +28,19 @@ pub fn may_still_run(
     state: &State,
     cluster: ClusterId,
     revision: u64,
-    applied_revision: impl Fn(NodeKey) -> u64,
-) -> Vec<NodeId> {
-    let running = state.nodes(cluster).filter(|broker| {
+    applied_revision: impl Fn(BrokerKey) -> u64,
+) -> Vec<BrokerId> {
+    let running = state.brokers(cluster).filter(|broker| {
         let node = broker.id;
         broker.liveness == Liveness::Serving
             && broker.epoch < revision
-            && applied_revision(NodeKey { cluster, node }) < revision
+            && applied_revision(BrokerKey { cluster, node }) < revision
     });
     running.map(|broker| broker.id).collect()
 }
 
 /// The commands that remove the rules whose wait is over.
-pub(super) fn decide(state: &State, applied_revision: impl Fn(NodeKey) -> u64) -> Vec<Command> {
+pub(super) fn decide(state: &State, applied_revision: impl Fn(BrokerKey) -> u64) -> Vec<Command> {
     let waiting = BTreeSet::from_iter(state.leaderless().map(|id| id.group));
     let due = waiting.into_iter().filter_map(|id| {
         let group = state.group(id)?;

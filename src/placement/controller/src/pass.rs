@@ -7,7 +7,7 @@ use super::restart::{self, Restart, Turn};
 use super::term::{PassMemory, TermMemory};
 use super::{Core, Host, elections, enforced_min_isr, failover, failsafe, old_owners};
 use mutants::mutant;
-use placement_model::entity::{Liveness, NodeKey};
+use placement_model::entity::{BrokerKey, Liveness};
 use placement_model::{BATCH_MAX, Command, LeaderChoice, Session, State};
 use scheduler::Observations;
 use scheduler::load::Figures;
@@ -35,7 +35,7 @@ struct Findings {
     /// The leadership transfers of failing or rebuilding shards, and of canaries.
     transfers: Vec<Command>,
     /// The brokers that the center should try to connect to, to find unreachable leaders.
-    probes: Vec<NodeKey>,
+    probes: Vec<BrokerKey>,
 }
 
 impl<H: Host> Core<H> {
@@ -62,7 +62,7 @@ impl<H: Host> Core<H> {
                     .values()
                     .filter(|away| **away < freeze.window_ms);
                 let fences_max =
-                    (state.all_nodes().count() * freeze.percent as usize).div_ceil(100);
+                    (state.all_brokers().count() * freeze.percent as usize).div_ceil(100);
                 report
                     .expired
                     .truncate(fences_max.saturating_sub(recent.count()));
@@ -90,7 +90,7 @@ impl<H: Host> Core<H> {
             pass.crash_probes = crashes.probes;
             pass.probes.extend(report.probes.into_iter().map(|session| {
                 let serving = state
-                    .node(session.node)
+                    .broker(session.node)
                     .filter(|broker| broker.liveness == Liveness::Serving);
                 (
                     session,
@@ -191,7 +191,7 @@ impl<H: Host> Core<H> {
         ));
         let probes = findings.probes.into_iter().filter_map(|node| {
             let broker = state
-                .node(node)
+                .broker(node)
                 .filter(|broker| !broker.addresses.is_empty())?;
             Some((
                 Session {
@@ -225,7 +225,7 @@ impl<H: Host> Core<H> {
         state: &State,
         health: &mut Health,
         observed: &mut Observations,
-        slow: &BTreeSet<NodeKey>,
+        slow: &BTreeSet<BrokerKey>,
         turns: &[Turn],
     ) -> Findings {
         let mut findings = Findings::default();
@@ -304,8 +304,8 @@ impl<H: Host> Core<H> {
 fn verdicts(
     state: &State,
     liveness: &LivenessReport,
-    crashed: &BTreeSet<NodeKey>,
-    peers: &BTreeMap<NodeKey, PeerSign>,
+    crashed: &BTreeSet<BrokerKey>,
+    peers: &BTreeMap<BrokerKey, PeerSign>,
 ) -> Verdicts {
     let expired = BTreeMap::from_iter(
         liveness
@@ -318,8 +318,8 @@ fn verdicts(
         .chain(&liveness.silent)
         .chain(liveness.unheard.keys());
     let named = named.chain(crashed).chain(peers.keys());
-    let signs = |key: &NodeKey| Signs {
-        may_follow: state.node(*key).is_some_and(|broker| broker.may_follow()),
+    let signs = |key: &BrokerKey| Signs {
+        may_follow: state.broker(*key).is_some_and(|broker| broker.may_follow()),
         expired: expired.get(key).copied(),
         is_late: liveness.silent.contains(key),
         unheard_ms: liveness.unheard.get(key).copied(),

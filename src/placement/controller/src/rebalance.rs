@@ -5,7 +5,7 @@ use super::health::BrokerState;
 use super::restart::Restart;
 use super::term::TermMemory;
 use super::{Core, Host};
-use placement_model::entity::{ClusterId, GroupMode, Move, NodeId, NodeKey, Resource, ShardId};
+use placement_model::entity::{BrokerId, BrokerKey, ClusterId, GroupMode, Move, Resource, ShardId};
 use placement_model::{Command, MOVES_MAX, NewPlan, State};
 use scheduler::{OWNERS_WAIT_MAX, Obstacle, Targets};
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ const REPLANS_MAX: usize = 6;
 /// What plans have to leave out because of failing shards.
 pub(super) struct Exclusions {
     /// The avoided brokers, which plans give nothing. A broker that a failing shard has left only seems to have room.
-    pub brokers: BTreeSet<NodeId>,
+    pub brokers: BTreeSet<BrokerId>,
     /// The jobs that fail on broker after broker. They keep moving by themselves, so they make no broker busier.
     pub chronic_jobs: BTreeSet<ShardId>,
 }
@@ -29,7 +29,7 @@ impl<H: Host> Core<H> {
         &self,
         memory: &TermMemory,
         cluster: ClusterId,
-    ) -> Option<BTreeSet<NodeId>> {
+    ) -> Option<BTreeSet<BrokerId>> {
         let unstable = self
             .host
             .read(|state| scheduler::unstable_brokers(state, cluster, self.host.log_time_ms()));
@@ -59,7 +59,7 @@ impl<H: Host> Core<H> {
         let (fingerprint, inputs) = self.host.read(|state| {
             let has_unstable_replicas = unstable.iter().any(|node| {
                 state
-                    .node(NodeKey {
+                    .broker(BrokerKey {
                         cluster,
                         node: *node,
                     })

@@ -66,7 +66,7 @@ pub enum RestartFailure {
     /// A shard that may run the new version is failing, keeps crashing, or has failed only on restarted brokers.
     Shard(OutageSummary),
     /// The broker's new process has stopped serving without a shutdown.
-    BrokerCrashed(NodeId),
+    BrokerCrashed(BrokerId),
 }
 
 impl fmt::Display for RestartFailure {
@@ -223,7 +223,7 @@ impl Restart {
         }
         if evidence
             .state
-            .nodes(evidence.cluster)
+            .brokers(evidence.cluster)
             .any(|broker| broker.is_ephemeral)
         {
             self.membership = Membership::Ephemeral;
@@ -246,7 +246,7 @@ impl Restart {
     /// transfers of missing canaries to `canaries`.
     fn next_stage(
         &mut self,
-        node: NodeId,
+        node: BrokerId,
         stage: Stage,
         inputs: Inputs<'_>,
         canaries: &mut Vec<Command>,
@@ -282,7 +282,7 @@ impl Restart {
     }
 
     /// Continues the soak of broker `node`. The soak starts over whenever one of the broker's followers stops.
-    fn soak(&mut self, node: NodeId, mut until: Millis, inputs: Inputs<'_>) -> Stage {
+    fn soak(&mut self, node: BrokerId, mut until: Millis, inputs: Inputs<'_>) -> Stage {
         if let Some(stopped_at) = inputs.health.shards.follower_stops.get(&node)
             && stopped_at + inputs.soak_ms() > until
         {
@@ -316,7 +316,7 @@ impl Restart {
     fn may_skip(&self, previous: PreviousTurn, inputs: Inputs<'_>) -> bool {
         let Evidence { state, cluster, .. } = inputs.evidence;
         let has_spare = state
-            .nodes(cluster)
+            .brokers(cluster)
             .filter(|broker| broker.may_follow())
             .count()
             > 1;
@@ -375,7 +375,7 @@ impl<H: Host> Core<H> {
 
     /// Describes for people what the turn of a registration is waiting for.
     pub fn awaited(&self, broker: Session) -> String {
-        let NodeKey { cluster, node } = broker.node;
+        let BrokerKey { cluster, node } = broker.node;
         let mut text = match self.phase(broker) {
             Phase::Stopping => format!("waiting for broker {node} to stop and to return"),
             Phase::Returned => format!("waiting for the shards of broker {node} to work"),

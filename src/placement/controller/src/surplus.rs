@@ -58,19 +58,19 @@ impl Removals {
 
 /// Whether a command would take a replica or its place in the ISR from a library broker that is still handing a
 /// leadership over. The `deposed` brokers lose leaderships in this pass. `None` if the command takes neither.
-fn disturbs_handover(state: &State, command: &Command, deposed: &[NodeKey]) -> Option<bool> {
+fn disturbs_handover(state: &State, command: &Command, deposed: &[BrokerKey]) -> Option<bool> {
     let node = match command {
         Command::ShrinkBatch { node, .. } => *node,
         Command::StepOperator { operator, .. } => {
             let id = state.operator(*operator)?.shard;
-            NodeKey {
+            BrokerKey {
                 cluster: state.group(id.group)?.cluster,
                 node: state.shard(id)?.handover.as_ref()?.from.node,
             }
         }
         _ => return None,
     };
-    let broker = state.node(node)?;
+    let broker = state.broker(node)?;
     let epoch = broker.epoch;
     Some(
         broker.uses_library()
@@ -82,7 +82,7 @@ fn disturbs_handover(state: &State, command: &Command, deposed: &[NodeKey]) -> O
 
 /// The operator and the leader, if the command removes a follower of a library broker without a replacement. A follower
 /// outside the ISR can supply records too, unless its broker is gone for good.
-fn checked_removal<'a>(state: &'a State, command: &Command) -> Option<(&'a Operator, NodeKey)> {
+fn checked_removal<'a>(state: &'a State, command: &Command) -> Option<(&'a Operator, BrokerKey)> {
     let Command::StepOperator { operator, .. } = command else {
         return None;
     };
@@ -90,11 +90,11 @@ fn checked_removal<'a>(state: &'a State, command: &Command) -> Option<(&'a Opera
         .operator(*operator)
         .filter(|operator| operator.to.is_none())?;
     let shard = state.shard(operator.shard)?;
-    let leader = NodeKey {
+    let leader = BrokerKey {
         cluster: state.group(operator.shard.group)?.cluster,
         node: shard.leader?.node,
     };
     let node = operator.from.filter(|node| *node != leader.node)?;
-    let may_supply = state.node(NodeKey { node, ..leader })?.liveness != Liveness::Removed;
-    (may_supply && state.node(leader)?.uses_library()).then_some((operator, leader))
+    let may_supply = state.broker(BrokerKey { node, ..leader })?.liveness != Liveness::Removed;
+    (may_supply && state.broker(leader)?.uses_library()).then_some((operator, leader))
 }

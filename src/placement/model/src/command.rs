@@ -32,17 +32,17 @@ pub enum Command {
     /// Changes broker configuration.
     SetConfig(ConfigChange),
     /// Registers a broker. Idempotent for the same incarnation.
-    RegisterNode(Registration),
+    RegisterBroker(Registration),
     /// Puts a registered or fenced broker that has caught up into service.
-    ServeNode(Session),
+    ServeBroker(Session),
     /// Fences a broker whose lease has expired. It stops leading at once; `ElectBatch` elects its successors.
-    FenceNode(Session),
+    FenceBroker(Session),
     /// Starts a controlled shutdown. The broker repeats it to learn how many shards still depend on it.
     RequestShutdown(Session),
     /// Removes a broker permanently.
     Unregister {
         /// The broker.
-        node: NodeKey,
+        node: BrokerKey,
         /// Even if it has replicas, which then count as lost.
         force: bool,
     },
@@ -51,31 +51,31 @@ pub enum Command {
     /// Cordons or uncordons a broker. Uncordoning also lifts a suspicion.
     Cordon {
         /// The broker.
-        node: NodeKey,
+        node: BrokerKey,
         /// If true, the broker gets no new replicas.
         on: bool,
     },
     /// Starts or stops draining a broker.
     Drain {
         /// The broker.
-        node: NodeKey,
+        node: BrokerKey,
         /// If true, its replicas are moved away.
         on: bool,
     },
     /// Starts, extends or ends a broker's maintenance. Only one broker per cluster at a time.
     Maintenance {
         /// The broker.
-        node: NodeKey,
+        node: BrokerKey,
         /// When the maintenance expires; `None` ends it now.
         until: Option<Millis>,
     },
     /// Ends a broker's maintenance if it has expired.
     ExpireMaintenance {
         /// The broker.
-        node: NodeKey,
+        node: BrokerKey,
     },
     /// Updates a broker's weight, labels or caps.
-    DescribeNode(Description),
+    DescribeBroker(Description),
     /// Creates a group and places its shards.
     CreateGroup(NewGroup),
     /// Changes the policy or the rules of a group, or adds shards.
@@ -89,14 +89,14 @@ pub enum Command {
     /// first.
     ElectBatch {
         /// The broker that gives up its leaderships.
-        node: NodeKey,
+        node: BrokerKey,
         /// The cursor to resume after; `None` starts at the beginning.
         after: Option<Cursor>,
     },
     /// Removes a broker from the ISR of at most [`BATCH_MAX`] shards that it follows.
     ShrinkBatch {
         /// The broker that is no longer in sync.
-        node: NodeKey,
+        node: BrokerKey,
         /// As in `ElectBatch`.
         after: Option<Cursor>,
     },
@@ -114,7 +114,7 @@ pub enum Command {
         /// The shard.
         shard: ShardId,
         /// The new leader; `None` means the preferred replica.
-        to: Option<NodeId>,
+        to: Option<BrokerId>,
         /// Required shard epoch; `None` matches any.
         expected: Option<u64>,
     },
@@ -217,7 +217,7 @@ pub enum Command {
     /// Sets [`ClusterLoad::has_memory`].
     NoteMemory(ClusterId),
     /// Records that a broker's disk has crossed a watermark.
-    SetWatermark(NodeKey, Watermark),
+    SetWatermark(BrokerKey, Watermark),
     /// Stores a plan that balances load.
     StoreLoadPlan(Box<LoadPlan>),
     /// Stores where clients reach a broker's replicas.
@@ -230,8 +230,8 @@ pub enum Command {
         addresses: Vec<NewAddress>,
     },
     /// Makes a broker suspect, with the length of its probation, or trusts it again.
-    SetSuspicion(NodeKey, Option<(Symptom, Millis)>),
-    /// Sets [`Node::is_asynchronous`].
+    SetSuspicion(BrokerKey, Option<(Symptom, Millis)>),
+    /// Sets [`Broker::is_asynchronous`].
     MarkAsynchronous(Session),
     /// Elects at most [`BATCH_MAX`] leaders that the Raft leader has chosen. Outdated choices are skipped.
     ChooseLeaders(Vec<LeaderChoice>),
@@ -241,7 +241,7 @@ pub enum Command {
     Preempt(ShardId, u64),
     /// Begins to maintain [`Cluster::plans_valid_from`].
     KeepPlans(ClusterId),
-    /// Adds a member to a consumer group, which it creates if need be. `FenceNode` removes the member.
+    /// Adds a member to a consumer group, which it creates if need be. `FenceBroker` removes the member.
     JoinConsumers(NewConsumer),
     /// Stores how far the holder of a consumer group's shard has read. It does not advance the revision.
     CommitOffset(OffsetCommit),
@@ -273,7 +273,7 @@ pub struct LeaderChoice {
     /// Required shard epoch.
     pub expected: u64,
     /// The new leader.
-    pub to: NodeId,
+    pub to: BrokerId,
     /// The deposed leader has stepped down, and the logs have been compared.
     pub ends_handover: bool,
 }
@@ -315,7 +315,7 @@ pub struct ConfigChange {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {
     /// The broker.
-    pub node: NodeKey,
+    pub node: BrokerKey,
     /// At least 1.
     pub weight: Option<u32>,
     /// Replaces all labels.
@@ -334,9 +334,9 @@ pub struct ReplicaReport {
     /// The leader epoch that the report is about.
     pub leader_epoch: u64,
     /// The learner.
-    pub replica: NodeId,
+    pub replica: BrokerId,
     /// The learner's broker epoch when it caught up.
-    pub replica_epoch: NodeEpoch,
+    pub replica_epoch: BrokerEpoch,
 }
 
 /// A request to add, replace or remove a replica.
@@ -349,9 +349,9 @@ pub struct MoveRequest {
     /// The reason for the move.
     pub kind: Kind,
     /// The replica to remove; `None` only adds one.
-    pub from: Option<NodeId>,
+    pub from: Option<BrokerId>,
     /// The replica to add; `None` only removes one.
-    pub to: Option<NodeId>,
+    pub to: Option<BrokerId>,
     /// The plan that it belongs to.
     pub plan: Option<PlanId>,
 }
@@ -390,43 +390,43 @@ pub struct Cursor {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Session {
     /// The broker.
-    pub node: NodeKey,
-    /// See [`Node::epoch`].
-    pub epoch: NodeEpoch,
+    pub node: BrokerKey,
+    /// See [`Broker::epoch`].
+    pub epoch: BrokerEpoch,
 }
 
 /// What a broker reports when it starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Registration {
     /// The broker.
-    pub node: NodeKey,
+    pub node: BrokerKey,
     /// Chosen at random when the process starts.
     pub incarnation: Incarnation,
     /// Human-readable name.
     pub alias: String,
     /// Its addresses: at most 8, each at most 256 bytes.
     pub addresses: Vec<String>,
-    /// See [`Node::listeners`].
+    /// See [`Broker::listeners`].
     pub listeners: BTreeMap<String, String>,
-    /// See [`Node::peer_key`].
+    /// See [`Broker::peer_key`].
     pub peer_key: String,
-    /// See [`Node::compares_logs`].
+    /// See [`Broker::compares_logs`].
     pub compares_logs: bool,
-    /// See [`Node::seals_shards`].
+    /// See [`Broker::seals_shards`].
     pub seals_shards: bool,
     /// Its location and other labels.
     pub labels: Labels,
-    /// Initial weight, at least 1. Ignored if the broker is already known; `DescribeNode` changes it.
+    /// Initial weight, at least 1. Ignored if the broker is already known; `DescribeBroker` changes it.
     pub weight: u32,
     /// Initial caps. Ignored if the broker is already known.
     pub caps: Caps,
     /// The epoch that last shut down cleanly, as the broker recorded it on disk.
-    pub clean_shutdown_of: Option<NodeEpoch>,
+    pub clean_shutdown_of: Option<BrokerEpoch>,
     /// Further details of the process.
     pub run: Run,
     /// Its data directory and its user, if it presents them.
     pub identity: Option<Box<IdentityClaim>>,
-    /// See [`Node::is_ephemeral`]. The id in `node` is then ignored.
+    /// See [`Broker::is_ephemeral`]. The id in `node` is then ignored.
     pub is_ephemeral: bool,
 }
 
@@ -442,7 +442,7 @@ pub struct IsrReport {
     /// The shard epoch that the proposal is based on.
     pub shard_epoch: u64,
     /// The new ISR, each member with the broker epoch under which it caught up.
-    pub isr: Vec<(NodeId, NodeEpoch)>,
+    pub isr: Vec<(BrokerId, BrokerEpoch)>,
 }
 
 /// A request for an unclean election.
@@ -464,9 +464,9 @@ pub struct Recovery {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogReport {
     /// The reporting broker.
-    pub node: NodeId,
+    pub node: BrokerId,
     /// Its broker epoch.
-    pub node_epoch: NodeEpoch,
+    pub node_epoch: BrokerEpoch,
     /// Leader epoch of the last record.
     pub last_epoch: u64,
     /// Offset after the last record.
@@ -475,7 +475,7 @@ pub struct LogReport {
 
 impl Command {
     /// Gives a shard to a broker, unless the shard changes first.
-    pub fn transfer(id: ShardId, shard: &Shard, to: NodeId) -> Command {
+    pub fn transfer(id: ShardId, shard: &Shard, to: BrokerId) -> Command {
         Command::TransferLeader {
             shard: id,
             to: Some(to),

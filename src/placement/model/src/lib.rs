@@ -34,6 +34,6 @@ pub use planner::{counted, counted_as};
 pub use record::{Counters, Key, Record};
 pub use reply::{Constraint, Missing, Outcome, Rejection, Reply};
 pub use state::{
-    ConsumerGroup, Evacuation, EvacuationKind, NodeEntry, NodeLoad, Reading, RestoreError,
+    BrokerCounts, BrokerEntry, ConsumerGroup, Evacuation, EvacuationKind, Reading, RestoreError,
     ShardLeader, State, Violation,
 };

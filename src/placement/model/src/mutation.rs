@@ -22,7 +22,7 @@ mutants::mutations! {
         /// An unclean election compares logs by length first, then by last epoch.
         LongestLogWins,
         /// Reports with a stale broker epoch are accepted.
-        NodeEpochUnchecked,
+        BrokerEpochUnchecked,
         /// ISR reports with a stale shard epoch are accepted.
         ShardEpochUnchecked,
         /// Reports of earlier leaders are accepted.
@@ -121,7 +121,7 @@ mutants::mutations! {
         pub const ALL: [Mutation; 21] = [
             Mutation::SuccessorUnchecked,
             Mutation::LongestLogWins,
-            Mutation::NodeEpochUnchecked,
+            Mutation::BrokerEpochUnchecked,
             Mutation::ShardEpochUnchecked,
             Mutation::LeaderEpochUnchecked,
             Mutation::FencedJoins,

@@ -1,7 +1,7 @@
 //! The settings of brokers and groups that the center itself reads or writes. Brokers receive them like any
 //! other. `apply` never reads them.
 
-use crate::entity::{ClusterId, ConfigScope, Millis, NodeId, NodeKey};
+use crate::entity::{BrokerId, BrokerKey, ClusterId, ConfigScope, Millis};
 use crate::{Command, ConfigChange, Session, State};
 pub use conventions::crash::{CrashEvidence, LAST_CRASH};
 
@@ -28,7 +28,7 @@ const DEFAULT_SOAK_MS: u32 = 30_000;
 impl Session {
     /// The command that records the evidence on this run of a broker.
     pub fn record_crash(self, evidence: CrashEvidence) -> Command {
-        let NodeKey { cluster, node } = self.node;
+        let BrokerKey { cluster, node } = self.node;
         Command::SetConfig(ConfigChange {
             scope: ConfigScope {
                 cluster,
@@ -42,14 +42,14 @@ impl Session {
 
 impl ConfigChange {
     /// The broker and the evidence, if this change records a crash.
-    pub fn recorded_crash(&self) -> Option<(NodeKey, CrashEvidence)> {
+    pub fn recorded_crash(&self) -> Option<(BrokerKey, CrashEvidence)> {
         let [(name, Some(value))] = &self.values[..] else {
             return None;
         };
         let (_, evidence) = CrashEvidence::parse(value).filter(|_| name == LAST_CRASH)?;
         let ConfigScope { cluster, node } = self.scope;
         Some((
-            NodeKey {
+            BrokerKey {
                 cluster,
                 node: node?,
             },
@@ -70,7 +70,7 @@ pub fn lists_setting(list: &str, name: &str) -> bool {
 }
 
 impl State {
-    fn setting(&self, cluster: ClusterId, node: Option<NodeId>, name: &str) -> Option<&str> {
+    fn setting(&self, cluster: ClusterId, node: Option<BrokerId>, name: &str) -> Option<&str> {
         Some(
             self.config(ConfigScope { cluster, node })?
                 .values
@@ -79,7 +79,7 @@ impl State {
     }
 
     /// See [`COPY_RATE`].
-    pub fn copy_rate(&self, NodeKey { cluster, node }: NodeKey) -> Option<u64> {
+    pub fn copy_rate(&self, BrokerKey { cluster, node }: BrokerKey) -> Option<u64> {
         self.setting(cluster, Some(node), COPY_RATE)
             .or(self.setting(cluster, None, COPY_RATE))?
             .parse()
@@ -87,15 +87,15 @@ impl State {
     }
 
     /// The evidence with which the center has recorded a crash of a broker's current registration, if it has.
-    pub fn crash_evidence(&self, key: NodeKey) -> Option<CrashEvidence> {
+    pub fn crash_evidence(&self, key: BrokerKey) -> Option<CrashEvidence> {
         let (epoch, evidence) =
             CrashEvidence::parse(self.setting(key.cluster, Some(key.node), LAST_CRASH)?)?;
-        (self.node(key)?.epoch == epoch).then_some(evidence)
+        (self.broker(key)?.epoch == epoch).then_some(evidence)
     }
 
     /// Whether a broker is marked as stopping only so that a new process can replace its crashed one.
-    pub fn is_being_replaced(&self, key: NodeKey) -> bool {
-        self.node(key).is_some_and(|broker| broker.stopping)
+    pub fn is_being_replaced(&self, key: BrokerKey) -> bool {
+        self.broker(key).is_some_and(|broker| broker.stopping)
             && self.crash_evidence(key) == Some(CrashEvidence::Restarted)
     }
 

@@ -13,7 +13,7 @@ pub enum Key {
     /// Broker configuration.
     Config(ConfigScope),
     /// A broker.
-    Node(NodeKey),
+    Broker(BrokerKey),
     /// A group.
     Group(GroupId),
     /// A shard.
@@ -27,17 +27,17 @@ pub enum Key {
     /// The identity of a cluster.
     ClusterIdentity(ClusterId),
     /// The identity of a broker.
-    NodeIdentity(NodeKey),
+    BrokerIdentity(BrokerKey),
     /// The tombstone of a group.
     DeletedGroup(ClusterId, GroupId),
     /// The load balancing state of a cluster.
     ClusterLoad(ClusterId),
     /// The watermark that a broker's disk is above.
-    DiskPressure(NodeKey),
+    DiskPressure(BrokerKey),
     /// The load on which a plan was decided.
     PlanLoad(PlanId),
     /// The address of a replica.
-    Address(ShardId, NodeId),
+    Address(ShardId, BrokerId),
     /// The offset of a consumer group's shard.
     Offset(ShardId),
 }
@@ -52,7 +52,7 @@ pub enum Record {
     /// Broker configuration.
     Config(ConfigScope, Config),
     /// A broker.
-    Node(ClusterId, Node),
+    Broker(ClusterId, Broker),
     /// A group.
     Group(Group),
     /// A shard.
@@ -66,17 +66,17 @@ pub enum Record {
     /// The identity of a cluster.
     ClusterIdentity(ClusterId, ClusterIdentity),
     /// The identity of a broker.
-    NodeIdentity(NodeKey, NodeIdentity),
+    BrokerIdentity(BrokerKey, BrokerIdentity),
     /// The tombstone of a group: evidence for brokers that its replicas may be deleted.
     DeletedGroup(ClusterId, GroupId),
     /// The load balancing state of a cluster.
     ClusterLoad(ClusterId, ClusterLoad),
     /// The watermark that a broker's disk is above, if any.
-    DiskPressure(NodeKey, DiskPressure),
+    DiskPressure(BrokerKey, DiskPressure),
     /// The load on which a plan was decided.
     PlanLoad(PlanId, LoadEffect),
     /// The address of a replica. Needs data format 2.
-    Address(ShardId, NodeId, ReplicaAddress),
+    Address(ShardId, BrokerId, ReplicaAddress),
     /// The offset of a consumer group's shard. Needs data format 4.
     Offset(ShardId, u64),
 }
@@ -107,7 +107,7 @@ impl Record {
             Record::Counters(_) => Key::Counters,
             Record::Cluster(cluster) => Key::Cluster(cluster.id),
             Record::Config(scope, _) => Key::Config(*scope),
-            Record::Node(cluster, node) => Key::Node(NodeKey {
+            Record::Broker(cluster, node) => Key::Broker(BrokerKey {
                 cluster: *cluster,
                 node: node.id,
             }),
@@ -117,7 +117,7 @@ impl Record {
             Record::Plan(plan) => Key::Plan(plan.id),
             Record::Balance(cluster, _) => Key::Balance(*cluster),
             Record::ClusterIdentity(cluster, _) => Key::ClusterIdentity(*cluster),
-            Record::NodeIdentity(node, _) => Key::NodeIdentity(*node),
+            Record::BrokerIdentity(node, _) => Key::BrokerIdentity(*node),
             Record::DeletedGroup(cluster, group) => Key::DeletedGroup(*cluster, *group),
             Record::ClusterLoad(cluster, _) => Key::ClusterLoad(*cluster),
             Record::DiskPressure(node, _) => Key::DiskPressure(*node),

@@ -15,7 +15,7 @@ pub struct Outcome {
     pub changes: Vec<Key>,
     /// The replicas that the command removed, except those of deleted groups. Their brokers must be notified, although
     /// the shard no longer lists them.
-    pub removed_replicas: Vec<(ShardId, NodeId)>,
+    pub removed_replicas: Vec<(ShardId, BrokerId)>,
 }
 
 /// The reply to a command.
@@ -30,7 +30,7 @@ pub enum Reply {
     /// The broker is registered.
     Registered {
         /// The broker epoch, to be sent with every later request.
-        epoch: NodeEpoch,
+        epoch: BrokerEpoch,
         /// Its lifecycle state.
         liveness: Liveness,
     },
@@ -79,20 +79,20 @@ pub enum Rejection {
     Unknown(Missing),
     /// Another incarnation of the broker may be alive until its lease expires.
     #[error("broker {0} is running in another process; wait until its lease expires")]
-    AlreadyAlive(NodeId),
+    AlreadyAlive(BrokerId),
     /// The broker has registered again since.
     #[error("stale epoch: broker {node} is at epoch {current}")]
-    StaleNodeEpoch {
+    StaleBrokerEpoch {
         /// The broker.
-        node: NodeId,
+        node: BrokerId,
         /// Its current epoch.
-        current: NodeEpoch,
+        current: BrokerEpoch,
     },
     /// The broker is not serving.
     #[error("broker {node} is not serving: {}", variant_name(liveness))]
     NotServing {
         /// The broker.
-        node: NodeId,
+        node: BrokerId,
         /// Its lifecycle state.
         liveness: Liveness,
     },
@@ -103,7 +103,7 @@ pub enum Rejection {
     )]
     ElectionsPending {
         /// The broker.
-        node: NodeId,
+        node: BrokerId,
         /// Number of shards that have not failed over.
         shards: u32,
     },
@@ -137,12 +137,12 @@ pub enum Rejection {
     },
     /// The caller is not the shard's leader.
     #[error("broker {0} does not lead the shard")]
-    NotLeader(NodeId),
+    NotLeader(BrokerId),
     /// A constraint rules out the broker.
     #[error("broker {node}: {constraint}")]
-    Node {
+    Broker {
         /// The broker.
-        node: NodeId,
+        node: BrokerId,
         /// The constraint.
         constraint: Constraint,
     },
@@ -151,7 +151,7 @@ pub enum Rejection {
         "not enough brokers for {}: {eligible} eligible",
         counted(wanted, "replica")
     )]
-    TooFewNodes {
+    TooFewBrokers {
         /// Replicas per shard.
         wanted: u32,
         /// Brokers that can take a replica.
@@ -190,12 +190,12 @@ pub enum Rejection {
     Waiting(String),
     /// Another broker of the cluster is under maintenance.
     #[error("broker {0} is under maintenance")]
-    MaintenanceTaken(NodeId),
+    MaintenanceTaken(BrokerId),
     /// The broker has replicas or a pending handover.
     #[error("broker {node} has {}: drain it first", counted(replicas, "replica"))]
     NotEmpty {
         /// The broker.
-        node: NodeId,
+        node: BrokerId,
         /// Its replica count.
         replicas: u32,
     },
@@ -218,7 +218,7 @@ pub enum Rejection {
     UncleanForbidden(Unclean),
     /// A replica of the last known ISR has not reported its log.
     #[error("broker {0} was last in sync and has not reported its log")]
-    ReportMissing(NodeId),
+    ReportMissing(BrokerId),
     /// The cluster's layout has changed since the plan was computed.
     #[error("stale plan: computed at revision {base}, but the cluster is at {layout}")]
     StalePlan {
@@ -235,7 +235,7 @@ pub enum Rejection {
     Automatic,
     /// The broker is an observer and cannot serve.
     #[error("broker {0} is hidden: it may only read and watch")]
-    Hidden(NodeId),
+    Hidden(BrokerId),
     /// The broker's data belongs to another cluster or broker.
     #[error(
         "{0}; check the cluster name, the node id and the data directories of broker and center, or adopt the broker \
@@ -252,7 +252,7 @@ impl Rejection {
     pub fn is_lack_of_brokers(&self) -> bool {
         matches!(
             self,
-            Rejection::TooFewNodes { .. } | Rejection::CapsReached(_) | Rejection::Waiting(_)
+            Rejection::TooFewBrokers { .. } | Rejection::CapsReached(_) | Rejection::Waiting(_)
         )
     }
 }
@@ -270,7 +270,7 @@ pub enum Missing {
     Cluster(ClusterId),
     /// A broker.
     #[error("broker {0}")]
-    Node(NodeId),
+    Broker(BrokerId),
     /// A group.
     #[error("group {}", .0.0)]
     Group(GroupId),

@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use super::count_table::CountTable;
-use super::problem::{Hold, NodeInput, Problem, Racks};
+use super::problem::{BrokerInput, Hold, Problem, Racks};
 use super::racks::RackLimits;
 
 /// No node.
@@ -18,11 +18,11 @@ pub(super) struct Assignment<'a> {
     /// One per shard, plus a sentinel that ends the last shard's slots.
     rows: Vec<ShardRow>,
     slots: Vec<ReplicaRow>,
-    /// Node -> slots on it.
+    /// Broker -> slots on it.
     hosted: Vec<Vec<u32>>,
-    /// Node -> shards it leads.
+    /// Broker -> shards it leads.
     pub(super) leads: Vec<u32>,
-    /// Node and rack -> replicas on the node whose shard has no room in the rack.
+    /// Broker and rack -> replicas on the node whose shard has no room in the rack.
     closed: CountTable,
     /// Group and node -> replica count.
     pub(super) spread: CountTable,
@@ -126,7 +126,7 @@ impl<'a> Assignment<'a> {
         });
     }
 
-    pub(super) fn node(&self, node: u32) -> &NodeInput {
+    pub(super) fn node(&self, node: u32) -> &BrokerInput {
         &self.problem.nodes[node as usize]
     }
 

@@ -4,13 +4,13 @@
 
 use std::ops::Range;
 
-use super::place::{GroupToPlace, NodeForGroup};
+use super::place::{BrokerForGroup, GroupToPlace};
 use super::run::mix;
 
 /// Returns `replicas` nodes per shard, concatenated. No quota may exceed the number of shards, and the quotas must add
 /// up to the total number of replicas. A rack gets at most `most` replicas of a shard where the quotas allow it.
 pub(super) fn deal(
-    candidates: &[NodeForGroup],
+    candidates: &[BrokerForGroup],
     quotas: &[u32],
     group: GroupToPlace,
     most: u32,
@@ -41,7 +41,7 @@ pub(super) fn deal(
 }
 
 struct Deal<'s> {
-    candidates: &'s [NodeForGroup],
+    candidates: &'s [BrokerForGroup],
     shards: usize,
     replicas: usize,
     most: usize,

@@ -33,7 +33,7 @@ struct Loss {
     weight: u32,
     /// Shards that it leads.
     leads: u32,
-    /// Node -> number of those shards that it would take over.
+    /// Broker -> number of those shards that it would take over.
     takeovers: BTreeMap<u32, u32>,
     /// Shards that no node could take over.
     leaderless: u32,
@@ -134,7 +134,7 @@ mod tests {
     fn worst_failure_maximizes_survivor_load() {
         let mut losses = FailoverSimulator::new([(1, 4), (1, 1), (1, 1), (0, 0)].into_iter());
         for _ in 0..4 {
-            // Node 3 has a replica but cannot lead.
+            // Broker 3 has a replica but cannot lead.
             losses.count(Some(0), [0, 1, 3].into_iter());
         }
         losses.count(Some(1), [1, 2].into_iter());

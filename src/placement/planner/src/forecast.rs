@@ -2,7 +2,7 @@
 
 use super::failover_load::{FailoverLoad, FailoverSimulator};
 use super::plan::Solution;
-use super::problem::{Invalid, NodeInput, Problem};
+use super::problem::{BrokerInput, Invalid, Problem};
 
 /// A hypothetical event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,7 +12,7 @@ pub enum Event {
     /// All nodes of a rack are lost permanently.
     LoseRack(u32),
     /// A node is added under the next index.
-    AddNode(NodeInput),
+    AddNode(BrokerInput),
     /// The weight of a node changes.
     Weigh {
         /// The node.
@@ -24,7 +24,7 @@ pub enum Event {
 
 /// The load of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct NodeCounts {
+pub struct ForecastCounts {
     /// Replicas hosted.
     pub replicas: u32,
     /// Shards led.
@@ -37,7 +37,7 @@ pub struct Forecast {
     /// The plan that responds to the events.
     pub plan: Solution,
     /// The load of each node after the plan.
-    pub loads: Vec<NodeCounts>,
+    pub loads: Vec<ForecastCounts>,
     /// The effect of losing one more node after the plan.
     pub failover_load: FailoverLoad,
 }
@@ -48,12 +48,12 @@ impl Problem {
     /// # Errors
     /// When it names an unknown node or rack. Other invalid input is left to [`Problem::check`].
     pub fn happen(&mut self, event: Event) -> Result<(), Invalid> {
-        let lose = |node: &mut NodeInput| {
+        let lose = |node: &mut BrokerInput| {
             node.live = false;
             node.leaves = true;
         };
         match event {
-            Event::LoseNode(node) => lose(self.node_mut(node)?),
+            Event::LoseNode(node) => lose(self.broker_mut(node)?),
             Event::LoseRack(rack) => {
                 let lost = self.nodes.iter_mut().filter(|node| node.rack == rack);
                 if lost.map(lose).count() == 0 {
@@ -61,20 +61,20 @@ impl Problem {
                 }
             }
             Event::AddNode(node) => self.nodes.push(node),
-            Event::Weigh { node, weight } => self.node_mut(node)?.weight = weight,
+            Event::Weigh { node, weight } => self.broker_mut(node)?.weight = weight,
         }
         Ok(())
     }
 
-    fn node_mut(&mut self, node: u32) -> Result<&mut NodeInput, Invalid> {
+    fn broker_mut(&mut self, node: u32) -> Result<&mut BrokerInput, Invalid> {
         let known = self.nodes.get_mut(node as usize);
         known.ok_or(Invalid::NoNode { node })
     }
 }
 
 /// The load of each node. The problem must be valid.
-pub fn loads(problem: &Problem) -> Vec<NodeCounts> {
-    let mut loads = vec![NodeCounts::default(); problem.nodes.len()];
+pub fn loads(problem: &Problem) -> Vec<ForecastCounts> {
+    let mut loads = vec![ForecastCounts::default(); problem.nodes.len()];
     for shard in problem.shards.iter() {
         for replica in shard.replicas {
             loads[replica.node as usize].replicas += 1;

@@ -1,13 +1,17 @@
 //! Chooses the leaders of a new group's shards, as evenly as the replica placement allows.
 
-use super::place::{GroupToPlace, NodeForGroup};
+use super::place::{BrokerForGroup, GroupToPlace};
 use super::run::mix;
 
 /// Balancing stops after this many consecutive nodes that cannot shed a leadership. Each attempt scans all shards.
 const FAILED_MAX: usize = 8;
 
 /// Moves the chosen leader of each shard to the front.
-pub(super) fn choose_leaders(candidates: &[NodeForGroup], group: GroupToPlace, placed: &mut [u32]) {
+pub(super) fn choose_leaders(
+    candidates: &[BrokerForGroup],
+    group: GroupToPlace,
+    placed: &mut [u32],
+) {
     let mut leads = Leads {
         candidates,
         replicas: group.replicas as usize,
@@ -19,11 +23,11 @@ pub(super) fn choose_leaders(candidates: &[NodeForGroup], group: GroupToPlace, p
 }
 
 struct Leads<'s> {
-    candidates: &'s [NodeForGroup],
+    candidates: &'s [BrokerForGroup],
     replicas: usize,
     /// The nodes of each shard, the leader first.
     placed: &'s mut [u32],
-    /// Node -> shards of the group that it leads.
+    /// Broker -> shards of the group that it leads.
     leads: Vec<u32>,
 }
 
@@ -70,7 +74,7 @@ impl Leads<'_> {
     /// shard. Returns whether there was such a node.
     fn shed_one(&mut self, from: usize) -> bool {
         let bound = weighted_load(&self.candidates[from], self.leads[from]);
-        // Node -> the shard that it could take over from a node reached earlier.
+        // Broker -> the shard that it could take over from a node reached earlier.
         let mut by: Vec<Option<usize>> = vec![None; self.candidates.len()];
         loop {
             let mut grows = false;
@@ -120,6 +124,6 @@ impl Leads<'_> {
 }
 
 /// A leader count relative to the node's weight.
-fn weighted_load(candidate: &NodeForGroup, leads: u32) -> u64 {
+fn weighted_load(candidate: &BrokerForGroup, leads: u32) -> u64 {
     u64::from(leads) * 1_000_000 / u64::from(candidate.node.weight)
 }

@@ -44,14 +44,14 @@ mod words;
 
 pub use blocked::{Blocked, Shortage};
 pub use failover_load::{FailoverLoad, FailoverSimulator};
-pub use forecast::{Event, Forecast, NodeCounts, failover_load, loads};
+pub use forecast::{Event, Forecast, ForecastCounts, failover_load, loads};
 pub use lookup::shard_of;
 pub use motive::Motive;
 pub use ownership::{OWNERS_MAX, Owner, PARTS_MAX, Parts, owners_of};
-pub use place::{GroupToPlace, NodeForGroup, Unplaceable, place};
+pub use place::{BrokerForGroup, GroupToPlace, Unplaceable, place};
 pub use plan::{Change, PlannedMove, Solution, Stale, plan, score_of};
 pub use problem::{
-    GroupInput, Hold, Invalid, NODES_MAX, NodeInput, Problem, REPLICAS_MAX, Racks, Replica,
+    BrokerInput, GroupInput, Hold, Invalid, NODES_MAX, Problem, REPLICAS_MAX, Racks, Replica,
     ShardInput, Shards, Tuning, UNLIMITED, WEIGHT_MAX,
 };
 pub use score::{Evenness, Score};

@@ -7,16 +7,16 @@ use thiserror::Error;
 
 use super::deal::deal;
 use super::initial_leaders::choose_leaders;
-use super::problem::{Invalid, NodeInput, Racks, check_nodes, check_replicas};
+use super::problem::{BrokerInput, Invalid, Racks, check_brokers, check_replicas};
 use super::racks::RackLimits;
-use super::targets::{NodeCapacity, Target, limit, water_fill_racks};
+use super::targets::{BrokerCapacity, Target, limit, water_fill_racks};
 use crate::{counted, counted_as};
 
 /// A candidate node with its current load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NodeForGroup {
+pub struct BrokerForGroup {
     /// The node.
-    pub node: NodeInput,
+    pub node: BrokerInput,
     /// Replicas hosted.
     pub replicas: u32,
     /// Shards led.
@@ -79,9 +79,9 @@ pub enum Unplaceable {
 ///
 /// # Errors
 /// When the request is invalid or the nodes cannot hold the group.
-pub fn place(candidates: &[NodeForGroup], group: GroupToPlace) -> Result<Vec<u32>, Unplaceable> {
-    let nodes: Vec<NodeInput> = candidates.iter().map(|candidate| candidate.node).collect();
-    check_nodes(&nodes)?;
+pub fn place(candidates: &[BrokerForGroup], group: GroupToPlace) -> Result<Vec<u32>, Unplaceable> {
+    let nodes: Vec<BrokerInput> = candidates.iter().map(|candidate| candidate.node).collect();
+    check_brokers(&nodes)?;
     check_replicas(0, group.replicas)?;
     let (quotas, most) = quotas(candidates, nodes, group)?;
     let mut placed = deal(candidates, &quotas, group, most);
@@ -91,8 +91,8 @@ pub fn place(candidates: &[NodeForGroup], group: GroupToPlace) -> Result<Vec<u32
 
 /// Each node's quota of the group's replicas, and the per-rack limit for one shard.
 fn quotas(
-    candidates: &[NodeForGroup],
-    mut nodes: Vec<NodeInput>,
+    candidates: &[BrokerForGroup],
+    mut nodes: Vec<BrokerInput>,
     group: GroupToPlace,
 ) -> Result<(Vec<u32>, u32), Unplaceable> {
     for (node, candidate) in nodes.iter_mut().zip(candidates) {
@@ -132,11 +132,11 @@ fn quotas(
 
 /// The quotas being computed.
 struct Shares<'s> {
-    candidates: &'s [NodeForGroup],
+    candidates: &'s [BrokerForGroup],
     /// The nodes, with their remaining room as the cap.
-    nodes: &'s [NodeInput],
+    nodes: &'s [BrokerInput],
     shards: u64,
-    /// Node -> replicas.
+    /// Broker -> replicas.
     quotas: Vec<u32>,
 }
 
@@ -144,12 +144,12 @@ impl Shares<'_> {
     /// Distributes `wanted` more replicas: shares are rounded down, and the remainder goes to the least loaded nodes
     /// with a fractional share. `room` is each rack's capacity. Returns how many did not fit.
     fn add(&mut self, wanted: u64, mut room: Vec<u64>) -> u64 {
-        let cap = |(node, row): (usize, &NodeInput)| NodeCapacity {
+        let cap = |(node, row): (usize, &BrokerInput)| BrokerCapacity {
             node,
             weight: row.weight,
             max: limit(row.replicas_max, self.shards).saturating_sub(self.quotas[node]),
         };
-        let caps: Vec<NodeCapacity> = self.nodes.iter().enumerate().map(cap).collect();
+        let caps: Vec<BrokerCapacity> = self.nodes.iter().enumerate().map(cap).collect();
         let mut targets = vec![Target::default(); self.nodes.len()];
         water_fill_racks(wanted, &caps, (self.nodes, &room), &mut targets);
         let mut rest = wanted;

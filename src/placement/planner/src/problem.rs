@@ -14,7 +14,7 @@ pub const UNLIMITED: u32 = u32::MAX;
 
 /// A node that may hold replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NodeInput {
+pub struct BrokerInput {
     /// Share relative to other nodes, `1..=WEIGHT_MAX`.
     pub weight: u32,
     /// Its rack, zone or other failure domain. Any number below the number of nodes.
@@ -33,10 +33,10 @@ pub struct NodeInput {
     pub live: bool,
 }
 
-impl NodeInput {
+impl BrokerInput {
     /// A healthy node without caps.
-    pub const fn new(weight: u32, rack: u32) -> NodeInput {
-        NodeInput {
+    pub const fn new(weight: u32, rack: u32) -> BrokerInput {
+        BrokerInput {
             weight,
             rack,
             host: None,
@@ -209,7 +209,7 @@ impl Default for Tuning {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Problem {
     /// The nodes, which replicas refer to by index.
-    pub nodes: Vec<NodeInput>,
+    pub nodes: Vec<BrokerInput>,
     /// The groups, which shards refer to by index.
     pub groups: Vec<GroupInput>,
     /// The shards.
@@ -306,7 +306,7 @@ impl Problem {
     /// # Errors
     /// The first invalid value found.
     pub fn check(&self) -> Result<(), Invalid> {
-        check_nodes(&self.nodes)?;
+        check_brokers(&self.nodes)?;
         for (group, wanted) in self.groups.iter().enumerate() {
             check_replicas(group, wanted.replicas)?;
         }
@@ -342,7 +342,7 @@ impl Problem {
     }
 }
 
-pub(super) fn check_nodes(nodes: &[NodeInput]) -> Result<(), Invalid> {
+pub(super) fn check_brokers(nodes: &[BrokerInput]) -> Result<(), Invalid> {
     if nodes.len() > NODES_MAX {
         return Err(Invalid::Nodes(nodes.len()));
     }

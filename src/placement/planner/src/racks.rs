@@ -1,7 +1,7 @@
 //! The per-rack limit on a shard's replicas: as low as the racks allow, so that a rack failure takes as few as
 //! possible.
 
-use super::problem::{NodeInput, REPLICAS_MAX};
+use super::problem::{BrokerInput, REPLICAS_MAX};
 
 /// The per-rack limit for each replica count.
 #[derive(Clone, Debug)]
@@ -14,7 +14,7 @@ pub(super) struct RackLimits {
 
 impl RackLimits {
     /// Counts the nodes for which `usable` holds.
-    pub(super) fn new(nodes: &[NodeInput], usable: impl Fn(&NodeInput) -> bool) -> RackLimits {
+    pub(super) fn new(nodes: &[BrokerInput], usable: impl Fn(&BrokerInput) -> bool) -> RackLimits {
         let racks = nodes.iter().map(|node| node.rack as usize + 1).max();
         let mut sizes = vec![0_u32; racks.unwrap_or(0)];
         for node in nodes {

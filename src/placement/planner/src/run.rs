@@ -6,16 +6,16 @@ use super::eligibility::TargetQuery;
 use super::motive::Motive;
 use super::plan::{Change, PlannedMove};
 use super::problem::{Hold, Problem, REPLICAS_MAX};
-use super::targets::{NodeCapacity, Target, limit, water_fill, water_fill_racks};
+use super::targets::{BrokerCapacity, Target, limit, water_fill, water_fill_racks};
 
 pub(super) struct Planning<'a> {
     pub(super) assignment: Assignment<'a>,
     pub(super) moves: Vec<PlannedMove>,
-    /// Node -> replicas it should hold.
+    /// Broker -> replicas it should hold.
     pub(super) targets: Vec<Target>,
-    /// Node -> load relative to its target.
+    /// Broker -> load relative to its target.
     pub(super) fills: Vec<u64>,
-    /// Node -> shards it should lead.
+    /// Broker -> shards it should lead.
     pub(super) leader_targets: Vec<Target>,
     /// Whether replicas are to be rebalanced. Stays set for the rest of the run.
     pub(super) unbalanced: bool,
@@ -82,7 +82,7 @@ impl<'a> Planning<'a> {
                     node.replicas_max.min(load)
                 };
                 let weight = node.weight;
-                caps.push(NodeCapacity {
+                caps.push(BrokerCapacity {
                     node: at,
                     weight,
                     max,
@@ -119,7 +119,7 @@ impl<'a> Planning<'a> {
                     led += u64::from(self.assignment.leads[at]);
                     self.assignment.load(at)
                 };
-                caps.push(NodeCapacity {
+                caps.push(BrokerCapacity {
                     node: at,
                     weight: node.weight,
                     max: node.leaders_max.min(replicas),

@@ -1,7 +1,7 @@
 //! Computes each node's share by water-filling: nodes fill in proportion to their weights up to their node and rack
 //! caps, and the overflow goes to the others. Integer arithmetic only, so every machine gets the same shares.
 
-use super::problem::{NodeInput, UNLIMITED};
+use super::problem::{BrokerInput, UNLIMITED};
 
 /// A node's share. Exact shares are fractional; rounding either way counts as balanced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -62,7 +62,7 @@ fn clamp(value: u128) -> u32 {
 
 /// A node's weight and cap for water-filling.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct NodeCapacity {
+pub(super) struct BrokerCapacity {
     /// Index of the node.
     pub(super) node: usize,
     /// Its weight.
@@ -72,9 +72,9 @@ pub(super) struct NodeCapacity {
 }
 
 /// Distributes `total` over the nodes by weight; returns what did not fit.
-pub(super) fn water_fill(total: u64, caps: &[NodeCapacity], targets: &mut [Target]) -> u64 {
+pub(super) fn water_fill(total: u64, caps: &[BrokerCapacity], targets: &mut [Target]) -> u64 {
     let mut left = u128::from(total);
-    let mut open: Vec<&NodeCapacity> = caps.iter().collect();
+    let mut open: Vec<&BrokerCapacity> = caps.iter().collect();
     // Each node that reaches its cap raises the others' shares, which may cap more; at most one pass per node.
     loop {
         let weight: u128 = open.iter().map(|cap| u128::from(cap.weight)).sum();
@@ -105,12 +105,12 @@ pub(super) fn water_fill(total: u64, caps: &[NodeCapacity], targets: &mut [Targe
 /// Like [`water_fill`], with an additional capacity per rack. Returns what did not fit.
 pub(super) fn water_fill_racks(
     total: u64,
-    caps: &[NodeCapacity],
-    racks: (&[NodeInput], &[u64]),
+    caps: &[BrokerCapacity],
+    racks: (&[BrokerInput], &[u64]),
     targets: &mut [Target],
 ) -> u64 {
     let (nodes, capacity) = racks;
-    let mut by_rack: Vec<Vec<NodeCapacity>> = vec![Vec::new(); capacity.len()];
+    let mut by_rack: Vec<Vec<BrokerCapacity>> = vec![Vec::new(); capacity.len()];
     for cap in caps {
         by_rack[nodes[cap.node].rack as usize].push(*cap);
     }
@@ -118,7 +118,7 @@ pub(super) fn water_fill_racks(
     let mut open: Vec<usize> = (0..capacity.len()).collect();
     // The same iteration as in `water_fill`, over racks.
     loop {
-        let together: Vec<NodeCapacity> = open
+        let together: Vec<BrokerCapacity> = open
             .iter()
             .flat_map(|rack| by_rack[*rack].clone())
             .collect();

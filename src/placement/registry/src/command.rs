@@ -77,9 +77,9 @@ pub enum Command {
         /// The cluster.
         cluster: ClusterId,
         /// The broker.
-        node: NodeId,
+        node: BrokerId,
         /// The broker's epoch.
-        epoch: NodeEpoch,
+        epoch: BrokerEpoch,
         /// The broadcast id.
         broadcast: u64,
         /// The broker's result.
@@ -90,7 +90,7 @@ pub enum Command {
         /// The cluster.
         cluster: ClusterId,
         /// The brokers in restart order; empty means all serving brokers.
-        nodes: Vec<NodeId>,
+        nodes: Vec<BrokerId>,
         /// Time allowed per broker.
         timeout: Millis,
     },
@@ -101,7 +101,7 @@ pub enum Command {
         /// The restart id.
         restart: u64,
         /// The broker that has restarted.
-        node: NodeId,
+        node: BrokerId,
     },
     /// Stops a rolling restart.
     StopRestart {
@@ -119,7 +119,7 @@ pub enum Command {
         /// The cluster.
         cluster: ClusterId,
         /// As in `StartRestart`.
-        nodes: Vec<NodeId>,
+        nodes: Vec<BrokerId>,
         /// Time allowed per broker.
         timeout: Millis,
         /// See [`crate::entity::RestartMode::Forced`].
@@ -132,14 +132,14 @@ pub enum Command {
         /// The restart id.
         restart: u64,
         /// The broker that was replaced.
-        node: NodeId,
+        node: BrokerId,
     },
     /// Like `QueueRestart`, with a soak time of its own. Data format 5.
     QueueRestartWithSoak {
         /// The cluster.
         cluster: ClusterId,
         /// As in `StartRestart`.
-        nodes: Vec<NodeId>,
+        nodes: Vec<BrokerId>,
         /// Time allowed per broker.
         timeout: Millis,
         /// How long each broker is watched.

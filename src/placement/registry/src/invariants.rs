@@ -134,7 +134,7 @@ impl Previous {
             violations.require(Rule::OneByOne, others.is_none(), || {
                 format!("{others:?} and {id} run")
             });
-            let current = restart.turn().map(|(node, _)| Key::Node(node));
+            let current = restart.turn().map(|(node, _)| Key::Broker(node));
             let mut dead = events
                 .iter()
                 .filter(|event| event.entry_key.cluster == cluster && fell(event));

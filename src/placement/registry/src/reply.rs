@@ -28,8 +28,8 @@ pub struct Event {
 
 impl Event {
     /// Whether the event is relevant to a broker. Other brokers' acknowledgements of a broadcast are not.
-    pub fn concerns(&self, node: NodeId) -> bool {
-        if self.entry_key.key == Key::Node(node) {
+    pub fn concerns(&self, node: BrokerId) -> bool {
+        if self.entry_key.key == Key::Broker(node) {
             return true;
         }
         match (self.before.as_deref(), self.after.as_deref()) {
@@ -83,14 +83,14 @@ pub enum Rejection {
     Unknown(String),
     /// The broker is not serving.
     #[error("broker {0} is not serving")]
-    NotServing(NodeId),
+    NotServing(BrokerId),
     /// The broker has registered again since.
     #[error("stale epoch: broker {node} is at epoch {current}")]
     StaleNode {
         /// The broker.
-        node: NodeId,
+        node: BrokerId,
         /// Its current epoch.
-        current: NodeEpoch,
+        current: BrokerEpoch,
     },
     /// Another owner has an instance with this id.
     #[error("instance {0:?} belongs to another owner")]
@@ -112,10 +112,10 @@ pub enum Rejection {
     Ended,
     /// The current broker of a rolling restart is not back yet.
     #[error("broker {0} has not restarted yet")]
-    Waiting(NodeId),
+    Waiting(BrokerId),
     /// The broker is an observer and cannot own entries.
     #[error("broker {0} is hidden: it may only read and watch")]
-    Hidden(NodeId),
+    Hidden(BrokerId),
     /// The owner was registered by a different user than the caller.
     #[error("this owner belongs to another user")]
     NotYours,

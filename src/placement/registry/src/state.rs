@@ -66,7 +66,7 @@ impl State {
         start: Bound<Key>,
     ) -> impl Iterator<Item = (&EntryKey, &Arc<Entry>)> {
         let start = match start {
-            Bound::Unbounded => Bound::Included(Key::Node(NodeId(0))),
+            Bound::Unbounded => Bound::Included(Key::Broker(BrokerId(0))),
             start => start,
         };
         let start = start.map(|key| EntryKey { cluster, key });
@@ -75,8 +75,8 @@ impl State {
     }
 
     /// Whether a broker is alive.
-    pub fn presence(&self, cluster: ClusterId, node: NodeId) -> Option<Presence> {
-        let key = Key::Node(node);
+    pub fn presence(&self, cluster: ClusterId, node: BrokerId) -> Option<Presence> {
+        let key = Key::Broker(node);
         match **self.get(&EntryKey { cluster, key })? {
             Entry::Presence(presence) => Some(presence),
             _ => None,
@@ -84,10 +84,10 @@ impl State {
     }
 
     /// The brokers of a cluster.
-    pub fn presences(&self, cluster: ClusterId) -> impl Iterator<Item = (NodeId, Presence)> {
-        let entries = self.entries_from(cluster, Bound::Included(Key::Node(NodeId(0))));
+    pub fn presences(&self, cluster: ClusterId) -> impl Iterator<Item = (BrokerId, Presence)> {
+        let entries = self.entries_from(cluster, Bound::Included(Key::Broker(BrokerId(0))));
         entries.map_while(|(entry_key, entry)| match (&entry_key.key, &**entry) {
-            (Key::Node(node), Entry::Presence(presence)) => Some((*node, *presence)),
+            (Key::Broker(node), Entry::Presence(presence)) => Some((*node, *presence)),
             _ => None,
         })
     }
@@ -158,7 +158,7 @@ impl State {
     pub(crate) fn owned_by(&self, cluster: Option<ClusterId>, owner: Owner) -> Vec<EntryKey> {
         let first = EntryKey {
             cluster: cluster.unwrap_or(ClusterId(0)),
-            key: Key::Node(NodeId(0)),
+            key: Key::Broker(BrokerId(0)),
         };
         let owned = self.owned.range((owner, first)..);
         owned

@@ -23,51 +23,51 @@ pub enum Availability {
 
 /// The brokers of one cluster that hold no valid lease, and the shards whose leader has one but does not work.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct DownNodes {
-    nodes: BTreeSet<NodeId>,
+pub struct DownBrokers {
+    nodes: BTreeSet<BrokerId>,
     unready: BTreeSet<ShardId>,
-    unreachable: BTreeSet<NodeId>,
+    unreachable: BTreeSet<BrokerId>,
     /// How much longer than `replace_after` each keeps its replicas.
-    pub(crate) delays: BTreeMap<NodeKey, Millis>,
+    pub(crate) delays: BTreeMap<BrokerKey, Millis>,
 }
 
-impl DownNodes {
+impl DownBrokers {
     /// The brokers that do not serve, and those whose lease has `expired`.
-    pub fn of(state: &State, cluster: ClusterId, expired: impl Fn(&Node) -> bool) -> DownNodes {
-        let nodes = state.nodes(cluster);
+    pub fn of(state: &State, cluster: ClusterId, expired: impl Fn(&Broker) -> bool) -> DownBrokers {
+        let nodes = state.brokers(cluster);
         let down = nodes.filter(|node| node.liveness != Liveness::Serving || expired(node));
         let unreachable = suspects(state, cluster)
             .filter(|(_, suspicion)| suspicion.symptom == Symptom::Unreachable);
-        DownNodes {
+        DownBrokers {
             unreachable: unreachable.map(|(node, _)| node).collect(),
             nodes: down.map(|node| node.id).collect(),
-            ..DownNodes::default()
+            ..DownBrokers::default()
         }
     }
 
     /// Adds the shards whose leader is starting or failing.
     #[must_use]
-    pub fn with(mut self, unready: impl IntoIterator<Item = ShardId>) -> DownNodes {
+    pub fn with(mut self, unready: impl IntoIterator<Item = ShardId>) -> DownBrokers {
         self.unready.extend(unready);
         self
     }
 
     /// Adds the delays of a freeze.
     #[must_use]
-    pub fn frozen_by(self, freeze: Freeze, state: &State, cluster: ClusterId) -> DownNodes {
-        DownNodes {
+    pub fn frozen_by(self, freeze: Freeze, state: &State, cluster: ClusterId) -> DownBrokers {
+        DownBrokers {
             delays: freeze_delays(freeze, state, cluster),
             ..self
         }
     }
 
     /// Whether the broker is down.
-    pub fn contains(&self, node: NodeId) -> bool {
+    pub fn contains(&self, node: BrokerId) -> bool {
         self.nodes.contains(&node)
     }
 
     /// The shard's leader, if it is unreachable. A follower in sync shows that it is reachable again.
-    pub(crate) fn unreachable_leader(&self, shard: &Shard) -> Option<NodeId> {
+    pub(crate) fn unreachable_leader(&self, shard: &Shard) -> Option<BrokerId> {
         Some(shard.leader?.node)
             .filter(|leader| self.unreachable.contains(leader) && shard.isr().count() == 1)
     }
@@ -113,9 +113,9 @@ impl DownNodes {
 }
 
 /// The suspect brokers of a cluster, without those that are down.
-pub fn suspects(state: &State, cluster: ClusterId) -> impl Iterator<Item = (NodeId, Suspicion)> {
+pub fn suspects(state: &State, cluster: ClusterId) -> impl Iterator<Item = (BrokerId, Suspicion)> {
     let serving = state
-        .nodes(cluster)
+        .brokers(cluster)
         .filter(|broker| broker.liveness == Liveness::Serving);
     serving.filter_map(|broker| Some((broker.id, broker.suspicion?)))
 }

@@ -3,20 +3,20 @@
 
 use crate::load::Unknown;
 use crate::targets::Obstacle;
-use placement_model::entity::{Labels, NodeId, Resource, Rules, Suspicion};
+use placement_model::entity::{BrokerId, Labels, Resource, Rules, Suspicion};
 use placement_model::{Constraint, Rejection};
 
 /// What keeps a replica or a leadership from moving, or a broker from stopping. `shard` is a name such as `orders/3`.
 #[derive(Clone, Debug)]
 pub enum Blocker {
     /// The shard's only in-sync replica cannot be reached.
-    UnreachableLeader { shard: String, leader: NodeId },
+    UnreachableLeader { shard: String, leader: BrokerId },
     /// The shard has no live leader to copy from.
     NoLeader { shard: String },
     /// The target of the shard's move is down.
-    TargetDown { shard: String, broker: NodeId },
+    TargetDown { shard: String, broker: BrokerId },
     /// The shard's new replica fails.
-    ReplicaFails { shard: String, broker: NodeId },
+    ReplicaFails { shard: String, broker: BrokerId },
     /// The shard's new replica does not catch up, and its broker or its leader is suspect.
     SuspectCopy { shard: String, suspect: Suspect },
     /// The next step of the shard's move would be rejected. `suspect` is one of its followers.
@@ -34,7 +34,7 @@ pub enum Blocker {
         way_out: WayOut,
     },
     /// The broker does not respond, and is not fenced yet.
-    Unresponsive(NodeId),
+    Unresponsive(BrokerId),
     /// No other in-sync replica can lead the shard.
     NoSuccessor {
         shard: String,
@@ -44,7 +44,7 @@ pub enum Blocker {
     /// No broker has the memory to lead the shard. There is no `fix` for an obstacle that passes.
     NoMemory {
         shard: String,
-        broker: NodeId,
+        broker: BrokerId,
         obstacle: Obstacle,
         fix: Option<Fix>,
     },
@@ -56,33 +56,33 @@ pub enum Blocker {
     /// No in-sync replica in a preferred zone can lead the shard.
     NoPreferredLeader {
         shard: String,
-        replica: Option<(NodeId, Constraint, Option<Fix>)>,
+        replica: Option<(BrokerId, Constraint, Option<Fix>)>,
     },
     /// The broker is full, and no move of a replica would help.
-    NothingToMove { broker: NodeId, size: Resource },
+    NothingToMove { broker: BrokerId, size: Resource },
     /// The broker still counts as full, although nothing is left to move.
-    NotRelieved { broker: NodeId, cause: NoRelief },
+    NotRelieved { broker: BrokerId, cause: NoRelief },
     /// The replicas of a fenced broker cannot be replaced.
-    Repair { dead: NodeId, cause: Box<Blocker> },
+    Repair { dead: BrokerId, cause: Box<Blocker> },
     /// The broker still has time to return, or to begin serving if it is not fenced.
     GracePeriod {
-        broker: NodeId,
+        broker: BrokerId,
         seconds: u64,
         is_fenced: bool,
     },
     /// The target of a plan's next move cannot take it.
     PlanTarget {
-        broker: NodeId,
+        broker: BrokerId,
         obstacle: Obstacle,
         fix: Option<Fix>,
     },
     /// No replicas are rebalanced while this broker is in maintenance.
-    Maintenance(NodeId),
+    Maintenance(BrokerId),
     /// The shard needs `broker` for its writes, because another one is absent.
     Needed {
-        broker: NodeId,
+        broker: BrokerId,
         shard: String,
-        absent: NodeId,
+        absent: BrokerId,
         absence: Absence,
     },
     /// A rolling restart must not stop its next broker.
@@ -91,14 +91,14 @@ pub enum Blocker {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Suspect {
-    pub broker: NodeId,
+    pub broker: BrokerId,
     pub suspicion: Suspicion,
 }
 
 /// A broker that cannot take a replica.
 #[derive(Clone, Debug)]
 pub struct PassedOver {
-    pub broker: NodeId,
+    pub broker: BrokerId,
     pub obstacle: Obstacle,
     pub labels: Option<Labels>,
 }
@@ -139,7 +139,7 @@ pub enum Alternative {
     RaiseWatermarks,
     DisableLoad,
     /// Free the disk of the broker that the replica leaves.
-    FreeDisk(Option<NodeId>),
+    FreeDisk(Option<BrokerId>),
     FewerReplicas {
         group: String,
         replicas: usize,
@@ -166,22 +166,22 @@ pub enum Absence {
 /// What removes an obstacle of a broker.
 #[derive(Clone, Copy, Debug)]
 pub enum Fix {
-    Free(NodeId, Resource),
-    OwnAddress(NodeId),
-    LoadReports(NodeId, Unknown),
-    Start(NodeId),
-    Undrain(NodeId),
-    Trust(NodeId),
-    Uncordon(NodeId),
-    EndMaintenance(NodeId),
-    RaiseReplicaCap(NodeId),
-    RaiseLeaderCap(NodeId),
-    Relabel(NodeId),
+    Free(BrokerId, Resource),
+    OwnAddress(BrokerId),
+    LoadReports(BrokerId, Unknown),
+    Start(BrokerId),
+    Undrain(BrokerId),
+    Trust(BrokerId),
+    Uncordon(BrokerId),
+    EndMaintenance(BrokerId),
+    RaiseReplicaCap(BrokerId),
+    RaiseLeaderCap(BrokerId),
+    Relabel(BrokerId),
     RelaxSpread,
 }
 
 impl Fix {
-    pub(crate) fn of(broker: NodeId, obstacle: Obstacle) -> Option<Fix> {
+    pub(crate) fn of(broker: BrokerId, obstacle: Obstacle) -> Option<Fix> {
         Some(match obstacle {
             Obstacle::NoRoom(size) => Fix::Free(broker, size),
             Obstacle::SameAddress(_) => Fix::OwnAddress(broker),

@@ -6,7 +6,7 @@ use placement_model::entity::*;
 /// Whether failovers could take a broker above its caps, if the cluster had `added` more assignment shards.
 pub fn may_exceed_caps(state: &State, cluster: ClusterId, added: u32) -> bool {
     let lowest = state
-        .nodes(cluster)
+        .brokers(cluster)
         .filter_map(|broker| lowest_cap(broker.caps))
         .min();
     let Some(cap) = lowest.filter(|_| !state.enforces_caps(cluster)) else {
@@ -23,24 +23,24 @@ pub fn may_exceed_caps(state: &State, cluster: ClusterId, added: u32) -> bool {
 }
 
 /// The serving brokers that hold more than their caps allow.
-pub fn above_caps(state: &State, cluster: ClusterId) -> Vec<NodeId> {
+pub fn above_caps(state: &State, cluster: ClusterId) -> Vec<BrokerId> {
     let entries = state
-        .node_entries(cluster)
+        .broker_entries(cluster)
         .filter(|entry| entry.node.may_follow() && entry.room() < 0);
     entries.map(|entry| entry.node.id).collect()
 }
 
-fn usable(state: &State, cluster: ClusterId) -> impl Iterator<Item = &Node> {
+fn usable(state: &State, cluster: ClusterId) -> impl Iterator<Item = &Broker> {
     state
-        .nodes(cluster)
+        .brokers(cluster)
         .filter(|broker| broker.may_own(&Rules::default()))
 }
 
 /// The shards that want a place, and the places that the caps allow. `None` if a usable broker has no cap.
 pub fn slots(state: &State, cluster: ClusterId) -> Option<(u64, u64)> {
     let held: u64 = state
-        .node_entries(cluster)
-        .map(|entry| u64::from(entry.node_load.in_sync))
+        .broker_entries(cluster)
+        .map(|entry| u64::from(entry.broker_counts.in_sync))
         .sum();
     let places: Option<u64> = usable(state, cluster)
         .map(|broker| lowest_cap(broker.caps).map(u64::from))
@@ -49,7 +49,7 @@ pub fn slots(state: &State, cluster: ClusterId) -> Option<(u64, u64)> {
 }
 
 /// The usable broker with the most places, and how many shards would wait for a place without it, if any would.
-pub fn shortage_after_loss(state: &State, cluster: ClusterId) -> Option<(NodeId, u64)> {
+pub fn shortage_after_loss(state: &State, cluster: ClusterId) -> Option<(BrokerId, u64)> {
     let (wanted, places) = slots(state, cluster).filter(|_| state.enforces_caps(cluster))?;
     let (cap, largest) = usable(state, cluster)
         .filter_map(|broker| Some((lowest_cap(broker.caps)?, broker.id)))

@@ -43,7 +43,7 @@ pub fn prepare_deletion(state: &State, log: ShardId) -> Result<Preparation, &str
             continue;
         };
         for (number, child) in unguarded_children(state, group.id, log, holder) {
-            let is_evicted = state.consumer(holder.node).is_none_or(Node::is_evicted);
+            let is_evicted = state.consumer(holder.node).is_none_or(Broker::is_evicted);
             if is_evicted || child.holder().is_some_and(|(member, _)| member != holder) {
                 return Err(group.name);
             }

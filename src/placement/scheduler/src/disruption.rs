@@ -1,6 +1,6 @@
 //! Whether a broker can be stopped without costing a shard its writes.
 
-use crate::availability::DownNodes;
+use crate::availability::DownBrokers;
 use crate::blocker::{Absence, Blocker};
 use conventions::stop::missing_replica;
 use mutants::mutant;
@@ -13,9 +13,9 @@ use placement_model::entity::*;
 pub fn may_restart(
     state: &State,
     cluster: ClusterId,
-    (returned, next): (Option<NodeId>, Option<NodeId>),
+    (returned, next): (Option<BrokerId>, Option<BrokerId>),
     is_forced: bool,
-    down: &DownNodes,
+    down: &DownBrokers,
 ) -> bool {
     let has_recovered = returned.is_none_or(|returned| {
         let catches_up = |shard: &Shard| {
@@ -35,13 +35,13 @@ pub fn may_restart(
     });
     // A worker that is leaving would never return, and loses its turn once it is fenced.
     let is_next_leaving = next
-        .and_then(|node| state.node(NodeKey { cluster, node }))
+        .and_then(|node| state.broker(BrokerKey { cluster, node }))
         .is_some_and(|broker| broker.is_ephemeral && (broker.stopping || down.contains(broker.id)));
     has_recovered
         && !is_next_leaving
         && (is_forced
             || next.is_none_or(|node| {
-                restart_blocker(state, NodeKey { cluster, node }, down).is_none()
+                restart_blocker(state, BrokerKey { cluster, node }, down).is_none()
             }))
 }
 
@@ -53,31 +53,31 @@ fn lacks_room(state: &State, id: ShardId) -> bool {
 }
 
 /// An ephemeral worker that has begun to serve `since` some time, presumably in place of a forgotten broker.
-pub fn replacement_worker(state: &State, key: NodeKey, since: Millis) -> Option<&Node> {
-    let mut brokers = state.nodes(key.cluster);
+pub fn replacement_worker(state: &State, key: BrokerKey, since: Millis) -> Option<&Broker> {
+    let mut brokers = state.brokers(key.cluster);
     brokers
         .find(|broker| broker.is_ephemeral && broker.may_follow() && broker.since > since)
-        .filter(|_| state.node(key).is_none())
+        .filter(|_| state.broker(key).is_none())
 }
 
 /// Why a rolling restart must not stop a broker now.
-pub fn restart_blocker(state: &State, key: NodeKey, down: &DownNodes) -> Option<Blocker> {
+pub fn restart_blocker(state: &State, key: BrokerKey, down: &DownBrokers) -> Option<Blocker> {
     let cause = stop_blocker(state, key, down).filter(|_| !mutant!(RestartUnchecked))?;
     Some(Blocker::NextRestart(Box::new(cause)))
 }
 
 /// Names a shard that needs the broker for its writes because another one is absent. A shard that
 /// always needs all of its replicas does not count, since no wait would help it.
-pub(crate) fn stop_blocker(state: &State, key: NodeKey, down: &DownNodes) -> Option<Blocker> {
-    let NodeKey {
+pub(crate) fn stop_blocker(state: &State, key: BrokerKey, down: &DownBrokers) -> Option<Blocker> {
+    let BrokerKey {
         cluster,
         node: stopped,
     } = key;
     let works = |node| {
         !down.contains(node)
             && state
-                .node(NodeKey { cluster, node })
-                .is_some_and(Node::is_reliable)
+                .broker(BrokerKey { cluster, node })
+                .is_some_and(Broker::is_reliable)
     };
     let mut groups = state.groups().filter(|group| group.cluster == cluster);
     groups.find_map(|group| {
@@ -86,7 +86,7 @@ pub(crate) fn stop_blocker(state: &State, key: NodeKey, down: &DownNodes) -> Opt
         let mut shards = state.numbered(group.id);
         let (number, absent) = if options.is_assignment() {
             let others = || {
-                state.nodes(cluster).filter(|broker| {
+                state.brokers(cluster).filter(|broker| {
                     broker.id != stopped
                         && Candidate::for_group(broker, options).passes_once_back(Duty::Owner)
                 })
@@ -117,7 +117,7 @@ pub(crate) fn stop_blocker(state: &State, key: NodeKey, down: &DownNodes) -> Opt
             })?
         };
         let suspicion = state
-            .node(NodeKey {
+            .broker(BrokerKey {
                 cluster,
                 node: absent,
             })

@@ -6,7 +6,7 @@ use crate::targets::Targets;
 use placement_model::constraints::{TargetCheck, Usage};
 use placement_model::entity::*;
 use placement_model::unlogged::load::LoadExplanation;
-use placement_model::{Constraint, NodeEntry, Rejection, State};
+use placement_model::{BrokerEntry, Constraint, Rejection, State};
 use serde::{Deserialize, Serialize};
 
 /// The explanation of one shard's placement.
@@ -26,7 +26,7 @@ pub struct Explanation {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reason {
     /// The broker.
-    pub node: NodeId,
+    pub node: BrokerId,
     /// Its replica, if it has one.
     pub replica: Option<Slot>,
     /// Why it cannot become leader. Set only for brokers with a replica.
@@ -53,9 +53,9 @@ impl Explanation {
 }
 
 /// The filters name the effect first, and a broker that is down is always out of sync.
-pub fn root_cause(state: &State, key: NodeKey, constraint: Constraint) -> Constraint {
+pub fn root_cause(state: &State, key: BrokerKey, constraint: Constraint) -> Constraint {
     match state
-        .node(key)
+        .broker(key)
         .filter(|_| constraint == Constraint::NotInSync)
     {
         Some(broker) if broker.liveness != Liveness::Serving => Constraint::NotServing,
@@ -68,7 +68,7 @@ pub fn root_cause(state: &State, key: NodeKey, constraint: Constraint) -> Constr
 pub fn explain(state: &State, id: ShardId) -> Option<Explanation> {
     let (group, shard) = state.group(id.group).zip(state.shard(id))?;
     let cluster = group.cluster;
-    let must_evacuate = |node: &NodeId| must_evacuate(state, cluster, *node);
+    let must_evacuate = |node: &BrokerId| must_evacuate(state, cluster, *node);
     let leaving = shard.removing().next();
     let leaving = leaving.or_else(|| shard.replicas().find(must_evacuate));
     let usage = Usage::of(state, cluster);
@@ -86,7 +86,9 @@ pub fn explain(state: &State, id: ShardId) -> Option<Explanation> {
         // A cluster-wide limit is reported once, not for each broker.
         usage: limit.is_none().then_some(usage),
     };
-    let nodes = state.node_entries(cluster).map(|entry| case.reason(entry));
+    let nodes = state
+        .broker_entries(cluster)
+        .map(|entry| case.reason(entry));
     Some(Explanation {
         leader: shard.leader,
         nodes: nodes.collect(),
@@ -96,9 +98,9 @@ pub fn explain(state: &State, id: ShardId) -> Option<Explanation> {
 }
 
 /// Whether a broker's replicas must move regardless of any grace period.
-fn must_evacuate(state: &State, cluster: ClusterId, node: NodeId) -> bool {
-    let goes = |node: &Node| node.draining || node.liveness == Liveness::Removed;
-    state.node(NodeKey { cluster, node }).is_none_or(goes)
+fn must_evacuate(state: &State, cluster: ClusterId, node: BrokerId) -> bool {
+    let goes = |node: &Broker| node.draining || node.liveness == Liveness::Removed;
+    state.broker(BrokerKey { cluster, node }).is_none_or(goes)
 }
 
 /// The per-shard context shared by the explanations of all brokers.
@@ -108,7 +110,7 @@ struct Explainer<'a> {
     shard: &'a Shard,
     operator: Option<&'a Operator>,
     /// The broker whose replica is being removed or must move.
-    leaving: Option<NodeId>,
+    leaving: Option<BrokerId>,
     targets: TargetCheck<'a>,
     /// Without the load, which [`Explanation::add_load`] adds.
     brokers: Targets<'a>,
@@ -117,8 +119,11 @@ struct Explainer<'a> {
 }
 
 impl Explainer<'_> {
-    fn reason(&self, entry: &NodeEntry) -> Reason {
-        let NodeEntry { node, node_load } = entry;
+    fn reason(&self, entry: &BrokerEntry) -> Reason {
+        let BrokerEntry {
+            node,
+            broker_counts,
+        } = entry;
         let rules = &self.state.options(self.group.id).rules;
         let replica = self.shard.slot(node.id).copied();
         let cannot_lead = replica.and_then(|_| self.leader_constraint(node.id));
@@ -164,20 +169,20 @@ impl Explainer<'_> {
             cannot_lead,
             cannot_hold,
             text,
-            leaders: node_load.leaders,
-            replicas: node_load.replicas,
+            leaders: broker_counts.leaders,
+            replicas: broker_counts.replicas,
         }
     }
 
-    fn leader_constraint(&self, node: NodeId) -> Option<Constraint> {
+    fn leader_constraint(&self, node: BrokerId) -> Option<Constraint> {
         let cluster = self.group.cluster;
-        let key = NodeKey { cluster, node };
+        let key = BrokerKey { cluster, node };
         let constraint = self.state.leader_constraint(self.group.id, self.shard, key);
         constraint.map(|constraint| root_cause(self.state, key, constraint))
     }
 
     /// Explains a broker's relation to a shard of an assignment group.
-    fn explain_owner(&self, node: &Node) -> String {
+    fn explain_owner(&self, node: &Broker) -> String {
         let rules = &self.state.options(self.group.id).rules;
         match (self.leader_constraint(node.id), &self.shard.handover) {
             (Some(Constraint::LeadsAlready), Some(handover)) => {
@@ -197,7 +202,7 @@ impl Explainer<'_> {
     }
 
     /// Explains why an eligible replica that has returned from an outage is not elected yet, if another is still away.
-    fn explain_wait(&self, slot: Slot, broker: &Node) -> Option<String> {
+    fn explain_wait(&self, slot: Slot, broker: &Broker) -> Option<String> {
         let waits = self.shard.leader.is_none()
             && slot.sync == InSync::Eligible
             && broker.compares_logs
@@ -206,7 +211,7 @@ impl Explainer<'_> {
         let cluster = self.group.cluster;
         let eligible = self.shard.elr().filter(|_| waits);
         let absent = eligible
-            .filter_map(|node| self.state.node(NodeKey { cluster, node }))
+            .filter_map(|node| self.state.broker(BrokerKey { cluster, node }))
             .filter(|other| !other.may_follow() && !must_evacuate(self.state, cluster, other.id));
         let absent = Vec::from_iter(absent.map(|other| format!("broker {}", other.id)));
         (!absent.is_empty()).then(|| {
@@ -219,7 +224,7 @@ impl Explainer<'_> {
     }
 
     /// Explains the choice of leader.
-    fn explain_leader(&self, leader: NodeId) -> String {
+    fn explain_leader(&self, leader: BrokerId) -> String {
         let preferred = self.shard.preferred;
         if self.shard.compares_logs() {
             return "leads as soon as it is known to have the newest records".to_owned();
@@ -244,7 +249,7 @@ impl Explainer<'_> {
     }
 
     /// Explains why a replica is where it is, or why it is moving.
-    fn explain_replica(&self, slot: Slot, node: &Node) -> String {
+    fn explain_replica(&self, slot: Slot, node: &Broker) -> String {
         match (slot.role, self.operator) {
             (Role::Learner | Role::Adding, Some(operator)) => {
                 format!(
@@ -268,7 +273,7 @@ impl Explainer<'_> {
     }
 
     /// Describes how many replicas share a broker's failure domain.
-    fn explain_spread(&self, node: &Node) -> String {
+    fn explain_spread(&self, node: &Broker) -> String {
         if self.shard.slots().len() == 1 {
             return "the only replica".to_owned();
         }
@@ -285,13 +290,13 @@ impl Explainer<'_> {
     }
 
     /// Describes a broker's failure domain; `None` if it is a domain of its own.
-    fn place(&self, node: &Node) -> Option<String> {
+    fn place(&self, node: &Broker) -> Option<String> {
         let spread = self.group.policy.spread;
         Some(format!("{} {}", spread.place(), node.domain(spread)?))
     }
 
     /// Describes a broker that could receive a replica.
-    fn explain_target(&self, node: &Node) -> String {
+    fn explain_target(&self, node: &Broker) -> String {
         let (cluster, to) = (self.group.cluster, Some(node.id));
         let exceeded = |usage: &Usage| usage.exceeded(self.state, cluster, self.leaving, to);
         let mut text = "eligible target".to_owned();

@@ -1,6 +1,6 @@
 //! Forecasts what further failures of brokers would do to the shards, once their failovers have ended.
 
-use crate::availability::{Availability, DownNodes};
+use crate::availability::{Availability, DownBrokers};
 use crate::simulate::remove_lost;
 use mutants::mutant;
 use placement_model::State;
@@ -21,9 +21,9 @@ pub struct Loss {
 /// The [`Loss`] of each broker of a cluster, summed up shard by shard.
 #[derive(Debug, Default)]
 pub struct Exposure {
-    losses: BTreeMap<NodeId, Loss>,
+    losses: BTreeMap<BrokerId, Loss>,
     /// For each assignment group, two of the live brokers that may own its shards.
-    owners: BTreeMap<GroupId, Vec<NodeId>>,
+    owners: BTreeMap<GroupId, Vec<BrokerId>>,
 }
 
 impl Exposure {
@@ -31,7 +31,7 @@ impl Exposure {
     pub fn add(
         &mut self,
         state: &State,
-        down: &DownNodes,
+        down: &DownBrokers,
         readiness: &Readiness,
         id: ShardId,
         shard: &Shard,
@@ -39,10 +39,10 @@ impl Exposure {
         let Some((group, leader)) = state.group(id.group).zip(shard.leader) else {
             return;
         };
-        let is_up = |node: &NodeId| !down.contains(*node);
+        let is_up = |node: &BrokerId| !down.contains(*node);
         let has_successor = if group.options.is_assignment() {
             let owners = self.owners.entry(id.group).or_insert_with(|| {
-                let brokers = state.nodes(group.cluster);
+                let brokers = state.brokers(group.cluster);
                 let eligible = brokers.filter(|broker| broker.may_own(&group.options.rules));
                 let live = eligible.map(|broker| broker.id).filter(is_up);
                 live.take(2).collect()
@@ -74,12 +74,12 @@ impl Exposure {
     }
 
     /// The effect of losing one broker.
-    pub fn of(&self, node: NodeId) -> Loss {
+    pub fn of(&self, node: BrokerId) -> Loss {
         self.losses.get(&node).copied().unwrap_or_default()
     }
 
     /// The first of the brokers whose failure would stop the most shards; `None` if no failure would harm any.
-    pub fn worst(&self) -> Option<(NodeId, Loss)> {
+    pub fn worst(&self) -> Option<(BrokerId, Loss)> {
         let losses = self.losses.iter().rev();
         let (node, loss) = losses.max_by_key(|(_, loss)| **loss)?;
         Some((*node, *loss))
@@ -93,7 +93,7 @@ pub fn unwritable_after(
     spread: Domain,
     events: &[WhatIf],
 ) -> u64 {
-    let mut brokers = Vec::from_iter(state.nodes(cluster).cloned());
+    let mut brokers = Vec::from_iter(state.brokers(cluster).cloned());
     for event in events {
         remove_lost(event, spread, &mut brokers);
     }

@@ -11,9 +11,9 @@ pub fn freeze_delays(
     freeze: Freeze,
     state: &State,
     cluster: ClusterId,
-) -> BTreeMap<NodeKey, Millis> {
+) -> BTreeMap<BrokerKey, Millis> {
     let brokers = || {
-        state.node_entries(cluster).filter(|entry| {
+        state.broker_entries(cluster).filter(|entry| {
             !entry.node.stopping && !entry.node.run.hidden && !entry.node.is_ephemeral
         })
     };
@@ -27,7 +27,7 @@ pub fn freeze_delays(
     let mut starts: Vec<Millis> = Vec::new();
     let mut delays = BTreeMap::new();
     for entry in fenced {
-        let Node {
+        let Broker {
             id: node,
             since,
             draining,
@@ -38,8 +38,8 @@ pub fn freeze_delays(
             since.max(starts[earlier] + freeze.window_ms)
         });
         starts.push(start);
-        if start > since && entry.node_load.replicas > 0 && !draining {
-            delays.insert(NodeKey { cluster, node }, start - since);
+        if start > since && entry.broker_counts.replicas > 0 && !draining {
+            delays.insert(BrokerKey { cluster, node }, start - since);
         }
     }
     delays
@@ -51,11 +51,11 @@ pub fn frozen_brokers(
     state: &State,
     cluster: ClusterId,
     now: Millis,
-) -> Vec<NodeId> {
+) -> Vec<BrokerId> {
     let mut delays = freeze_delays(freeze, state, cluster);
     delays.retain(|key, delay| {
         state
-            .node(*key)
+            .broker(*key)
             .is_some_and(|broker| now < broker.since + *delay)
     });
     delays.into_keys().map(|key| key.node).collect()

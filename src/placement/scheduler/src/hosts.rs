@@ -7,16 +7,16 @@ use placement_model::entity::*;
 use std::collections::BTreeSet;
 
 /// How a cluster's brokers share hosts, as far as a group's rules allow those brokers.
-pub struct Hosts<'a>(Vec<&'a Node>);
+pub struct Hosts<'a>(Vec<&'a Broker>);
 
 impl<'a> Hosts<'a> {
     /// `None` if the hosts leave no choice: each broker has its own, or all have the same. Also while a broker of
     /// the library names no host, as in an upgrade: it would pass for a machine of its own, and attract copies.
-    pub fn among(brokers: impl Iterator<Item = &'a Node>, rules: &Rules) -> Option<Hosts<'a>> {
+    pub fn among(brokers: impl Iterator<Item = &'a Broker>, rules: &Rules) -> Option<Hosts<'a>> {
         let brokers = Vec::from_iter(brokers.filter(|broker| counts_for_spread(broker, rules)));
         let hosts = BTreeSet::from_iter(brokers.iter().map(|broker| host(broker)));
         let is_unknown =
-            |broker: &&Node| broker.uses_library() && broker.domain(Domain::Host).is_none();
+            |broker: &&Broker| broker.uses_library() && broker.domain(Domain::Host).is_none();
         ((2..brokers.len()).contains(&hosts.len()) && !brokers.iter().any(is_unknown))
             .then_some(Hosts(brokers))
     }
@@ -24,7 +24,7 @@ impl<'a> Hosts<'a> {
     /// The hosts for a group; see [`Hosts::among`].
     pub fn of(state: &'a State, group: &Group) -> Option<Hosts<'a>> {
         let has_copies = group.policy.replicas > 1;
-        has_copies.then(|| Hosts::among(state.nodes(group.cluster), &group.options.rules))?
+        has_copies.then(|| Hosts::among(state.brokers(group.cluster), &group.options.rules))?
     }
 
     /// The domain that separates replicas in practice: the host, if `spread` has one label for all brokers, or none.
@@ -39,7 +39,7 @@ impl<'a> Hosts<'a> {
     }
 
     /// The number of each broker's host, for the planners.
-    pub(crate) fn numbers(brokers: &[&Node]) -> Vec<u32> {
+    pub(crate) fn numbers(brokers: &[&Broker]) -> Vec<u32> {
         racks(brokers, Domain::Host)
     }
 
@@ -47,11 +47,11 @@ impl<'a> Hosts<'a> {
     /// making the group's spread worse.
     pub(crate) fn better_than<'s>(
         &'s self,
-        from: &'s Node,
-        replicas: &'s [&Node],
+        from: &'s Broker,
+        replicas: &'s [&Broker],
         spread: Domain,
-    ) -> impl Iterator<Item = &'a Node> + 's {
-        let beside = move |broker: &Node, domain| {
+    ) -> impl Iterator<Item = &'a Broker> + 's {
+        let beside = move |broker: &Broker, domain| {
             let others = replicas.iter().copied().filter(|other| other.id != from.id);
             count_beside(broker, others, domain)
         };
@@ -74,14 +74,14 @@ impl<'a> Hosts<'a> {
     }
 }
 
-fn host(broker: &Node) -> FailureDomain<'_> {
+fn host(broker: &Broker) -> FailureDomain<'_> {
     FailureDomain::of(broker, Domain::Host)
 }
 
 /// How many of the `others` are in the same `domain` as a broker.
 pub(crate) fn count_beside<'a>(
-    broker: &Node,
-    others: impl IntoIterator<Item = &'a Node>,
+    broker: &Broker,
+    others: impl IntoIterator<Item = &'a Broker>,
     domain: Domain,
 ) -> usize {
     let own = FailureDomain::of(broker, domain);
@@ -96,11 +96,11 @@ pub(crate) fn staying<'a>(
     state: &'a State,
     cluster: ClusterId,
     shard: &Shard,
-    from: Option<NodeId>,
-) -> Vec<&'a Node> {
+    from: Option<BrokerId>,
+) -> Vec<&'a Broker> {
     let slots = shard.slots().iter();
     slots
         .filter(|slot| slot.role != Role::Removing && Some(slot.node) != from)
-        .filter_map(|&Slot { node, .. }| state.node(NodeKey { cluster, node }))
+        .filter_map(|&Slot { node, .. }| state.broker(BrokerKey { cluster, node }))
         .collect()
 }

@@ -4,7 +4,7 @@
 mod blockers;
 mod rules;
 
-use crate::availability::DownNodes;
+use crate::availability::DownBrokers;
 use crate::blocker::Blocker;
 use crate::checkers::plans::first_obstacle;
 use crate::disruption::stop_blocker;
@@ -15,16 +15,16 @@ use mutants::mutant;
 use placement_model::constraints::{Candidate, Duty};
 use placement_model::entity::*;
 use placement_model::unlogged::intents::{Intent, IntentKind, IntentState};
-use placement_model::{NodeEntry, Session, State, counted};
+use placement_model::{BrokerEntry, Session, State, counted};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The inputs from which a cluster's intents are derived.
 struct IntentContext<'a> {
     state: &'a State,
     cluster: &'a Cluster,
-    down: &'a DownNodes,
+    down: &'a DownBrokers,
     targets: Targets<'a>,
-    failed_replicas: &'a BTreeSet<(ShardId, NodeId)>,
+    failed_replicas: &'a BTreeSet<(ShardId, BrokerId)>,
     now: Millis,
 }
 
@@ -33,9 +33,9 @@ struct IntentContext<'a> {
 pub fn intents(
     state: &State,
     cluster: ClusterId,
-    down: &DownNodes,
+    down: &DownBrokers,
     figures: &Figures,
-    failed_replicas: &BTreeSet<(ShardId, NodeId)>,
+    failed_replicas: &BTreeSet<(ShardId, BrokerId)>,
     now: Millis,
 ) -> Vec<Intent> {
     let Some(cluster) = state.cluster(cluster) else {
@@ -49,7 +49,7 @@ pub fn intents(
     let mut targets = Targets::new(state, cluster.id, figures);
     (targets.down).extend(
         state
-            .nodes(cluster.id)
+            .brokers(cluster.id)
             .map(|it| it.id)
             .filter(|it| down.contains(*it)),
     );
@@ -61,7 +61,7 @@ pub fn intents(
         down,
         now,
     };
-    let nodes = state.node_entries(cluster.id);
+    let nodes = state.broker_entries(cluster.id);
     let nodes = nodes.flat_map(|entry| {
         let evacuation = context
             .evacuation(entry)
@@ -80,20 +80,26 @@ pub fn intents(
 
 impl IntentContext<'_> {
     /// The drain of a broker, or the repair of one that is down.
-    fn evacuation(&self, NodeEntry { node, node_load }: &NodeEntry) -> Option<Intent> {
+    fn evacuation(
+        &self,
+        BrokerEntry {
+            node,
+            broker_counts,
+        }: &BrokerEntry,
+    ) -> Option<Intent> {
         let id = node.id;
         let is_gone = node.liveness == Liveness::Removed;
         let is_down = node.liveness != Liveness::Serving && node.maintenance.is_none();
         let (kind, title) = match node.draining {
             true => (IntentKind::Drain, format!("drain broker {id}")),
-            false if node_load.replicas == 0 || !(is_down || is_gone) => return None,
+            false if broker_counts.replicas == 0 || !(is_down || is_gone) => return None,
             false => (
                 IntentKind::Repair,
                 format!("replace the replicas of broker {id}"),
             ),
         };
         // The next owner of a shard starts only once this broker has stopped it.
-        let remaining = (node_load.replicas as usize).max(self.handovers(node));
+        let remaining = (broker_counts.replicas as usize).max(self.handovers(node));
         let mut intent = Intent::new(kind, id.0.into(), title, remaining);
         intent.node = Some(id);
         let running = self.operators().filter(|it| it.from == Some(id));
@@ -115,7 +121,7 @@ impl IntentContext<'_> {
     }
 
     /// The repair of the replicas that have failed for good on a broker that serves.
-    fn replacement(&self, node: &Node) -> Option<Intent> {
+    fn replacement(&self, node: &Broker) -> Option<Intent> {
         let failed = self
             .failed_replicas
             .iter()
@@ -138,12 +144,21 @@ impl IntentContext<'_> {
         Some(intent.blocked_by(blocker))
     }
 
-    fn maintenance(&self, NodeEntry { node, node_load }: &NodeEntry) -> Option<Intent> {
+    fn maintenance(
+        &self,
+        BrokerEntry {
+            node,
+            broker_counts,
+        }: &BrokerEntry,
+    ) -> Option<Intent> {
         node.maintenance?;
-        let (id, left) = (node.id, node_load.leaders as usize + self.handovers(node));
+        let (id, left) = (
+            node.id,
+            broker_counts.leaders as usize + self.handovers(node),
+        );
         let title = format!("prepare broker {id} for maintenance");
         // Done means that the broker may be stopped.
-        let key = NodeKey {
+        let key = BrokerKey {
             cluster: self.cluster.id,
             node: id,
         };
@@ -159,9 +174,9 @@ impl IntentContext<'_> {
     }
 
     /// The number of shards whose new leader waits for this broker to step down.
-    fn handovers(&self, node: &Node) -> usize {
+    fn handovers(&self, node: &Broker) -> usize {
         let session = Session {
-            node: NodeKey {
+            node: BrokerKey {
                 cluster: self.cluster.id,
                 node: node.id,
             },
@@ -263,7 +278,7 @@ impl IntentContext<'_> {
     /// Says why a broker stays empty during the maintenance of another.
     fn postponed_rebalance(&self) -> Option<Intent> {
         let cluster = self.cluster.id;
-        let brokers = || self.state.node_entries(cluster);
+        let brokers = || self.state.broker_entries(cluster);
         let absent = brokers()
             .find(|entry| {
                 entry.node.maintenance.is_some() && !is_stable(entry, self.cluster, self.now)
@@ -272,7 +287,7 @@ impl IntentContext<'_> {
             .id;
         if self.state.balance(cluster) == Balance::Manual
             || self.state.active_plan(cluster).is_some()
-            || brokers().all(|entry| entry.node_load.replicas < 2)
+            || brokers().all(|entry| entry.broker_counts.replicas < 2)
         {
             return None;
         }
@@ -284,7 +299,7 @@ impl IntentContext<'_> {
             })
         };
         let empty = Vec::from_iter(
-            brokers().filter(|entry| entry.node_load.replicas == 0 && is_wanted(&entry.node)),
+            brokers().filter(|entry| entry.broker_counts.replicas == 0 && is_wanted(&entry.node)),
         );
         let title = format!("rebalance to the empty broker {}", empty.first()?.node.id);
         let mut intent = Intent::new(IntentKind::Rebalance, 0, title, empty.len());
@@ -315,14 +330,14 @@ impl IntentContext<'_> {
     }
 
     /// Why a broker that is down keeps its replicas for now.
-    fn grace_period(&self, node: &Node) -> Option<Blocker> {
+    fn grace_period(&self, node: &Broker) -> Option<Blocker> {
         let id = node.id;
         let is_waited_for = match node.liveness {
             Liveness::Fenced => !node.draining,
             Liveness::Registered => true,
             Liveness::Serving | Liveness::Removed => false,
         };
-        let delay = self.down.delays.get(&NodeKey {
+        let delay = self.down.delays.get(&BrokerKey {
             cluster: self.cluster.id,
             node: id,
         });

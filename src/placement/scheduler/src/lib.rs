@@ -32,7 +32,7 @@ mod targets;
 pub mod verdict;
 mod wording;
 
-pub use availability::{Availability, DownNodes, suspects};
+pub use availability::{Availability, DownBrokers, suspects};
 pub use blocker::{Blocker, Suspect};
 pub use caps::{above_caps, may_exceed_caps, shortage_after_loss, slots};
 pub use checkers::rules::rule_violations;

@@ -7,9 +7,9 @@ use planner::Owner;
 
 /// The brokers that may own keys, which are those that may lead, by id. Empty if the cluster does not exist.
 pub fn owners(state: &State, cluster: ClusterId) -> Vec<Owner> {
-    let able = state.nodes(cluster).filter(|node| node.may_lead());
-    let mut nodes: Vec<&Node> = able.collect();
-    let is_reachable = |broker: &&Node| broker.symptom() != Some(Symptom::Unreachable);
+    let able = state.brokers(cluster).filter(|node| node.may_lead());
+    let mut nodes: Vec<&Broker> = able.collect();
+    let is_reachable = |broker: &&Broker| broker.symptom() != Some(Symptom::Unreachable);
     if nodes.iter().any(is_reachable) {
         nodes.retain(is_reachable);
     }

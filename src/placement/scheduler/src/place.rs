@@ -4,7 +4,7 @@ use crate::hosts::Hosts;
 use crate::load::{measured_resources, usage_permille};
 use placement_model::constraints::{Booked, Duty, place, place_weighted};
 use placement_model::entity::*;
-use placement_model::unlogged::load::{Freshness, NodeUsage, Summary};
+use placement_model::unlogged::load::{BrokerUsage, Freshness, Summary};
 use placement_model::{Rejection, SHARDS_MAX, State};
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ pub fn place_by_load(
     count: u32,
     load: Option<&Summary>,
     booked: &Booked,
-) -> Result<Option<Vec<Vec<NodeId>>>, Rejection> {
+) -> Result<Option<Vec<Vec<BrokerId>>>, Rejection> {
     let rooms = load
         .map(|load| memory_rooms(load, &state.load_settings(cluster)))
         .unwrap_or_default();
@@ -53,23 +53,24 @@ pub fn place_by_load(
                 .div_ceil(100),
         )
     });
-    let headrooms: BTreeMap<NodeId, u64> = headrooms.collect();
+    let headrooms: BTreeMap<BrokerId, u64> = headrooms.collect();
     let clashes = (policy.replicas > 1).then(|| state.address_clashes(cluster));
     let clashes = clashes.unwrap_or_default();
     let is_even = headrooms.values().min() == headrooms.values().max();
-    let hosts = Hosts::among(state.nodes(cluster), &options.rules).filter(|_| policy.replicas > 1);
+    let hosts =
+        Hosts::among(state.brokers(cluster), &options.rules).filter(|_| policy.replicas > 1);
     let is_plain = is_even && rooms.is_empty() && clashes.is_empty() && hosts.is_none();
     if is_plain || !(1..=SHARDS_MAX).contains(&count) {
         return Ok(None);
     }
     // Of the brokers with one address, the first that can takes part.
-    let may_hold = |broker: &&Node| {
+    let may_hold = |broker: &&Broker| {
         state
             .candidate(cluster, options, broker)
             .passes(Duty::Replica)
     };
     let mut chosen = BTreeMap::new();
-    for node in state.nodes(cluster).filter(may_hold) {
+    for node in state.brokers(cluster).filter(may_hold) {
         chosen.extend(
             clashes
                 .get(&node.id)
@@ -78,11 +79,11 @@ pub fn place_by_load(
         );
     }
     let heaviest = state
-        .nodes(cluster)
+        .brokers(cluster)
         .map(|it| u64::from(it.weight))
         .max()
         .unwrap_or(1);
-    let weigh = |node: &Node| {
+    let weigh = |node: &Broker| {
         let headroom = headrooms
             .get(&node.id)
             .copied()
@@ -109,7 +110,7 @@ pub fn place_by_load(
         weigh,
     );
     if let (Some(hosts), Ok(placed)) = (&hosts, &mut placed) {
-        let weigh = |broker: &Node| weigh(broker).filter(|_| may_hold(&broker));
+        let weigh = |broker: &Broker| weigh(broker).filter(|_| may_hold(&broker));
         let group = (cluster, policy.spread);
         separate_hosts(state, hosts, group, booked.clone(), weigh, placed);
     }
@@ -126,7 +127,7 @@ pub fn place_by_load(
 }
 
 /// Adds the replicas and the leaderships of new shards to `booked`.
-pub fn book(booked: &mut Booked, shards: &[Vec<NodeId>]) {
+pub fn book(booked: &mut Booked, shards: &[Vec<BrokerId>]) {
     for replicas in shards {
         for (position, node) in replicas.iter().enumerate() {
             let load = booked.entry(*node).or_default();
@@ -143,16 +144,16 @@ fn separate_hosts(
     hosts: &Hosts<'_>,
     (cluster, spread): (ClusterId, Domain),
     mut booked: Booked,
-    weigh: impl Fn(&Node) -> Option<u32>,
-    shards: &mut [Vec<NodeId>],
+    weigh: impl Fn(&Broker) -> Option<u32>,
+    shards: &mut [Vec<BrokerId>],
 ) {
     book(&mut booked, shards);
-    let key = |node| NodeKey { cluster, node };
+    let key = |node| BrokerKey { cluster, node };
     for shard in shards {
-        let mut replicas = Vec::from_iter(shard.iter().filter_map(|node| state.node(key(*node))));
+        let mut replicas = Vec::from_iter(shard.iter().filter_map(|node| state.broker(key(*node))));
         for position in 1..replicas.len() {
-            let fill = |broker: &Node| {
-                let held = state.node_load(key(broker.id)).replicas
+            let fill = |broker: &Broker| {
+                let held = state.broker_counts(key(broker.id)).replicas
                     + booked.get(&broker.id).map_or(0, |load| load.replicas);
                 let weight =
                     weigh(broker).filter(|_| broker.caps.replicas.is_none_or(|cap| held < cap))?;
@@ -173,8 +174,8 @@ fn separate_hosts(
 
 /// The room of each broker below the low watermark of its memory, in thousandths of the largest. One that does not
 /// measure it gets the average. Empty if none does.
-fn memory_rooms(load: &Summary, settings: &LoadSettings) -> BTreeMap<NodeId, u64> {
-    let room = |usage: &NodeUsage| {
+fn memory_rooms(load: &Summary, settings: &LoadSettings) -> BTreeMap<BrokerId, u64> {
+    let room = |usage: &BrokerUsage| {
         let low = usage.capacity.memory * u64::from(settings.low_watermark_percent) / 100;
         (usage.capacity.memory > 0).then(|| u128::from(low.saturating_sub(usage.used.memory)))
     };

@@ -2,7 +2,7 @@
 //! moves into a plan.
 
 use crate::hosts::Hosts;
-use placement_model::constraints::{planner_cap, planner_node, racks, racks_of};
+use placement_model::constraints::{planner_broker, planner_cap, racks, racks_of};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::load::Figures;
@@ -18,7 +18,7 @@ pub struct PlannerInput {
     /// The problem to plan.
     pub problem: Problem,
     /// Broker ids by node index.
-    pub nodes: Vec<NodeId>,
+    pub nodes: Vec<BrokerId>,
     /// Shard ids by shard index.
     pub shards: Vec<ShardId>,
     /// The mode of the planned groups.
@@ -44,14 +44,14 @@ impl PlannerInput {
         now: Millis,
     ) -> Option<PlannerInput> {
         let cluster = state.cluster(id)?;
-        let nodes: Vec<&Node> = state.nodes(id).collect();
+        let nodes: Vec<&Broker> = state.brokers(id).collect();
         let hosts = Hosts::among(nodes.iter().copied(), &options.rules)
             .filter(|_| !options.is_assignment());
         let planned = hosts.as_ref().map_or(domain, |hosts| hosts.domain(domain));
         let racks = racks(&nodes, planned);
         let wait = cluster.limits.replace_after;
         let rows = nodes.iter().zip(racks);
-        let rows = rows.map(|(node, rack)| planner_node(node, rack, now, wait));
+        let rows = rows.map(|(node, rack)| planner_broker(node, rack, now, wait));
         let mut input = PlannerInput {
             problem: Problem {
                 nodes: rows.collect(),
@@ -108,7 +108,7 @@ impl PlannerInput {
     }
 
     /// Applies the filters, and the room that omitted groups leave under the caps.
-    fn restrict(&mut self, state: &State, brokers: &[&Node], options: &GroupOptions) {
+    fn restrict(&mut self, state: &State, brokers: &[&Broker], options: &GroupOptions) {
         let cluster = self.cluster;
         let has_preferred = brokers.iter().any(|broker| {
             let candidate = Candidate::for_group(broker, options);
@@ -117,7 +117,7 @@ impl PlannerInput {
         let included = planner::loads(&self.problem);
         for ((row, broker), included) in self.problem.nodes.iter_mut().zip(brokers).zip(included) {
             let node = broker.id;
-            let all = state.node_load(NodeKey { cluster, node });
+            let all = state.broker_counts(BrokerKey { cluster, node });
             let omitted_replicas = all.replicas - included.replicas;
             let spare = Spare::of(
                 broker.caps,
@@ -140,7 +140,7 @@ impl PlannerInput {
     }
 
     /// Lets a broker that an obstacle has stopped gain no more than it does by the `fitting` moves.
-    pub fn limit_gains(&mut self, broker: NodeId, fitting: &[Move], lacks_memory: bool) {
+    pub fn limit_gains(&mut self, broker: BrokerId, fitting: &[Move], lacks_memory: bool) {
         let Ok(at) = self.nodes.binary_search(&broker) else {
             return;
         };
@@ -188,7 +188,7 @@ impl PlannerInput {
     }
 
     /// Gives some brokers no further leaderships, so that the others are balanced without them.
-    pub fn leave_out(&mut self, brokers: &BTreeSet<NodeId>) {
+    pub fn leave_out(&mut self, brokers: &BTreeSet<BrokerId>) {
         let loads = planner::loads(&self.problem);
         let rows = self.problem.nodes.iter_mut().zip(loads).zip(&self.nodes);
         for ((row, load), _) in rows.filter(|(_, id)| brokers.contains(id)) {
@@ -212,7 +212,8 @@ impl PlannerInput {
                 number: at,
             };
             // The planner does not see replicas on unknown brokers; the checkers replace them.
-            let position = |node: NodeId| self.nodes.binary_search(&node).ok().map(|at| at as u32);
+            let position =
+                |node: BrokerId| self.nodes.binary_search(&node).ok().map(|at| at as u32);
             let known = shard.slots().iter().filter_map(|slot| {
                 let in_sync = slot.sync == InSync::Yes;
                 position(slot.node).map(|node| Replica { node, in_sync })
@@ -275,7 +276,7 @@ impl PlannerInput {
     pub fn outcome_of(&self, moves: &[Move]) -> planner::Solution {
         let mut plan = planner::Solution::default();
         let mut leaders: BTreeMap<usize, Option<u32>> = BTreeMap::new();
-        let node = |id: NodeId| self.nodes.binary_search(&id).ok().map(|at| at as u32);
+        let node = |id: BrokerId| self.nodes.binary_search(&id).ok().map(|at| at as u32);
         let mut others = Vec::new();
         for step in moves {
             let reason = planner::Motive::Load;
@@ -329,7 +330,7 @@ pub fn omitted_moves(plan: &planner::Solution) -> usize {
 
 /// Closes a broker of the planner to what the filters rule out. `has_preferred`: the group's zones can be kept.
 pub(crate) fn mask(
-    row: &mut planner::NodeInput,
+    row: &mut planner::BrokerInput,
     candidate: &Candidate<'_>,
     options: &GroupOptions,
     has_preferred: bool,

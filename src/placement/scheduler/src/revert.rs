@@ -23,7 +23,7 @@ pub fn revert(state: &State, id: PlanId) -> Result<NewPlan, Rejection> {
     }
     let unknown = Rejection::Unknown(Missing::Cluster(plan.cluster));
     let base = state.cluster(plan.cluster).ok_or(unknown)?.layout;
-    let mut holders: BTreeMap<ShardId, BTreeSet<NodeId>> = BTreeMap::new();
+    let mut holders: BTreeMap<ShardId, BTreeSet<BrokerId>> = BTreeMap::new();
     let mut moves = Vec::new();
     // The checkers start some copies themselves, to keep within the byte budgets.
     let operators = state.operators().filter(|it| it.plan == Some(id));

@@ -1,6 +1,6 @@
 //! Checks settings before they are proposed. `apply` accepts what these checks refuse, so they may change.
 
-use placement_model::entity::NodeId;
+use placement_model::entity::BrokerId;
 use placement_model::scaling::{MAX_SHARDS, MERGE_AFTER, MIN_SHARDS, TARGET_RATE};
 use placement_model::{COPY_RATE, MOVES_PAUSED, RESTART_SOAK, Rejection, UNLIMITED};
 use placement_model::{OWN_SETTINGS, PENDING_MIN_ISR, STATE_MACHINE};
@@ -14,7 +14,7 @@ const ENFORCED_MIN_ISR: &str = "placement.enforced_min_isr";
 ///
 /// # Errors
 /// If the center reads it and the value is invalid, or for an unknown name with the center's prefix.
-pub fn check_setting(broker: Option<NodeId>, name: &str, value: &str) -> Result<(), Rejection> {
+pub fn check_setting(broker: Option<BrokerId>, name: &str, value: &str) -> Result<(), Rejection> {
     let wanted = match name {
         COPY_RATE if value != UNLIMITED && !value.parse().is_ok_and(|rate: u64| rate > 0) => {
             "a number of bytes per second above 0, or `unlimited`"

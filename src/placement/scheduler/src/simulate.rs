@@ -12,7 +12,7 @@ use planner::{self, Change, Event, FailoverSimulator, Forecast, Problem, Solutio
 use std::collections::BTreeMap;
 
 /// Marks the brokers that it loses as removed, and returns whether there are any.
-pub(crate) fn remove_lost(event: &WhatIf, spread: Domain, brokers: &mut [Node]) -> bool {
+pub(crate) fn remove_lost(event: &WhatIf, spread: Domain, brokers: &mut [Broker]) -> bool {
     let lost = brokers.iter_mut().filter(|broker| match event {
         WhatIf::LoseNode(id) => broker.id == *id,
         WhatIf::LoseDomain(label) => broker.domain(spread) == Some(label),
@@ -30,10 +30,10 @@ pub(crate) fn unknown_domain(spread: Domain, label: &str) -> Rejection {
 }
 
 /// The broker that a simulation adds after `count` others.
-pub(crate) fn added_broker(count: usize, labels: Labels, weight: u32) -> Node {
-    Node {
+pub(crate) fn added_broker(count: usize, labels: Labels, weight: u32) -> Broker {
+    Broker {
         // The id only makes a broker without a label a failure domain of its own.
-        id: NodeId(u32::MAX - count as u32),
+        id: BrokerId(u32::MAX - count as u32),
         alias: String::new(),
         incarnation: 0,
         epoch: 0,
@@ -67,7 +67,7 @@ pub struct Simulator {
     pub outline: PlannerInput,
     /// The kind of failure domain that the labels of events name.
     spread: Domain,
-    brokers: Vec<Node>,
+    brokers: Vec<Broker>,
     /// The groups are planned by class, as the center would.
     classes: Vec<(GroupOptions, Domain, PlannerInput)>,
     /// By group of the outline.
@@ -92,7 +92,7 @@ impl Simulator {
         Some(Simulator {
             outline: PlannerInput::of_all_groups(state, cluster, spread, now)?,
             spread,
-            brokers: state.nodes(cluster).cloned().collect(),
+            brokers: state.brokers(cluster).cloned().collect(),
             classes: classes.collect(),
             options: groups
                 .map(|group| state.options(group.id).clone())
@@ -160,7 +160,7 @@ impl Simulator {
         })
     }
 
-    fn brokers_after(&self, events: &[WhatIf]) -> Vec<Node> {
+    fn brokers_after(&self, events: &[WhatIf]) -> Vec<Broker> {
         let mut brokers = self.brokers.clone();
         for event in events {
             if let WhatIf::AddNode { label, weight } = event {
@@ -198,7 +198,7 @@ impl Simulator {
                 WhatIf::LoseNode(id) => {
                     let at = input.nodes.binary_search(id);
                     vec![Event::LoseNode(
-                        at.map_err(|_| Rejection::Unknown(Missing::Node(*id)))? as u32,
+                        at.map_err(|_| Rejection::Unknown(Missing::Broker(*id)))? as u32,
                     )]
                 }
                 WhatIf::LoseDomain(label) if !labels.contains(&Some(label)) => {
@@ -220,7 +220,7 @@ impl Simulator {
                         .filter(|_| domain == self.spread)
                         .map(FailureDomain::Named);
                     let rack = known.map_or(next, |it| *racks.entry(it).or_insert(next));
-                    let mut node = planner::NodeInput::new(*weight, rack);
+                    let mut node = planner::BrokerInput::new(*weight, rack);
                     let broker =
                         added_broker(labels.len(), domain_labels(self.spread, label), *weight);
                     mask(
@@ -254,7 +254,7 @@ impl Simulator {
     fn failover_load(
         &self,
         problem: &Problem,
-        loads: &[planner::NodeCounts],
+        loads: &[planner::ForecastCounts],
     ) -> planner::FailoverLoad {
         let weights = problem
             .nodes

@@ -8,7 +8,7 @@ use crate::proposal::PlannerInput;
 use crate::steady::{STABLE_PERIOD, is_stable};
 use crate::targets::Targets;
 use placement_model::entity::*;
-use placement_model::{NewPlan, NodeEntry, NodeLoad, State};
+use placement_model::{BrokerCounts, BrokerEntry, NewPlan, State};
 use planner::{self, Motive};
 use std::collections::BTreeSet;
 
@@ -19,8 +19,8 @@ pub const OWNERS_WAIT_MAX: Millis = 2 * STABLE_PERIOD;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoadFingerprint {
     layout: u64,
-    loads: Vec<NodeLoad>,
-    left_out: BTreeSet<NodeId>,
+    loads: Vec<BrokerCounts>,
+    left_out: BTreeSet<BrokerId>,
     /// The number of jobs that the plan ignores.
     pub omitted: usize,
 }
@@ -31,7 +31,7 @@ pub fn stable_fingerprint(
     state: &State,
     id: ClusterId,
     figures: &Figures,
-    left_out: &BTreeSet<NodeId>,
+    left_out: &BTreeSet<BrokerId>,
     now: Millis,
 ) -> Option<LoadFingerprint> {
     let cluster = state.cluster(id)?;
@@ -55,19 +55,22 @@ pub fn stable_fingerprint(
         layout: cluster.layout,
         left_out: left_out.clone(),
         omitted: 0,
-        loads: state.node_entries(id).map(|at| at.node_load).collect(),
+        loads: state
+            .broker_entries(id)
+            .map(|at| at.broker_counts)
+            .collect(),
     })
 }
 
 /// The brokers that have just arrived or are expected back.
-pub fn unstable_brokers(state: &State, id: ClusterId, now: Millis) -> BTreeSet<NodeId> {
-    let is_unstable = |entry: &&NodeEntry| {
+pub fn unstable_brokers(state: &State, id: ClusterId, now: Millis) -> BTreeSet<BrokerId> {
+    let is_unstable = |entry: &&BrokerEntry| {
         state
             .cluster(id)
             .is_some_and(|cluster| !is_stable(entry, cluster, now))
     };
     state
-        .node_entries(id)
+        .broker_entries(id)
         .filter(is_unstable)
         .map(|entry| entry.node.id)
         .collect()

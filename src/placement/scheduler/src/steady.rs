@@ -1,6 +1,6 @@
 //! Whether one broker is steady enough for its cluster to be rebalanced.
 
-use placement_model::NodeEntry;
+use placement_model::BrokerEntry;
 use placement_model::entity::*;
 
 /// How long the brokers must be stable before a rebalance.
@@ -10,18 +10,24 @@ pub(crate) const STABLE_PERIOD: Millis = 10_000;
 const RECOVERED_PERCENT: u64 = 99;
 
 /// Whether the broker is serving steadily, or has been down so long that it is no longer expected back.
-pub(crate) fn is_stable(entry: &NodeEntry, cluster: &Cluster, now: Millis) -> bool {
-    let NodeEntry { node, node_load } = entry;
+pub(crate) fn is_stable(entry: &BrokerEntry, cluster: &Cluster, now: Millis) -> bool {
+    let BrokerEntry {
+        node,
+        broker_counts,
+    } = entry;
     let age = now.saturating_sub(node.since);
     let waited = age >= cluster.limits.replace_after;
     match node.liveness {
         Liveness::Serving => {
-            let (in_sync, replicas) = (u64::from(node_load.in_sync), u64::from(node_load.replicas));
+            let (in_sync, replicas) = (
+                u64::from(broker_counts.in_sync),
+                u64::from(broker_counts.replicas),
+            );
             let is_back = waited || in_sync * 100 >= replicas * RECOVERED_PERCENT;
             age >= STABLE_PERIOD && is_back && !node.stopping && node.maintenance.is_none()
         }
         Liveness::Registered | Liveness::Fenced => {
-            node_load.replicas == 0 || waited && node.maintenance.is_none()
+            broker_counts.replicas == 0 || waited && node.maintenance.is_none()
         }
         Liveness::Removed => true,
     }

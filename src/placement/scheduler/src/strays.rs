@@ -15,7 +15,7 @@ pub enum StrayAction {
 }
 
 /// Classifies a replica that a broker stores. `epoch` is its newest leader epoch known to the broker.
-pub fn classify_stray(state: &State, key: NodeKey, id: ShardId, epoch: u64) -> StrayAction {
+pub fn classify_stray(state: &State, key: BrokerKey, id: ShardId, epoch: u64) -> StrayAction {
     if state.was_deleted(key.cluster, id.group) {
         return StrayAction::Removed;
     }

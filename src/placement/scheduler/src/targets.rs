@@ -10,7 +10,7 @@ use crate::load::{BUSY, Figures, Ledger, PERCENT, Unknown};
 use mutants::mutant;
 use placement_model::constraints::{Candidate, Duty, Rank, TargetCheck, Usage};
 use placement_model::entity::*;
-use placement_model::{Constraint, NewPlan, NodeEntry, State};
+use placement_model::{BrokerEntry, Constraint, NewPlan, State};
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,7 @@ pub enum Obstacle {
     Constraint(Constraint),
     /// The broker shares its address with one that has a replica.
     #[error("has the same address as broker {0}, which holds the shard")]
-    SameAddress(NodeId),
+    SameAddress(BrokerId),
     /// The broker lacks room for this resource.
     #[error("has no room below the low {} watermark", .0.name())]
     NoRoom(Resource),
@@ -67,7 +67,7 @@ pub enum NoTarget {
     /// It waits for moves that use up the cluster's limits.
     Busy,
     /// What rules out each broker, or makes the replica wait for it.
-    Blocked(Vec<(NodeId, Obstacle)>),
+    Blocked(Vec<(BrokerId, Obstacle)>),
 }
 
 /// The brokers of a cluster, with what the current pass has given them so far.
@@ -79,15 +79,15 @@ pub struct Targets<'a> {
     pub ledger: Ledger<'a>,
     pub(crate) usage: Usage,
     /// Brokers that send no heartbeats, although they are not fenced yet.
-    pub down: BTreeSet<NodeId>,
+    pub down: BTreeSet<BrokerId>,
     /// Brokers that are the last choice for a leadership, because some followers do not hear them. Unlike being down,
     /// that can last, so nothing waits for it to end.
-    pub(crate) cut_off: BTreeSet<NodeId>,
+    pub(crate) cut_off: BTreeSet<BrokerId>,
     /// Brokers that are the last choice for a replica of a shard, because they have refused one.
-    pub(crate) refusals: BTreeSet<(ShardId, NodeId)>,
+    pub(crate) refusals: BTreeSet<(ShardId, BrokerId)>,
     /// Replicas that get no leadership, because their state machine is catching up.
-    pub(crate) rebuilding: BTreeSet<(ShardId, NodeId)>,
-    clashes: OnceCell<BTreeMap<NodeId, NodeId>>,
+    pub(crate) rebuilding: BTreeSet<(ShardId, BrokerId)>,
+    clashes: OnceCell<BTreeMap<BrokerId, BrokerId>>,
 }
 
 impl<'a> Targets<'a> {
@@ -124,9 +124,9 @@ impl<'a> Targets<'a> {
         &self,
         id: ShardId,
         kind: Kind,
-        from: Option<NodeId>,
+        from: Option<BrokerId>,
         check: &TargetCheck<'_>,
-        entry: &NodeEntry,
+        entry: &BrokerEntry,
     ) -> Option<Obstacle> {
         let is_down = self.down.contains(&entry.node.id);
         let constraint = check
@@ -136,7 +136,7 @@ impl<'a> Targets<'a> {
         let of_move = || match self.state.options(id.group).mode {
             GroupMode::Replicated => self.copy_obstacle(id, from, to),
             GroupMode::Assignment => {
-                let key = NodeKey {
+                let key = BrokerKey {
                     cluster: self.cluster,
                     node: to,
                 };
@@ -154,7 +154,7 @@ impl<'a> Targets<'a> {
         let of_relief = || (kind == Kind::Memory).then(|| self.ledger.relief_obstacle(to))?;
         // A suspect is better than no replica, but not better than one that runs, unless that has to go.
         let source = from.and_then(|node| {
-            self.state.node(NodeKey {
+            self.state.broker(BrokerKey {
                 cluster: self.cluster,
                 node,
             })
@@ -172,8 +172,8 @@ impl<'a> Targets<'a> {
     pub(crate) fn copy_obstacle(
         &self,
         id: ShardId,
-        from: Option<NodeId>,
-        to: NodeId,
+        from: Option<BrokerId>,
+        to: BrokerId,
     ) -> Option<Obstacle> {
         let clashes = self
             .clashes
@@ -193,14 +193,14 @@ impl<'a> Targets<'a> {
         &self,
         id: ShardId,
         kind: Kind,
-        from: Option<NodeId>,
-    ) -> Result<NodeId, NoTarget> {
+        from: Option<BrokerId>,
+    ) -> Result<BrokerId, NoTarget> {
         let check = TargetCheck::of(self.state, id, from).ok_or(NoTarget::Busy)?;
         let cluster = self.cluster;
-        let brokers = self.state.node_entries(cluster);
+        let brokers = self.state.broker_entries(cluster);
         let brokers =
             brokers.map(|entry| (&entry.node, self.obstacle(id, kind, from, &check, entry)));
-        let brokers: Vec<(&Node, Option<Obstacle>)> = brokers.collect();
+        let brokers: Vec<(&Broker, Option<Obstacle>)> = brokers.collect();
         let is_awaited = |obstacle: Obstacle| {
             obstacle.passes() || mutant!(WaitsForFullRack) && obstacle.is_lack_of_room()
         };
@@ -217,11 +217,11 @@ impl<'a> Targets<'a> {
                 matches!(it, Some(Obstacle::Unknown(_))) && !self.ledger.had_no_room(node.id, id)
             }));
         }
-        let doubt = |node: &Node| (self.refusals.contains(&(id, node.id)), node.symptom());
+        let doubt = |node: &Broker| (self.refusals.contains(&(id, node.id)), node.symptom());
         let least = open.iter().map(|(node, _)| doubt(node)).min();
         open.retain(|(node, _)| Some(doubt(node)) == least);
         let others = hosts::staying(self.state, cluster, check.shard, from);
-        let near = |node: &Node| {
+        let near = |node: &Broker| {
             let on_host = hosts::count_beside(node, others.iter().copied(), Domain::Host);
             (check.near(node), on_host)
         };
@@ -236,7 +236,7 @@ impl<'a> Targets<'a> {
         let load = self.ledger.load(id);
         let leads = check.shard.slots().len() == 1 && from.is_some();
         let added = if leads { load.leader } else { load.follower };
-        let rank = |broker: &Node| {
+        let rank = |broker: &Broker| {
             let utilization = self.ledger.utilization_with(broker.id, id, added);
             Rank::new(
                 broker,
@@ -257,7 +257,7 @@ impl<'a> Targets<'a> {
         free.ok_or(NoTarget::Busy)
     }
 
-    fn is_within_limits(&self, id: ShardId, from: Option<NodeId>, to: NodeId) -> bool {
+    fn is_within_limits(&self, id: ShardId, from: Option<BrokerId>, to: BrokerId) -> bool {
         let exceeded = self
             .usage
             .exceeded(self.state, self.cluster, from, Some(to));
@@ -265,13 +265,13 @@ impl<'a> Targets<'a> {
     }
 
     /// Whether the byte budgets allow a copy.
-    pub(crate) fn has_budget(&self, id: ShardId, to: NodeId) -> bool {
+    pub(crate) fn has_budget(&self, id: ShardId, to: BrokerId) -> bool {
         let bytes = self.ledger.size(id).unwrap_or(0);
         self.usage.has_budget(self.state, self.cluster, to, bytes)
     }
 
     /// Accounts for a replica move that is about to start.
-    pub(crate) fn book(&mut self, id: ShardId, from: Option<NodeId>, to: Option<NodeId>) {
+    pub(crate) fn book(&mut self, id: ShardId, from: Option<BrokerId>, to: Option<BrokerId>) {
         self.usage.add(self.state, self.cluster, from, to);
         if let Some(to) = to {
             self.usage.add_bytes(to, self.ledger.size(id).unwrap_or(0));
@@ -296,7 +296,7 @@ impl<'a> Targets<'a> {
 
     /// Picks the next leader or owner of a shard by load, and accounts for it. `None` if `apply` knows enough to
     /// elect one, or no broker is fully suitable.
-    pub(crate) fn leader(&mut self, id: ShardId, urgency: Urgency) -> Option<NodeId> {
+    pub(crate) fn leader(&mut self, id: ShardId, urgency: Urgency) -> Option<BrokerId> {
         let is_known = self.ledger.is_by_load() || self.ledger.has_memory();
         let is_needed = is_known || self.has_silent() || self.has_rebuilding(id);
         is_needed.then(|| self.leader_by(id, urgency, |_| Some(())))?
@@ -308,13 +308,13 @@ impl<'a> Targets<'a> {
         &mut self,
         id: ShardId,
         urgency: Urgency,
-        penalty: impl Fn(NodeId) -> Option<P>,
-    ) -> Option<NodeId> {
+        penalty: impl Fn(BrokerId) -> Option<P>,
+    ) -> Option<BrokerId> {
         let (state, cluster) = (self.state, self.cluster);
         let shard = state.shard(id)?;
         let options = state.options(id.group);
-        let nodes: Vec<NodeId> = match options.mode {
-            GroupMode::Assignment => state.nodes(cluster).map(|node| node.id).collect(),
+        let nodes: Vec<BrokerId> = match options.mode {
+            GroupMode::Assignment => state.brokers(cluster).map(|node| node.id).collect(),
             GroupMode::Replicated => shard
                 .isr()
                 .filter(|it| shard.removing().all(|node| node != *it))
@@ -323,7 +323,7 @@ impl<'a> Targets<'a> {
         let added = self.ledger.leadership(id);
         let candidates = nodes.into_iter().filter_map(|node| {
             let broker = state
-                .node(NodeKey { cluster, node })
+                .broker(BrokerKey { cluster, node })
                 .filter(|_| !self.down.contains(&node) && !self.rebuilding.contains(&(id, node)))?;
             let tally = self.ledger.tally(node);
             let mut candidate = state
@@ -348,7 +348,7 @@ impl<'a> Targets<'a> {
     }
 
     /// What `apply` does not check about a move of a plan.
-    pub(crate) fn move_obstacle(&self, step: Move) -> Option<(NodeId, Obstacle)> {
+    pub(crate) fn move_obstacle(&self, step: Move) -> Option<(BrokerId, Obstacle)> {
         match step {
             Move::Replica { shard, from, to } => {
                 Some((to, self.copy_obstacle(shard, Some(from), to)?))
@@ -367,7 +367,7 @@ impl<'a> Targets<'a> {
 
     /// Drops the moves of a plan that have an [obstacle](Targets::move_obstacle), and the later moves of their shards.
     /// Returns the obstacles. If the plan `may_wait`, those that pass do not count.
-    pub fn restrict(mut self, plan: &mut NewPlan, may_wait: bool) -> Vec<(NodeId, Obstacle)> {
+    pub fn restrict(mut self, plan: &mut NewPlan, may_wait: bool) -> Vec<(BrokerId, Obstacle)> {
         let (mut dropped, mut obstacles) = (BTreeSet::new(), Vec::new());
         plan.moves.retain(|step| {
             if dropped.contains(&step.shard()) {
@@ -375,7 +375,7 @@ impl<'a> Targets<'a> {
             }
             let obstacle = self.move_obstacle(*step).filter(|(node, obstacle)| {
                 // `apply` has a better message for a broker that is unknown or down.
-                let target = self.state.node(NodeKey {
+                let target = self.state.broker(BrokerKey {
                     cluster: self.cluster,
                     node: *node,
                 });
@@ -401,9 +401,10 @@ impl<'a> Targets<'a> {
 
 /// Whether any broker can receive one more replica.
 pub(crate) fn has_capacity(usage: &Usage, state: &State, cluster: ClusterId) -> bool {
-    state.node_entries(cluster).any(|entry| {
+    state.broker_entries(cluster).any(|entry| {
         let to = Some(entry.node.id);
-        let candidate = Candidate::without_rules(&entry.node).holding(entry.node_load.replicas, 0);
+        let candidate =
+            Candidate::without_rules(&entry.node).holding(entry.broker_counts.replicas, 0);
         candidate.if_need_be().passes(Duty::Replica)
             && usage.exceeded(state, cluster, None, to).is_none()
     })

@@ -2,7 +2,7 @@
 //! the verdict.
 
 use placement_model::Session;
-use placement_model::entity::{Millis, NodeEpoch, NodeKey};
+use placement_model::entity::{BrokerEpoch, BrokerKey, Millis};
 use std::collections::BTreeMap;
 
 /// The evidence of each detector about one broker.
@@ -11,7 +11,7 @@ pub struct Signs {
     /// Whether the broker is serving, and so may be a member of an ISR.
     pub may_follow: bool,
     /// The registration whose lease has expired.
-    pub expired: Option<NodeEpoch>,
+    pub expired: Option<BrokerEpoch>,
     /// Whether the broker has sent no heartbeat for half a lease.
     pub is_late: bool,
     /// The time since the last heartbeat, if the broker is late or has sent none in this term.
@@ -39,7 +39,7 @@ pub enum Loss {
     /// The broker has crashed, although its lease has yet to expire.
     Crashed,
     /// The lease of this registration has expired, so the broker is to be fenced.
-    Expired(NodeEpoch),
+    Expired(BrokerEpoch),
 }
 
 /// What the center may give to a broker.
@@ -100,10 +100,10 @@ impl Verdict {
 
 /// The verdicts on the brokers about which a detector has found something.
 #[derive(Clone, Debug, Default)]
-pub struct Verdicts(BTreeMap<NodeKey, Verdict>);
+pub struct Verdicts(BTreeMap<BrokerKey, Verdict>);
 
-impl FromIterator<(NodeKey, Signs)> for Verdicts {
-    fn from_iter<I: IntoIterator<Item = (NodeKey, Signs)>>(signs: I) -> Verdicts {
+impl FromIterator<(BrokerKey, Signs)> for Verdicts {
+    fn from_iter<I: IntoIterator<Item = (BrokerKey, Signs)>>(signs: I) -> Verdicts {
         let verdicts = signs.into_iter().map(|(key, signs)| (key, signs.verdict()));
         Verdicts(verdicts.collect())
     }
@@ -111,17 +111,17 @@ impl FromIterator<(NodeKey, Signs)> for Verdicts {
 
 impl Verdicts {
     /// The verdict on any broker.
-    pub fn of(&self, key: NodeKey) -> Verdict {
+    pub fn of(&self, key: BrokerKey) -> Verdict {
         self.0.get(&key).copied().unwrap_or_default()
     }
 
     /// Whether a broker is silent, and so is given nothing.
-    pub fn is_silent(&self, key: NodeKey) -> bool {
+    pub fn is_silent(&self, key: BrokerKey) -> bool {
         self.of(key).trust == Trust::Silent
     }
 
     /// The verdicts in the order of the brokers.
-    pub fn iter(&self) -> impl Iterator<Item = (NodeKey, Verdict)> + Clone {
+    pub fn iter(&self) -> impl Iterator<Item = (BrokerKey, Verdict)> + Clone {
         self.0.iter().map(|(key, verdict)| (*key, *verdict))
     }
 

@@ -5,7 +5,7 @@ use crate::model::{CLUSTER, Change};
 use crate::ops::OpResult;
 use crate::workload::Request;
 use placement_model::Session;
-use placement_model::entity::{Caps, Labels, Liveness, NodeKey};
+use placement_model::entity::{BrokerKey, Caps, Labels, Liveness};
 use registry::entity::*;
 use registry::{ClaimRequest, Command, Registration};
 use state_machine::machine::Reply;
@@ -189,16 +189,16 @@ impl Peer {
 
     /// Takes the next step in a broker's life: register, serve, get fenced.
     fn broker_step(&mut self) -> Request {
-        let node = NodeKey {
+        let node = BrokerKey {
             cluster: CLUSTER,
-            node: NodeId(self.number),
+            node: BrokerId(self.number),
         };
         let command = match self.broker {
             None if self.rng.chance(300) => placement_model::Command::CreateCluster {
                 name: "one".to_owned(),
                 kind: "test".to_owned(),
             },
-            None => placement_model::Command::RegisterNode(placement_model::Registration {
+            None => placement_model::Command::RegisterBroker(placement_model::Registration {
                 node,
                 incarnation: u128::from(self.rng.bits()),
                 alias: String::new(),
@@ -210,11 +210,11 @@ impl Peer {
                 run: Default::default(),
                 ..placement_model::Registration::default()
             }),
-            Some((session, false)) => placement_model::Command::ServeNode(session),
+            Some((session, false)) => placement_model::Command::ServeBroker(session),
             Some((session, true)) => {
                 self.broker = None;
                 self.earlier = Some(session);
-                placement_model::Command::FenceNode(session)
+                placement_model::Command::FenceBroker(session)
             }
         };
         Request::Write(Change::Placement(command))
@@ -235,7 +235,7 @@ impl Peer {
             (Request::Write(Change::Placement(command)), Reply::PlacementReply(placed)) => {
                 match (command, &placed.reply) {
                     (
-                        placement_model::Command::RegisterNode(registration),
+                        placement_model::Command::RegisterBroker(registration),
                         placement_model::Reply::Registered { epoch, liveness },
                     ) => {
                         let session = Session {
@@ -245,12 +245,12 @@ impl Peer {
                         self.broker = Some((session, *liveness == Liveness::Serving));
                     }
                     (
-                        placement_model::Command::ServeNode(session),
+                        placement_model::Command::ServeBroker(session),
                         placement_model::Reply::Refused(_),
                     ) => {
                         self.broker.take_if(|known| known.0 == *session);
                     }
-                    (placement_model::Command::ServeNode(session), _) => {
+                    (placement_model::Command::ServeBroker(session), _) => {
                         self.broker = Some((*session, true));
                     }
                     _ => {}

@@ -11,7 +11,7 @@ use frontend::raft::peers::BROKERS;
 use frontend::raft::reply::typed;
 use frontend::raft::write::{is_between_leaders, permitted};
 use frontend::raft::{Deadline, Raft, last_known, not_applied};
-use placement_model::entity::{ClusterId, Node, NodeEpoch, NodeId, ShardId};
+use placement_model::entity::{Broker, BrokerEpoch, BrokerId, ClusterId, ShardId};
 use placement_model::unlogged::edit::PartialUpdate;
 use placement_model::unlogged::health::Readiness;
 use placement_model::unlogged::liveness::{Heartbeat, HeartbeatAck, LastHeartbeat};
@@ -56,7 +56,7 @@ impl Leader<'_> {
     /// Renews a broker's lease.
     ///
     /// # Errors
-    /// [`Rejection::StaleNodeEpoch`] or [`ServiceError::NotFound`] if the session has ended; else as for reads.
+    /// [`Rejection::StaleBrokerEpoch`] or [`ServiceError::NotFound`] if the session has ended; else as for reads.
     pub(crate) async fn renew_lease(self, heartbeat: Heartbeat) -> Result<HeartbeatAck> {
         let acks = self.ask(calls::heartbeats(vec![heartbeat])).await?;
         let unanswered = || ServiceError::internal("the leader acknowledged no heartbeat");
@@ -64,8 +64,8 @@ impl Leader<'_> {
             let (key, placement) = (heartbeat.session.node, &self.raft.published.placement);
             let node = key.node;
             // The local state may lag the leader's; it only selects the error.
-            match placement.read(|state| Some(state.node(key)?.epoch)) {
-                Some(current) => Rejection::StaleNodeEpoch { node, current }.into(),
+            match placement.read(|state| Some(state.broker(key)?.epoch)) {
+                Some(current) => Rejection::StaleBrokerEpoch { node, current }.into(),
                 None => ServiceError::NotFound(format!("node {node} is not registered")),
             }
         })
@@ -171,10 +171,10 @@ impl Leader<'_> {
 }
 
 /// The last heartbeats of a cluster's brokers.
-pub(crate) struct Contacts(BTreeMap<(NodeId, NodeEpoch), LastHeartbeat>);
+pub(crate) struct Contacts(BTreeMap<(BrokerId, BrokerEpoch), LastHeartbeat>);
 
 impl Contacts {
-    pub(crate) fn of(&self, broker: &Node) -> Option<&LastHeartbeat> {
+    pub(crate) fn of(&self, broker: &Broker) -> Option<&LastHeartbeat> {
         self.0.get(&(broker.id, broker.epoch))
     }
 }

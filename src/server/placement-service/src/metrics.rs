@@ -10,15 +10,15 @@ use crate::unresponsive::UnresponsiveBrokers;
 use controller::Host;
 use frontend::metrics::count;
 use frontend::metrics::text::{Kind, Page};
-use placement_model::entity::{Cluster, NodeState, Symptom};
+use placement_model::entity::{BrokerLifecycle, Cluster, Symptom};
 use state_machine::placement::{PlacementReader, Scan};
 
-const STATES: [(NodeState, &str); 5] = [
-    (NodeState::Registered, "registered"),
-    (NodeState::Serving, "serving"),
-    (NodeState::Draining, "draining"),
-    (NodeState::Fenced, "fenced"),
-    (NodeState::Removed, "removed"),
+const STATES: [(BrokerLifecycle, &str); 5] = [
+    (BrokerLifecycle::Registered, "registered"),
+    (BrokerLifecycle::Serving, "serving"),
+    (BrokerLifecycle::Draining, "draining"),
+    (BrokerLifecycle::Fenced, "fenced"),
+    (BrokerLifecycle::Removed, "removed"),
 ];
 
 const SYMPTOMS: [(Symptom, &str); 6] = [
@@ -40,7 +40,7 @@ pub fn brokers(
 ) {
     let clusters = placement.read(|state| {
         let clusters = state.clusters().map(|cluster| {
-            let nodes: Vec<_> = state.nodes(cluster.id).map(|node| node.state()).collect();
+            let nodes: Vec<_> = state.brokers(cluster.id).map(|node| node.state()).collect();
             let counts = STATES
                 .map(|(state, name)| (name, nodes.iter().filter(|found| **found == state).count()));
             (cluster.clone(), counts)

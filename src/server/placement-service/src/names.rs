@@ -4,7 +4,7 @@ use crate::Result;
 use frontend::error::ServiceError;
 use frontend::raft::Caller;
 use frontend::server::cluster_name::check_cluster;
-use placement_model::entity::{Cluster, ClusterId, Group, NodeEpoch, NodeId, Shard, ShardId};
+use placement_model::entity::{BrokerEpoch, BrokerId, Cluster, ClusterId, Group, Shard, ShardId};
 use placement_model::{ConsumerGroup, State};
 use std::fmt;
 
@@ -82,8 +82,8 @@ impl fmt::Display for ClusterName {
 /// A broker's registration.
 pub struct SessionName {
     pub cluster: ClusterName,
-    pub broker: NodeId,
-    pub epoch: NodeEpoch,
+    pub broker: BrokerId,
+    pub epoch: BrokerEpoch,
 }
 
 pub struct ShardName {
@@ -172,13 +172,13 @@ pub(crate) fn is_in_cluster(state: &State, shard: ShardId, cluster: ClusterId) -
 }
 
 /// Validates a broker id.
-pub fn broker_id(broker: u32) -> Result<NodeId> {
+pub fn broker_id(broker: u32) -> Result<BrokerId> {
     any_broker(broker).ok_or(ServiceError::Invalid("node ids start at 1"))
 }
 
 /// Converts an optional broker id; 0 is `None`.
-pub fn any_broker(broker: u32) -> Option<NodeId> {
-    (broker != 0).then_some(NodeId(broker))
+pub fn any_broker(broker: u32) -> Option<BrokerId> {
+    (broker != 0).then_some(BrokerId(broker))
 }
 
 /// A cluster's full name: `kind:name`.

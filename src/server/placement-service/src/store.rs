@@ -30,7 +30,7 @@ replies! { Reply, Placement:
     GroupId { Reply::Group(id) => id }
     OperatorId { Reply::Operator(id) => id }
     PlanId { Reply::Plan(id) => id }
-    (NodeEpoch, Liveness) { Reply::Registered { epoch, liveness } => (epoch, liveness) }
+    (BrokerEpoch, Liveness) { Reply::Registered { epoch, liveness } => (epoch, liveness) }
     Dependents { Reply::Shutdown { leaders, in_sync } => Dependents { leaders, in_sync } }
     u64 { Reply::Shard { shard_epoch, .. } => shard_epoch }
 }
@@ -92,7 +92,7 @@ impl<'a> Store<'a> {
             self.local().note_unknown_broker();
         }
         let session = Session {
-            node: NodeKey {
+            node: BrokerKey {
                 cluster: cluster?,
                 node: name.broker,
             },

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use controller::Host;
 use placement_model::State;
-use placement_model::entity::{ClusterId, Liveness, Node, NodeEpoch, NodeId, NodeKey};
+use placement_model::entity::{Broker, BrokerEpoch, BrokerId, BrokerKey, ClusterId, Liveness};
 use placement_model::unlogged::liveness::ExpiredLease;
 use placement_model::unlogged::settings::Freeze;
-use scheduler::DownNodes;
+use scheduler::DownBrokers;
 
 use crate::controller::Controller;
 
@@ -16,12 +16,12 @@ use crate::controller::Controller;
 #[derive(Debug)]
 pub struct UnresponsiveBrokers {
     cluster: ClusterId,
-    unresponsive: BTreeSet<(NodeId, NodeEpoch)>,
+    unresponsive: BTreeSet<(BrokerId, BrokerEpoch)>,
     freeze: Freeze,
     /// See [`scheduler::frozen_brokers`].
-    frozen: Vec<NodeId>,
+    frozen: Vec<BrokerId>,
     /// The brokers that are stopping only because a new process is to replace their crashed one.
-    replaced: Vec<NodeId>,
+    replaced: Vec<BrokerId>,
 }
 
 impl UnresponsiveBrokers {
@@ -39,11 +39,11 @@ impl UnresponsiveBrokers {
             .read(|state| scheduler::frozen_brokers(freeze, state, cluster, host.log_time_ms()));
         let replaced = host.read(|state| {
             let stopping = state
-                .nodes(cluster)
+                .brokers(cluster)
                 .filter(|broker| broker.stopping)
                 .map(|broker| broker.id);
             stopping
-                .filter(|&node| state.is_being_replaced(NodeKey { cluster, node }))
+                .filter(|&node| state.is_being_replaced(BrokerKey { cluster, node }))
                 .collect()
         });
         UnresponsiveBrokers {
@@ -56,23 +56,23 @@ impl UnresponsiveBrokers {
     }
 
     /// Whether a broker is unresponsive, and not fenced yet.
-    pub fn contains(&self, broker: &Node) -> bool {
+    pub fn contains(&self, broker: &Broker) -> bool {
         broker.liveness == Liveness::Serving
             && self.unresponsive.contains(&(broker.id, broker.epoch))
     }
 
     /// Whether a broker that is marked as stopping has crashed, and so has not stopped in order.
-    pub fn is_replaced(&self, broker: &Node) -> bool {
+    pub fn is_replaced(&self, broker: &Broker) -> bool {
         self.replaced.contains(&broker.id)
     }
 
     /// Whether the broker is down, and `fence_percent` delays the replacement of its replicas.
-    pub fn is_frozen(&self, broker: &Node) -> bool {
+    pub fn is_frozen(&self, broker: &Broker) -> bool {
         self.frozen.binary_search(&broker.id).is_ok()
     }
 
-    pub fn down(&self, state: &State) -> DownNodes {
-        DownNodes::of(state, self.cluster, |broker| self.contains(broker)).frozen_by(
+    pub fn down(&self, state: &State) -> DownBrokers {
+        DownBrokers::of(state, self.cluster, |broker| self.contains(broker)).frozen_by(
             self.freeze,
             state,
             self.cluster,

@@ -3,7 +3,9 @@
 use crate::Open;
 use crate::fields::{known_fields, object, present};
 use crate::health::IntentView;
-use placement_model::entity::{Caps, Labels, Millis, NodeEpoch, NodeId, NodeState, Symptom};
+use placement_model::entity::{
+    BrokerEpoch, BrokerId, BrokerLifecycle, Caps, Labels, Millis, Symptom,
+};
 use placement_model::unlogged::liveness::Load;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -16,11 +18,11 @@ pub const WEIGHT: u32 = 100;
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = Node)]
 pub struct BrokerView {
-    pub id: NodeId,
+    pub id: BrokerId,
     pub alias: String,
     /// In the replicated state; `status` also considers the lease.
-    #[schema(value_type = NodeState)]
-    pub state: Open<NodeState>,
+    #[schema(value_type = BrokerLifecycle)]
+    pub state: Open<BrokerLifecycle>,
     #[schema(value_type = BrokerStatus, required)]
     pub status: Option<Open<BrokerStatus>>,
     /// It is down, and `fence_percent` delays the replacement of its replicas.
@@ -76,7 +78,7 @@ pub struct BrokerView {
     /// Number of in-sync replicas.
     pub in_sync: u32,
     /// Epoch of its registration.
-    pub epoch: NodeEpoch,
+    pub epoch: BrokerEpoch,
     /// Milliseconds since its last heartbeat.
     pub last_contact_ms: Option<u64>,
     pub load: Option<Load>,

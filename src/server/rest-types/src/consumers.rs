@@ -1,6 +1,6 @@
 //! Consumer groups.
 
-use placement_model::entity::{GroupId, NodeId};
+use placement_model::entity::{BrokerId, GroupId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -50,7 +50,7 @@ impl ConsumerGroupView {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = Consumer)]
 pub struct ConsumerView {
-    pub id: NodeId,
+    pub id: BrokerId,
     /// Usually its host and its process id.
     pub alias: String,
     /// The number of shards that are assigned to it.
@@ -102,7 +102,7 @@ impl LagWarning {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Eviction {
-    pub member: NodeId,
+    pub member: BrokerId,
 }
 
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -114,9 +114,9 @@ pub struct ConsumedShardView {
     #[schema(value_type = Option<placement_model::Reading>)]
     pub state: Option<crate::Open<placement_model::Reading>>,
     /// The member that holds it.
-    pub member: Option<NodeId>,
+    pub member: Option<BrokerId>,
     /// The member that gets it once the holder has stopped.
-    pub next_member: Option<NodeId>,
+    pub next_member: Option<BrokerId>,
     /// Of the next record to read; null if nothing is committed.
     pub offset: Option<u64>,
     /// The offset of its first record; absent unless its leader reports that.

@@ -1,7 +1,7 @@
 //! The health of a cluster, and its long-running work.
 
 use crate::Open;
-use placement_model::entity::{Domain, NodeId};
+use placement_model::entity::{BrokerId, Domain};
 use placement_model::unlogged::intents::{Intent, IntentKind, IntentState};
 use planner::FailoverLoad;
 use serde::{Deserialize, Serialize};
@@ -44,13 +44,13 @@ pub struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub starting: Option<usize>,
     /// The ids of the brokers without a valid lease.
-    pub nodes_not_serving: Vec<NodeId>,
+    pub nodes_not_serving: Vec<BrokerId>,
     /// Among them, those that shut down on purpose.
-    #[schema(value_type = Vec<NodeId>, required)]
-    pub nodes_stopped: Option<Vec<NodeId>>,
+    #[schema(value_type = Vec<BrokerId>, required)]
+    pub nodes_stopped: Option<Vec<BrokerId>>,
     /// Among them, those whose repair `fence_percent` delays.
-    #[schema(value_type = Vec<NodeId>, required)]
-    pub nodes_frozen: Option<Vec<NodeId>>,
+    #[schema(value_type = Vec<BrokerId>, required)]
+    pub nodes_frozen: Option<Vec<BrokerId>>,
     /// Work that is progressing or blocked.
     #[serde(default)]
     #[schema(required)]
@@ -79,7 +79,7 @@ pub struct DomainLoss {
 #[schema(as = Strain)]
 pub struct WorstLoss {
     /// The broker whose loss is worst.
-    pub node: Option<NodeId>,
+    pub node: Option<BrokerId>,
     /// Most shards that one remaining broker would lead.
     pub most_leaders: u32,
     /// That load in thousandths of the fair share.
@@ -93,7 +93,7 @@ pub struct WorstLoss {
 
 impl WorstLoss {
     /// `nodes` maps the planner's indexes to broker ids.
-    pub fn of(strain: &FailoverLoad, nodes: &[NodeId]) -> WorstLoss {
+    pub fn of(strain: &FailoverLoad, nodes: &[BrokerId]) -> WorstLoss {
         WorstLoss {
             node: nodes.get(strain.lost as usize).copied(),
             most_leaders: strain.leaders,
@@ -146,7 +146,7 @@ pub struct IntentView {
     /// The id of the broker, group, plan, operator or restart, by kind.
     pub id: u64,
     /// The broker concerned; for a rolling restart, the one that is restarting.
-    pub node: Option<NodeId>,
+    pub node: Option<BrokerId>,
     /// Names the work, such as `drain broker 3`.
     pub title: String,
     /// Its progress.

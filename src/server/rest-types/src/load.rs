@@ -1,7 +1,9 @@
 //! Measured and predicted load.
 
 use crate::Open;
-use placement_model::entity::{LoadSettings, NodeEffect, NodeId, Resource, Resources, Watermark};
+use placement_model::entity::{
+    BrokerEffect, BrokerId, LoadSettings, Resource, Resources, Watermark,
+};
 use placement_model::unlogged::load::Freshness;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -31,7 +33,7 @@ pub struct LoadView {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = NodeUsage)]
 pub struct UsageView {
-    pub node: NodeId,
+    pub node: BrokerId,
     pub rack: String,
     #[schema(value_type = Freshness)]
     pub reports: Open<Freshness>,
@@ -48,7 +50,7 @@ pub struct UsageView {
 pub struct HotShardView {
     /// Shard name: `group/number`.
     pub shard: String,
-    pub leader: NodeId,
+    pub leader: BrokerId,
     /// Its load on the leader.
     pub load: Resources,
     /// The resource of the leader that it uses most.
@@ -72,7 +74,7 @@ pub struct EffectView {
     pub lower_bound_permille: u64,
     /// Total size of the replicas that are copied.
     pub bytes_moved: u64,
-    pub nodes: Vec<NodeEffect>,
+    pub nodes: Vec<BrokerEffect>,
     /// Up to 20 shards that exceed the capacity of every broker that may hold them.
     pub too_hot: Vec<String>,
 }

@@ -1,6 +1,6 @@
 //! The brokers that serve a key.
 
-use placement_model::entity::NodeId;
+use placement_model::entity::BrokerId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -23,7 +23,7 @@ pub struct Leader {
     /// The shard's number in its group.
     pub number: u32,
     /// The broker that may serve the shard now.
-    pub leader: Option<NodeId>,
+    pub leader: Option<BrokerId>,
     /// Where clients reach it, as `host:port`.
     pub address: Option<String>,
     /// Increases with each change of leader.
@@ -32,7 +32,7 @@ pub struct Leader {
 
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct ReplicaAddress {
-    pub node: NodeId,
+    pub node: BrokerId,
     pub address: Option<String>,
     /// It is in the ISR, and its broker serves.
     pub in_sync: bool,
@@ -78,7 +78,7 @@ pub struct KeyOwners {
 
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct KeyOwner {
-    pub node: NodeId,
+    pub node: BrokerId,
     pub alias: String,
     /// The broker's addresses.
     pub addresses: Vec<String>,

@@ -2,7 +2,7 @@
 
 use crate::Open;
 use crate::load::EffectView;
-use placement_model::entity::{Kind, Millis, NodeId, OperatorId, PlanId, PlanState, Step};
+use placement_model::entity::{BrokerId, Kind, Millis, OperatorId, PlanId, PlanState, Step};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -47,8 +47,8 @@ pub struct PlanSummary {
 pub struct MoveView {
     /// Shard name: `group/number`.
     pub shard: String,
-    pub from: Option<NodeId>,
-    pub to: NodeId,
+    pub from: Option<BrokerId>,
+    pub to: BrokerId,
     /// The size of the replica that is copied, in a plan that balances load.
     pub bytes: Option<u64>,
 }
@@ -77,9 +77,9 @@ pub struct OperatorView {
     #[schema(value_type = Kind)]
     pub kind: Open<Kind>,
     /// Source broker.
-    pub from: Option<NodeId>,
+    pub from: Option<BrokerId>,
     /// Target broker.
-    pub to: Option<NodeId>,
+    pub to: Option<BrokerId>,
     /// `running`, `done`, `cancelled`, `expired` or `obsolete`.
     pub state: String,
     /// Why it ended.
@@ -103,9 +103,9 @@ pub struct Cancellation {
 #[serde(deny_unknown_fields)]
 pub struct MoveRequest {
     /// Source broker.
-    pub from: NodeId,
+    pub from: BrokerId,
     /// Target broker.
-    pub to: NodeId,
+    pub to: BrokerId,
     /// Precondition: the current shard epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expected_shard_epoch: Option<u64>,

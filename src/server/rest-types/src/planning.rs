@@ -3,7 +3,7 @@
 use crate::brokers::WEIGHT;
 use crate::health::WorstLoss;
 use crate::load::EffectView;
-use placement_model::entity::{Domain, NodeId, PlanId};
+use placement_model::entity::{BrokerId, Domain, PlanId};
 use placement_model::unlogged::what_if::WhatIf;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -51,7 +51,7 @@ pub struct SimulationRequest {
 #[schema(as = WhatIfEvent)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Event {
-    LoseNode(NodeId),
+    LoseNode(BrokerId),
     LoseDomain(String),
     AddNode(AddedBroker),
 }
@@ -98,7 +98,7 @@ pub struct SimulationResult {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = Share)]
 pub struct BrokerLoad {
-    pub node: Option<NodeId>,
+    pub node: Option<BrokerId>,
     pub replicas: u32,
     pub leaders: u32,
 }

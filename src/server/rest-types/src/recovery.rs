@@ -1,6 +1,6 @@
 //! Unclean leader elections, for one shard or many.
 
-use placement_model::entity::NodeId;
+use placement_model::entity::BrokerId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -25,7 +25,7 @@ pub struct RecoveryRequest {
 #[schema(as = CopyLog)]
 #[serde(deny_unknown_fields)]
 pub struct CandidateLog {
-    pub node: NodeId,
+    pub node: BrokerId,
     pub last_epoch: Option<u64>,
     pub end: Option<u64>,
 }
@@ -45,21 +45,21 @@ pub struct Preview {
     pub shard: String,
     pub shard_epoch: u64,
     /// The broker that would become leader; if null, see `obstacle`.
-    pub chosen: Option<NodeId>,
+    pub chosen: Option<BrokerId>,
     /// All replicas reported the same log end, so no choice among them loses records.
     pub replicas_agree: bool,
     /// The logs that brokers have reported.
     pub logs: Vec<ReplicaLog>,
     /// Brokers of the last known ISR that have not reported, and after a restore all that are down if the logs are
     /// empty. They may have more records than the chosen one.
-    pub missing: Vec<NodeId>,
+    pub missing: Vec<BrokerId>,
     /// Why the shard cannot be recovered now.
     pub obstacle: Option<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct ReplicaLog {
-    pub node: NodeId,
+    pub node: BrokerId,
     /// Leader epoch of the last record.
     pub last_epoch: u64,
     /// Offset after the last record.

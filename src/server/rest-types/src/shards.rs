@@ -1,7 +1,7 @@
 //! Shards, and the explanation of their placement.
 
 use crate::Open;
-use placement_model::entity::{InSync, NodeId, OperatorId, Resources, Role, ShardId};
+use placement_model::entity::{BrokerId, InSync, OperatorId, Resources, Role, ShardId};
 use placement_model::unlogged::health::ShardState;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -11,20 +11,20 @@ use utoipa::ToSchema;
 pub struct ShardView {
     /// Shard name: `group/number`.
     pub shard: String,
-    pub leader: Option<NodeId>,
+    pub leader: Option<BrokerId>,
     /// Where clients reach the leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
     /// The preferred leader.
-    pub preferred: NodeId,
+    pub preferred: BrokerId,
     /// Brokers with a replica.
-    pub replicas: Vec<NodeId>,
+    pub replicas: Vec<BrokerId>,
     /// Brokers that are building a new replica.
-    pub learners: Vec<NodeId>,
+    pub learners: Vec<BrokerId>,
     /// In-sync replicas.
-    pub isr: Vec<NodeId>,
+    pub isr: Vec<BrokerId>,
     /// Eligible leader replicas, which may be elected when no in-sync replica is available.
-    pub elr: Vec<NodeId>,
+    pub elr: Vec<BrokerId>,
     /// Increases with each change of leader.
     pub leader_epoch: u64,
     /// Increases with each change.
@@ -78,7 +78,7 @@ pub struct Shards {
 #[serde(default, deny_unknown_fields)]
 pub struct Transfer {
     /// The new leader; by default the preferred leader.
-    pub to: Option<NodeId>,
+    pub to: Option<BrokerId>,
     /// Precondition: the current shard epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expected_shard_epoch: Option<u64>,
@@ -88,10 +88,10 @@ pub struct Transfer {
 #[schema(as = TransferredShard)]
 pub struct Transferred {
     /// The leader now. It is null, or another broker, if the new leader has failed meanwhile or still waits.
-    pub leader: Option<NodeId>,
+    pub leader: Option<BrokerId>,
     /// The previous leader, if the new one still waits for it to stop.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub waits_for: Option<NodeId>,
+    pub waits_for: Option<BrokerId>,
     pub leader_epoch: u64,
     pub shard_epoch: u64,
     pub revision: u64,
@@ -142,7 +142,7 @@ pub struct ShardLoadView {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = Reason)]
 pub struct ReasonView {
-    pub node: NodeId,
+    pub node: BrokerId,
     #[schema(value_type = Option<Role>)]
     pub role: Option<Open<Role>>,
     #[schema(value_type = Option<InSync>)]

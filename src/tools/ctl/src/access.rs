@@ -1,6 +1,6 @@
 //! `placement-ctl access`: shows, enables and disables authentication, and warns before it locks anyone out.
 
-use placement_model::entity::NodeState;
+use placement_model::entity::BrokerLifecycle;
 use rest_types::auth::{Access, AccessView, ClusterAccessChange, UserView, Users};
 use rest_types::brokers::{BrokerView, Brokers};
 use rest_types::clusters::{ClusterView, Clusters};
@@ -217,7 +217,7 @@ fn brokers_at_risk(client: &Client) -> Result<Vec<Vec<String>>, Error> {
 
 /// Why a broker may be locked out; `None` if it is not running or its user may send heartbeats.
 fn risk(cluster: &ClusterView, broker: &BrokerView, users: &[UserView]) -> Option<String> {
-    if broker.state == NodeState::Fenced || broker.state == NodeState::Removed {
+    if broker.state == BrokerLifecycle::Fenced || broker.state == BrokerLifecycle::Removed {
         return None;
     }
     let Some(login) = &broker.user else {

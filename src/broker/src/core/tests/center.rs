@@ -25,7 +25,7 @@ pub(super) struct Member {
     pub(super) state: State,
     pub(super) now_ms: u64,
     /// The brokers whose new process has been refused since the last pass.
-    pub(super) restarted: Mutex<BTreeSet<NodeKey>>,
+    pub(super) restarted: Mutex<BTreeSet<BrokerKey>>,
 }
 
 impl Host for Member {
@@ -41,17 +41,17 @@ impl Host for Member {
         self.now_ms
     }
 
-    fn take_restarted(&self) -> BTreeSet<NodeKey> {
+    fn take_restarted(&self) -> BTreeSet<BrokerKey> {
         std::mem::take(&mut self.restarted.lock())
     }
 }
 
 pub(super) struct Center(pub(super) Controller<Member>);
 
-pub(super) fn node_key(node: u32) -> NodeKey {
-    NodeKey {
+pub(super) fn node_key(node: u32) -> BrokerKey {
+    BrokerKey {
         cluster: CLUSTER,
-        node: NodeId(node),
+        node: BrokerId(node),
     }
 }
 
@@ -105,7 +105,7 @@ impl Center {
         for command in pass.commands.drain(..) {
             self.apply(match command {
                 Command::RequestShutdown(old) if mutant!(FencesRestarted) => {
-                    Command::FenceNode(old)
+                    Command::FenceBroker(old)
                 }
                 command => command,
             });
@@ -119,7 +119,7 @@ impl Center {
         is_intact: bool,
         labels: Labels,
     ) -> Option<IsrMember> {
-        let last = self.state().node(node_key(node));
+        let last = self.state().broker(node_key(node));
         let registration = Registration {
             node: node_key(node),
             incarnation: last.map_or(1, |last| last.incarnation + 1),
@@ -130,7 +130,7 @@ impl Center {
             clean_shutdown_of: last.filter(|_| is_intact).map(|last| last.epoch),
             ..Registration::default()
         };
-        match self.apply(Command::RegisterNode(registration)) {
+        match self.apply(Command::RegisterBroker(registration)) {
             Reply::Registered { epoch, .. } => Some(IsrMember { node, epoch }),
             _ => None,
         }
@@ -237,14 +237,14 @@ impl Center {
                 shard_epoch,
                 isr: isr
                     .iter()
-                    .map(|member| (NodeId(member.node), member.epoch))
+                    .map(|member| (BrokerId(member.node), member.epoch))
                     .collect(),
             }),
             Subject::CaughtUp(learner) => Command::ReportReplica(ReplicaReport {
                 leader,
                 shard,
                 leader_epoch,
-                replica: NodeId(learner.node),
+                replica: BrokerId(learner.node),
                 replica_epoch: learner.epoch,
             }),
             &Subject::Sealed(end) => Command::Seal(placement_model::SealReport {
@@ -272,7 +272,7 @@ impl Center {
         let state = self.state();
         let mut layout = Layout::default();
         layout.revision = state.revision();
-        for node in state.nodes(CLUSTER) {
+        for node in state.brokers(CLUSTER) {
             let shown = if node.liveness == Liveness::Serving {
                 view::NodeState::Serving
             } else {
@@ -296,7 +296,7 @@ impl Center {
         for node in [0, own] {
             let config = state.config(ConfigScope {
                 cluster: CLUSTER,
-                node: (node > 0).then_some(NodeId(node)),
+                node: (node > 0).then_some(BrokerId(node)),
             });
             layout.configs.extend(config.map(|config| {
                 (
@@ -328,9 +328,10 @@ impl Center {
         }
         for (number, shard) in state
             .numbered(GROUP)
-            .filter(|(_, shard)| shard.slot(NodeId(own)).is_some())
+            .filter(|(_, shard)| shard.slot(BrokerId(own)).is_some())
         {
-            let ids = |nodes: &mut dyn Iterator<Item = NodeId>| nodes.map(|node| node.0).collect();
+            let ids =
+                |nodes: &mut dyn Iterator<Item = BrokerId>| nodes.map(|node| node.0).collect();
             let (leader, leader_node_epoch) = shard
                 .acting_leader()
                 .map_or((0, 0), |leader| (leader.node.0, leader.epoch));

@@ -178,7 +178,7 @@ impl World {
                 if machine.is_wiped
                     || self.sites.restored.contains(&node.0)
                     || state
-                        .node(node_key(node.0))
+                        .broker(node_key(node.0))
                         .is_some_and(|broker| broker.unclean)
                 {
                     continue;

@@ -313,7 +313,7 @@ impl World {
                 let is_trusted = !machine.is_wiped
                     && !self.sites.restored.contains(&node)
                     && state
-                        .node(node_key(node))
+                        .broker(node_key(node))
                         .is_some_and(|broker| !broker.unclean);
                 let durable = platter.durable.get(&(GROUP.0, number));
                 let (Some(stored), Some(truth)) = (durable, self.compactions.truth.get(&number))

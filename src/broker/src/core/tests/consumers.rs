@@ -3,7 +3,7 @@
 use super::Checked;
 use super::center::{GROUP, shard_id};
 use super::world::World;
-use placement_model::entity::{ClusterId, GroupId, NodeKey, ShardId};
+use placement_model::entity::{BrokerKey, ClusterId, GroupId, ShardId};
 use placement_model::unlogged::liveness::Heartbeat;
 use placement_model::{Command, NewConsumer, OffsetCommit, Session};
 use std::collections::BTreeMap;
@@ -105,7 +105,7 @@ impl World {
             return Ok(());
         };
         let session = Session {
-            node: NodeKey {
+            node: BrokerKey {
                 cluster: ClusterId::CONSUMERS,
                 node: node.id,
             },

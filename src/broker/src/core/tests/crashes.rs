@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use placement_client::cluster::IsrMember;
 use placement_model::Session;
-use placement_model::entity::NodeId;
+use placement_model::entity::BrokerId;
 use placement_model::unlogged::crashes::{CrashReport, CrashSign, CrashedPeer};
 
 use super::Checked;
@@ -68,7 +68,7 @@ impl World {
     }
 
     pub(super) fn member(&self, node: u32) -> Option<IsrMember> {
-        let epoch = self.center.state().node(node_key(node))?.epoch;
+        let epoch = self.center.state().broker(node_key(node))?.epoch;
         Some(IsrMember { node, epoch })
     }
 
@@ -202,7 +202,7 @@ impl World {
                 reporter: session(process.member),
                 revision: process.core.context.revision,
                 crashed: Vec::from_iter(peers.into_iter().map(|peer| CrashedPeer {
-                    node: NodeId(peer.member.node),
+                    node: BrokerId(peer.member.node),
                     epoch: peer.member.epoch,
                     always_confirms: peer.always_confirms,
                 })),
@@ -221,7 +221,7 @@ impl World {
     fn led_by(&self, node: u32) -> Vec<u32> {
         let shards = self.center.state().numbered(GROUP);
         shards
-            .filter(|(_, shard)| shard.is_led_by(NodeId(node)))
+            .filter(|(_, shard)| shard.is_led_by(BrokerId(node)))
             .map(|(number, _)| number)
             .collect()
     }
@@ -352,7 +352,7 @@ impl World {
         self.settle()?;
         self.center.apply(placement_model::Command::TransferLeader {
             shard: shard_id(0),
-            to: Some(NodeId(node)),
+            to: Some(BrokerId(node)),
             expected: None,
         });
         self.settle()?;
@@ -369,7 +369,7 @@ impl World {
 #[test]
 fn handover_does_not_wait_for_a_follower_that_has_left_on_a_false_sign() {
     let transfer = |world: &mut World, number, to| {
-        let (shard, to) = (shard_id(number), Some(NodeId(to)));
+        let (shard, to) = (shard_id(number), Some(BrokerId(to)));
         world
             .center
             .apply(placement_model::Command::TransferLeader {
@@ -396,6 +396,6 @@ fn handover_does_not_wait_for_a_follower_that_has_left_on_a_false_sign() {
     let shard = world.center.state().shard(shard_id(0)).unwrap();
     assert_eq!(
         shard.acting_leader().map(|leader| leader.node),
-        Some(NodeId(3))
+        Some(BrokerId(3))
     );
 }

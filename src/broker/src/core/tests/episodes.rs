@@ -1,6 +1,6 @@
 //! Faults that last until the cluster has dealt with them, and so need a time of their own within a run.
 
-use placement_model::entity::{Kind, NodeId, Policy, Step};
+use placement_model::entity::{BrokerId, Kind, Policy, Step};
 use placement_model::{Command, GroupChange, IsrReport, LeaderChoice, MoveRequest};
 
 use super::center::{CLUSTER, GROUP, session, shard_id};
@@ -54,7 +54,7 @@ impl World {
                 .state()
                 .shard(shard_id(number))
                 .expect("a shard");
-            !shard.is_led_by(NodeId(blocked)) && world.serves_all(number)
+            !shard.is_led_by(BrokerId(blocked)) && world.serves_all(number)
         })?;
         self.firewalled = None;
         self.load = LOAD;
@@ -214,7 +214,7 @@ fn leader_without_followers_serves_what_it_had_committed_before_a_restart() {
 
 #[test]
 fn move_finishes_although_its_source_leads_again() {
-    let (id, source) = (shard_id(0), NodeId(1));
+    let (id, source) = (shard_id(0), BrokerId(1));
     let shard = |world: &World| world.center.state().shard(id).unwrap().clone();
     let mut world = World::new(0);
     world.begin(2, None).unwrap();
@@ -224,7 +224,7 @@ fn move_finishes_although_its_source_leads_again() {
         expected: shard(&world).shard_epoch,
         kind: Kind::Manual,
         from: Some(source),
-        to: Some(NodeId(4)),
+        to: Some(BrokerId(4)),
         plan: None,
     }));
     assert!((0..1_000).any(|_| {
@@ -236,7 +236,7 @@ fn move_finishes_although_its_source_leads_again() {
         .apply(Command::ChooseLeaders(vec![LeaderChoice {
             shard: id,
             expected: shard(&world).shard_epoch,
-            to: NodeId(2),
+            to: BrokerId(2),
             ends_handover: true,
         }]));
     // Broker 2 dies while only the source is in sync with it.
@@ -246,10 +246,12 @@ fn move_finishes_although_its_source_leads_again() {
         shard: id,
         leader_epoch: shard(&world).leader_epoch,
         shard_epoch: shard(&world).shard_epoch,
-        isr: isr.map(|member| (NodeId(member.node), member.epoch)).into(),
+        isr: isr
+            .map(|member| (BrokerId(member.node), member.epoch))
+            .into(),
     }));
     world.crash(2, u64::MAX);
-    world.center.apply(Command::FenceNode(session(isr[1])));
+    world.center.apply(Command::FenceBroker(session(isr[1])));
     assert!((0..100).any(|_| {
         world.run(20).unwrap();
         shard(&world).is_led_by(source)

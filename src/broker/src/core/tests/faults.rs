@@ -1,6 +1,6 @@
 //! A run: random faults that overlap, and then a time without any, in which every shard must recover.
 
-use placement_model::entity::{ConfigScope, Kind, NodeId, Policy};
+use placement_model::entity::{BrokerId, ConfigScope, Kind, Policy};
 use placement_model::{Command, ConfigChange, GroupChange, MoveRequest};
 
 use super::Checked;
@@ -72,7 +72,7 @@ impl World {
     pub(super) fn configure(&mut self, broker: Option<u32>, name: &str, value: Option<&str>) {
         let scope = ConfigScope {
             cluster: CLUSTER,
-            node: broker.map(NodeId),
+            node: broker.map(BrokerId),
         };
         self.center.apply(Command::SetConfig(ConfigChange {
             scope,
@@ -150,8 +150,8 @@ impl World {
                     shard: id,
                     expected: shard.shard_epoch,
                     kind: Kind::Manual,
-                    from: Some(NodeId(node)),
-                    to: Some(NodeId(other)),
+                    from: Some(BrokerId(node)),
+                    to: Some(BrokerId(other)),
                     plan: None,
                 }));
                 "move"
@@ -214,7 +214,7 @@ impl World {
             _ => {
                 self.center.apply(Command::TransferLeader {
                     shard: id,
-                    to: Some(NodeId(node)),
+                    to: Some(BrokerId(node)),
                     expected: None,
                 });
                 "transfer"

@@ -7,7 +7,7 @@ use controller::liveness::ProbeOutcome;
 use conventions::labels::SERVES_WITHOUT_CENTER;
 use mutants::mutant;
 use placement_client::cluster::IsrMember;
-use placement_model::entity::{Labels, NodeId};
+use placement_model::entity::{BrokerId, Labels};
 use placement_model::{Command, Recovery};
 
 use super::Checked;
@@ -197,7 +197,7 @@ impl World {
         let stale = processes.find(|process| {
             let replica = process.core.replicas.get(&(GROUP.0, number));
             replica.is_some_and(|replica| replica.leader().is_some())
-                && !shard.is_led_by(NodeId(process.member.node))
+                && !shard.is_led_by(BrokerId(process.member.node))
         });
         Some(stale?.member.node)
     }

@@ -1,7 +1,7 @@
 //! A run with brokers that serve without the center. Each link is cut and healed by itself, in each direction, while
 //! the center goes on deciding whatever it can.
 
-use placement_model::entity::{Kind, NodeId};
+use placement_model::entity::{BrokerId, Kind};
 use placement_model::{Command, MoveRequest};
 
 use super::Checked;
@@ -116,7 +116,7 @@ impl World {
     pub(super) fn leader_and_followers(&self) -> Vec<u32> {
         let shard = self.center.state().shard(shard_id(0)).expect("a shard");
         let mut isr = self.isr(0);
-        isr.sort_by_key(|node| !shard.is_led_by(NodeId(*node)));
+        isr.sort_by_key(|node| !shard.is_led_by(BrokerId(*node)));
         isr
     }
 
@@ -277,8 +277,8 @@ impl World {
             shard: shard_id(0),
             expected: shard.shard_epoch,
             kind: Kind::Manual,
-            from: Some(NodeId(isr[1])),
-            to: Some(NodeId(learner)),
+            from: Some(BrokerId(isr[1])),
+            to: Some(BrokerId(learner)),
             plan: None,
         }));
         self.run(500)?;

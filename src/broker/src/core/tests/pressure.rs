@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use placement_model::entity::{Kind, NodeId};
+use placement_model::entity::{BrokerId, Kind};
 use placement_model::{Command, MoveRequest};
 use prost::Message as _;
 use test_random::Random;
@@ -164,7 +164,7 @@ impl World {
     pub(super) fn transfer(&mut self, number: u32, to: u32) {
         self.center.apply(Command::TransferLeader {
             shard: shard_id(number),
-            to: Some(NodeId(to)),
+            to: Some(BrokerId(to)),
             expected: None,
         });
     }
@@ -284,8 +284,10 @@ impl World {
                     shard: shard_id(number),
                     expected: state.shard(shard_id(number)).expect("a shard").shard_epoch,
                     kind: Kind::Manual,
-                    from: Some(NodeId(node)),
-                    to: (1..=BROKERS).find(|other| !isr.contains(other)).map(NodeId),
+                    from: Some(BrokerId(node)),
+                    to: (1..=BROKERS)
+                        .find(|other| !isr.contains(other))
+                        .map(BrokerId),
                     plan: None,
                 };
                 match world.random.below(6) {

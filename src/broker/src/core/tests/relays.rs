@@ -273,7 +273,7 @@ impl World {
             };
             let start = start_of(id_of(number)).max(start_of(floor_id(id_of(number))));
             let is_unclean = state
-                .node(node_key(node))
+                .broker(node_key(node))
                 .is_some_and(|broker| broker.unclean);
             ensure(
                 start >= *floor || machine.is_wiped || is_unclean,

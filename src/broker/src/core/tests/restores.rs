@@ -1,6 +1,6 @@
 //! Episodes in which the center elects by the logs alone: after its restore, and in an unclean election.
 
-use placement_model::entity::{ClusterIdentity, Kind, NodeId, NodeIdentity};
+use placement_model::entity::{BrokerId, BrokerIdentity, ClusterIdentity, Kind};
 use placement_model::{Command, MoveRequest, Record, Recovery, State};
 
 use super::Checked;
@@ -33,8 +33,8 @@ impl World {
                 .expect("a shard")
                 .shard_epoch,
             kind: Kind::Manual,
-            from: Some(NodeId(isr[0])),
-            to: (1..BROKERS).find(|node| !isr.contains(node)).map(NodeId),
+            from: Some(BrokerId(isr[0])),
+            to: (1..BROKERS).find(|node| !isr.contains(node)).map(BrokerId),
             plan: None,
         }));
         let pause_ms = self.random.below(3_000);
@@ -42,7 +42,7 @@ impl World {
         (1..=BROKERS).for_each(|node| self.crash(node, 0));
         self.late_reports.clear();
 
-        let identity = NodeIdentity {
+        let identity = BrokerIdentity {
             directory: "d".to_owned(),
             durable: true,
             served_epoch: 0,
@@ -56,7 +56,7 @@ impl World {
                     restored_at: 0,
                 },
             ),
-            Record::NodeIdentity(node_key(1), identity),
+            Record::BrokerIdentity(node_key(1), identity),
         ];
         let records = backup.records().chain(identities).map(|mut record| {
             match &mut record {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use placement_model::entity::{Kind, NodeId};
+use placement_model::entity::{BrokerId, Kind};
 use placement_model::{Command, CrashEvidence, LeaderChoice, MoveRequest};
 
 use super::Checked;
@@ -165,8 +165,8 @@ impl World {
                 shard: shard_id(1),
                 expected: shard.shard_epoch,
                 kind: Kind::Manual,
-                from: Some(NodeId(isr[2])),
-                to: Some(NodeId(BROKERS)),
+                from: Some(BrokerId(isr[2])),
+                to: Some(BrokerId(BROKERS)),
                 plan: None,
             }));
             self.settle()?;
@@ -235,7 +235,7 @@ impl World {
         self.set_policy(2, 4);
         let shard = self.center.state().shard(shard_id(0)).expect("a shard");
         ensure(
-            shard.is_led_by(NodeId(isr[0])),
+            shard.is_led_by(BrokerId(isr[0])),
             "a leader that a follower hears has lost its shard",
         )
     }
@@ -271,7 +271,11 @@ impl World {
                 "a repeated pause changes a shard",
             )?;
         }
-        let broker = self.center.state().node(node_key(node)).expect("a broker");
+        let broker = self
+            .center
+            .state()
+            .broker(node_key(node))
+            .expect("a broker");
         ensure(broker.suspicion.is_none(), "pauses make a broker suspect")
     }
 
@@ -312,7 +316,7 @@ impl World {
         self.center.apply(Command::ChooseLeaders(vec![LeaderChoice {
             shard: shard_id(0),
             expected: shard.shard_epoch,
-            to: NodeId(isr[1]),
+            to: BrokerId(isr[1]),
             ends_handover: false,
         }]));
         self.run(3 * LIMIT_MS / 2)?;

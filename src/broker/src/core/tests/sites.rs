@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use placement_model::entity::{Liveness, NodeId, Shard};
+use placement_model::entity::{BrokerId, Liveness, Shard};
 
 use super::Checked;
 use super::center::{CLUSTER, GROUP, node_key};
@@ -38,7 +38,7 @@ pub(super) struct Sites {
     pub(super) restored: BTreeSet<u32>,
     /// The in-sync and eligible replicas of each shard when the outage's last host failed, without those that were
     /// already unheard or stopping.
-    complete: BTreeMap<u32, Vec<NodeId>>,
+    complete: BTreeMap<u32, Vec<BrokerId>>,
 }
 
 /// The synced content of a disk, from the time of one registration of its broker.
@@ -144,7 +144,8 @@ impl World {
     fn note_complete_replicas(&mut self) {
         let contacts = self.center.0.contacts(CLUSTER).expect("it leads");
         let heard = contacts.iter().filter(|last| last.silent_ms <= HEARD_MS);
-        let heard = heard.filter_map(|last| self.center.state().node(last.heartbeat.session.node));
+        let heard =
+            heard.filter_map(|last| self.center.state().broker(last.heartbeat.session.node));
         let heard = Vec::from_iter(
             heard
                 .filter(|broker| !broker.stopping)
@@ -194,7 +195,7 @@ impl World {
             }
             self.run(1_000)?;
             let mut nodes = self.machines.keys();
-            if nodes.all(|node| self.serves(NodeId(*node)))
+            if nodes.all(|node| self.serves(BrokerId(*node)))
                 && self.outages.center_returns_ms.is_none()
                 && self.center.state().unhealthy_shards().len() == 0
             {
@@ -207,8 +208,8 @@ impl World {
     }
 
     /// Whether a broker's running process is the one that the center has as serving.
-    fn serves(&self, node: NodeId) -> bool {
-        let broker = self.center.state().node(node_key(node.0));
+    fn serves(&self, node: BrokerId) -> bool {
+        let broker = self.center.state().broker(node_key(node.0));
         let process = self.machines[&node.0].process.as_ref();
         broker.zip(process).is_some_and(|(broker, process)| {
             broker.liveness == Liveness::Serving && broker.epoch == process.member.epoch
@@ -218,15 +219,15 @@ impl World {
     /// Checks that no broker is elected whose old disk lacks a record that a client has seen.
     pub(super) fn check_restored_leaders(&self) -> Checked {
         for (number, shard) in self.center.state().numbered(GROUP) {
-            let is_whole = |node: &NodeId| self.missing_record(node.0, number, 1).is_none();
+            let is_whole = |node: &BrokerId| self.missing_record(node.0, number, 1).is_none();
             let Some(leader) = shard.leader.map(|leader| leader.node).filter(|leader| {
                 self.sites.restored.contains(&leader.0) && self.serves(*leader) && !is_whole(leader)
             }) else {
                 continue;
             };
             let returned = Vec::from_iter(shard.replicas().filter(|node| self.serves(*node)));
-            let has_reported = |node: &&NodeId| {
-                let broker = self.center.state().node(node_key(node.0));
+            let has_reported = |node: &&BrokerId| {
+                let broker = self.center.state().broker(node_key(node.0));
                 broker.is_some_and(|broker| broker.since + REPORT_MS <= self.now())
             };
             let have_two_lost_it = returned.iter().filter(|node| !is_whole(node)).count() > 1
@@ -252,9 +253,9 @@ fn is_eligible_after_quick_restart() -> bool {
         world.fail_with(Signal::Silent, node, u64::MAX);
     }
     world.run(20_000).unwrap();
-    assert!(world.serves(NodeId(1)));
+    assert!(world.serves(BrokerId(1)));
     let mut shards = world.center.state().numbered(GROUP);
-    shards.all(|(_, shard)| shard.is_complete_on(NodeId(1)))
+    shards.all(|(_, shard)| shard.is_complete_on(BrokerId(1)))
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Episodes in which a compacted log meets one that has missed its cleaning.
 
-use placement_model::entity::{Kind, NodeId};
+use placement_model::entity::{BrokerId, Kind};
 use placement_model::{Command, MoveRequest};
 
 use super::center::{GROUP, shard_id};
@@ -99,8 +99,8 @@ impl World {
             shard: shard_id(0),
             expected: shard.shard_epoch,
             kind: Kind::Manual,
-            from: Some(NodeId(follower)),
-            to: Some(NodeId(BROKERS)),
+            from: Some(BrokerId(follower)),
+            to: Some(BrokerId(BROKERS)),
             plan: None,
         }));
         self.run(3_000)?;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use parking_lot::Mutex;
-use placement_model::entity::NodeId;
+use placement_model::entity::BrokerId;
 use placement_model::{Command, LogReport, Recovery};
 
 use super::Checked;
@@ -305,7 +305,7 @@ fn unclean_leader_without_a_snapshot_erases_no_other_replica() -> Checked {
         .expect("a shard")
         .shard_epoch;
     let report = LogReport {
-        node: NodeId(1),
+        node: BrokerId(1),
         node_epoch,
         last_epoch: 0,
         end: 0,
@@ -323,7 +323,7 @@ fn unclean_leader_without_a_snapshot_erases_no_other_replica() -> Checked {
             .state()
             .shard(shard_id(0))
             .expect("a shard")
-            .is_led_by(NodeId(1))
+            .is_led_by(BrokerId(1))
     );
     let end = |world: &World| world.machines[&2].disk.0.lock().visible[&(GROUP.0, 0)].end();
     let before = end(&world);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use mutants::mutant;
 use placement_client::cluster::{IsrMember, Layout};
-use placement_model::entity::{NodeId, Policy};
+use placement_model::entity::{BrokerId, Policy};
 use placement_model::{Command, NewGroup, Reply};
 use test_random::Random;
 
@@ -187,7 +187,11 @@ impl World {
             },
             assignment: Some(
                 (0..SHARDS)
-                    .map(|shard| (0..3).map(|turn| NodeId(1 + (shard + turn) % 3)).collect())
+                    .map(|shard| {
+                        (0..3)
+                            .map(|turn| BrokerId(1 + (shard + turn) % 3))
+                            .collect()
+                    })
                     .collect(),
             ),
             settings: retention

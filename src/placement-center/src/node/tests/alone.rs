@@ -37,7 +37,7 @@ async fn enable_auth(member: &Member) {
 }
 
 /// Polls a root-only route of a starting member until it returns 401; it must never succeed.
-async fn assert_never_open(node: &Node) {
+async fn assert_never_open(node: &RunningMember) {
     let knows = async {
         loop {
             let response = get(node.addresses().http, "/v1/config").await;

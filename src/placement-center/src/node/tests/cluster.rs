@@ -16,7 +16,7 @@ use tonic::Request;
 use tonic::transport::Channel;
 
 pub(super) struct Member {
-    pub(super) node: Node,
+    pub(super) node: RunningMember,
     pub(super) config: Config,
     pub(super) directory: TempDir,
 }
@@ -104,7 +104,8 @@ pub(super) async fn three_with(change: impl Fn(Config) -> Config) -> Vec<Member>
             ..config
         });
         async move {
-            let started = Node::start(config.clone(), listeners, Arc::new(FacadeLevel)).await;
+            let started =
+                RunningMember::start(config.clone(), listeners, Arc::new(FacadeLevel)).await;
             Member {
                 node: started.expect("start"),
                 config,
@@ -166,7 +167,7 @@ fn wiped(config: Config) -> (Config, TempDir) {
 }
 
 /// The error with which a rejected server exits, during or soon after its start.
-async fn exit_error(starting: impl Future<Output = Result<Node, StartError>>) -> String {
+async fn exit_error(starting: impl Future<Output = Result<RunningMember, StartError>>) -> String {
     let node = match starting.await {
         Ok(node) => node,
         Err(error) => return format!("{error:?}"),
@@ -291,7 +292,7 @@ async fn fourth_member_joins_is_promoted_and_removed() {
     };
     let listeners = Listeners::bind(&joining).expect("free ports");
     let joining = bound(joining, &listeners);
-    let node = Node::start(joining.clone(), listeners, Arc::new(FacadeLevel)).await;
+    let node = RunningMember::start(joining.clone(), listeners, Arc::new(FacadeLevel)).await;
     let fourth = Member {
         node: node.expect("joined"),
         config: joining,

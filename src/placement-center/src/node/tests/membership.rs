@@ -54,7 +54,7 @@ async fn member_added_by_url_is_promoted_automatically() {
             "etcdserver: Peer URLs already exists"
         )
     );
-    let node = Node::start(joining, listeners, Arc::new(FacadeLevel)).await;
+    let node = RunningMember::start(joining, listeners, Arc::new(FacadeLevel)).await;
     let node = node.expect("it is expected under this number");
     node.ready(TIMEOUT).await.expect("it follows");
     until("it votes", async || node.status().voters.len() == 4).await;
@@ -93,7 +93,7 @@ async fn a_member_added_as_a_learner_waits_to_be_promoted() {
     };
     let updated = client.member_update(update).await.expect("updated");
     assert_eq!(updated.into_inner().members.len(), 4);
-    let node = Node::start(joining, listeners, Arc::new(FacadeLevel)).await;
+    let node = RunningMember::start(joining, listeners, Arc::new(FacadeLevel)).await;
     let node = node.expect("it is expected at this address");
     node.ready(TIMEOUT).await.expect("it follows");
     assert!(members[0].node.status().learners.contains(&id));

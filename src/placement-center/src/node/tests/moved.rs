@@ -27,7 +27,7 @@ async fn moved(config: Config, directory: TempDir) -> Member {
     let listeners = Listeners::bind(&anywhere).expect("free ports");
     let config = bound(anywhere, &listeners);
     let config = advertising(config.clone(), config.peer_port);
-    let node = Node::start(config.clone(), listeners, Arc::new(FacadeLevel)).await;
+    let node = RunningMember::start(config.clone(), listeners, Arc::new(FacadeLevel)).await;
     Member {
         node: node.expect("start again"),
         config,

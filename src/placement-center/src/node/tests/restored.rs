@@ -8,13 +8,13 @@ use protocol::etcdserverpb::{HashKvRequest, SnapshotRequest};
 use state_machine::bump::Bump;
 use std::collections::BTreeSet;
 
-async fn maintenance(node: &Node) -> MaintenanceClient<tonic::transport::Channel> {
+async fn maintenance(node: &RunningMember) -> MaintenanceClient<tonic::transport::Channel> {
     let address = format!("http://{}", node.addresses().grpc);
     let client = MaintenanceClient::connect(address).await;
     client.expect("it listens")
 }
 
-async fn backup(node: &Node) -> Vec<u8> {
+async fn backup(node: &RunningMember) -> Vec<u8> {
     let stream = maintenance(node).await.snapshot(SnapshotRequest {}).await;
     let mut stream = stream.expect("a stream").into_inner();
     let mut file = Vec::new();
@@ -25,7 +25,7 @@ async fn backup(node: &Node) -> Vec<u8> {
 }
 
 /// Hash of all keys and their history, and the cluster that has it.
-async fn hash(node: &Node) -> (u32, i64, u64) {
+async fn hash(node: &RunningMember) -> (u32, i64, u64) {
     let mut client = maintenance(node).await;
     let reply = client.hash_kv(HashKvRequest::default()).await;
     let reply = reply.expect("a hash").into_inner();

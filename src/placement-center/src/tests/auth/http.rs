@@ -2,7 +2,7 @@
 
 use crate::testing::audit::{is_recorded, record};
 use crate::testing::http_client::{TIMEOUT, TestResponse, read_answer, send};
-use crate::testing::node::TestNode;
+use crate::testing::node::TestMember;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -15,7 +15,7 @@ pub(crate) const ANN: &str = "authorization: Basic YW5uOmFubg==";
 const WRONG: &str = "authorization: Basic YW5uOmJvYg==";
 
 pub(crate) async fn ask(
-    node: &TestNode,
+    node: &TestMember,
     line: &str,
     credentials: &[&str],
     body: &str,
@@ -26,8 +26,8 @@ pub(crate) async fn ask(
 }
 
 /// Adds root and ann, each with its name as password, lets ann read and write `ann/`, and enables authentication.
-pub(crate) async fn restricted() -> TestNode {
-    let node = TestNode::start().await;
+pub(crate) async fn restricted() -> TestMember {
+    let node = TestMember::start().await;
     let steps = [
         (
             "POST /v1/users",
@@ -165,7 +165,7 @@ async fn lease_use_requires_permission_on_its_keys() {
 }
 
 /// Sends the head of a request of ann's, and returns once the server waits for the body.
-async fn begin(node: &TestNode, line: &str, body: &str) -> TcpStream {
+async fn begin(node: &TestMember, line: &str, body: &str) -> TcpStream {
     let mut stream = TcpStream::connect(node.http).await.expect("connect");
     let length = body.len();
     let head = format!(

@@ -2,7 +2,7 @@
 
 use crate::testing::http_client::{TestResponse, send};
 use crate::testing::log_level::FacadeLevel;
-use crate::testing::node::TestNode;
+use crate::testing::node::TestMember;
 use config::Config;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ fn revision(response: &TestResponse) -> i64 {
 
 #[tokio::test]
 async fn a_value_is_written_read_and_deleted() {
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     let first = revision(&node.put("/v1/kv/a", b"one").await);
     let second = revision(&node.put("/v1/kv/a", b"two").await);
     assert_eq!(second, first + 1);
@@ -53,7 +53,7 @@ async fn a_value_is_written_read_and_deleted() {
 async fn min_revision_prevents_stale_reads() {
     let configure =
         |config: &mut Config| config.limits.request_timeout = Duration::from_millis(300);
-    let node = TestNode::with(configure, Arc::new(FacadeLevel)).await;
+    let node = TestMember::with(configure, Arc::new(FacadeLevel)).await;
     let newest = revision(&node.put("/v1/kv/a", b"1").await);
     for path in ["/v1/kv/a?consistency=serializable", "/v1/kv?prefix=a"] {
         let ask = |seen: String| async move { send(node.http, "GET", path, &[&seen], b"").await };
@@ -70,7 +70,7 @@ async fn min_revision_prevents_stale_reads() {
 
 #[tokio::test]
 async fn keys_and_values_may_be_any_bytes() {
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     let value: Vec<u8> = (0..=255).collect();
     assert_eq!(node.put("/v1/kv/%00/%ff%2F%25", &value).await.status, 200);
     let raw = node.get("/v1/kv/%00/%ff%2F%25?raw=1").await;
@@ -97,7 +97,7 @@ async fn keys_and_values_may_be_any_bytes() {
 
 #[tokio::test]
 async fn conditions_guard_writes_and_deletes() {
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     let created = revision(&node.put_if("/v1/kv/c", "If-None-Match: *", b"1").await);
     let again = node.put_if("/v1/kv/c", "If-None-Match: *", b"2").await;
     assert_error(&again, 412, "precondition_failed");
@@ -148,7 +148,7 @@ async fn conditions_guard_writes_and_deletes() {
 
 #[tokio::test]
 async fn invalid_requests_return_specific_errors() {
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     let bad = [
         "/v1/kv/",
         "/v1/kv/%",
@@ -208,7 +208,7 @@ async fn invalid_requests_return_specific_errors() {
 
 #[tokio::test]
 async fn compacted_history_is_gone() {
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     let first = revision(&node.put("/v1/kv/h", b"1").await);
     let second = revision(&node.put("/v1/kv/h", b"2").await);
     node.compact(second).await;
@@ -227,7 +227,7 @@ async fn compacted_history_is_gone() {
 
 #[tokio::test]
 async fn lists_come_in_pages_of_one_revision() {
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     for key in ["l/1", "l/2", "l/3", "l/4%ff&x=+", "m"] {
         assert_eq!(node.put(&format!("/v1/kv/{key}"), b"v").await.status, 200);
     }
@@ -276,7 +276,7 @@ async fn lists_come_in_pages_of_one_revision() {
 #[tokio::test]
 async fn full_store_rejects_growth_and_raises_alarm() {
     let small = |config: &mut config::Config| config.storage.quota_bytes = 1000;
-    let node = TestNode::with(small, Arc::new(FacadeLevel)).await;
+    let node = TestMember::with(small, Arc::new(FacadeLevel)).await;
     assert_eq!(node.put("/v1/kv/q", &[b'x'; 2000]).await.status, 200);
     let full = node.put("/v1/kv/more", b"x").await;
     assert_error(&full, 507, "no_space");
@@ -307,7 +307,7 @@ async fn full_store_rejects_growth_and_raises_alarm() {
 
 #[tokio::test]
 async fn deleting_all_keys_requires_all_flag() {
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     for key in ["a", "a/1", "a/2", "a0", "%FF%FF"] {
         node.put(&format!("/v1/kv/{key}"), b"1").await;
     }
@@ -343,7 +343,7 @@ async fn deleting_all_keys_requires_all_flag() {
 
 #[tokio::test]
 async fn reads_show_the_lease() {
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     let lease = node.put("/v1/kv/a?ttl=600", b"1").await.json()["lease"].clone();
     node.put("/v1/kv/b", b"1").await;
     assert!(lease.is_string());

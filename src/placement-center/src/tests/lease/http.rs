@@ -1,19 +1,19 @@
 //! `/v1/leases` against a real store.
 
-use crate::testing::node::TestNode;
+use crate::testing::node::TestMember;
 use crate::tests::auth::http::ask;
 use protocol::etcdserverpb::lease_client::LeaseClient;
 use protocol::etcdserverpb::{LeaseGrantRequest, PutRequest, kv_client::KvClient};
 use serde_json::json;
 
-async fn grant(node: &TestNode, id: i64) {
+async fn grant(node: &TestMember, id: i64) {
     let address = format!("http://{}", node.grpc);
     let mut leases = LeaseClient::connect(address).await.expect("connect");
     let request = LeaseGrantRequest { ttl: 600, id };
     leases.lease_grant(request).await.expect("a lease");
 }
 
-async fn attach(node: &TestNode, key: &'static str, lease: i64) {
+async fn attach(node: &TestMember, key: &'static str, lease: i64) {
     let address = format!("http://{}", node.grpc);
     let mut kv = KvClient::connect(address).await.expect("connect");
     let request = PutRequest {
@@ -26,7 +26,7 @@ async fn attach(node: &TestNode, key: &'static str, lease: i64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leases_are_listed_shown_and_revoked() {
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     for id in [0x1f, 0x2f, 0x3f] {
         grant(&node, id).await;
     }
@@ -82,7 +82,7 @@ async fn leases_are_listed_shown_and_revoked() {
 
 #[tokio::test]
 async fn leases_are_granted_renewed_and_attached_to_keys() {
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     let granted = ask(&node, "POST /v1/leases", &[], r#"{"ttl":600}"#).await;
     let lease = granted.json();
     assert_eq!((granted.status, &lease["ttl"]), (201, &json!(600)));

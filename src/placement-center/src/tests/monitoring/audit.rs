@@ -2,12 +2,12 @@
 
 use crate::testing::audit::{is_recorded, record};
 use crate::testing::http_client::send;
-use crate::testing::node::TestNode;
+use crate::testing::node::TestMember;
 
 #[tokio::test]
 async fn changes_are_audited_as_plain_text() {
     record();
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     let limits = r#"{"node_in":1,"node_out":2,"rack_in":3,"cluster":4,"replace_after_ms":600000,
         "operator_timeout_ms":3600000}"#;
     // The new member never answers; its port belongs to this test.

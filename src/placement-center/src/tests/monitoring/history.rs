@@ -1,11 +1,11 @@
 //! The samples behind `/v1/status/history`.
 
 use crate::testing::http_client::TIMEOUT;
-use crate::testing::node::TestNode;
+use crate::testing::node::TestMember;
 
 #[tokio::test]
 async fn member_samples_without_a_reader() {
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     let first_sample = async {
         loop {
             let response = node.get("/v1/status/history").await.json();

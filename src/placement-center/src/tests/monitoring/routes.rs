@@ -2,7 +2,7 @@
 
 use crate::testing::http_client::{TIMEOUT, send};
 use crate::testing::log_level::FacadeLevel;
-use crate::testing::node::TestNode;
+use crate::testing::node::TestMember;
 use admin_service::monitoring::log_level::LogLevel;
 use frontend::VERSION;
 use frontend::audit::AuditLog;
@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 #[tokio::test]
 async fn healthy_member_passes_all_probes() {
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     for path in [
         "/health",
         "/health?serializable=true",
@@ -67,7 +67,7 @@ async fn healthy_member_passes_all_probes() {
 
 #[tokio::test]
 async fn read_only_routes_reject_writes() {
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     for path in [
         "/health",
         "/livez",
@@ -90,7 +90,7 @@ async fn read_only_routes_reject_writes() {
 #[tokio::test]
 async fn version_status_and_configuration_describe_the_node() {
     let configure = |config: &mut config::Config| config.node_alias = "otto".to_owned();
-    let node = TestNode::with(configure, Arc::new(FacadeLevel)).await;
+    let node = TestMember::with(configure, Arc::new(FacadeLevel)).await;
     let version = node.get("/version").await.json();
     assert_eq!(version["placement_center"], VERSION);
     assert!(
@@ -190,7 +190,7 @@ const PRESENT: [&str; 14] = [
 
 #[tokio::test]
 async fn metrics_reflect_requests() {
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     let before = samples(&node.get("/metrics").await.text());
     for _ in 0..3 {
         assert_eq!(node.put("/v1/kv/m", b"1").await.status, 200);
@@ -290,7 +290,7 @@ const JSON: &str = "content-type: application/json; charset=utf-8";
 #[tokio::test]
 async fn the_log_level_is_read_and_changed() {
     let logging = Arc::new(FakeLogging::default());
-    let node = TestNode::with(|_| (), logging.clone()).await;
+    let node = TestMember::with(|_| (), logging.clone()).await;
     let put = |headers: Vec<&'static str>, body: &'static [u8]| {
         let address = node.http;
         async move { send(address, "PUT", "/v1/log-level", &headers, body).await }
@@ -345,7 +345,7 @@ async fn the_log_level_is_read_and_changed() {
 
 #[tokio::test]
 async fn logging_system_failure_is_reported() {
-    let node = TestNode::with(
+    let node = TestMember::with(
         |_| (),
         Arc::new(FakeLogging {
             refuses: true,
@@ -371,7 +371,7 @@ async fn logging_system_failure_is_reported() {
 
 #[tokio::test]
 async fn audit_log_is_returned_as_entries() {
-    let node = TestNode::with(|_| (), Arc::new(FakeLogging::default())).await;
+    let node = TestMember::with(|_| (), Arc::new(FakeLogging::default())).await;
     let response = node.get("/v1/audit?limit=1").await.json();
     let entry = json!({
         "time": "2026-12-18T15:43:37.001Z",
@@ -397,7 +397,7 @@ async fn audit_log_is_returned_as_entries() {
         refuses: true,
         ..FakeLogging::default()
     };
-    let node = TestNode::with(|_| (), Arc::new(refuses)).await;
+    let node = TestMember::with(|_| (), Arc::new(refuses)).await;
     let response = node.get("/v1/audit").await.json();
     let missing = json!([{ "member": 1, "reason": "the disk is full" }]);
     assert_eq!(response, json!({ "entries": [], "missing": missing }));

@@ -2,7 +2,7 @@
 
 use crate::testing::http_client::{TIMEOUT, TestResponse, send};
 use crate::testing::log_level::FacadeLevel;
-use crate::testing::node::TestNode;
+use crate::testing::node::TestMember;
 use config::Config;
 use protocol::placement::v1::placement_service_client::PlacementServiceClient;
 use protocol::placement::v1::{
@@ -16,7 +16,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 const JSON: &str = "content-type: application/json";
 
-pub(crate) struct Center(pub(crate) TestNode);
+pub(crate) struct Center(pub(crate) TestMember);
 
 impl Center {
     /// Starts a server with brokers 1 to `count`, each in its own rack.
@@ -31,7 +31,7 @@ impl Center {
             config.placement.lease = Duration::from_secs(3600);
             configure(config);
         };
-        let center = Center(TestNode::with(long_lease, Arc::new(FacadeLevel)).await);
+        let center = Center(TestMember::with(long_lease, Arc::new(FacadeLevel)).await);
         for node in 1..=count {
             center.broker("log", node).await;
         }

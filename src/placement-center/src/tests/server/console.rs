@@ -2,7 +2,7 @@
 
 use crate::testing::http_client::{TIMEOUT, TestResponse, send};
 use crate::testing::log_level::FacadeLevel;
-use crate::testing::node::TestNode;
+use crate::testing::node::TestMember;
 use config::Config;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
@@ -13,14 +13,14 @@ use tokio::time::timeout;
 
 const JSON: &str = "content-type: application/json";
 
-async fn create_cluster(node: &TestNode, cluster: &str) -> TestResponse {
+async fn create_cluster(node: &TestMember, cluster: &str) -> TestResponse {
     let body = json!({ "kind": "log", "name": cluster }).to_string();
     send(node.http, "POST", "/v1/clusters", &[JSON], body.as_bytes()).await
 }
 
 #[tokio::test]
 async fn console_is_served_without_shadowing_routes() {
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     let page = node.get("/").await;
     assert_eq!(page.status, 200);
     let kind = page.header("content-type");
@@ -50,7 +50,7 @@ async fn console_is_served_without_shadowing_routes() {
 
 #[tokio::test]
 async fn cross_origin_writes_are_rejected() {
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     let foreign = ["origin: http://elsewhere"];
     let refused = send(node.http, "PUT", "/v1/kv/a", &foreign, b"1").await;
     assert_eq!(
@@ -69,7 +69,7 @@ async fn cross_origin_writes_are_rejected() {
 #[tokio::test]
 async fn allowed_origin_passes_preflight_and_writes() {
     let allow = |config: &mut Config| config.allowed_origins = vec!["https://a.example".into()];
-    let node = TestNode::with(allow, Arc::new(FacadeLevel)).await;
+    let node = TestMember::with(allow, Arc::new(FacadeLevel)).await;
     let preflight = [
         "origin: https://a.example",
         "access-control-request-method: PUT",
@@ -150,7 +150,7 @@ impl Reader {
     }
 }
 
-async fn limit(node: &TestNode, cluster: &str, moves: u32) {
+async fn limit(node: &TestMember, cluster: &str, moves: u32) {
     let path = format!("/v1/clusters/{cluster}");
     let mut limits = node.get(&path).await.json()["limits"].clone();
     limits["cluster"] = json!(moves);
@@ -162,7 +162,7 @@ async fn limit(node: &TestNode, cluster: &str, moves: u32) {
 
 #[tokio::test]
 async fn events_stream_live_and_resume() {
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     assert_eq!(create_cluster(&node, "main").await.status, 201);
     let mut reader = Reader::open(node.http, "").await;
     let (leader, _) = reader.next("leader").await;
@@ -194,7 +194,7 @@ async fn events_stream_live_and_resume() {
 
 #[tokio::test]
 async fn leader_event_has_election_time() {
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     create_cluster(&node, "main").await;
     for moves in 1..=20 {
         limit(&node, "main", moves).await;
@@ -214,7 +214,7 @@ async fn leader_event_has_election_time() {
 
 #[tokio::test]
 async fn stream_ends_when_reader_loses_access() {
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     let reader = Reader::open(node.http, "").await;
     let steps = [
         ("POST", "/v1/users", r#"{"name":"root","password":"root"}"#),

@@ -3,7 +3,7 @@
 use crate::console;
 use crate::testing::Fixture;
 use crate::testing::http_client::send;
-use crate::testing::node::TestNode;
+use crate::testing::node::TestMember;
 use admin_service::monitoring;
 use axum::Router;
 use frontend::server::http::Limits;
@@ -93,7 +93,7 @@ async fn every_route_is_fully_described() {
 }
 
 /// The methods that the server allows on a path, except HEAD.
-async fn allowed(node: &TestNode, path: &str) -> BTreeSet<String> {
+async fn allowed(node: &TestMember, path: &str) -> BTreeSet<String> {
     let answer = send(node.http, "TRACE", path, &[], b"").await;
     assert_eq!(answer.status, 405, "{path}");
     let allow = answer.header("allow").expect("the methods");
@@ -103,7 +103,7 @@ async fn allowed(node: &TestNode, path: &str) -> BTreeSet<String> {
 
 #[tokio::test]
 async fn server_allows_the_documented_methods() {
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     let document = node.get("/v1/openapi.json").await.json();
     assert_eq!(document["openapi"], "3.1.0");
     for (path, item) in document["paths"].as_object().expect("paths") {
@@ -117,7 +117,7 @@ async fn server_allows_the_documented_methods() {
 /// Runs each operation's example. It may fail, but not as malformed.
 #[tokio::test]
 async fn examples_are_valid_requests() {
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     let document = node.get("/v1/openapi.json").await.json();
     for (path, method, operation) in operations(&document) {
         if operation["responses"]["200"]["content"]["text/event-stream"].is_object() {

@@ -1,7 +1,7 @@
 //! `/v1/watch` against a real store.
 
 use crate::testing::http_client::send;
-use crate::testing::node::TestNode;
+use crate::testing::node::TestMember;
 use crate::tests::auth::http::{ANN, ROOT, ask, restricted};
 use crate::tests::server::console::Reader;
 
@@ -15,7 +15,7 @@ async fn next(reader: &mut Reader) -> String {
 
 #[tokio::test]
 async fn changes_are_streamed_and_a_stream_resumes_without_a_gap() {
-    let node = TestNode::start().await;
+    let node = TestMember::start().await;
     let mut prefix = Reader::at(node.http, "/v1/watch?prefix=a/", "").await;
     assert_eq!(next(&mut prefix).await, "created #1");
     for key in ["a/1", "b", "a/10"] {

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 pub(super) fn balance(state: &State, groups: &[GroupId], share_min: u32) -> Vec<Command> {
     /// One member's part of one topic.
     struct Share<'a> {
-        member: NodeId,
+        member: BrokerId,
         /// The member's program: its alias, and its rank among the topic's members with that alias.
         program: (&'a str, usize),
         shards: u32,

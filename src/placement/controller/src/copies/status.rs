@@ -39,8 +39,8 @@ impl Copies {
         intents: &mut [Intent],
     ) {
         let is_paused = state.are_moves_paused(cluster);
-        let is_limited = |broker: &NodeKey| is_paused || state.copy_rate(*broker).is_some();
-        let mut brokers = state.nodes(cluster).map(|broker| NodeKey {
+        let is_limited = |broker: &BrokerKey| is_paused || state.copy_rate(*broker).is_some();
+        let mut brokers = state.brokers(cluster).map(|broker| BrokerKey {
             cluster,
             node: broker.id,
         });
@@ -67,7 +67,7 @@ impl Copies {
             let has_copies =
                 !running.is_empty() || waiting.as_ref().is_some_and(|shards| !shards.is_empty());
             if has_copies {
-                let brokers: BTreeSet<NodeKey> = running
+                let brokers: BTreeSet<BrokerKey> = running
                     .iter()
                     .flat_map(|copy| endpoints(state, cluster, copy.shard))
                     .collect();
@@ -190,7 +190,7 @@ fn waiting(state: &State, Work { cluster, kind, id }: Work) -> Option<Vec<ShardI
             let is_leaving = |slot: &Slot| kind == IntentKind::Drain || slot.sync != InSync::Yes;
             let hosted = state
                 .walk(cluster, None)
-                .filter(|(_, shard)| shard.slot(NodeId(id as u32)).is_some_and(is_leaving));
+                .filter(|(_, shard)| shard.slot(BrokerId(id as u32)).is_some_and(is_leaving));
             hosted
                 .map(|(cursor, _)| cursor.shard)
                 .filter(is_idle)
@@ -228,13 +228,13 @@ fn waiting(state: &State, Work { cluster, kind, id }: Work) -> Option<Vec<ShardI
 }
 
 /// The leader and the learners of a shard.
-fn endpoints(state: &State, cluster: ClusterId, shard: ShardId) -> impl Iterator<Item = NodeKey> {
+fn endpoints(state: &State, cluster: ClusterId, shard: ShardId) -> impl Iterator<Item = BrokerKey> {
     let nodes = state.shard(shard).into_iter().flat_map(|shard| {
         shard
             .learners()
             .chain(shard.leader.map(|leader| leader.node))
     });
-    nodes.map(move |node| NodeKey { cluster, node })
+    nodes.map(move |node| BrokerKey { cluster, node })
 }
 
 #[cfg(test)]

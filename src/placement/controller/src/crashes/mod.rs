@@ -41,11 +41,11 @@ const WIDESPREAD_DIVISOR: usize = 3;
 #[derive(Debug, Default)]
 pub(super) struct Crashes {
     /// The brokers of the library that have closed their heartbeat streams.
-    cases: BTreeMap<NodeKey, Case>,
+    cases: BTreeMap<BrokerKey, Case>,
     reports: Reports,
     pub(super) silences: Silences,
     /// Until when refusals are ignored for each broker that was taken for crashed, and has then sent a heartbeat.
-    ignored_until: BTreeMap<NodeKey, Millis>,
+    ignored_until: BTreeMap<BrokerKey, Millis>,
     /// The brokers of which that has yet to be recorded.
     refuted: Vec<Session>,
 }
@@ -53,7 +53,7 @@ pub(super) struct Crashes {
 /// One registration that may have crashed.
 #[derive(Debug, Default)]
 struct Case {
-    epoch: NodeEpoch,
+    epoch: BrokerEpoch,
     /// When the center noticed that the stream had closed.
     noticed_at: Millis,
     probed_at: Option<Millis>,
@@ -68,7 +68,7 @@ struct Case {
 /// The result of [`Crashes::evaluate`].
 pub(super) struct Found {
     /// The brokers that have crashed by all signs.
-    pub(super) crashed: BTreeSet<NodeKey>,
+    pub(super) crashed: BTreeSet<BrokerKey>,
     /// The probes that are due, each with its addresses.
     pub(super) probes: Vec<(Session, Vec<String>)>,
 }
@@ -85,7 +85,7 @@ impl Crashes {
         self.reports.expire(now);
         self.ignored_until.retain(|_, until| now < *until);
         disconnected.retain(|Disconnection { session, .. }| {
-            state.node(session.node).is_some_and(|broker| {
+            state.broker(session.node).is_some_and(|broker| {
                 broker.uses_library() && (!broker.stopping || state.is_being_replaced(session.node))
             })
         });
@@ -125,7 +125,7 @@ impl Crashes {
                 case.probed_at = Some(now);
                 probes.extend(
                     state
-                        .node(key)
+                        .broker(key)
                         .into_iter()
                         .flat_map(probed_addresses)
                         .map(|addresses| (session, addresses)),
@@ -154,7 +154,7 @@ impl Crashes {
     }
 
     /// The brokers whose signs of a crash suffice now.
-    fn with_evidence(&self) -> BTreeSet<NodeKey> {
+    fn with_evidence(&self) -> BTreeSet<BrokerKey> {
         let cases = self
             .cases
             .iter()
@@ -180,7 +180,7 @@ impl Crashes {
         &mut self,
         state: &State,
         observed: &Observations,
-        is_heard_after: &dyn Fn(NodeKey, Millis) -> bool,
+        is_heard_after: &dyn Fn(BrokerKey, Millis) -> bool,
         now: Millis,
     ) -> Vec<Command> {
         let refuted = self
@@ -202,7 +202,7 @@ impl Crashes {
                 commands.push(session.record_crash(evidence));
             }
             let mut reporters = self.reports.about(session);
-            let awaits_report = reporters.is_empty() && state.node_load(node).leaders > 0;
+            let awaits_report = reporters.is_empty() && state.broker_counts(node).leaders > 0;
             let survivors =
                 Vec::from_iter(reporters.iter().map(|(report, _)| report.reporter.node));
             reporters.retain(|(_, peer)| peer.always_confirms);
@@ -225,8 +225,8 @@ impl Crashes {
 
             let is_waiting = awaits_report && now < decided_at + REPORT_WAIT_MS
                 || !case.takeover.is_idle() && now < decided_at + FAILOVER_WAIT_MS;
-            let is_stopping = state.node(node).is_some_and(|broker| broker.stopping);
-            let is_known = |other: NodeKey| {
+            let is_stopping = state.broker(node).is_some_and(|broker| broker.stopping);
+            let is_known = |other: BrokerKey| {
                 survivors.contains(&other)
                     || is_heard_after(other, case.noticed_at)
                     || crashed.contains(&other)
@@ -247,12 +247,12 @@ impl Crashes {
 /// restarted one would then leave that ISR to the dead, and stop being eligible although it has every record.
 fn shares_isr_with_unheard(
     state: &State,
-    crashed: NodeKey,
-    is_known: impl Fn(NodeKey) -> bool,
+    crashed: BrokerKey,
+    is_known: impl Fn(BrokerKey) -> bool,
 ) -> bool {
-    let unheard = state.nodes(crashed.cluster).filter(|broker| {
+    let unheard = state.brokers(crashed.cluster).filter(|broker| {
         broker.may_follow()
-            && !is_known(NodeKey {
+            && !is_known(BrokerKey {
                 node: broker.id,
                 ..crashed
             })
@@ -269,13 +269,13 @@ fn shares_isr_with_unheard(
 /// Whether `count` lost brokers of a cluster are so many that they have probably not all failed.
 fn is_widespread(state: &State, cluster: ClusterId, count: usize) -> bool {
     let running = state
-        .nodes(cluster)
+        .brokers(cluster)
         .filter(|broker| matches!(broker.liveness, Liveness::Serving | Liveness::Registered));
     count > 1 && count * WIDESPREAD_DIVISOR > running.count()
 }
 
 /// The sets of addresses of which one must refuse a probe. The center may reach only one of a broker's networks.
-fn probed_addresses(broker: &Node) -> impl Iterator<Item = Vec<String>> {
+fn probed_addresses(broker: &Broker) -> impl Iterator<Item = Vec<String>> {
     let replication = broker
         .listeners
         .get(REPLICATION_LISTENER)

@@ -1,7 +1,7 @@
 //! What brokers say about their peers, for one kind of sign.
 
 use placement_model::Session;
-use placement_model::entity::{Millis, NodeKey};
+use placement_model::entity::{BrokerKey, Millis};
 use placement_model::unlogged::crashes::{CrashReport, CrashedPeer};
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ pub(super) type Reporters<'a> = Vec<(&'a CrashReport, &'a CrashedPeer)>;
 
 /// The latest report of each broker, with the time of its arrival.
 #[derive(Debug, Default)]
-pub(super) struct Reports(BTreeMap<NodeKey, (CrashReport, Millis)>);
+pub(super) struct Reports(BTreeMap<BrokerKey, (CrashReport, Millis)>);
 
 impl Reports {
     pub(super) fn record(&mut self, report: CrashReport, now: Millis) {
@@ -26,11 +26,11 @@ impl Reports {
     }
 
     /// Every registration that is reported, with its reporters.
-    pub(super) fn by_subject(&self) -> BTreeMap<(NodeKey, u64), Reporters<'_>> {
+    pub(super) fn by_subject(&self) -> BTreeMap<(BrokerKey, u64), Reporters<'_>> {
         let mut subjects: BTreeMap<_, Reporters<'_>> = BTreeMap::new();
         for (report, _) in self.0.values() {
             for peer in &report.crashed {
-                let key = NodeKey {
+                let key = BrokerKey {
                     node: peer.node,
                     ..report.reporter.node
                 };

@@ -32,7 +32,7 @@ const SEARCH_MS: Millis = 1_000;
 pub(crate) struct Silences {
     pub(super) reports: Reports,
     /// The serving brokers that a peer reports.
-    cases: BTreeMap<NodeKey, Case>,
+    cases: BTreeMap<BrokerKey, Case>,
     /// The time of the term's first pass. Until all reports have arrived, their absence says nothing.
     began_at: Option<Millis>,
 }
@@ -40,7 +40,7 @@ pub(crate) struct Silences {
 /// One registration that a peer reports as silent.
 #[derive(Debug)]
 struct Case {
-    epoch: NodeEpoch,
+    epoch: BrokerEpoch,
     reported_at: Millis,
     /// Since when several peers report the broker, although the center hears it.
     disputed_at: Option<Millis>,
@@ -66,9 +66,9 @@ impl Case {
 /// What the center itself hears of the brokers.
 pub(crate) struct Hearing<'a> {
     /// Whether a broker is silent to the center.
-    pub(crate) is_silent: &'a dyn Fn(NodeKey) -> bool,
+    pub(crate) is_silent: &'a dyn Fn(BrokerKey) -> bool,
     /// Whether a broker has sent a heartbeat after a time.
-    pub(crate) is_heard_after: &'a dyn Fn(NodeKey, Millis) -> bool,
+    pub(crate) is_heard_after: &'a dyn Fn(BrokerKey, Millis) -> bool,
 }
 
 impl Silences {
@@ -77,16 +77,16 @@ impl Silences {
         &mut self,
         state: &State,
         hearing: &Hearing<'_>,
-        crashed: &BTreeSet<NodeKey>,
+        crashed: &BTreeSet<BrokerKey>,
         now: Millis,
-    ) -> BTreeMap<NodeKey, PeerSign> {
+    ) -> BTreeMap<BrokerKey, PeerSign> {
         self.began_at.get_or_insert(now);
         self.reports.expire(now);
         let mut before = std::mem::take(&mut self.cases);
         let mut signs = BTreeMap::new();
         let mut widespread = BTreeMap::new();
         for ((key, epoch), reporters) in self.reports.by_subject() {
-            let broker = state.node(key);
+            let broker = state.broker(key);
             if !broker.is_some_and(|broker| broker.epoch == epoch && broker.may_follow()) {
                 continue;
             }
@@ -107,9 +107,9 @@ impl Silences {
             });
             let is_widespread = *widespread.entry(key.cluster).or_insert_with(|| {
                 let serving = state
-                    .nodes(key.cluster)
+                    .brokers(key.cluster)
                     .filter(|broker| broker.may_follow());
-                let keys = serving.map(|broker| NodeKey {
+                let keys = serving.map(|broker| BrokerKey {
                     node: broker.id,
                     ..key
                 });
@@ -200,14 +200,14 @@ impl Silences {
         let Some(began_at) = self.began_at.filter(|time| now >= time + REPORT_VALID_MS) else {
             return Vec::new();
         };
-        let returned = state.all_node_entries().filter(|(key, entry)| {
+        let returned = state.all_broker_entries().filter(|(key, entry)| {
             let case = self.cases.get(key);
             let has_ended = || match state.crash_evidence(**key) {
                 Some(CrashEvidence::Silent) => {
                     case.is_none_or(|case| case.disputed_at.is_none() && case.evidence.is_none())
                 }
                 // One of the reporters may only have restarted, and a drained broker has no peer that could report it.
-                Some(CrashEvidence::CutOff) => case.is_none() && entry.node_load.in_sync > 0,
+                Some(CrashEvidence::CutOff) => case.is_none() && entry.broker_counts.in_sync > 0,
                 _ => false,
             };
             entry.node.uses_library()
@@ -237,7 +237,7 @@ struct Signs<'a> {
 
 impl Signs<'_> {
     /// The followers that may take a shard. Each misses the leader, and reaches enough others to commit without it.
-    fn successors(&self, id: ShardId, witnesses: &[Session]) -> Vec<NodeId> {
+    fn successors(&self, id: ShardId, witnesses: &[Session]) -> Vec<BrokerId> {
         let is_reporter = |witness: &Session| {
             let mut reporters = self.reporters.iter();
             reporters.any(|(report, _)| report.reporter == *witness)

@@ -34,10 +34,10 @@ impl Takeover {
         state: &State,
         observed: &Observations,
         leader: Session,
-        successors: impl Fn(ShardId, &[Session]) -> Vec<NodeId>,
+        successors: impl Fn(ShardId, &[Session]) -> Vec<BrokerId>,
     ) -> Vec<LeaderChoice> {
-        let NodeKey { cluster, node } = leader.node;
-        if state.node_load(leader.node).leaders == 0 {
+        let BrokerKey { cluster, node } = leader.node;
+        if state.broker_counts(leader.node).leaders == 0 {
             return Vec::new();
         }
         let mut targets = observed.targets(state, cluster);
@@ -51,9 +51,12 @@ impl Takeover {
         let choices = led.filter_map(|(cursor, shard)| {
             let followers = shard.isr().filter(|follower| *follower != node);
             let witnesses = Vec::from_iter(followers.filter_map(|node| {
-                let key = NodeKey { cluster, node };
+                let key = BrokerKey { cluster, node };
                 // A broker that has just registered again is still listed in the ISRs of its last run.
-                let epoch = state.node(key).filter(|broker| broker.may_follow())?.epoch;
+                let epoch = state
+                    .broker(key)
+                    .filter(|broker| broker.may_follow())?
+                    .epoch;
                 Some(Session { node: key, epoch })
             }));
             let allowed = Some(successors(cursor.shard, &witnesses));

@@ -48,7 +48,7 @@ pub(super) struct Vacancy {
     /// applied it, the log ends that they report can still grow.
     stop_revision: Option<u64>,
     /// The time from which each witness's reports are final, because the witness has stopped replicating.
-    final_from: BTreeMap<NodeId, Millis>,
+    final_from: BTreeMap<BrokerId, Millis>,
     baseline: Baseline,
 }
 
@@ -69,14 +69,14 @@ impl Vacancy {
         }
     }
 
-    fn key(&self, node: NodeId) -> NodeKey {
-        NodeKey {
+    fn key(&self, node: BrokerId) -> BrokerKey {
+        BrokerKey {
             cluster: self.cluster,
             node,
         }
     }
 
-    fn is_old_leader(&self, broker: &Node) -> bool {
+    fn is_old_leader(&self, broker: &Broker) -> bool {
         self.old_leader
             == Some(Leader {
                 node: broker.id,
@@ -103,13 +103,13 @@ impl Vacancy {
         &self,
         inputs: &Inputs<'_>,
         id: ShardId,
-        node: NodeId,
+        node: BrokerId,
         since: Millis,
     ) -> Option<Position> {
         let epoch = inputs.state.shard(id)?.leader_epoch;
         inputs
             .log_ends
-            .position((id, epoch), inputs.state.node(self.key(node))?, since)
+            .position((id, epoch), inputs.state.broker(self.key(node))?, since)
     }
 
     /// The baseline that the choice of `successor` leaves for the shard's next vacancy.
@@ -118,7 +118,7 @@ impl Vacancy {
         inputs: &Inputs<'_>,
         id: ShardId,
         shard: &Shard,
-        successor: NodeId,
+        successor: BrokerId,
     ) -> Baseline {
         let position = self.position(inputs, id, successor, 0);
         let mut followers = shard
@@ -141,12 +141,12 @@ impl Vacancy {
         inputs: &Inputs<'_>,
         id: ShardId,
         shard: &Shard,
-        successor: NodeId,
+        successor: BrokerId,
     ) -> bool {
-        let broker = |node| inputs.state.node(self.key(node));
+        let broker = |node| inputs.state.broker(self.key(node));
         let position = |node, since| self.position(inputs, id, node, since);
         let reached = position(successor, 0);
-        let is_covered = |witness: &&Node| {
+        let is_covered = |witness: &&Broker| {
             let since = self.final_from.get(&witness.id);
             let last = since.and_then(|since| position(witness.id, *since));
             // An old leader that its agent has frozen reports an end of 0, which says nothing about its log.
@@ -160,7 +160,7 @@ impl Vacancy {
         };
         let (covered, uncovered): (Vec<_>, Vec<_>) =
             witnesses(shard).filter_map(broker).partition(is_covered);
-        let may_return = |witness: &&Node| {
+        let may_return = |witness: &&Broker| {
             shard.is_complete_on(witness.id)
                 && witness.liveness != Liveness::Removed
                 && !witness.stopping
@@ -185,7 +185,7 @@ impl Vacancy {
             && shard.leader.is_none()
             && shard.slot(node).is_some_and(|slot| slot.sync == InSync::No)
             && state
-                .node(deposed.node)
+                .broker(deposed.node)
                 .is_some_and(|broker| !broker.stopping)
     }
 
@@ -195,10 +195,10 @@ impl Vacancy {
         let followers = || {
             let members = shard
                 .isr()
-                .filter_map(|node| inputs.state.node(self.key(node)));
+                .filter_map(|node| inputs.state.broker(self.key(node)));
             members.filter(|broker| self.old_leader.is_none_or(|old| old.node != broker.id))
         };
-        let is_lost = |broker: &Node| {
+        let is_lost = |broker: &Broker| {
             broker.liveness != Liveness::Serving || inputs.verdicts.is_silent(self.key(broker.id))
         };
         // An election could drop the old leader from the eligible replicas, although no other replica may have the
@@ -211,7 +211,7 @@ impl Vacancy {
         let serving = followers().filter(|broker| broker.may_follow());
         serving
             .map(|broker| {
-                Command::FenceNode(Session {
+                Command::FenceBroker(Session {
                     node: self.key(broker.id),
                     epoch: broker.epoch,
                 })

@@ -3,7 +3,7 @@
 
 use super::backoff::Backoff;
 use super::timing::*;
-use placement_model::NodeLoad;
+use placement_model::BrokerCounts;
 use placement_model::entity::*;
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ pub enum Event {
 #[derive(Debug, Default)]
 pub struct BrokerHealth {
     /// The epoch of the registration whose progress `catch_up` tracks.
-    epoch: NodeEpoch,
+    epoch: BrokerEpoch,
     /// The broker's progress in rejoining its ISRs; `None` while the broker does not serve.
     catch_up: Option<CatchUp>,
     /// The recent times at which the broker lost its lease or, briefly, its place in the ISRs.
@@ -81,7 +81,7 @@ pub fn confirm_ms(symptom: Symptom) -> Millis {
 
 impl BrokerHealth {
     /// Starts tracking a broker. A probation from an earlier term starts over, because its progress is not replicated.
-    pub(super) fn new(broker: &Node, now: Millis) -> BrokerHealth {
+    pub(super) fn new(broker: &Broker, now: Millis) -> BrokerHealth {
         let mut health = BrokerHealth::default();
         if let Some(suspicion) = broker.suspicion {
             let (start, length) = (now, suspicion.probation);
@@ -160,7 +160,7 @@ impl BrokerHealth {
 
     /// Records a scan in which the broker was not live. Time without heartbeats does not show a recovery, so the
     /// running probations start over.
-    pub(super) fn record_absence(&mut self, broker: &Node, now: Millis) {
+    pub(super) fn record_absence(&mut self, broker: &Broker, now: Millis) {
         for probation in self.probations.values_mut() {
             if probation.is_running(now) {
                 probation.start = now;
@@ -170,7 +170,12 @@ impl BrokerHealth {
     }
 
     /// Records a scan in which the broker was live, and how many of its replicas were in sync.
-    pub(super) fn record_progress(&mut self, epoch: NodeEpoch, counts: NodeLoad, now: Millis) {
+    pub(super) fn record_progress(
+        &mut self,
+        epoch: BrokerEpoch,
+        counts: BrokerCounts,
+        now: Millis,
+    ) {
         if std::mem::replace(&mut self.epoch, epoch) != epoch {
             self.catch_up = None;
         }

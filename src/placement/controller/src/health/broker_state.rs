@@ -5,7 +5,7 @@
 
 use super::brokers::Brokers;
 use super::shards::Shards;
-use placement_model::entity::{Millis, NodeId, Symptom};
+use placement_model::entity::{BrokerId, Millis, Symptom};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How far the controller trusts a broker that sends heartbeats.
@@ -80,7 +80,7 @@ impl BrokerState {
 
 /// The states of a cluster's brokers at one moment. Trusted brokers have no entry, since nearly all are trusted.
 #[derive(Debug)]
-pub struct BrokerStates(BTreeMap<NodeId, BrokerState>);
+pub struct BrokerStates(BTreeMap<BrokerId, BrokerState>);
 
 impl BrokerStates {
     /// Derives the states from the failures of a cluster's `shards` and the symptoms of its `brokers`.
@@ -88,13 +88,13 @@ impl BrokerStates {
         let by_failovers = shards.avoided_by_failovers(now);
         let by_plans = shards.avoided_by_plans(now);
         let avoided_by =
-            |node: &NodeId| match (by_failovers.contains(node), by_plans.contains(node)) {
+            |node: &BrokerId| match (by_failovers.contains(node), by_plans.contains(node)) {
                 (true, true) => Some(AvoidedBy::Both),
                 (true, false) => Some(AvoidedBy::Failovers),
                 (false, true) => Some(AvoidedBy::Plans),
                 (false, false) => None,
             };
-        let mut states: BTreeMap<NodeId, BrokerState> = by_failovers
+        let mut states: BTreeMap<BrokerId, BrokerState> = by_failovers
             .union(&by_plans)
             .filter_map(|node| Some((*node, BrokerState::Avoided(avoided_by(node)?))))
             .collect();
@@ -121,12 +121,12 @@ impl BrokerStates {
     }
 
     /// The state of one broker.
-    pub fn get(&self, node: NodeId) -> BrokerState {
+    pub fn get(&self, node: BrokerId) -> BrokerState {
         self.0.get(&node).copied().unwrap_or(BrokerState::Trusted)
     }
 
     /// The brokers that are not trusted, and whose state is `wanted`.
-    pub fn select(&self, wanted: impl Fn(BrokerState) -> bool) -> BTreeSet<NodeId> {
+    pub fn select(&self, wanted: impl Fn(BrokerState) -> bool) -> BTreeSet<BrokerId> {
         self.0
             .iter()
             .filter(|(_, state)| wanted(**state))

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The symptoms of a cluster's brokers, and what one scan has to remember for the next.
 #[derive(Debug, Default)]
 pub struct Brokers {
-    pub records: BTreeMap<NodeId, BrokerHealth>,
+    pub records: BTreeMap<BrokerId, BrokerHealth>,
     /// Since when each shard has been a [`StuckShard`], by shard and leader epoch.
     stuck: BTreeMap<(ShardId, u64), Millis>,
     /// The moves that were running at the last scan.
@@ -29,9 +29,9 @@ pub struct Brokers {
 pub struct StuckShard<'a> {
     pub id: ShardId,
     pub shard: &'a Shard,
-    pub leader: &'a Node,
+    pub leader: &'a Broker,
     /// The live brokers of the shard's other replicas, without those that have a fault of their own or are starting.
-    pub followers: Vec<&'a Node>,
+    pub followers: Vec<&'a Broker>,
     /// Since when the shard has been stuck under this leader.
     pub since: Millis,
 }
@@ -42,7 +42,7 @@ pub struct Findings<'a> {
     /// The stuck shards whose leader is confirmed to be at fault.
     pub stuck: Vec<StuckShard<'a>>,
     /// The brokers that the center should try to connect to.
-    pub probes: BTreeSet<NodeId>,
+    pub probes: BTreeSet<BrokerId>,
 }
 
 /// The inputs of one scan.
@@ -50,14 +50,14 @@ struct Scan<'a, 'b> {
     evidence: Evidence<'a>,
     observed: &'b Observations,
     shards: &'b Shards,
-    records: &'b BTreeMap<NodeId, BrokerHealth>,
+    records: &'b BTreeMap<BrokerId, BrokerHealth>,
     /// The brokers that serve, are not stopping, and send heartbeats.
-    live: &'b BTreeMap<NodeId, &'a Node>,
+    live: &'b BTreeMap<BrokerId, &'a Broker>,
 }
 
 impl Brokers {
     /// Records evidence against a broker. A broker that no scan has seen yet is ignored.
-    pub fn record(&mut self, node: NodeId, event: Event, now: Millis) {
+    pub fn record(&mut self, node: BrokerId, event: Event, now: Millis) {
         if let Some(broker) = self.records.get_mut(&node) {
             broker.record(event, now);
         }
@@ -77,7 +77,7 @@ impl Brokers {
         let lost = verdicts
             .clone()
             .filter(|(_, verdict)| verdict.loss.is_some());
-        let expired = Vec::from_iter(lost.filter_map(|(key, _)| state.node(key)));
+        let expired = Vec::from_iter(lost.filter_map(|(key, _)| state.broker(key)));
         for (key, _) in verdicts.filter(|(_, verdict)| verdict.is_reported) {
             self.record(key.node, Event::Silent, now);
         }
@@ -87,8 +87,9 @@ impl Brokers {
         if !is_scan_due && expired.is_empty() {
             return Findings::default();
         }
-        let brokers = || state.nodes(evidence.cluster);
-        let is_responsive = |broker: &&Node| !observed.verdicts.is_silent(evidence.key(broker.id));
+        let brokers = || state.brokers(evidence.cluster);
+        let is_responsive =
+            |broker: &&Broker| !observed.verdicts.is_silent(evidence.key(broker.id));
         let serving = || brokers().filter(|broker| broker.may_follow());
         let live = BTreeMap::from_iter(serving().filter(is_responsive).map(|live| (live.id, live)));
         // If most brokers miss their heartbeats at once, the fault is probably the center's.
@@ -107,7 +108,11 @@ impl Brokers {
             let entry = self.records.entry(broker.id);
             let health = entry.or_insert_with(|| BrokerHealth::new(broker, now));
             if live.contains_key(&broker.id) {
-                health.record_progress(broker.epoch, state.node_load(evidence.key(broker.id)), now);
+                health.record_progress(
+                    broker.epoch,
+                    state.broker_counts(evidence.key(broker.id)),
+                    now,
+                );
             } else {
                 health.record_absence(broker, now);
             }
@@ -134,7 +139,7 @@ impl Brokers {
         evidence: Evidence<'a>,
         observed: &Observations,
         shards: &Shards,
-        live: &BTreeMap<NodeId, &'a Node>,
+        live: &BTreeMap<BrokerId, &'a Broker>,
     ) -> Findings<'a> {
         let Evidence { state, now, .. } = evidence;
         let scan = Scan {
@@ -145,7 +150,9 @@ impl Brokers {
             live,
         };
         let (mut links, mut stuck) = (Links::default(), Vec::new());
-        let mut counts = live.keys().map(|node| state.node_load(evidence.key(*node)));
+        let mut counts = live
+            .keys()
+            .map(|node| state.broker_counts(evidence.key(*node)));
         if counts.any(|count| count.in_sync < count.replicas) {
             links = Links::sample(evidence, |id, leader, slot| {
                 scan.should_be_in_sync(id, leader, slot)
@@ -171,7 +178,7 @@ impl Brokers {
         }
         let before = std::mem::take(&mut self.stuck);
         for mut shard in stuck {
-            let keeps_up = |broker: &&Node| !faults.confirmed_lagging.contains(&broker.id);
+            let keeps_up = |broker: &&Broker| !faults.confirmed_lagging.contains(&broker.id);
             shard.followers.retain(keeps_up);
             let working = shard.followers.len() + usize::from(keeps_up(&shard.leader));
             let group = state.group(shard.id.group);
@@ -217,21 +224,21 @@ impl Brokers {
 
 impl<'a> Scan<'a, '_> {
     /// Whether a broker is live, and has had its time to catch up; see [`BrokerHealth::is_settled`].
-    fn is_settled(&self, node: NodeId, timeout: Millis) -> bool {
+    fn is_settled(&self, node: BrokerId, timeout: Millis) -> bool {
         self.live.contains_key(&node) && self.records[&node].is_settled(timeout, self.evidence.now)
     }
 
     /// Whether a replica fails for a reason of its own. Programs such as Redis also report a failure if their leader is
     /// at fault. The report therefore counts only with a full disk, or from a broker built on the library, which
     /// reports only faults of its storage.
-    fn has_own_fault(&self, id: ShardId, broker: &Node) -> bool {
+    fn has_own_fault(&self, id: ShardId, broker: &Broker) -> bool {
         let watermark = self.evidence.state.watermark(self.evidence.key(broker.id));
         self.evidence.is_failing(id, broker.id)
             && (broker.uses_library() || watermark == Watermark::High)
     }
 
     /// Whether a follower should be in sync with its leader by now.
-    fn should_be_in_sync(&self, id: ShardId, leader: NodeId, slot: &Slot) -> bool {
+    fn should_be_in_sync(&self, id: ShardId, leader: BrokerId, slot: &Slot) -> bool {
         let Some(follower) = self.live.get(&slot.node) else {
             return false;
         };
@@ -265,7 +272,7 @@ impl<'a> Scan<'a, '_> {
                 followers.extend(follower.filter(|follower| !self.has_own_fault(id, follower)));
             }
         }
-        let is_eligible = |broker: &&Node| shard.elr().any(|node| node == broker.id);
+        let is_eligible = |broker: &&Broker| shard.elr().any(|node| node == broker.id);
         let has_successor = followers.iter().any(is_eligible);
         (has_successor && !evidence.is_starting(id, leader.id)).then_some(StuckShard {
             id,
@@ -282,10 +289,10 @@ impl<'a> Scan<'a, '_> {
         &self,
         links: &Links,
         stuck: &[StuckShard<'_>],
-        probes: &mut BTreeSet<NodeId>,
-    ) -> BTreeSet<NodeId> {
+        probes: &mut BTreeSet<BrokerId>,
+    ) -> BTreeSet<BrokerId> {
         let now = self.evidence.now;
-        let accepts = |node: &NodeId| self.records[node].accepts(now);
+        let accepts = |node: &BrokerId| self.records[node].accepts(now);
         let mut leaders = links.unfollowed();
         for shard in stuck {
             let followers = || shard.followers.iter().map(|broker| broker.id).collect();
@@ -298,7 +305,8 @@ impl<'a> Scan<'a, '_> {
                 candidates.insert(*leader);
             }
         }
-        let is_known = |node: &&NodeId| self.records[*node].has_symptom(Symptom::Unreachable, now);
+        let is_known =
+            |node: &&BrokerId| self.records[*node].has_symptom(Symptom::Unreachable, now);
         candidates.extend(self.live.keys().filter(is_known));
         probes.extend(&candidates);
         candidates.retain(|node| accepts(node) == Some(false));

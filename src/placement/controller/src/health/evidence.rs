@@ -26,13 +26,13 @@ impl Reports {
 }
 
 impl<'a> Evidence<'a> {
-    pub fn key(self, node: NodeId) -> NodeKey {
+    pub fn key(self, node: BrokerId) -> BrokerKey {
         let cluster = self.cluster;
-        NodeKey { cluster, node }
+        BrokerKey { cluster, node }
     }
 
-    pub fn broker(self, node: NodeId) -> Option<&'a Node> {
-        self.state.node(self.key(node))
+    pub fn broker(self, node: BrokerId) -> Option<&'a Broker> {
+        self.state.broker(self.key(node))
     }
 
     /// Whether the shard belongs to this cluster.
@@ -45,32 +45,32 @@ impl<'a> Evidence<'a> {
         self.state.options(id.group).is_assignment()
     }
 
-    pub fn leader(self, id: ShardId) -> Option<NodeId> {
+    pub fn leader(self, id: ShardId) -> Option<BrokerId> {
         Some(self.state.shard(id)?.leader?.node)
     }
 
     /// The brokers that report, each with its latest report.
-    pub fn reporters(self) -> impl Iterator<Item = (NodeId, &'a Reported)> {
-        let keys = self.key(NodeId(0))..=self.key(NodeId(u32::MAX));
+    pub fn reporters(self) -> impl Iterator<Item = (BrokerId, &'a Reported)> {
+        let keys = self.key(BrokerId(0))..=self.key(BrokerId(u32::MAX));
         let reports = self.reports.brokers.range(keys);
         reports.map(|(key, reported)| (key.node, reported))
     }
 
     /// The state that a broker has reported for a shard; see [`Reports::state`].
-    pub fn reported(self, id: ShardId, node: NodeId) -> Option<ShardState> {
+    pub fn reported(self, id: ShardId, node: BrokerId) -> Option<ShardState> {
         self.reports.state(self.state, self.key(node), id)
     }
 
-    pub fn is_failing(self, id: ShardId, node: NodeId) -> bool {
+    pub fn is_failing(self, id: ShardId, node: BrokerId) -> bool {
         self.reported(id, node) == Some(ShardState::Failing)
     }
 
-    pub fn is_starting(self, id: ShardId, node: NodeId) -> bool {
+    pub fn is_starting(self, id: ShardId, node: BrokerId) -> bool {
         self.reported(id, node) == Some(ShardState::Starting)
     }
 
     /// The cause or progress that a broker has last reported for a shard.
-    pub fn detail(self, id: ShardId, node: NodeId) -> &'a Detail {
+    pub fn detail(self, id: ShardId, node: BrokerId) -> &'a Detail {
         let status = self.reports.status(self.key(node), id);
         status.map_or(const { &Detail::NONE }, |status| &status.detail)
     }
@@ -82,13 +82,13 @@ impl<'a> Evidence<'a> {
     }
 
     /// The replicas that are failing, and might work on another broker.
-    pub fn failing_replicas(self) -> impl Iterator<Item = (ShardId, NodeId)> {
+    pub fn failing_replicas(self) -> impl Iterator<Item = (ShardId, BrokerId)> {
         let reporters = self.reporters();
         reporters.flat_map(|(node, reported)| reported.failing.iter().map(move |id| (*id, node)))
     }
 
     /// The [rebuilding](Reported::rebuilding) replicas of the brokers whose reports are recent.
-    pub fn rebuilding_replicas(self) -> impl Iterator<Item = (ShardId, NodeId)> {
+    pub fn rebuilding_replicas(self) -> impl Iterator<Item = (ShardId, BrokerId)> {
         let recent = self
             .reporters()
             .filter(move |(_, reported)| self.now <= reported.received + EVIDENCE_VALID_MS);
@@ -98,7 +98,7 @@ impl<'a> Evidence<'a> {
     }
 
     /// The shards that are failing on their leader and might work on another broker, each with that leader.
-    pub fn failing_leaders(self) -> impl Iterator<Item = (ShardId, &'a Shard, &'a Node)> {
+    pub fn failing_leaders(self) -> impl Iterator<Item = (ShardId, &'a Shard, &'a Broker)> {
         self.failing_replicas()
             .filter(move |(id, node)| self.leader(*id) == Some(*node))
             .filter(move |(id, node)| self.is_failing(*id, *node))

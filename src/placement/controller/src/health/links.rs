@@ -15,17 +15,17 @@ struct Link {
 
 /// The state of replication between the brokers of a cluster, by leader and then by follower.
 #[derive(Debug, Default)]
-pub struct Links(BTreeMap<NodeId, BTreeMap<NodeId, Link>>);
+pub struct Links(BTreeMap<BrokerId, BTreeMap<BrokerId, Link>>);
 
 /// The brokers that the [`Links`] show to be at fault.
 #[derive(Debug, Default)]
 pub struct Faults {
     /// Followers that lag, not counting their replicas under isolated or unreachable leaders.
-    pub lagging: BTreeSet<NodeId>,
+    pub lagging: BTreeSet<BrokerId>,
     /// Followers that lag behind leaders that keep other followers in sync.
-    pub confirmed_lagging: BTreeSet<NodeId>,
+    pub confirmed_lagging: BTreeSet<BrokerId>,
     /// Leaders that have no follower in sync, although the followers are not at fault.
-    pub isolated: BTreeSet<NodeId>,
+    pub isolated: BTreeSet<BrokerId>,
 }
 
 impl Links {
@@ -34,7 +34,7 @@ impl Links {
     /// not count.
     pub fn sample(
         Evidence { state, cluster, .. }: Evidence<'_>,
-        should_be_in_sync: impl Fn(ShardId, NodeId, &Slot) -> bool,
+        should_be_in_sync: impl Fn(ShardId, BrokerId, &Slot) -> bool,
     ) -> Links {
         let is_replicated = |group: &&Group| group.cluster == cluster && group.policy.replicas > 1;
         let groups = Vec::from_iter(state.groups().filter(is_replicated).map(|group| group.id));
@@ -61,7 +61,7 @@ impl Links {
     }
 
     /// The leaders that have no follower in sync, each with its followers.
-    pub fn unfollowed(&self) -> BTreeMap<NodeId, Vec<NodeId>> {
+    pub fn unfollowed(&self) -> BTreeMap<BrokerId, Vec<BrokerId>> {
         self.0
             .iter()
             .filter(|(_, links)| links.values().all(|link| link.in_sync == 0))
@@ -71,7 +71,7 @@ impl Links {
 
     /// Attributes the replicas that are out of sync to followers or to leaders. No follower is at fault for lagging
     /// behind an `unreachable` leader.
-    pub fn faults(&self, unreachable: &BTreeSet<NodeId>) -> Faults {
+    pub fn faults(&self, unreachable: &BTreeSet<BrokerId>) -> Faults {
         let mut unfollowed = self.unfollowed();
         let confirmed_lagging = self.lagging(&unfollowed, unreachable);
         // A single follower is evidence against its leader only if it keeps up with another leader.
@@ -91,7 +91,7 @@ impl Links {
     }
 
     /// Whether a follower is in sync on any shard of a leader.
-    pub fn works(&self, leader: NodeId, follower: NodeId) -> bool {
+    pub fn works(&self, leader: BrokerId, follower: BrokerId) -> bool {
         let link = self.0.get(&leader).and_then(|links| links.get(&follower));
         link.is_some_and(|link| link.in_sync > 0)
     }
@@ -99,12 +99,12 @@ impl Links {
     /// The followers that lag behind the leaders that are neither `unfollowed` nor `unreachable`.
     fn lagging(
         &self,
-        unfollowed: &BTreeMap<NodeId, Vec<NodeId>>,
-        unreachable: &BTreeSet<NodeId>,
-    ) -> BTreeSet<NodeId> {
+        unfollowed: &BTreeMap<BrokerId, Vec<BrokerId>>,
+        unreachable: &BTreeSet<BrokerId>,
+    ) -> BTreeSet<BrokerId> {
         let is_working = |leader| !unfollowed.contains_key(leader) && !unreachable.contains(leader);
         let working = self.0.iter().filter(|(leader, _)| is_working(*leader));
-        let mut totals: BTreeMap<NodeId, Link> = BTreeMap::new();
+        let mut totals: BTreeMap<BrokerId, Link> = BTreeMap::new();
         for (follower, link) in working.flat_map(|(_, links)| links) {
             let total = totals.entry(*follower).or_default();
             total.in_sync += link.in_sync;

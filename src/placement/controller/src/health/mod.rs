@@ -58,7 +58,7 @@ pub(super) struct ClusterHealth {
     pub brokers: Brokers,
     /// The brokers that have handed each shard over since the shard last worked. A rolling restart waits for such
     /// shards.
-    pub taken_from: BTreeMap<ShardId, BTreeSet<NodeId>>,
+    pub taken_from: BTreeMap<ShardId, BTreeSet<BrokerId>>,
 }
 
 /// What has become of a broker's shard report.
@@ -90,12 +90,12 @@ impl Health {
 
     /// Drops the reports of ended registrations and the history of deleted clusters. Also clears the history of the
     /// `uncordoned` brokers, because an administrator says with that command that they are repaired.
-    pub fn prune(&mut self, state: &State, uncordoned: BTreeSet<NodeKey>) {
-        let epoch = |key: &NodeKey| state.node(*key).map(|broker| broker.epoch);
+    pub fn prune(&mut self, state: &State, uncordoned: BTreeSet<BrokerKey>) {
+        let epoch = |key: &BrokerKey| state.broker(*key).map(|broker| broker.epoch);
         let reports = &mut self.reports.brokers;
         reports.retain(|key, reported| epoch(key) == Some(reported.epoch));
         self.clusters.retain(|id, _| state.cluster(*id).is_some());
-        for NodeKey { cluster, node } in uncordoned {
+        for BrokerKey { cluster, node } in uncordoned {
             let health = self.clusters.entry(cluster).or_default();
             health.shards.clear_failures_on(node);
             if let Some(broker) = health.brokers.records.get_mut(&node) {
@@ -157,7 +157,7 @@ impl ClusterHealth {
         &mut self,
         evidence: Evidence<'_>,
         observed: &mut Observations,
-    ) -> Vec<(ShardId, NodeId)> {
+    ) -> Vec<(ShardId, BrokerId)> {
         // Without reports, nothing would show whether a shard works after its handover.
         let has_reporters = evidence.reporters().next().is_some();
         let deposed = evidence
@@ -182,7 +182,7 @@ impl ClusterHealth {
         &mut self,
         evidence: Evidence<'a>,
         observed: &Observations,
-        slow: &BTreeSet<NodeKey>,
+        slow: &BTreeSet<BrokerKey>,
     ) -> brokers::Findings<'a> {
         if mutant!(NeverSuspects) {
             return brokers::Findings::default();
@@ -252,7 +252,7 @@ impl<H: Host> Core<H> {
     /// The reported state of a cluster's shards.
     pub fn readiness(&self, cluster: ClusterId) -> Result<Readiness, NotLeader> {
         let expired = self.unresponsive_brokers(cluster)?;
-        let is_live = |broker: &Node, epoch| {
+        let is_live = |broker: &Broker, epoch| {
             (broker.epoch, broker.liveness) == (epoch, Liveness::Serving)
                 && expired
                     .iter()

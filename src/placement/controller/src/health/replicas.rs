@@ -15,12 +15,12 @@ pub struct Replicas {
     /// copying for [`RECENT_MS`] after that, because the target needs time to join the ISR.
     copying: BTreeMap<OperatorId, Millis>,
     /// When a broker last rejected a new replica of a shard, or had a failed replica of it.
-    rejections: BTreeMap<(ShardId, NodeId), Millis>,
+    rejections: BTreeMap<(ShardId, BrokerId), Millis>,
     /// Since when each replica that is outside the ISR has been failing. A restart of the replica does not renew the
     /// time.
-    failing_since: BTreeMap<(ShardId, NodeId), Millis>,
+    failing_since: BTreeMap<(ShardId, BrokerId), Millis>,
     /// The replicas that have been failing for their cluster's `replace_after`, while their shard works elsewhere.
-    pub failed: BTreeSet<(ShardId, NodeId)>,
+    pub failed: BTreeSet<(ShardId, BrokerId)>,
 }
 
 impl Replicas {
@@ -48,7 +48,7 @@ impl Replicas {
             }
         }
 
-        let is_behind = |(id, node): (ShardId, NodeId)| {
+        let is_behind = |(id, node): (ShardId, BrokerId)| {
             let slot = state.shard(id).and_then(|shard| shard.slot(node));
             slot.is_some_and(|slot| slot.sync != InSync::Yes)
         };

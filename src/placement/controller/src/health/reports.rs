@@ -11,13 +11,13 @@ use std::collections::BTreeMap;
 pub struct Reports {
     /// When this member became the Raft leader.
     pub since: Millis,
-    pub brokers: BTreeMap<NodeKey, Reported>,
+    pub brokers: BTreeMap<BrokerKey, Reported>,
 }
 
 /// The latest report of one broker.
 #[derive(Debug, Default)]
 pub struct Reported {
-    pub epoch: NodeEpoch,
+    pub epoch: BrokerEpoch,
     /// When the broker last reported, even if its statuses were unchanged.
     pub received: Millis,
     pub revision: u64,
@@ -75,7 +75,7 @@ impl Reports {
                     .map(|(id, _)| *id),
             )
         };
-        let uses_library = state.node(node).is_some_and(Node::uses_library);
+        let uses_library = state.broker(node).is_some_and(Broker::uses_library);
         let reported = Reported {
             epoch,
             sequence,
@@ -95,13 +95,13 @@ impl Reports {
     }
 
     /// The status that a broker has last reported for a shard, in whichever leader epoch.
-    pub fn status(&self, broker: NodeKey, id: ShardId) -> Option<&ShardStatus> {
+    pub fn status(&self, broker: BrokerKey, id: ShardId) -> Option<&ShardStatus> {
         self.brokers.get(&broker)?.shards.get(&id)
     }
 
     /// The state of a shard on a broker; `None` if it is not reported. A leader is starting until it has reported on
     /// the current leader epoch.
-    pub fn state(&self, state: &State, broker: NodeKey, id: ShardId) -> Option<ShardState> {
+    pub fn state(&self, state: &State, broker: BrokerKey, id: ShardId) -> Option<ShardState> {
         let shard = state.shard(id)?;
         let status = self.brokers.get(&broker)?.shards.get(&id);
         if !shard.is_led_by(broker.node) {

@@ -15,7 +15,7 @@ pub enum Condition {
     /// The shard has stopped working, and its broker starts it again.
     Restarting,
     /// The shard's leader has reported it as failing, and it has not worked since. The controller fails it over.
-    Failing { broker: NodeId, since: Millis },
+    Failing { broker: BrokerId, since: Millis },
     /// The shard works, but not yet for twice as long as before it stopped.
     Recovering { since: Millis },
     /// The shard is trusted again. If it stops soon, that counts as the second time in a row.
@@ -32,7 +32,7 @@ pub struct Outage {
     /// Whether the outage is more than a single crash, which the broker handles by itself.
     pub is_serious: bool,
     /// The broker on which the shard last stopped.
-    pub broker: NodeId,
+    pub broker: BrokerId,
     /// When the shard last stopped.
     pub time: Millis,
     /// The cause of the last stop, in the broker's words.
@@ -46,7 +46,7 @@ pub struct Outage {
 pub struct Failure {
     pub time: Millis,
     /// The leader's registration. The failure no longer counts against a broker that has registered again.
-    pub node_epoch: NodeEpoch,
+    pub node_epoch: BrokerEpoch,
     pub leader_epoch: u64,
     /// The cause, in the broker's words.
     pub cause: String,
@@ -59,11 +59,11 @@ pub struct ShardHealth {
     /// The current outage, or the last outage if the shard is trusted again.
     pub outage: Outage,
     /// The shard's last failure on each broker.
-    pub failures: BTreeMap<NodeId, Failure>,
+    pub failures: BTreeMap<BrokerId, Failure>,
     /// The broker on which the shard first failed, until it is known whether that broker was at fault.
-    pub first_failed_on: Option<NodeId>,
+    pub first_failed_on: Option<BrokerId>,
     /// The brokers that were at fault, each with the broker on which the shard then worked.
-    pub blamed: BTreeMap<NodeId, NodeId>,
+    pub blamed: BTreeMap<BrokerId, BrokerId>,
     /// The pause between the shard's failovers, which doubles with each leader on which the shard fails.
     pub backoff: Backoff,
     /// Whether the shard failed on its previous leader with the same cause, which then probably lies in its workload.
@@ -85,7 +85,7 @@ impl ShardHealth {
     }
 
     /// Records that the shard's leader has reported a crash, or a worse state than before.
-    pub(super) fn stop(&mut self, broker: NodeId, cause: &str, was_ready: bool, now: Millis) {
+    pub(super) fn stop(&mut self, broker: BrokerId, cause: &str, was_ready: bool, now: Millis) {
         use Condition::*;
         let is_new = self.is_trusted();
         let outage = &mut self.outage;
@@ -110,7 +110,7 @@ impl ShardHealth {
     }
 
     /// Records that the shard's leader reports it as failing, for the first time or still.
-    pub(super) fn fail(&mut self, broker: NodeId, failure: Failure) {
+    pub(super) fn fail(&mut self, broker: BrokerId, failure: Failure) {
         let now = failure.time;
         let last = self
             .failures
@@ -133,7 +133,7 @@ impl ShardHealth {
     }
 
     /// The broker that has reported the shard as failing, unless the shard has worked since.
-    pub fn failing_on(&self) -> Option<NodeId> {
+    pub fn failing_on(&self) -> Option<BrokerId> {
         match self.condition {
             Condition::Failing { broker, .. } => Some(broker),
             _ => None,

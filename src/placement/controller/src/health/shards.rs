@@ -20,14 +20,14 @@ pub struct Shards {
     /// How often each shard was restarted after a crash or a failure.
     pub restarts: BTreeMap<ShardId, u32>,
     /// For each broker, the number of shards that have failed on it and work elsewhere.
-    pub blame: BTreeMap<NodeId, usize>,
+    pub blame: BTreeMap<BrokerId, usize>,
     /// When a follower has last stopped on each broker.
-    pub follower_stops: BTreeMap<NodeId, Millis>,
+    pub follower_stops: BTreeMap<BrokerId, Millis>,
     /// When an outage has last begun on each broker.
-    last_outages: BTreeMap<NodeId, Millis>,
+    last_outages: BTreeMap<BrokerId, Millis>,
     /// When a failure on each broker was first attributed to another cause. The broker is blamed for the next outage
     /// that begins on it.
-    unblamed_at: BTreeMap<NodeId, Millis>,
+    unblamed_at: BTreeMap<BrokerId, Millis>,
 }
 
 impl Shards {
@@ -37,7 +37,7 @@ impl Shards {
         &mut self,
         evidence: Evidence<'_>,
         id: ShardId,
-        node: NodeId,
+        node: BrokerId,
         status: &ShardStatus,
         previous: Option<&Reported>,
     ) {
@@ -82,7 +82,7 @@ impl Shards {
 
     /// Advances the condition of every shard, and assigns the blame for failures that have ended. Returns the shards
     /// that have just begun to work again, each with the broker on which it was failing.
-    pub(super) fn update(&mut self, evidence: Evidence<'_>) -> Vec<(ShardId, NodeId)> {
+    pub(super) fn update(&mut self, evidence: Evidence<'_>) -> Vec<(ShardId, BrokerId)> {
         let Evidence { state, now, .. } = evidence;
         for (id, shard, leader) in evidence.failing_leaders() {
             let failure = Failure {
@@ -128,7 +128,7 @@ impl Shards {
     }
 
     /// Decides whether the broker on which a shard first failed was at fault, now that the shard works on `leader`.
-    fn assign_blame(&mut self, shard: &mut ShardHealth, leader: Option<NodeId>, now: Millis) {
+    fn assign_blame(&mut self, shard: &mut ShardHealth, leader: Option<BrokerId>, now: Millis) {
         let Some((first_failed_on, leader)) = shard.first_failed_on.take().zip(leader) else {
             return;
         };
@@ -152,13 +152,13 @@ impl Shards {
     }
 
     /// Whether an outage has begun on a broker shortly before `began_at`, or since.
-    pub fn is_affected(&self, node: NodeId, began_at: Millis) -> bool {
+    pub fn is_affected(&self, node: BrokerId, began_at: Millis) -> bool {
         let own = self.last_outages.get(&node);
         own.is_some_and(|own| own + CRASH_LOOP_MS >= began_at)
     }
 
     /// Drops the failures on a broker that an administrator has repaired.
-    pub(super) fn clear_failures_on(&mut self, node: NodeId) {
+    pub(super) fn clear_failures_on(&mut self, node: BrokerId) {
         self.unblamed_at.remove(&node);
         for shard in self.records.values_mut() {
             shard.failures.remove(&node);
@@ -173,7 +173,7 @@ impl Shards {
 
     /// The brokers that a failover takes only if no other can take the shard: the blamed brokers, and the brokers on
     /// which a shard has first failed and that may yet be blamed.
-    pub(super) fn avoided_by_failovers(&self, now: Millis) -> BTreeSet<NodeId> {
+    pub(super) fn avoided_by_failovers(&self, now: Millis) -> BTreeSet<BrokerId> {
         self.undecided(now)
             .filter_map(|shard| shard.first_failed_on)
             .chain(self.blame.keys().copied())
@@ -182,7 +182,7 @@ impl Shards {
 
     /// The brokers that plans give nothing: the blamed brokers, and all brokers on which a shard has failed for which
     /// the blame is undecided. A broker that a failing shard has left only seems to have room.
-    pub(super) fn avoided_by_plans(&self, now: Millis) -> BTreeSet<NodeId> {
+    pub(super) fn avoided_by_plans(&self, now: Millis) -> BTreeSet<BrokerId> {
         self.undecided(now)
             .flat_map(|shard| shard.failures.keys())
             .chain(self.blame.keys())

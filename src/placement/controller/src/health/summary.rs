@@ -6,7 +6,7 @@ use super::evidence::Evidence;
 use super::timing::{DETAILS_MAX, EVIDENCE_VALID_MS, PATTERN_COUNT};
 use conventions::detail::{Detail, Warning};
 use placement_model::State;
-use placement_model::entity::{Millis, Node, NodeId, NodeKey, Shard, ShardId};
+use placement_model::entity::{Broker, BrokerId, BrokerKey, Millis, Shard, ShardId};
 use placement_model::unlogged::health::{Readiness, ShardState, Unready};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -19,7 +19,7 @@ pub struct OutageSummary {
     pub(super) number: u32,
     /// How often the shard has stopped in a row.
     pub(super) stops: usize,
-    pub(super) broker: NodeId,
+    pub(super) broker: BrokerId,
     /// The cause, in the broker's words. Empty if the broker gave none.
     pub(super) cause: String,
 }
@@ -48,11 +48,11 @@ pub(super) enum UnreadyCause<'a> {
     /// The shard's leader gets no layouts, so it may wait for a follower that has left the ISR.
     StaleLayout { age_ms: Millis },
     /// The shard's new leader may not start before this deposed leader has stepped down.
-    AwaitsHandover(NodeId),
+    AwaitsHandover(BrokerId),
     /// The shard is starting, and has not worked since it failed on a broker.
     StartingAfterFailure {
         progress: &'a Detail,
-        failed_on: NodeId,
+        failed_on: BrokerId,
     },
 }
 
@@ -98,7 +98,11 @@ impl fmt::Display for UnreadyCause<'_> {
 
 impl ClusterHealth {
     /// Summarizes the cluster's shards, as far as they are on the `reporting` brokers.
-    pub(super) fn summary(&self, evidence: Evidence<'_>, reporting: BTreeSet<NodeId>) -> Readiness {
+    pub(super) fn summary(
+        &self,
+        evidence: Evidence<'_>,
+        reporting: BTreeSet<BrokerId>,
+    ) -> Readiness {
         let mut summary = Readiness::default();
         let mut details: BTreeMap<ShardState, usize> = BTreeMap::new();
         let shards = evidence.state.walk(evidence.cluster, None);
@@ -173,7 +177,7 @@ fn unready_replica(
     evidence: Evidence<'_>,
     id: ShardId,
     shard: &Shard,
-    node: NodeId,
+    node: BrokerId,
 ) -> Option<Unready> {
     let report = evidence.reports.brokers.get(&evidence.key(node))?;
     let age_ms = evidence.now.saturating_sub(report.received);
@@ -188,7 +192,7 @@ fn unready_replica(
         _ if is_leader
             && reported == ShardState::Ready
             && report.behind_ms() > EVIDENCE_VALID_MS
-            && evidence.broker(node).is_some_and(Node::uses_library) =>
+            && evidence.broker(node).is_some_and(Broker::uses_library) =>
         {
             (
                 ShardState::Starting,
@@ -211,7 +215,7 @@ fn unready_replica(
 
 /// A shard that a broker has handed over or leads, and that does not work on its leader. A rolling restart waits
 /// for it, so that a program that cannot start is not rolled out to every broker.
-pub fn unready_after_restart(readiness: &Readiness, broker: NodeId) -> Option<&Unready> {
+pub fn unready_after_restart(readiness: &Readiness, broker: BrokerId) -> Option<&Unready> {
     let was_taken_from_broker = |id| {
         readiness
             .taken_from
@@ -239,9 +243,9 @@ pub fn has_rebuilding(readiness: &Readiness, state: &State) -> bool {
          }| {
             let broker = state
                 .cluster_of(id)
-                .and_then(|cluster| state.node(NodeKey { cluster, node }));
+                .and_then(|cluster| state.broker(BrokerKey { cluster, node }));
             reported == ShardState::Starting
-                && broker.is_some_and(Node::uses_library)
+                && broker.is_some_and(Broker::uses_library)
                 && state
                     .shard(id)
                     .is_some_and(|shard| shard.is_complete_on(node))

@@ -12,7 +12,7 @@ fn fail(shard: &mut ShardHealth, leader: u32, cause: &str, second: u64) {
         leader_epoch: leader.into(),
         cause: cause.to_owned(),
     };
-    shard.fail(NodeId(leader), failure);
+    shard.fail(BrokerId(leader), failure);
 }
 
 #[test]
@@ -35,9 +35,9 @@ fn the_same_failure_on_a_successor_must_last_ever_longer() {
 #[test]
 fn a_shard_is_trusted_after_twice_its_last_run() {
     let mut shard = ShardHealth::default();
-    shard.stop(NodeId(1), "", true, 0);
+    shard.stop(BrokerId(1), "", true, 0);
     shard.advance(true, 1_000);
-    shard.stop(NodeId(1), "", true, 21_000);
+    shard.stop(BrokerId(1), "", true, 21_000);
     assert_eq!((shard.condition, shard.outage.stops), (Restarting, 2));
     let since = 22_000;
     for (now, expected) in [
@@ -53,7 +53,7 @@ fn a_shard_is_trusted_after_twice_its_last_run() {
 
 #[test]
 fn a_broker_goes_through_the_states_of_the_manual() {
-    let node = NodeId(1);
+    let node = BrokerId(1);
     let mut health = ClusterHealth::default();
     health.brokers.records.entry(node).or_default();
     let state_after_scan = |health: &mut ClusterHealth, now| {
@@ -106,13 +106,16 @@ fn failovers_avoid_only_the_first_broker_on_which_a_shard_has_failed() {
     fail(shard, 1, "", 0);
     fail(shard, 2, "", 1);
     let states = health.broker_states(1_000);
-    assert_eq!(states.get(NodeId(1)), BrokerState::Avoided(AvoidedBy::Both));
     assert_eq!(
-        states.get(NodeId(2)),
+        states.get(BrokerId(1)),
+        BrokerState::Avoided(AvoidedBy::Both)
+    );
+    assert_eq!(
+        states.get(BrokerId(2)),
         BrokerState::Avoided(AvoidedBy::Plans)
     );
     let chronic = health.broker_states(timing::CHRONIC_MS);
-    assert_eq!(chronic.get(NodeId(1)), BrokerState::Trusted);
+    assert_eq!(chronic.get(BrokerId(1)), BrokerState::Trusted);
 }
 
 #[test]
@@ -121,7 +124,7 @@ fn causes_have_their_released_texts() {
         group: "jobs".to_owned(),
         number: 7,
         stops,
-        broker: NodeId(2),
+        broker: BrokerId(2),
         cause: cause.to_owned(),
     };
     assert_eq!(
@@ -134,7 +137,7 @@ fn causes_have_their_released_texts() {
     );
     let after_failure = |progress| UnreadyCause::StartingAfterFailure {
         progress,
-        failed_on: NodeId(2),
+        failed_on: BrokerId(2),
     };
     for (cause, text) in [
         (
@@ -142,7 +145,7 @@ fn causes_have_their_released_texts() {
             "no report for 11 s",
         ),
         (
-            UnreadyCause::AwaitsHandover(NodeId(2)),
+            UnreadyCause::AwaitsHandover(BrokerId(2)),
             "waits for broker 2 to stop",
         ),
         (

@@ -2,7 +2,7 @@
 
 use super::Sessions;
 use placement_model::Session;
-use placement_model::entity::{ClusterId, Liveness, NodeKey};
+use placement_model::entity::{BrokerKey, ClusterId, Liveness};
 use placement_model::unlogged::liveness::ExpiredLease;
 
 impl Sessions {
@@ -24,7 +24,7 @@ impl Sessions {
 
     /// Records that a new process of this broker tried to register. The old process is then fenced as soon as its lease
     /// expires, without a grace period.
-    pub fn restarted(&mut self, key: NodeKey) {
+    pub fn restarted(&mut self, key: BrokerKey) {
         if let Some(broker) = self.brokers.get_mut(&key) {
             broker.restarted = true;
         }

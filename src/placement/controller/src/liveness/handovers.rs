@@ -4,7 +4,7 @@
 use super::Sessions;
 use mutants::mutant;
 use placement_model::Session;
-use placement_model::entity::{ClusterId, Liveness, NodeEpoch, NodeKey};
+use placement_model::entity::{BrokerEpoch, BrokerKey, ClusterId, Liveness};
 use placement_model::unlogged::liveness::Heartbeat;
 use placement_model::unlogged::settings::LivenessConfig;
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ const LEASES_TO_STEP_DOWN: u64 = 2;
 
 /// Pending handovers, by the session of the deposed leader.
 #[derive(Debug, Default)]
-pub(super) struct PendingHandovers(BTreeMap<(NodeKey, NodeEpoch), PendingHandover>);
+pub(super) struct PendingHandovers(BTreeMap<(BrokerKey, BrokerEpoch), PendingHandover>);
 
 #[derive(Clone, Copy, Debug)]
 struct PendingHandover {

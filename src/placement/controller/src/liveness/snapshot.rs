@@ -1,15 +1,17 @@
 //! Snapshots of the placement state's broker records, so that heartbeats are handled without locking that state.
 
 use conventions::labels::SERVES_WITHOUT_CENTER;
-use placement_model::entity::{ConfigScope, Liveness, Millis, Node, NodeEpoch, NodeKey, NodeState};
+use placement_model::entity::{
+    Broker, BrokerEpoch, BrokerKey, BrokerLifecycle, ConfigScope, Liveness, Millis,
+};
 use placement_model::{Session, State};
 
 /// The replicated data about one broker that heartbeat handling needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BrokerInfo {
-    pub(super) epoch: NodeEpoch,
+    pub(super) epoch: BrokerEpoch,
     pub(super) liveness: Liveness,
-    pub(super) state: NodeState,
+    pub(super) state: BrokerLifecycle,
     pub(super) since: Millis,
     pub(super) leaders: u32,
     pub(super) config_version: u64,
@@ -26,7 +28,7 @@ pub(super) struct BrokerInfo {
 pub struct BrokerSnapshot {
     pub(super) revision: u64,
     /// The brokers of all clusters, sorted by key.
-    pub(super) brokers: Vec<(NodeKey, BrokerInfo)>,
+    pub(super) brokers: Vec<(BrokerKey, BrokerInfo)>,
     /// The leaders that have handovers pending; see [`State::deposed_leaders`].
     pub(super) deposed: Vec<(Session, u64)>,
 }
@@ -34,7 +36,7 @@ pub struct BrokerSnapshot {
 impl BrokerSnapshot {
     /// Takes a snapshot of all brokers.
     pub fn take(state: &State) -> BrokerSnapshot {
-        let nodes = state.all_nodes();
+        let nodes = state.all_brokers();
         let brokers = nodes.map(|(key, node)| (key, BrokerInfo::of(state, key, node)));
         BrokerSnapshot {
             revision: state.revision(),
@@ -45,13 +47,13 @@ impl BrokerSnapshot {
 }
 
 impl BrokerInfo {
-    pub(super) fn of(state: &State, key: NodeKey, node: &Node) -> BrokerInfo {
+    pub(super) fn of(state: &State, key: BrokerKey, node: &Broker) -> BrokerInfo {
         BrokerInfo {
             epoch: node.epoch,
             liveness: node.liveness,
             state: node.state(),
             since: node.since,
-            leaders: state.node_load(key).leaders,
+            leaders: state.broker_counts(key).leaders,
             config_version: config_version(state, key),
             is_evicted: node.is_evicted() || node.stopping && state.is_being_replaced(key),
             is_hidden: node.run.hidden,
@@ -68,7 +70,7 @@ impl BrokerInfo {
 }
 
 /// Newest configuration version of a broker: the greater of its own and its cluster's.
-pub fn config_version(state: &State, key: NodeKey) -> u64 {
+pub fn config_version(state: &State, key: BrokerKey) -> u64 {
     let version = |node| {
         let scope = ConfigScope {
             cluster: key.cluster,

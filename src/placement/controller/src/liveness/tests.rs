@@ -2,7 +2,7 @@
 //! when.
 
 use super::*;
-use placement_model::entity::{Caps, Labels, NodeId};
+use placement_model::entity::{BrokerId, Caps, Labels};
 use placement_model::unlogged::liveness::Load;
 use placement_model::{Command, Registration, Reply};
 
@@ -33,7 +33,7 @@ impl Rig {
         });
         for node in 1..=brokers {
             rig.register(node);
-            rig.apply(Command::ServeNode(rig.session(node)));
+            rig.apply(Command::ServeBroker(rig.session(node)));
         }
         rig.sessions.promote(1, &rig.state, 0, 1_000_000);
         rig
@@ -46,7 +46,7 @@ impl Rig {
     }
 
     fn register(&mut self, node: u32) {
-        self.apply(Command::RegisterNode(Registration {
+        self.apply(Command::RegisterBroker(Registration {
             node: key(node),
             incarnation: u128::from(self.index),
             alias: String::new(),
@@ -61,7 +61,7 @@ impl Rig {
     }
 
     fn session(&self, node: u32) -> Session {
-        let epoch = self.state.node(key(node)).expect("registered").epoch;
+        let epoch = self.state.broker(key(node)).expect("registered").epoch;
         let node = key(node);
         Session { node, epoch }
     }
@@ -114,10 +114,10 @@ impl Rig {
     }
 }
 
-fn key(node: u32) -> NodeKey {
-    NodeKey {
+fn key(node: u32) -> BrokerKey {
+    BrokerKey {
         cluster: ClusterId(1),
-        node: NodeId(node),
+        node: BrokerId(node),
     }
 }
 
@@ -152,20 +152,20 @@ fn expired_broker_gets_no_lease_until_fenced_and_serving_again() {
     rig.sessions.probed(unresponsive, ProbeOutcome::Refused);
     assert_eq!(rig.expired(3_200), [1]);
     let late = rig.record_heartbeat(1, 9, 3_201).expect("known");
-    assert_eq!((late.lease_ms, late.state), (0, NodeState::Fenced));
+    assert_eq!((late.lease_ms, late.state), (0, BrokerLifecycle::Fenced));
     assert_eq!(
         rig.expired(3_202),
         [1],
         "a late heartbeat does not cancel the fence"
     );
-    rig.apply(Command::FenceNode(unresponsive));
+    rig.apply(Command::FenceBroker(unresponsive));
     rig.sessions.update(BrokerSnapshot::take(&rig.state), 3_210);
     let report = rig.check(3_210);
     assert_eq!(
         (report.expired, report.caught_up),
         (vec![], vec![unresponsive])
     );
-    rig.apply(Command::ServeNode(unresponsive));
+    rig.apply(Command::ServeBroker(unresponsive));
     rig.sessions.update(BrokerSnapshot::take(&rig.state), 3_220);
     assert_eq!(
         rig.record_heartbeat(1, 9, 3_230).expect("known").lease_ms,
@@ -211,7 +211,7 @@ fn every_expired_lease_is_fenced_at_once() {
 fn time_away_survives_a_leader_change() {
     let mut rig = Rig::new(3);
     for session in rig.check(10_000).expired {
-        rig.apply(Command::FenceNode(session));
+        rig.apply(Command::FenceBroker(session));
     }
     rig.sessions.promote(7, &rig.state, 0, 1_060_000);
     let away = rig.check(1).away.into_values();
@@ -231,7 +231,7 @@ fn broker_serves_after_applying_its_registration() {
     let ack = rig
         .record_heartbeat(2, session.epoch - 1, 20)
         .expect("known");
-    assert_eq!((ack.lease_ms, ack.state), (0, NodeState::Registered));
+    assert_eq!((ack.lease_ms, ack.state), (0, BrokerLifecycle::Registered));
     assert_eq!(rig.check(30).caught_up, []);
     rig.record_heartbeat(2, session.epoch, 40);
     assert_eq!(rig.check(50).caught_up, [session]);
@@ -283,12 +283,12 @@ fn depose(rig: &mut Rig, now: u64) -> (Session, u64) {
             ..Default::default()
         },
         shards: 1,
-        assignment: Some(vec![vec![NodeId(1), NodeId(2)]]),
+        assignment: Some(vec![vec![BrokerId(1), BrokerId(2)]]),
         ..placement_model::NewGroup::default()
     }));
     let group = rig.state.groups().last().expect("made").id;
     let shard = placement_model::entity::ShardId { group, number: 0 };
-    let (to, expected) = (Some(NodeId(2)), None);
+    let (to, expected) = (Some(BrokerId(2)), None);
     rig.update(
         Command::TransferLeader {
             shard,
@@ -335,7 +335,7 @@ fn unresponsive_deposed_leader_steps_down_only_when_fenced() {
         [],
         "the next heartbeat may renew its lease"
     );
-    rig.update(Command::FenceNode(session), 5_010);
+    rig.update(Command::FenceBroker(session), 5_010);
     assert_eq!(rig.check(5_020).stepped_down, [(session, u64::MAX)]);
 }
 
@@ -377,7 +377,7 @@ fn fenced_broker_serves_again_after_applying_its_failover() {
     let mut rig = Rig::new(2);
     rig.shards();
     let (node, session) = (key(1), rig.session(1));
-    rig.update(Command::FenceNode(session), 10);
+    rig.update(Command::FenceBroker(session), 10);
     let fenced = rig.state.revision();
     rig.update(Command::ElectBatch { node, after: None }, 20);
     let deposed = rig.state.revision();

@@ -1,7 +1,9 @@
 //! Unclean election from reported log ends, after all in-sync replicas of a shard are lost.
 
 use super::*;
-use placement_model::entity::{Caps, ClusterId, GroupId, Labels, NodeId, NodeKey, Policy, Unclean};
+use placement_model::entity::{
+    BrokerId, BrokerKey, Caps, ClusterId, GroupId, Labels, Policy, Unclean,
+};
 use placement_model::{Command, NewGroup, Registration, Reply};
 use scheduler::Observations;
 
@@ -18,20 +20,20 @@ fn apply(state: &mut State, command: Command) {
 }
 
 fn session(state: &State, node: u32) -> Session {
-    let node = NodeKey {
+    let node = BrokerKey {
         cluster: CLUSTER,
-        node: NodeId(node),
+        node: BrokerId(node),
     };
-    let epoch = state.node(node).expect("registered").epoch;
+    let epoch = state.broker(node).expect("registered").epoch;
     Session { node, epoch }
 }
 
 /// Starts a broker after an unclean shutdown; `run` is its incarnation.
 fn start(state: &mut State, node: u32, run: u128) {
     let registration = Registration {
-        node: NodeKey {
+        node: BrokerKey {
             cluster: CLUSTER,
-            node: NodeId(node),
+            node: BrokerId(node),
         },
         incarnation: run,
         alias: String::new(),
@@ -43,10 +45,10 @@ fn start(state: &mut State, node: u32, run: u128) {
         run: Default::default(),
         ..Registration::default()
     };
-    apply(state, Command::RegisterNode(registration));
+    apply(state, Command::RegisterBroker(registration));
     let session = session(state, node);
     settle(state);
-    apply(state, Command::ServeNode(session));
+    apply(state, Command::ServeBroker(session));
 }
 
 /// Applies the checkers' commands until the state stops changing.
@@ -60,7 +62,7 @@ fn settle(state: &mut State) {
     }
 }
 
-fn create(state: &mut State, policy: Policy, replicas: Vec<Vec<NodeId>>) {
+fn create(state: &mut State, policy: Policy, replicas: Vec<Vec<BrokerId>>) {
     let group = NewGroup {
         cluster: CLUSTER,
         name: "orders".to_owned(),
@@ -76,7 +78,7 @@ fn create(state: &mut State, policy: Policy, replicas: Vec<Vec<NodeId>>) {
 fn fence(state: &mut State, nodes: &[u32]) {
     for node in nodes {
         let fenced = session(state, *node);
-        apply(state, Command::FenceNode(fenced));
+        apply(state, Command::FenceBroker(fenced));
     }
     settle(state);
 }
@@ -99,7 +101,7 @@ fn lost(unclean: Unclean, shards: usize) -> State {
     create(
         &mut state,
         policy,
-        vec![vec![NodeId(1), NodeId(2), NodeId(3)]; shards],
+        vec![vec![BrokerId(1), BrokerId(2), BrokerId(3)]; shards],
     );
     fence(&mut state, &[1, 2, 3]);
     (1..=2).for_each(|node| start(&mut state, node, 2));
@@ -138,7 +140,7 @@ fn longest_log_leads_after_the_wait() {
         .expect("it is time");
     apply(&mut state, Command::ApproveUnclean(due));
     let shard = state.shard(SHARD).expect("a shard");
-    assert!(shard.is_led_by(NodeId(2)) && shard.recovering);
+    assert!(shard.is_led_by(BrokerId(2)) && shard.recovering);
     assert_eq!(reported.decide(&state, 40_000, WAIT), []);
     assert_eq!(ends(&reported, &state), []);
 }
@@ -152,7 +154,7 @@ fn empty_log_does_not_lead_by_reporting_first() {
         unclean: Unclean::Allow,
         ..Policy::default()
     };
-    create(&mut state, policy, vec![vec![NodeId(1), NodeId(2)]]);
+    create(&mut state, policy, vec![vec![BrokerId(1), BrokerId(2)]]);
     // Broker 2 falls behind; then broker 1, the only in-sync replica, loses its disk.
     for node in [2, 1] {
         fence(&mut state, &[node]);
@@ -167,7 +169,7 @@ fn empty_log_does_not_lead_by_reporting_first() {
         .pop()
         .expect("all have answered");
     apply(&mut state, Command::ApproveUnclean(due));
-    assert!(state.shard(SHARD).expect("a shard").is_led_by(NodeId(2)));
+    assert!(state.shard(SHARD).expect("a shard").is_led_by(BrokerId(2)));
 }
 
 #[test]

@@ -35,7 +35,7 @@ pub(super) struct Rollout {
     /// When this Raft leader began to watch the restart. Earlier failures are not the new version's.
     since: Millis,
     /// The brokers that have served after their restart.
-    restarted: BTreeSet<NodeId>,
+    restarted: BTreeSet<BrokerId>,
     /// The shards that may run the new version: they were handed over in a turn, or have stopped on a restarted broker.
     exposed: BTreeSet<ShardId>,
     /// The shards that were failing before the restart and have not recovered since. They say nothing about the new
@@ -77,7 +77,7 @@ impl Rollout {
     }
 
     /// Records that a broker serves with the new version.
-    pub fn add_restarted(&mut self, node: NodeId) {
+    pub fn add_restarted(&mut self, node: BrokerId) {
         self.restarted.insert(node);
     }
 
@@ -135,8 +135,8 @@ impl Rollout {
 
     /// Whether a shard has failed only on restarted brokers, and now has a `leader` that is not restarted. Such a shard
     /// may work, but only because it is back on the old version.
-    fn has_left_new_version(&self, shard: &ShardHealth, leader: Option<NodeId>) -> bool {
-        let failed_on: BTreeSet<NodeId> = shard
+    fn has_left_new_version(&self, shard: &ShardHealth, leader: Option<BrokerId>) -> bool {
+        let failed_on: BTreeSet<BrokerId> = shard
             .failures
             .iter()
             .filter(|(_, failure)| failure.time >= self.since)
@@ -178,7 +178,7 @@ impl Rollout {
     }
 
     /// Counts the groups of the shards that broker `node` leads as tested, because the broker has passed its soak.
-    pub fn record_tested(&mut self, node: NodeId, evidence: Evidence<'_>) {
+    pub fn record_tested(&mut self, node: BrokerId, evidence: Evidence<'_>) {
         for (cursor, shard) in evidence.state.walk(evidence.cluster, None) {
             if shard.is_led_by(node) {
                 let id = cursor.shard;
@@ -202,7 +202,7 @@ impl Rollout {
     /// worker had no such job and the release is untested, the worker gets any one job. `turn` then waits for the jobs.
     pub fn canaries(
         &self,
-        worker: NodeId,
+        worker: BrokerId,
         turn: &mut TurnProgress,
         evidence: Evidence<'_>,
         observed: &Observations,

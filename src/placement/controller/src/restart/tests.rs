@@ -3,9 +3,9 @@
 use super::*;
 use placement_model::{Registration, Reply, State};
 
-const BROKER: NodeKey = NodeKey {
+const BROKER: BrokerKey = BrokerKey {
     cluster: ClusterId(1),
-    node: NodeId(1),
+    node: BrokerId(1),
 };
 
 fn apply(state: &mut State, command: Command) {
@@ -21,13 +21,13 @@ fn start(state: &mut State, incarnation: u128) -> Session {
         weight: 100,
         ..Registration::default()
     };
-    apply(state, Command::RegisterNode(registration));
-    let epoch = state.node(BROKER).expect("registered").epoch;
+    apply(state, Command::RegisterBroker(registration));
+    let epoch = state.broker(BROKER).expect("registered").epoch;
     let session = Session {
         node: BROKER,
         epoch,
     };
-    apply(state, Command::ServeNode(session));
+    apply(state, Command::ServeBroker(session));
     session
 }
 
@@ -47,7 +47,7 @@ fn a_turn_follows_its_process_and_remembers_a_crash() {
         stage: Stage::AwaitingShards,
     };
 
-    apply(&mut state, Command::FenceNode(old));
+    apply(&mut state, Command::FenceBroker(old));
     turn.track_process(&state, 0);
     assert_eq!(turn.state, stopping(PreviousTurn::Unknown));
     assert_eq!(turn.next(old).state, stopping(PreviousTurn::NeverReturned));
@@ -60,7 +60,7 @@ fn a_turn_follows_its_process_and_remembers_a_crash() {
     );
 
     turn.enter(Stage::Passed);
-    apply(&mut state, Command::FenceNode(second));
+    apply(&mut state, Command::FenceBroker(second));
     turn.track_process(&state, 0);
     assert_eq!(turn.state, TurnState::Crashed);
     assert_eq!(turn.next(old).state, stopping(PreviousTurn::Returned));
@@ -76,7 +76,7 @@ fn a_turn_follows_its_process_and_remembers_a_crash() {
 #[test]
 fn a_crash_has_its_released_text() {
     assert_eq!(
-        RestartFailure::BrokerCrashed(NodeId(4)).to_string(),
+        RestartFailure::BrokerCrashed(BrokerId(4)).to_string(),
         "broker 4 has stopped serving after its restart"
     );
 }

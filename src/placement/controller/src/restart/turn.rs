@@ -137,7 +137,7 @@ impl TurnProgress {
     pub fn track_process(&mut self, state: &State, since: Millis) {
         if let TurnState::Serving { process, .. } = self.state {
             match state
-                .node(process.node)
+                .broker(process.node)
                 .filter(|broker| broker.epoch == process.epoch)
             {
                 Some(broker) if broker.may_follow() => return,
@@ -162,13 +162,13 @@ impl TurnProgress {
     /// a deleted broker this is the registration of any worker that has begun to serve after `since`.
     fn new_process(&self, state: &State, since: Millis) -> Option<Session> {
         let old = self.broker;
-        let broker = match state.node(old.node) {
+        let broker = match state.broker(old.node) {
             Some(broker) if broker.may_follow() && broker.epoch > old.epoch => broker,
             Some(_) => return None,
             None => scheduler::replacement_worker(state, old.node, since)?,
         };
         Some(Session {
-            node: NodeKey {
+            node: BrokerKey {
                 cluster: old.node.cluster,
                 node: broker.id,
             },

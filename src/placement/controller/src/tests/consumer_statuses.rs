@@ -7,6 +7,7 @@ use super::fixture::{Fixture, key};
 use super::fleet::Member as Center;
 use crate::{Core, LAG_INTERVAL_MS};
 use placement_model::entity::*;
+use placement_model::mutation::{Mutation, plant};
 use placement_model::unlogged::offsets::{Extent, Offsets};
 use placement_model::unlogged::settings::Settings;
 use placement_model::*;
@@ -77,7 +78,7 @@ impl Partition {
 #[derive(Debug)]
 struct Consumer {
     group: GroupId,
-    member: NodeId,
+    member: BrokerId,
     habit: Habit,
     on_expired: OnExpired,
     last_read: Millis,

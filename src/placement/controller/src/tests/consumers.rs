@@ -54,7 +54,7 @@ impl Rig {
         let members = self.fleet.state.consumers(self.group);
         members
             .map(|member| Session {
-                node: NodeKey {
+                node: BrokerKey {
                     cluster: ClusterId::CONSUMERS,
                     node: member.id,
                 },
@@ -150,7 +150,7 @@ fn hung_member_is_not_evicted_for_a_silent_one() {
         rig.fleet.run(1);
     }
     assert_eq!(rig.members(), [hung]);
-    assert!(!rig.fleet.state.node(hung.node).unwrap().is_evicted());
+    assert!(!rig.fleet.state.broker(hung.node).unwrap().is_evicted());
 }
 
 /// How a program polls its topics.
@@ -172,7 +172,7 @@ fn shares(programs: [Polling; 3], shards: usize) -> [u32; 3] {
     let topics = [(); 6].map(|()| fleet.add_group(GroupOptions::default(), &loads));
     let members =
         [0, 1, 2].map(|program| topics.map(|topic| join(&mut fleet, topic, "billing", program)));
-    let held = |fleet: &Fleet, member: &Session| fleet.state.node_load(member.node).leaders;
+    let held = |fleet: &Fleet, member: &Session| fleet.state.broker_counts(member.node).leaders;
     for second in 0..20 {
         for (polling, members) in programs.iter().zip(&members) {
             renew(&fleet, members);
@@ -235,7 +235,7 @@ fn count_of_a_topics_consumer_groups_follows_their_creation_and_deletion() {
     let mut rig = Rig::new(0);
     join(&mut rig.fleet, rig.topic, "audit", 1);
     assert_eq!(rig.fleet.state.reader_count(rig.topic), 2);
-    rig.fleet.apply(Command::FenceNode(rig.members()[0]));
+    rig.fleet.apply(Command::FenceBroker(rig.members()[0]));
     rig.fleet.apply(Command::DeleteGroup { group: rig.group });
     assert_eq!(rig.fleet.state.reader_count(rig.topic), 1);
 }
@@ -267,14 +267,14 @@ fn shards_are_even_move_only_if_they_must_and_take_commits_from_one_member() {
                     may_commit = false;
                 }
                 (2..=7, Some(member)) => {
-                    let owned = rig.fleet.state.node_load(member.node).leaders as usize;
+                    let owned = rig.fleet.state.broker_counts(member.node).leaders as usize;
                     may_commit &= rig
                         .fleet
                         .state
-                        .node(member.node)
+                        .broker(member.node)
                         .map(|node| node.incarnation)
                         != starts.last().map(|start| start.incarnation);
-                    rig.fleet.apply(Command::FenceNode(member));
+                    rig.fleet.apply(Command::FenceBroker(member));
                     assert_eq!(rig.moved_since(&before), owned, "seed {seed}");
                 }
                 (_, Some(from)) => {
@@ -297,7 +297,7 @@ fn shards_are_even_move_only_if_they_must_and_take_commits_from_one_member() {
             let shares = Vec::from_iter(
                 rig.members()
                     .iter()
-                    .map(|member| state.node_load(member.node).leaders),
+                    .map(|member| state.broker_counts(member.node).leaders),
             );
             let shards = state.shards(rig.topic).len() as u32;
             assert!(

@@ -30,7 +30,7 @@ enum Children {
 struct World {
     center: Fixture,
     random: Random,
-    consumers: BTreeMap<NodeId, Consumer>,
+    consumers: BTreeMap<BrokerId, Consumer>,
     /// All ancestors of each shard, deleted or not.
     ancestors: BTreeMap<u32, BTreeSet<u32>>,
     /// The shard that is being deleted, and the commands that have yet to precede that.
@@ -78,14 +78,14 @@ impl World {
         }
     }
 
-    fn held(&self, member: NodeId) -> Vec<(u32, u64)> {
+    fn held(&self, member: BrokerId) -> Vec<(u32, u64)> {
         let state = &self.center.state;
         let held = state.held_shards(state.consumer_group(TOPIC, "billing").unwrap(), member);
         Vec::from_iter(held.map(|(id, shard)| (id.number, shard.leader_epoch)))
     }
 
     /// Takes the shards that a member holds now. Only a sealed shard with records counts as being in use.
-    fn poll(&mut self, member: NodeId) -> Result<(), String> {
+    fn poll(&mut self, member: BrokerId) -> Result<(), String> {
         let mut held = self.held(member);
         for (number, _) in &held {
             let ancestors = self.ancestors.get(number).cloned().unwrap_or_default();
@@ -102,7 +102,7 @@ impl World {
         Ok(())
     }
 
-    fn heartbeat(&mut self, member: NodeId) {
+    fn heartbeat(&mut self, member: BrokerId) {
         let held = self.held(member);
         let consumer = self.consumers.entry(member).or_default();
         if consumer.in_use.iter().all(|shard| held.contains(shard)) {
@@ -110,7 +110,7 @@ impl World {
         }
     }
 
-    fn finish_shard(&mut self, member: NodeId) {
+    fn finish_shard(&mut self, member: BrokerId) {
         let Some((number, epoch)) = self.consumers.entry(member).or_default().in_use.pop() else {
             return;
         };
@@ -177,7 +177,7 @@ impl World {
             }))),
             1 if members.len() > 2 => {
                 self.consumers.remove(&member);
-                self.apply(Command::FenceNode(session));
+                self.apply(Command::FenceBroker(session));
             }
             2..=4 => self.reshard(),
             5..=9 => self.poll(member)?,

@@ -50,11 +50,11 @@ impl Fixture {
             uuid: UUID.to_owned(),
         });
         for node in 2..=4 {
-            center.done(Command::RegisterNode(Registration {
+            center.done(Command::RegisterBroker(Registration {
                 seals_shards: true,
                 ..registration(node, 1, "")
             }));
-            center.done(Command::ServeNode(center.session(node)));
+            center.done(Command::ServeBroker(center.session(node)));
         }
         let settings = settings
             .iter()
@@ -127,7 +127,7 @@ fn ten_thousand_rolls_and_deletions_leave_the_state_no_larger() {
         State::restore(center.state.records()).as_ref(),
         Ok(&center.state)
     );
-    assert_eq!(center.state.node_load(key(1)).replicas, 0);
+    assert_eq!(center.state.broker_counts(key(1)).replicas, 0);
     assert_eq!(
         [7, 10_002].map(|number| scheduler::classify_stray(&center.state, key(2), id(number), 1)),
         [StrayAction::Removed, StrayAction::Keep]
@@ -194,7 +194,7 @@ fn unclean_election_moves_consumers_back_and_fences_their_commits() {
     let expected = lost.shard_epoch;
     placement_model::mutation::plant_shard(&mut center.state, id(0), lost);
     let log = LogReport {
-        node: NodeId(2),
+        node: BrokerId(2),
         node_epoch: center.session(2).epoch,
         last_epoch: 1,
         end: 4,
@@ -237,7 +237,7 @@ fn merge_that_times_out_reopens_both_parents_and_voids_their_reports() {
 #[test]
 fn refusals_name_their_cause() {
     let mut center = Fixture::elastic(3, &[]);
-    center.done(Command::FenceNode(center.session(4)));
+    center.done(Command::FenceBroker(center.session(4)));
     let update = |shards, name: &str| {
         Command::UpdateGroup(GroupChange {
             group: TOPIC,
@@ -255,7 +255,7 @@ fn refusals_name_their_cause() {
         (update(Some(4), "other"), "split or merge"),
         (update(None, scaling::MAX_SHARDS), "from 1 to 1000"),
         (
-            Command::RegisterNode(registration(4, 2, "")),
+            Command::RegisterBroker(registration(4, 2, "")),
             "drain it first",
         ),
         (
@@ -317,7 +317,7 @@ fn restore_reuses_no_number_and_recovers_lost_shards_in_order() {
 #[test]
 fn children_need_no_rebalancing_beside_an_uneven_group() {
     let mut center = Fixture::elastic(1, &[]);
-    let assignment = Some(vec![[2, 3, 4].map(NodeId).to_vec(); 30]);
+    let assignment = Some(vec![[2, 3, 4].map(BrokerId).to_vec(); 30]);
     center.done(Command::CreateGroup(NewGroup {
         cluster: CLUSTER,
         name: "uneven".to_owned(),

@@ -18,7 +18,7 @@ pub(super) const CAPACITY: Resources = Resources {
     requests: 100_000,
     ..Resources::ZERO
 };
-pub(super) const FIRST: NodeId = NodeId(1);
+pub(super) const FIRST: BrokerId = BrokerId(1);
 
 pub(super) fn brokers(count: u32) -> Fleet {
     let mut fleet = Fleet::new(7);
@@ -150,8 +150,8 @@ fn a_shard_stays_during_its_cooldown() {
 #[test]
 fn balancing_by_load_does_not_start_while_most_reports_are_missing_stale_or_absurd() {
     let faults: [fn(&mut Fleet); 3] = [
-        |fleet| (1..=5).for_each(|it| fleet.machine(NodeId(it)).sends_reports = false),
-        |fleet| (1..=5).for_each(|it| fleet.machine(NodeId(it)).capacity.bytes_in = 1_000),
+        |fleet| (1..=5).for_each(|it| fleet.machine(BrokerId(it)).sends_reports = false),
+        |fleet| (1..=5).for_each(|it| fleet.machine(BrokerId(it)).capacity.bytes_in = 1_000),
         |fleet| {
             fleet
                 .machines
@@ -288,7 +288,7 @@ fn a_shard_that_is_too_hot_is_reported_and_gets_a_broker_to_itself() {
     let added = fleet.add_broker(CAPACITY, 100);
     fleet.run(120);
     assert!(
-        fleet.state.node_load(added).replicas > 0,
+        fleet.state.broker_counts(added).replicas > 0,
         "a new broker is used all the same"
     );
 }

@@ -24,8 +24,8 @@ fn ephemeral(fixture: &Fixture, cap: Option<u32>) -> Registration {
 
 fn start(fixture: &mut Fixture, registration: Registration) -> Session {
     let id = fixture.state.key_for(&registration).unwrap().node.0;
-    fixture.done(Command::RegisterNode(registration));
-    fixture.done(Command::ServeNode(fixture.session(id)));
+    fixture.done(Command::RegisterBroker(registration));
+    fixture.done(Command::ServeBroker(fixture.session(id)));
     fixture.session(id)
 }
 
@@ -72,7 +72,7 @@ fn due(fixture: &Fixture, confirm: bool) -> Vec<Command> {
         stepped_down: deposed.map(|(from, _)| (from, u64::MAX)).collect(),
         away: fixture
             .state
-            .nodes(CLUSTER)
+            .brokers(CLUSTER)
             .map(|broker| (key(broker.id.0), 60_000))
             .collect(),
         ..Observations::default()
@@ -99,7 +99,7 @@ fn a_worker_keeps_its_id_through_a_retry_and_a_restart_but_not_once_it_is_forgot
     let request = ephemeral(&fixture, None);
     let first = start(&mut fixture, request.clone());
     assert_eq!(start(&mut fixture, request), first);
-    let usurper = Command::RegisterNode(registration(first.node.node.0, 99, "a"));
+    let usurper = Command::RegisterBroker(registration(first.node.node.0, 99, "a"));
     assert!(fixture.refused(usurper).to_string().contains("to a worker"));
 
     fixture.done(Command::RequestShutdown(first));
@@ -110,10 +110,10 @@ fn a_worker_keeps_its_id_through_a_retry_and_a_restart_but_not_once_it_is_forgot
     let second = start(&mut fixture, again.clone());
     assert!(second.node == first.node && second.epoch > first.epoch);
 
-    fixture.done(Command::FenceNode(second));
+    fixture.done(Command::FenceBroker(second));
     fixture.settle(3);
     assert!(
-        fixture.state.node(second.node).is_some(),
+        fixture.state.broker(second.node).is_some(),
         "it may still return"
     );
     settle(&mut fixture);
@@ -129,7 +129,7 @@ fn ten_thousand_workers_leave_nothing_behind() {
     let mut ids = BTreeSet::new();
     while ids.len() < 10_000 {
         assert!(ids.insert(worker.node));
-        fixture.done(Command::FenceNode(worker));
+        fixture.done(Command::FenceBroker(worker));
         worker = start_worker(&mut fixture, Some(2));
         settle(&mut fixture);
     }
@@ -155,7 +155,7 @@ fn a_worker_without_data_gets_no_replica() {
         .filter_map(PlannerInput::rebalance)
         .flat_map(|plan| plan.moves);
     assert!(moves.all(|step| matches!(step, Move::Leader { .. })));
-    assert_eq!(fixture.state.node_load(worker.node).replicas, 0);
+    assert_eq!(fixture.state.broker_counts(worker.node).replicas, 0);
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn the_first_broker_to_return_takes_no_more_than_its_cap() {
         let brokers = [1, 2, 3, 4].map(|node| start(&mut fixture, capped(node, 1)));
         let group = jobs(&mut fixture, 12, 0);
         for broker in brokers {
-            fixture.done(Command::FenceNode(broker));
+            fixture.done(Command::FenceBroker(broker));
             settle(&mut fixture);
         }
         if enforces {
@@ -220,7 +220,7 @@ fn under_random_churn_caps_hold_and_the_highest_priorities_run() {
             random.shuffle(&mut workers);
             match random.below(8) {
                 0 | 1 => workers.push(start_worker(&mut fixture, Some(CAP))),
-                2 => commands.extend(workers.pop().map(Command::FenceNode)),
+                2 => commands.extend(workers.pop().map(Command::FenceBroker)),
                 3 => commands.extend(workers.pop().map(Command::RequestShutdown)),
                 _ => {}
             }
@@ -258,7 +258,7 @@ fn a_lower_cap_takes_the_shards_of_the_lowest_priority() {
         replicas: None,
         leaders: Some(4),
     });
-    fixture.done(Command::DescribeNode(Description {
+    fixture.done(Command::DescribeBroker(Description {
         node: worker.node,
         weight: None,
         labels: None,
@@ -273,7 +273,7 @@ fn a_lower_cap_takes_the_shards_of_the_lowest_priority() {
         CLUSTER,
         turns,
         false,
-        &DownNodes::default()
+        &DownBrokers::default()
     ));
 }
 

@@ -121,7 +121,7 @@ fn a_pool_that_is_too_small_comes_to_rest() {
     }
 }
 
-const SICK: NodeId = NodeId(3);
+const SICK: BrokerId = BrokerId(3);
 
 /// One worker has 15 shards and two have none. The last one has a `fault` in each second.
 fn assert_balanced_despite(fault: impl Fn(&mut Fleet, u64)) {
@@ -155,9 +155,9 @@ fn a_worker_whose_programs_fail_does_not_stop_the_balancing() {
     assert_balanced_despite(|fleet, second| {
         // Later than the probation, a worker that was away needs its share back.
         if second == 70 {
-            fleet.drain(NodeId(2), true);
+            fleet.drain(BrokerId(2), true);
             fleet.run(1);
-            fleet.drain(NodeId(2), false);
+            fleet.drain(BrokerId(2), false);
         }
         for node in fleet.machines.keys() {
             let state = if *node == SICK {

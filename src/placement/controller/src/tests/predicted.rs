@@ -12,13 +12,13 @@ const SEEDS: u64 = 60;
 const SHARDS_PER_GROUP: usize = 12;
 const LOSS: [WhatIf; 1] = [WhatIf::LoseNode(FIRST)];
 /// The only broker with a leader cap.
-const CAPPED: NodeId = NodeId(2);
+const CAPPED: BrokerId = BrokerId(2);
 /// No broker states a capacity for it. Each leader uses one bit of it, so a predicted load tells who leads what.
 const MARKER: Resource = Resource::BytesOut;
 /// How far a predicted peak may be from the real one. The center tolerates 10 %, and a shard is about as large.
 const GAP_PERCENT: u64 = 20;
 
-type Leaders = BTreeMap<ShardId, NodeId>;
+type Leaders = BTreeMap<ShardId, BrokerId>;
 
 /// Brokers in three zones, with a plain group, one with preferred zones and an assignment group.
 fn draw_fleet(seed: u64, by_load: bool) -> Fleet {
@@ -120,12 +120,12 @@ fn violations(fleet: &Fleet, predicted: &Leaders) -> Vec<String> {
     let mut forced = 0;
     for (id, leader) in predicted {
         let shard = fleet.state.shard(*id).expect("a shard");
-        let survivors: Vec<NodeId> = shard.isr().filter(|broker| *broker != FIRST).collect();
+        let survivors: Vec<BrokerId> = shard.isr().filter(|broker| *broker != FIRST).collect();
         forced += usize::from(shard.is_led_by(FIRST) && survivors == [CAPPED]);
         if *leader == FIRST || fleet.lagging.contains(&(*id, *leader)) {
             violations.push(format!("the leader of {id} is not in sync"));
         }
-        let is_preferred = |broker: &NodeId| {
+        let is_preferred = |broker: &BrokerId| {
             fleet
                 .state
                 .options(id.group)
@@ -155,7 +155,7 @@ fn check(by_load: bool, predict: fn(&Fleet) -> Leaders) {
         fleet.machine(FIRST).process = Process::Dead;
         fleet.run(120);
         let [expected, real] = [predicted, real_leaders(&fleet)].map(|leaders| {
-            let mut sums = BTreeMap::<NodeId, u64>::new();
+            let mut sums = BTreeMap::<BrokerId, u64>::new();
             for (id, broker) in leaders {
                 *sums.entry(broker).or_default() += if by_load {
                     fleet.loads[&id].leader[Resource::Requests]

@@ -17,7 +17,7 @@ fn rules(require: &[&str], forbid: &[&str], leader_zones: &[&str]) -> Rules {
 
 fn add_broker(fleet: &mut Fleet, tier: &str) {
     let node = fleet.add_broker(Resources::from_fn(|_| 1_000), 100);
-    let mut labels = fleet.state.node(node).expect("just added").labels.clone();
+    let mut labels = fleet.state.broker(node).expect("just added").labels.clone();
     labels.others.insert("tier".to_owned(), tier.to_owned());
     let description = Description {
         node,
@@ -25,7 +25,7 @@ fn add_broker(fleet: &mut Fleet, tier: &str) {
         labels: Some(labels),
         caps: None,
     };
-    fleet.apply(Command::DescribeNode(description));
+    fleet.apply(Command::DescribeBroker(description));
 }
 
 /// Brokers 1 to 3 have the label `tier=ssd`, and 4 to 6 `tier=hdd`. One group of 30 idle shards has these rules.
@@ -123,13 +123,13 @@ fn violations_are_repaired() {
     let shard = ShardId { group, number: 0 };
     let away = Command::TransferLeader {
         shard,
-        to: Some(NodeId(4)),
+        to: Some(BrokerId(4)),
         expected: None,
     };
-    let (node, constraint) = (NodeId(4), Constraint::LeaderZone);
+    let (node, constraint) = (BrokerId(4), Constraint::LeaderZone);
     assert_eq!(
         fleet.apply(away),
-        Reply::Refused(Rejection::Node { node, constraint })
+        Reply::Refused(Rejection::Broker { node, constraint })
     );
 }
 
@@ -158,11 +158,11 @@ fn violations_that_cannot_be_repaired_are_blocked_with_the_reason() {
 #[test]
 fn a_rule_is_named_before_a_cause_that_passes() {
     let (mut fleet, group) = fleet(rules(&["tier=ssd"], &[], &[]));
-    for node in [4, 5, 6].map(NodeId) {
+    for node in [4, 5, 6].map(BrokerId) {
         let node = fleet.session(node).node;
         fleet.apply(Command::Cordon { node, on: true });
     }
-    fleet.drain(NodeId(1), true);
+    fleet.drain(BrokerId(1), true);
     fleet.run(60);
     let drain = fleet.intent(IntentKind::Drain).expect("a drain");
     let explained = scheduler::explain(&fleet.state, ShardId { group, number: 0 });

@@ -6,6 +6,7 @@ use super::fixture::{CLUSTER, Fixture, key};
 use super::fleet::Member as Center;
 use crate::Core;
 use placement_model::entity::*;
+use placement_model::mutation::{Mutation, plant};
 use placement_model::unlogged::liveness::Heartbeat;
 use placement_model::unlogged::settings::Settings;
 use placement_model::*;
@@ -200,7 +201,7 @@ impl World {
             .record_heartbeats(&[heartbeat(member, consumer.applied)])
             .unwrap()
             .acks[0];
-        if ack.is_none() || state.node(member.node).is_none() {
+        if ack.is_none() || state.broker(member.node).is_none() {
             consumer.member = None;
             let is_in_time =
                 !consumer.hangs && self.record_time < self.poll_limit && consumer.resumes == 0;
@@ -288,7 +289,7 @@ fn simulate(seed: u64) -> Checked {
             expiry_ms: None,
         },
     ));
-    let brokers = Vec::from_iter(world.core.host.state.nodes(CLUSTER).map(|broker| {
+    let brokers = Vec::from_iter(world.core.host.state.brokers(CLUSTER).map(|broker| {
         heartbeat(
             Session {
                 node: key(broker.id.0),
@@ -314,7 +315,7 @@ fn simulate(seed: u64) -> Checked {
         }) {
             _ = gone
                 .member
-                .map(|member| world.apply(Command::FenceNode(member)));
+                .map(|member| world.apply(Command::FenceBroker(member)));
         }
         let others = consumers.len() - 1;
         consumers

@@ -42,7 +42,7 @@ impl Edit<'_> {
                 let rest = self
                     .state
                     .addresses
-                    .range((ShardId { group, number: 0 }, NodeId(0))..);
+                    .range((ShardId { group, number: 0 }, BrokerId(0))..);
                 stale.extend(
                     rest.map(|(replica, _)| *replica)
                         .take_while(|(shard, _)| shard.group == group),

@@ -52,7 +52,7 @@ impl State {
             }
             Move::Leader { .. } if self.is_at_handover_limit(cluster) => return true,
             Move::Leader { to: node, .. } => {
-                self.leader_constraint(id.group, shard, NodeKey { cluster, node })
+                self.leader_constraint(id.group, shard, BrokerKey { cluster, node })
             }
         };
         let passes = |constraint| {
@@ -65,15 +65,15 @@ impl State {
     }
 
     /// Classifies a replica move by the reason that the replica leaves `from`.
-    pub fn kind_of_move(&self, id: ShardId, from: NodeId) -> Kind {
+    pub fn kind_of_move(&self, id: ShardId, from: BrokerId) -> Kind {
         let Some((group, shard)) = self.group(id.group).zip(self.shard(id)) else {
             return Kind::Balance;
         };
-        let key = NodeKey {
+        let key = BrokerKey {
             cluster: group.cluster,
             node: from,
         };
-        if self.node(key).is_some_and(|node| node.draining) {
+        if self.broker(key).is_some_and(|node| node.draining) {
             Kind::Drain
         } else if Spread::of(self, group).is_crowded(shard) {
             Kind::Spread
@@ -134,8 +134,12 @@ impl Edit<'_> {
         let expected = self.shard(plan_move.shard())?.shard_epoch;
         let cluster = self.plan(plan)?.cluster;
         let (Move::Replica { to: node, .. } | Move::Leader { to: node, .. }) = plan_move;
-        if self.node(NodeKey { cluster, node })?.suspicion.is_some() {
-            return Err(Rejection::Node {
+        if self
+            .broker(BrokerKey { cluster, node })?
+            .suspicion
+            .is_some()
+        {
+            return Err(Rejection::Broker {
                 node,
                 constraint: Constraint::Suspect,
             });

@@ -56,7 +56,7 @@ impl Edit<'_> {
     pub(super) fn delete_cluster(&mut self, id: ClusterId, force: bool) -> ApplyResult {
         self.cluster(id)?;
         let groups: Vec<_> = self.state.groups_by_name(id, "").map(|it| it.id).collect();
-        let nodes: Vec<_> = self.state.nodes(id).map(|it| it.id).collect();
+        let nodes: Vec<_> = self.state.brokers(id).map(|it| it.id).collect();
         if !force && groups.len() + nodes.len() > 0 {
             let content = format!(
                 "{} and {}",
@@ -75,7 +75,7 @@ impl Edit<'_> {
             self.delete_group(group)?;
         }
         for node in nodes {
-            self.drop_node(NodeKey { cluster: id, node });
+            self.drop_broker(BrokerKey { cluster: id, node });
         }
         let plans = self.state.plans().filter(|plan| plan.cluster == id);
         for plan in plans.map(|plan| plan.id).collect::<Vec<_>>() {

@@ -4,10 +4,10 @@
 use super::cluster::check_name;
 use super::{ApplyResult, Edit};
 use crate::entity::*;
-use crate::state::NodeEntry;
+use crate::state::BrokerEntry;
 use crate::{
-    Command, ConsumerGroup, ConsumptionChange, Key, NewConsumer, NewGroup, NodeLoad, OffsetCommit,
-    Registration, Rejection, Reply,
+    BrokerCounts, Command, ConsumerGroup, ConsumptionChange, Key, NewConsumer, NewGroup,
+    OffsetCommit, Registration, Rejection, Reply,
 };
 use mutants::mutant;
 use std::cmp::Reverse;
@@ -69,20 +69,20 @@ impl Edit<'_> {
             is_ephemeral: true,
             ..Registration::default()
         };
-        let node = Node {
+        let node = Broker {
             liveness: Liveness::Serving,
             consumes: Some(group),
-            ..self.new_node(registration)
+            ..self.new_broker(registration)
         };
         self.state.counters.last_worker = key.node.0;
         self.state.nodes.insert(
             key,
-            NodeEntry {
+            BrokerEntry {
                 node,
-                node_load: NodeLoad::default(),
+                broker_counts: BrokerCounts::default(),
             },
         );
-        self.touched.push(Key::Node(key));
+        self.touched.push(Key::Broker(key));
         self.reassign(group);
         Ok(Reply::Done)
     }
@@ -200,7 +200,7 @@ impl Edit<'_> {
     pub(super) fn delete_consumption(&mut self, id: GroupId) -> ApplyResult {
         for group in self.state.readers_of(id) {
             for node in Vec::from_iter(self.state.consumers(group).map(|member| member.id)) {
-                self.drop_node(NodeKey {
+                self.drop_broker(BrokerKey {
                     cluster: POOL,
                     node,
                 });
@@ -221,8 +221,8 @@ impl Edit<'_> {
     }
 
     /// The member has stopped, or has lost its lease, so its shards need no handover.
-    pub(super) fn remove_consumer(&mut self, group: GroupId, member: NodeKey) -> ApplyResult {
-        self.drop_node(member);
+    pub(super) fn remove_consumer(&mut self, group: GroupId, member: BrokerKey) -> ApplyResult {
+        self.drop_broker(member);
         self.reassign(group);
         if self.consumption(group).is_some() && self.state.consumers(group).next().is_none() {
             self.set_consumption(group, ConsumptionChange::default())?;

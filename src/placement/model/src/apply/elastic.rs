@@ -176,11 +176,11 @@ impl Edit<'_> {
 
     /// A broker that does not see its elastic shards could be elected, and would never serve them.
     pub(super) fn check_downgrade(&self, registration: &Registration) -> Result<(), Rejection> {
-        let NodeKey { cluster, node } = registration.node;
+        let BrokerKey { cluster, node } = registration.node;
         if registration.seals_shards
             || self
                 .state
-                .node(registration.node)
+                .broker(registration.node)
                 .is_none_or(|last| !last.seals_shards)
         {
             return Ok(());

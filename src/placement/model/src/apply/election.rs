@@ -11,16 +11,21 @@ use crate::state::{Evacuation, EvacuationKind};
 pub const ELECTION_SCAN_MAX: usize = 100_000;
 
 impl Edit<'_> {
-    pub(super) fn elect_batch(&mut self, key: NodeKey, after: Option<Cursor>) -> ApplyResult {
+    pub(super) fn elect_batch(&mut self, key: BrokerKey, after: Option<Cursor>) -> ApplyResult {
         self.batch(key, after, EvacuationKind::Leaderships)
     }
 
-    pub(super) fn shrink_batch(&mut self, key: NodeKey, after: Option<Cursor>) -> ApplyResult {
+    pub(super) fn shrink_batch(&mut self, key: BrokerKey, after: Option<Cursor>) -> ApplyResult {
         self.batch(key, after, EvacuationKind::IsrMemberships)
     }
 
-    fn batch(&mut self, key: NodeKey, after: Option<Cursor>, kind: EvacuationKind) -> ApplyResult {
-        self.node(key)?;
+    fn batch(
+        &mut self,
+        key: BrokerKey,
+        after: Option<Cursor>,
+        kind: EvacuationKind,
+    ) -> ApplyResult {
+        self.broker(key)?;
         let evacuation = Evacuation::new(self.state, key, kind);
         let mut wanted = Vec::new();
         let mut next = None;

@@ -217,7 +217,7 @@ impl Edit<'_> {
     pub(super) fn add_shards(
         &mut self,
         group: GroupId,
-        assignment: impl IntoIterator<Item = (u32, Vec<NodeId>)>,
+        assignment: impl IntoIterator<Item = (u32, Vec<BrokerId>)>,
         lineages: impl IntoIterator<Item = Lineage>,
     ) -> ApplyResult {
         let cluster = self.group(group)?.cluster;
@@ -241,15 +241,15 @@ impl Edit<'_> {
                 role: Role::Member,
                 sync: if self
                     .state
-                    .node(NodeKey { cluster, node })
-                    .is_some_and(Node::may_lead)
+                    .broker(BrokerKey { cluster, node })
+                    .is_some_and(Broker::may_lead)
                 {
                     InSync::Yes
                 } else {
                     InSync::No
                 },
             };
-            let leader = self.state.node(NodeKey {
+            let leader = self.state.broker(BrokerKey {
                 cluster,
                 node: first,
             });
@@ -277,7 +277,7 @@ impl Edit<'_> {
         &self,
         group: &Group,
         shards: u32,
-        assignment: &[Vec<NodeId>],
+        assignment: &[Vec<BrokerId>],
     ) -> Result<(), Rejection> {
         let Group {
             policy, options, ..
@@ -301,17 +301,17 @@ impl Edit<'_> {
             }
             let mut near = BTreeMap::new();
             for (at, node) in nodes.iter().enumerate() {
-                let key = NodeKey {
+                let key = BrokerKey {
                     cluster: group.cluster,
                     node: *node,
                 };
                 let refuse = |constraint| {
-                    Err(Rejection::Node {
+                    Err(Rejection::Broker {
                         node: *node,
                         constraint,
                     })
                 };
-                let Some(target) = self.state.node(key) else {
+                let Some(target) = self.state.broker(key) else {
                     return refuse(Constraint::Unknown);
                 };
                 let mut candidate = self.state.candidate(group.cluster, options, target);
@@ -321,7 +321,7 @@ impl Edit<'_> {
                 let alone = candidate.constraint(Duty::Replica);
                 let replicas = loads
                     .entry(*node)
-                    .or_insert(self.state.node_load(key).replicas);
+                    .or_insert(self.state.broker_counts(key).replicas);
                 let together = near
                     .entry(FailureDomain::of(target, policy.spread))
                     .or_insert(0);
@@ -349,7 +349,7 @@ impl crate::State {
         first: u32,
         count: u32,
         completes_later: bool,
-    ) -> Result<Vec<Vec<NodeId>>, Rejection> {
+    ) -> Result<Vec<Vec<BrokerId>>, Rejection> {
         match constraints::place(
             self,
             group.cluster,
@@ -358,7 +358,7 @@ impl crate::State {
             first,
             count,
         ) {
-            Err(Rejection::CapsReached(_) | Rejection::TooFewNodes { .. })
+            Err(Rejection::CapsReached(_) | Rejection::TooFewBrokers { .. })
                 if self.waits_for_room(group) =>
             {
                 Ok(vec![Vec::new(); count as usize])
@@ -413,7 +413,7 @@ impl NewGroup {
     ///
     /// # Errors
     /// When the policy or the shard count is invalid.
-    fn into_single_replica(self, source: NodeId) -> Result<NewGroup, Rejection> {
+    fn into_single_replica(self, source: BrokerId) -> Result<NewGroup, Rejection> {
         if self.options.is_elastic {
             return Err(Rejection::Invalid(
                 "an elastic group starts empty, and cannot adopt data".to_owned(),

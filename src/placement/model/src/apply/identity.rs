@@ -25,12 +25,12 @@ impl Edit<'_> {
     /// Whether a restarted broker still has every record that its previous incarnation acknowledged.
     pub(super) fn is_intact(
         &self,
-        previous: &Node,
+        previous: &Broker,
         registration: &Registration,
         claim: Option<&IdentityClaim>,
     ) -> bool {
         let stopped_cleanly = registration.clean_shutdown_of == Some(previous.epoch);
-        let known = self.state.node_identity(registration.node);
+        let known = self.state.broker_identity(registration.node);
         let known = known.filter(|known| !known.directory.is_empty());
         let Some((known, claim)) = known.zip(claim.filter(|it| !it.directory.is_empty())) else {
             return stopped_cleanly;
@@ -40,7 +40,7 @@ impl Edit<'_> {
     }
 
     /// Records the identity that a broker presented when it registered.
-    pub(super) fn record_claim(&mut self, key: NodeKey, claim: Option<IdentityClaim>) {
+    pub(super) fn record_claim(&mut self, key: BrokerKey, claim: Option<IdentityClaim>) {
         let Some(claim) = claim else {
             return self.set_identity(key, None);
         };
@@ -51,12 +51,12 @@ impl Edit<'_> {
             drop(nodes);
             owner.into_iter().for_each(|it| self.set_identity(it, None));
         }
-        let served_epoch = match (self.state.node(key), self.state.node_identity(key)) {
+        let served_epoch = match (self.state.broker(key), self.state.broker_identity(key)) {
             (_, Some(known)) => known.served_epoch,
             (Some(node), None) if node.liveness != Liveness::Registered => node.epoch,
             _ => 0,
         };
-        let identity = NodeIdentity {
+        let identity = BrokerIdentity {
             directory: claim.directory,
             durable: claim.durable,
             served_epoch,
@@ -66,23 +66,23 @@ impl Edit<'_> {
     }
 
     /// Records that `epoch` starts serving, and so writing to the data directory.
-    pub(super) fn record_serving(&mut self, key: NodeKey, epoch: NodeEpoch) {
-        let identity = self.state.node_identity(key).map(|known| NodeIdentity {
+    pub(super) fn record_serving(&mut self, key: BrokerKey, epoch: BrokerEpoch) {
+        let identity = self.state.broker_identity(key).map(|known| BrokerIdentity {
             served_epoch: epoch,
             ..known.clone()
         });
         self.set_identity(key, identity);
     }
 
-    pub(super) fn set_identity(&mut self, key: NodeKey, identity: Option<NodeIdentity>) {
-        if self.state.node_identity(key) == identity.as_ref() {
+    pub(super) fn set_identity(&mut self, key: BrokerKey, identity: Option<BrokerIdentity>) {
+        if self.state.broker_identity(key) == identity.as_ref() {
             return;
         }
         match identity {
             Some(identity) => self.state.identities.nodes.insert(key, identity),
             None => self.state.identities.nodes.remove(&key),
         };
-        self.touched.push(Key::NodeIdentity(key));
+        self.touched.push(Key::BrokerIdentity(key));
     }
 
     /// Leaves the tombstone of a group. A cluster without an identity may have members that cannot decode it.

@@ -3,13 +3,13 @@
 
 mod address;
 pub(crate) mod advance;
+mod broker;
 mod cluster;
 pub(crate) mod consumers;
 mod elastic;
 pub(crate) mod election;
 pub(crate) mod group;
 mod identity;
-mod node;
 mod operator;
 mod plan;
 mod pool;
@@ -40,7 +40,7 @@ impl State {
             touched: Vec::new(),
             removed_replicas: Vec::new(),
             layout_changed: BTreeSet::new(),
-            nodes_changed: BTreeSet::new(),
+            brokers_changed: BTreeSet::new(),
         };
         let reply = edit.run(command).unwrap_or_else(Reply::Refused);
         edit.remove_stale_addresses();
@@ -62,11 +62,11 @@ struct Edit<'a> {
     /// Keys of the changed records; unsorted, with duplicates.
     touched: Vec<Key>,
     /// See [`Outcome::removed_replicas`].
-    removed_replicas: Vec<(ShardId, NodeId)>,
+    removed_replicas: Vec<(ShardId, BrokerId)>,
     /// Clusters whose layout changed.
     layout_changed: BTreeSet<ClusterId>,
     /// Clusters in which a broker changed, which cancels their automatic rebalance.
-    nodes_changed: BTreeSet<ClusterId>,
+    brokers_changed: BTreeSet<ClusterId>,
 }
 
 impl Edit<'_> {
@@ -76,9 +76,9 @@ impl Edit<'_> {
             Command::CreateCluster { name, kind } => self.create_cluster(name, kind),
             Command::SetLimits { cluster, limits } => self.set_limits(cluster, limits),
             Command::SetConfig(change) => self.set_config(change),
-            Command::RegisterNode(registration) => self.register(registration),
-            Command::ServeNode(session) => self.serve(session),
-            Command::FenceNode(session) => self.fence(session),
+            Command::RegisterBroker(registration) => self.register(registration),
+            Command::ServeBroker(session) => self.serve(session),
+            Command::FenceBroker(session) => self.fence(session),
             Command::RequestShutdown(session) => self.request_shutdown(session),
             Command::Unregister { node, force } => self.unregister(node, force),
             Command::Forget(session) => self.forget(session),
@@ -86,7 +86,7 @@ impl Edit<'_> {
             Command::Drain { node, on } => self.mark(node, |node| node.draining = on),
             Command::Maintenance { node, until } => self.maintain(node, until),
             Command::ExpireMaintenance { node } => self.expire_maintenance(node),
-            Command::DescribeNode(description) => self.describe(description),
+            Command::DescribeBroker(description) => self.describe(description),
             Command::CreateGroup(group) => self.create_group(group),
             Command::UpdateGroup(change) => self.update_group(change),
             Command::DeleteGroup { group } => self.delete_group(group),
@@ -170,7 +170,7 @@ impl Edit<'_> {
         self.state.counters.revision = self.revision;
         self.state.counters.time = self.now;
         self.touched.push(Key::Counters);
-        for id in std::mem::take(&mut self.nodes_changed) {
+        for id in std::mem::take(&mut self.brokers_changed) {
             self.layout_changed.insert(id);
             self.cancel_automatic_plan(id);
             if let Some(cluster) = self.state.clusters.get_mut(&id)
@@ -236,10 +236,10 @@ impl Edit<'_> {
     /// to compare logs.
     fn handover(&self, group: &Group, old: &Shard, next: Option<Leader>) -> Option<Box<Handover>> {
         let cluster = group.cluster;
-        let broker = |Leader { node, .. }| self.state.node(NodeKey { cluster, node });
+        let broker = |Leader { node, .. }| self.state.broker(BrokerKey { cluster, node });
         let deposed = old.leader.and_then(broker);
         let is_asynchronous =
-            |broker: Option<&Node>| broker.is_some_and(|broker| broker.is_asynchronous);
+            |broker: Option<&Broker>| broker.is_some_and(|broker| broker.is_asynchronous);
         let compares_logs = next.is_some()
             && !group.options.is_assignment()
             && (old.compares_logs()
@@ -275,15 +275,15 @@ impl Edit<'_> {
     }
 
     /// Modifies a broker, and records the change if there is one.
-    fn edit_node(&mut self, key: NodeKey, change: impl FnOnce(&mut Node)) {
+    fn edit_broker(&mut self, key: BrokerKey, change: impl FnOnce(&mut Broker)) {
         let Some(entry) = self.state.nodes.get_mut(&key) else {
             return;
         };
         let old = entry.node.clone();
         change(&mut entry.node);
         if entry.node != old {
-            self.touched.push(Key::Node(key));
-            self.nodes_changed.insert(key.cluster);
+            self.touched.push(Key::Broker(key));
+            self.brokers_changed.insert(key.cluster);
         }
     }
 
@@ -293,10 +293,10 @@ impl Edit<'_> {
             .ok_or(Rejection::Unknown(Missing::Cluster(id)))
     }
 
-    fn node(&self, key: NodeKey) -> Result<&Node, Rejection> {
+    fn broker(&self, key: BrokerKey) -> Result<&Broker, Rejection> {
         self.state
-            .node(key)
-            .ok_or(Rejection::Unknown(Missing::Node(key.node)))
+            .broker(key)
+            .ok_or(Rejection::Unknown(Missing::Broker(key.node)))
     }
 
     fn group(&self, id: GroupId) -> Result<&Group, Rejection> {
@@ -312,16 +312,16 @@ impl Edit<'_> {
     }
 
     /// Returns the broker of a session, or rejects the command if the epoch is not current.
-    fn session(&self, session: Session) -> Result<&Node, Rejection> {
-        let node = self.node(session.node)?;
+    fn session(&self, session: Session) -> Result<&Broker, Rejection> {
+        let node = self.broker(session.node)?;
         if session.epoch > node.epoch {
             return Err(Rejection::EpochAhead {
                 claimed: session.epoch,
                 current: node.epoch,
             });
         }
-        if session.epoch < node.epoch && !mutant!(NodeEpochUnchecked) {
-            return Err(Rejection::StaleNodeEpoch {
+        if session.epoch < node.epoch && !mutant!(BrokerEpochUnchecked) {
+            return Err(Rejection::StaleBrokerEpoch {
                 node: node.id,
                 current: node.epoch,
             });

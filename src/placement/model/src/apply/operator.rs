@@ -85,7 +85,7 @@ impl Edit<'_> {
             ));
         }
         if let Some(node) = from.filter(|node| shard.slot(*node).is_none()) {
-            return Err(Rejection::Node {
+            return Err(Rejection::Broker {
                 node,
                 constraint: Constraint::NoReplica,
             });
@@ -106,7 +106,7 @@ impl Edit<'_> {
         if let Some(node) = to
             && let Some(constraint) = self.state.replica_constraint(id, from, node)
         {
-            return Err(Rejection::Node { node, constraint });
+            return Err(Rejection::Broker { node, constraint });
         }
         let usage = Usage::of(self.state, group.cluster);
         usage
@@ -228,7 +228,7 @@ impl State {
         group: &Group,
     ) -> Result<(), Rejection> {
         let waiting = |what: &str| Err(Rejection::Waiting(what.to_owned()));
-        let in_sync = |node: NodeId| shard.isr().any(|member| member == node);
+        let in_sync = |node: BrokerId| shard.isr().any(|member| member == node);
         match (step, operator.from, operator.to) {
             (Step::CatchUp, _, Some(to)) if !in_sync(to) && !mutant!(RemovesBeforeCaughtUp) => {
                 waiting("the new replica is not in sync")
@@ -267,8 +267,8 @@ impl State {
         cluster: ClusterId,
     ) -> Option<Leader> {
         let node = operator.plan.and(operator.to)?;
-        let key = NodeKey { cluster, node };
-        let epoch = self.node(key)?.epoch;
+        let key = BrokerKey { cluster, node };
+        let epoch = self.broker(key)?.epoch;
         let fits = self
             .leader_constraint(operator.shard.group, shard, key)
             .is_none();
@@ -276,7 +276,7 @@ impl State {
     }
 }
 
-fn steps(from: Option<NodeId>, to: Option<NodeId>) -> Vec<Step> {
+fn steps(from: Option<BrokerId>, to: Option<BrokerId>) -> Vec<Step> {
     let mut steps = Vec::new();
     steps.extend(to.map(|_| Step::CatchUp));
     if from.is_some() {
@@ -286,7 +286,7 @@ fn steps(from: Option<NodeId>, to: Option<NodeId>) -> Vec<Step> {
 }
 
 /// A replica may be removed only if enough in-sync replicas remain.
-fn check_removal(shard: &Shard, node: NodeId, policy: &Policy) -> Result<(), Rejection> {
+fn check_removal(shard: &Shard, node: BrokerId, policy: &Policy) -> Result<(), Rejection> {
     let before = shard.isr().count();
     let left = shard.isr().filter(|member| *member != node).count();
     let needed = before.min(usize::from(policy.min_isr));
@@ -302,7 +302,7 @@ fn check_removal(shard: &Shard, node: NodeId, policy: &Policy) -> Result<(), Rej
 
 impl Shard {
     /// Removes a replica; its replacement takes its position in the preference order.
-    fn remove_replica(&mut self, node: NodeId, replacement: Option<NodeId>) {
+    fn remove_replica(&mut self, node: BrokerId, replacement: Option<BrokerId>) {
         let Some(at) = self.slots.iter().position(|slot| slot.node == node) else {
             return;
         };

@@ -54,7 +54,11 @@ impl State {
     ///
     /// # Errors
     /// Why the recovery would be refused.
-    pub fn recovery_leader(&self, id: ShardId, reports: &[LogReport]) -> Result<NodeId, Rejection> {
+    pub fn recovery_leader(
+        &self,
+        id: ShardId,
+        reports: &[LogReport],
+    ) -> Result<BrokerId, Rejection> {
         let found = self.group(id.group).zip(self.shard(id));
         let (group, shard) = found.ok_or(Rejection::Unknown(Missing::Shard(id)))?;
         let recovery = Recovery {
@@ -77,11 +81,11 @@ impl State {
     }
 
     /// Finds a replica that could lead now but has not reported its log end.
-    pub fn unreported_replica(&self, id: ShardId, reports: &[LogReport]) -> Option<NodeId> {
+    pub fn unreported_replica(&self, id: ShardId, reports: &[LogReport]) -> Option<BrokerId> {
         let (group, shard) = self.group(id.group).zip(self.shard(id))?;
         let cluster = group.cluster;
-        let could_lead = |node: NodeId| {
-            let known = self.node(NodeKey { cluster, node })?;
+        let could_lead = |node: BrokerId| {
+            let known = self.broker(BrokerKey { cluster, node })?;
             let report = LogReport {
                 node,
                 node_epoch: known.epoch,
@@ -90,7 +94,7 @@ impl State {
             };
             self.check_log(cluster, shard, &report).ok()
         };
-        let has_answered = |node: NodeId| {
+        let has_answered = |node: BrokerId| {
             let mut counting = self.valid_reports(id, reports).into_iter();
             counting.any(|report| report.node == node)
         };
@@ -114,7 +118,7 @@ impl State {
             return Err(Rejection::NotLost);
         }
         let has_answered =
-            |node: &NodeId| recovery.reports.iter().any(|report| report.node == *node);
+            |node: &BrokerId| recovery.reports.iter().any(|report| report.node == *node);
         let allowed = match group.policy.unclean {
             // Every replica has reported, so electing the best one loses nothing.
             _ if shard.is_unverified() && shard.replicas().all(|it| has_answered(&it)) => true,
@@ -159,14 +163,14 @@ impl State {
         report: &LogReport,
     ) -> Result<(), Rejection> {
         let node = report.node;
-        let known = self.node(NodeKey { cluster, node });
-        let known = known.ok_or(Rejection::Unknown(Missing::Node(node)))?;
+        let known = self.broker(BrokerKey { cluster, node });
+        let known = known.ok_or(Rejection::Unknown(Missing::Broker(node)))?;
         let constraint = if shard
             .slot(node)
             .is_none_or(|slot| slot.role == Role::Learner)
         {
             Constraint::NoReplica
-        } else if known.epoch != report.node_epoch && !mutant!(NodeEpochUnchecked) {
+        } else if known.epoch != report.node_epoch && !mutant!(BrokerEpochUnchecked) {
             Constraint::StaleEpoch
         } else if known.liveness != Liveness::Serving {
             Constraint::NotServing
@@ -175,7 +179,7 @@ impl State {
         } else {
             return Ok(());
         };
-        Err(Rejection::Node { node, constraint })
+        Err(Rejection::Broker { node, constraint })
     }
 
     /// The reports that an unclean election should compare. A replica that was out of sync takes part only if it is
@@ -185,7 +189,7 @@ impl State {
             return Vec::new();
         };
         let is_ahead = |report: &LogReport, other: &LogReport| {
-            let broker = self.node(NodeKey {
+            let broker = self.broker(BrokerKey {
                 cluster: group.cluster,
                 node: other.node,
             });
@@ -233,7 +237,7 @@ mod tests {
     #[test]
     fn an_unknown_offset_or_epoch_proves_no_lead() {
         let report = |(last_epoch, end)| LogReport {
-            node: NodeId(1),
+            node: BrokerId(1),
             node_epoch: 1,
             last_epoch,
             end,

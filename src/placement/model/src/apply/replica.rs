@@ -50,7 +50,7 @@ impl Edit<'_> {
         self.check_leader(report.leader, id, report.leader_epoch)?;
         let shard = self.check_shard_epoch(id, report.shard_epoch)?;
         let leader = report.leader.node.node;
-        let named = |node: NodeId| {
+        let named = |node: BrokerId| {
             report
                 .isr
                 .iter()
@@ -59,7 +59,7 @@ impl Edit<'_> {
         };
         for (node, _) in &report.isr {
             let refuse = |constraint| {
-                Err(Rejection::Node {
+                Err(Rejection::Broker {
                     node: *node,
                     constraint,
                 })
@@ -78,7 +78,7 @@ impl Edit<'_> {
             }
         }
         if named(leader) == 0 {
-            return Err(Rejection::Node {
+            return Err(Rejection::Broker {
                 node: leader,
                 constraint: Constraint::Leads,
             });
@@ -89,7 +89,7 @@ impl Edit<'_> {
                 .slot(*node)
                 .is_some_and(|slot| slot.sync != InSync::Yes);
             self.check_follower(
-                NodeKey {
+                BrokerKey {
                     node: *node,
                     ..report.leader.node
                 },
@@ -120,9 +120,14 @@ impl Edit<'_> {
     }
 
     /// Checks that a broker may be in the ISR.
-    fn check_follower(&self, key: NodeKey, epoch: NodeEpoch, joins: bool) -> Result<(), Rejection> {
-        let node = self.node(key)?;
-        let constraint = if node.epoch != epoch && !mutant!(NodeEpochUnchecked) {
+    fn check_follower(
+        &self,
+        key: BrokerKey,
+        epoch: BrokerEpoch,
+        joins: bool,
+    ) -> Result<(), Rejection> {
+        let node = self.broker(key)?;
+        let constraint = if node.epoch != epoch && !mutant!(BrokerEpochUnchecked) {
             Constraint::StaleEpoch
         } else if node.liveness != Liveness::Serving && !mutant!(FencedJoins) {
             Constraint::NotServing
@@ -131,7 +136,7 @@ impl Edit<'_> {
         } else {
             return Ok(());
         };
-        Err(Rejection::Node {
+        Err(Rejection::Broker {
             node: key.node,
             constraint,
         })
@@ -149,13 +154,13 @@ impl Edit<'_> {
         self.check_leader(leader, id, leader_epoch)?;
         let cluster = self.group(id.group)?.cluster;
         if self.shard(id)?.slot(replica).is_none() {
-            return Err(Rejection::Node {
+            return Err(Rejection::Broker {
                 node: replica,
                 constraint: Constraint::NoReplica,
             });
         }
         self.check_follower(
-            NodeKey {
+            BrokerKey {
                 cluster,
                 node: replica,
             },
@@ -175,7 +180,7 @@ impl Edit<'_> {
     pub(super) fn transfer(
         &mut self,
         id: ShardId,
-        to: Option<NodeId>,
+        to: Option<BrokerId>,
         expected: Option<u64>,
     ) -> ApplyResult {
         let shard = match expected {
@@ -190,25 +195,25 @@ impl Edit<'_> {
         if shard.is_led_by(to) {
             return Ok(self.epochs(id));
         }
-        let key = NodeKey {
+        let key = BrokerKey {
             cluster: group.cluster,
             node: to,
         };
         // An administrator may choose a suspect, but no follower could replicate from an unreachable one.
         let is_reachable =
-            self.state.node(key).and_then(Node::symptom) != Some(Symptom::Unreachable);
+            self.state.broker(key).and_then(Broker::symptom) != Some(Symptom::Unreachable);
         let constraint = self.state.leader_constraint(id.group, shard, key);
         if let Some(constraint) =
             constraint.filter(|constraint| *constraint != Constraint::Suspect || !is_reachable)
         {
-            return Err(Rejection::Node {
+            return Err(Rejection::Broker {
                 node: to,
                 constraint,
             });
         }
         let leader = Leader {
             node: to,
-            epoch: self.node(key)?.epoch,
+            epoch: self.broker(key)?.epoch,
         };
         Ok(self.edit_shard(id, |shard| {
             if is_assignment {

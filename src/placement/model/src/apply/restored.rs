@@ -135,7 +135,7 @@ impl Edit<'_> {
 
     pub(super) fn claim_replicas(&mut self, session: Session, shards: &[ShardId]) -> ApplyResult {
         self.session(session)?;
-        let NodeKey { cluster, node } = session.node;
+        let BrokerKey { cluster, node } = session.node;
         for id in shards {
             let is_own = self.group(id.group).is_ok_and(|it| it.cluster == cluster);
             let waits = |shard: &Shard| shard.is_unverified() && shard.slot(node).is_none();

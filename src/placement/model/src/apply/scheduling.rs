@@ -73,8 +73,8 @@ impl Edit<'_> {
         }
     }
 
-    pub(super) fn set_watermark(&mut self, key: NodeKey, watermark: Watermark) -> ApplyResult {
-        self.node(key)?;
+    pub(super) fn set_watermark(&mut self, key: BrokerKey, watermark: Watermark) -> ApplyResult {
+        self.broker(key)?;
         if self.state.watermark(key) == watermark {
             return Ok(Reply::Done);
         }
@@ -84,7 +84,7 @@ impl Edit<'_> {
             _ => disks.insert(key, DiskPressure { watermark, since }),
         };
         self.touched.push(Key::DiskPressure(key));
-        self.nodes_changed.insert(key.cluster);
+        self.brokers_changed.insert(key.cluster);
         Ok(Reply::Done)
     }
 

@@ -3,7 +3,7 @@
 use super::cluster::check_name;
 use super::{ApplyResult, Edit};
 use crate::command::ConfigChange;
-use crate::entity::{Config, ConfigScope, Group, NodeKey};
+use crate::entity::{BrokerKey, Config, ConfigScope, Group};
 use crate::record::Key;
 use crate::reply::{Rejection, Reply};
 
@@ -85,7 +85,7 @@ impl Edit<'_> {
         let ConfigScope { cluster, node } = change.scope;
         self.cluster(cluster)?;
         if let Some(node) = node {
-            self.node(NodeKey { cluster, node })?;
+            self.broker(BrokerKey { cluster, node })?;
         }
         let old = self.state.config(change.scope).cloned().unwrap_or_default();
         let config = old.patched(change.expected, change.values, BROKER_BOUNDS, self.revision)?;

@@ -16,7 +16,7 @@ pub struct NewGroup {
     /// Number of shards, from 1 to [`SHARDS_MAX`](super::SHARDS_MAX).
     pub shards: u32,
     /// The replicas of each shard, leader first; `None` lets the planner choose.
-    pub assignment: Option<Vec<Vec<NodeId>>>,
+    pub assignment: Option<Vec<Vec<BrokerId>>>,
     /// Its mode and rules.
     pub options: GroupOptions,
     /// Where its data comes from.
@@ -35,7 +35,7 @@ pub enum Origin {
     #[default]
     Empty,
     /// This broker has the data. It leads every shard, and the other replicas are copied from it.
-    Adopted(NodeId),
+    Adopted(BrokerId),
     /// Brokers store the group under this id, and a restored center does not know it, or its later shards.
     Recovered(GroupId),
 }
@@ -52,7 +52,7 @@ pub struct GroupChange {
     /// The new shard count: no fewer than before and at most [`SHARDS_MAX`](super::SHARDS_MAX) more.
     pub shards: Option<u32>,
     /// The replicas of each added shard, leader first; `None` lets the planner choose.
-    pub assignment: Option<Vec<Vec<NodeId>>>,
+    pub assignment: Option<Vec<Vec<BrokerId>>>,
     /// Required current policy; `None` matches any.
     pub expected: Option<Policy>,
     /// Required current shard count; `None` matches any.

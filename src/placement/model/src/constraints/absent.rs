@@ -11,7 +11,7 @@ pub(crate) fn place_with_absent(
     group: &Group,
     first: u32,
     count: u32,
-) -> Option<Vec<Vec<NodeId>>> {
+) -> Option<Vec<Vec<BrokerId>>> {
     let Group {
         cluster,
         policy,
@@ -41,14 +41,14 @@ pub(crate) fn place_with_absent(
             )
             .ok()
         })?;
-    let mut absent: Vec<(Node, u32)> = state
-        .node_entries(*cluster)
+    let mut absent: Vec<(Broker, u32)> = state
+        .broker_entries(*cluster)
         .filter(|entry| !entry.node.may_lead() && entry.node.liveness != Liveness::Removed)
-        .map(|entry| (returned(&entry.node), entry.node_load.replicas))
+        .map(|entry| (returned(&entry.node), entry.broker_counts.replicas))
         .collect();
-    let domain = |node: &NodeId| {
+    let domain = |node: &BrokerId| {
         state
-            .node(NodeKey {
+            .broker(BrokerKey {
                 cluster: *cluster,
                 node: *node,
             })
@@ -76,8 +76,8 @@ pub(crate) fn place_with_absent(
     Some(shards)
 }
 
-fn returned(broker: &Node) -> Node {
-    Node {
+fn returned(broker: &Broker) -> Broker {
+    Broker {
         liveness: Liveness::Serving,
         stopping: false,
         maintenance: None,

@@ -3,11 +3,11 @@
 use super::{Candidate, DomainLimit, Duty, FailureDomain, Relation, spread};
 use crate::entity::*;
 use crate::reply::Constraint;
-use crate::state::{NodeEntry, State};
+use crate::state::{BrokerEntry, State};
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
-impl Node {
+impl Broker {
     /// Whether the filters let it own shards under these rules, whatever its caps.
     pub fn may_own(&self, rules: &Rules) -> bool {
         Candidate::new(self, rules).passes(Duty::Owner)
@@ -20,12 +20,12 @@ impl State {
         &self,
         cluster: ClusterId,
         options: &'a GroupOptions,
-        broker: &'a Node,
+        broker: &'a Broker,
     ) -> Candidate<'a> {
         let node = broker.id;
         Candidate {
             is_disk_full: !options.is_assignment()
-                && self.watermark(NodeKey { cluster, node }) != Watermark::None,
+                && self.watermark(BrokerKey { cluster, node }) != Watermark::None,
             ..Candidate::for_group(broker, options)
         }
     }
@@ -35,14 +35,14 @@ impl State {
         &self,
         group: GroupId,
         shard: &Shard,
-        key: NodeKey,
+        key: BrokerKey,
     ) -> Option<Constraint> {
         let Some(entry) = self.nodes.get(&key) else {
             return Some(Constraint::Unknown);
         };
         let options = self.options(group);
         let candidate = self.leader_candidate(key.cluster, &options.rules, shard, &entry.node);
-        let counts = entry.node_load;
+        let counts = entry.broker_counts;
         let stopping = self
             .group(group)
             .map_or(0, |group| self.stopping_under_cap(group, &entry.node));
@@ -57,11 +57,12 @@ impl State {
         cluster: ClusterId,
         rules: &'a Rules,
         shard: &Shard,
-        broker: &'a Node,
+        broker: &'a Broker,
     ) -> Candidate<'a> {
         let slot = shard.slot(broker.id);
         let leader = shard.leader.filter(|_| !rules.leader_zones.is_empty());
-        let leader = leader.and_then(|Leader { node, .. }| self.node(NodeKey { cluster, node }));
+        let leader =
+            leader.and_then(|Leader { node, .. }| self.broker(BrokerKey { cluster, node }));
         let relation = Relation {
             leads: shard.is_led_by(broker.id),
             lacks_data: slot.is_none_or(|slot| slot.role == Role::Learner),
@@ -80,8 +81,8 @@ impl State {
     pub fn replica_constraint(
         &self,
         id: ShardId,
-        from: Option<NodeId>,
-        to: NodeId,
+        from: Option<BrokerId>,
+        to: BrokerId,
     ) -> Option<Constraint> {
         TargetCheck::of(self, id, from)?.constraint(to)
     }
@@ -102,7 +103,7 @@ pub struct TargetCheck<'a> {
 
 impl<'a> TargetCheck<'a> {
     /// Prepares to replace the replica on `from`. `None` if the shard does not exist.
-    pub fn of(state: &'a State, id: ShardId, from: Option<NodeId>) -> Option<TargetCheck<'a>> {
+    pub fn of(state: &'a State, id: ShardId, from: Option<BrokerId>) -> Option<TargetCheck<'a>> {
         let (group, shard) = state.group(id.group).zip(state.shard(id))?;
         Some(TargetCheck {
             state,
@@ -114,16 +115,16 @@ impl<'a> TargetCheck<'a> {
     }
 
     /// Why a broker cannot receive the replica; `None` if it can.
-    pub fn constraint(&self, to: NodeId) -> Option<Constraint> {
+    pub fn constraint(&self, to: BrokerId) -> Option<Constraint> {
         let cluster = self.group.cluster;
-        let Some(entry) = self.state.nodes.get(&NodeKey { cluster, node: to }) else {
+        let Some(entry) = self.state.nodes.get(&BrokerKey { cluster, node: to }) else {
             return Some(Constraint::Unknown);
         };
         self.entry_constraint(entry)
     }
 
     /// Like [`TargetCheck::constraint`], for a known broker.
-    pub fn entry_constraint(&self, entry: &NodeEntry) -> Option<Constraint> {
+    pub fn entry_constraint(&self, entry: &BrokerEntry) -> Option<Constraint> {
         let broker = &entry.node;
         let mut candidate = self.state.candidate(
             self.group.cluster,
@@ -135,12 +136,12 @@ impl<'a> TargetCheck<'a> {
             && self.near(broker) >= self.allowed();
         candidate
             .if_need_be()
-            .holding(entry.node_load.replicas, 0)
+            .holding(entry.broker_counts.replicas, 0)
             .constraint(Duty::Replica)
     }
 
     /// Number of the shard's replicas in a broker's domain.
-    pub fn near(&self, node: &Node) -> u32 {
+    pub fn near(&self, node: &Broker) -> u32 {
         let place = FailureDomain::of(node, self.group.policy.spread);
         self.per_domain.get(&place).copied().unwrap_or_default()
     }

@@ -70,7 +70,7 @@ static NO_RULES: Rules = Rules {
 #[derive(Clone, Copy)]
 pub struct Candidate<'a> {
     /// The broker.
-    pub broker: &'a Node,
+    pub broker: &'a Broker,
     pub(crate) rules: &'a Rules,
     /// What its caps leave.
     pub spare: Spare,
@@ -147,7 +147,7 @@ impl Duty {
 
 impl<'a> Candidate<'a> {
     /// A broker for any shard with these rules, whatever it holds already.
-    pub fn new(broker: &'a Node, rules: &'a Rules) -> Candidate<'a> {
+    pub fn new(broker: &'a Broker, rules: &'a Rules) -> Candidate<'a> {
         Candidate {
             broker,
             rules,
@@ -161,7 +161,7 @@ impl<'a> Candidate<'a> {
     }
 
     /// A broker for any shard of a group with these options.
-    pub fn for_group(broker: &'a Node, options: &'a GroupOptions) -> Candidate<'a> {
+    pub fn for_group(broker: &'a Broker, options: &'a GroupOptions) -> Candidate<'a> {
         Candidate {
             needs_storage: !options.is_assignment(),
             is_elastic: options.is_elastic,
@@ -170,7 +170,7 @@ impl<'a> Candidate<'a> {
     }
 
     /// A broker for any shard of a group without rules.
-    pub fn without_rules(broker: &'a Node) -> Candidate<'a> {
+    pub fn without_rules(broker: &'a Broker) -> Candidate<'a> {
         Candidate::new(broker, &NO_RULES)
     }
 

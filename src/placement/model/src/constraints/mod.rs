@@ -13,7 +13,7 @@ pub(crate) use absent::place_with_absent;
 pub use eligibility::TargetCheck;
 pub use filters::{Candidate, Duty, Relation, Spare};
 pub use place::{Booked, place, place_weighted};
-pub use planner_input::{planner_cap, planner_node, racks, racks_of};
+pub use planner_input::{planner_broker, planner_cap, racks, racks_of};
 pub use rank::Rank;
 pub use spread::Spread;
 pub use usage::Usage;
@@ -39,12 +39,17 @@ impl DomainLimit {
         policy: &Policy,
         rules: &Rules,
     ) -> DomainLimit {
-        DomainLimit::among(state.nodes(cluster), policy.spread, policy.replicas, rules)
+        DomainLimit::among(
+            state.brokers(cluster),
+            policy.spread,
+            policy.replicas,
+            rules,
+        )
     }
 
     /// The limit per failure domain among the given brokers.
     pub fn among<'a>(
-        brokers: impl Iterator<Item = &'a Node>,
+        brokers: impl Iterator<Item = &'a Broker>,
         spread: Domain,
         replicas: u8,
         rules: &Rules,
@@ -64,7 +69,7 @@ impl DomainLimit {
 }
 
 /// Whether a broker can hold replicas under these rules in the long run, even if it is down now.
-pub fn counts_for_spread(broker: &Node, rules: &Rules) -> bool {
+pub fn counts_for_spread(broker: &Broker, rules: &Rules) -> bool {
     broker.liveness != Liveness::Removed
         && !broker.draining
         && !broker.run.hidden
@@ -78,12 +83,12 @@ pub enum FailureDomain<'a> {
     /// All brokers with this label.
     Named(&'a str),
     /// A broker without the label, which is a domain of its own.
-    Alone(NodeId),
+    Alone(BrokerId),
 }
 
 impl FailureDomain<'_> {
     /// The rack, zone or host of a broker.
-    pub fn of(node: &Node, domain: Domain) -> FailureDomain<'_> {
+    pub fn of(node: &Broker, domain: Domain) -> FailureDomain<'_> {
         node.domain(domain)
             .map_or(FailureDomain::Alone(node.id), FailureDomain::Named)
     }
@@ -94,7 +99,7 @@ pub fn spread<'a>(
     state: &'a State,
     group: &Group,
     shard: &Shard,
-    from: Option<NodeId>,
+    from: Option<BrokerId>,
 ) -> BTreeMap<FailureDomain<'a>, u32> {
     let mut counts = BTreeMap::new();
     let staying = shard
@@ -102,7 +107,7 @@ pub fn spread<'a>(
         .iter()
         .filter(|slot| slot.role != Role::Removing && Some(slot.node) != from);
     for slot in staying {
-        if let Some(node) = state.node(NodeKey {
+        if let Some(node) = state.broker(BrokerKey {
             cluster: group.cluster,
             node: slot.node,
         }) {

@@ -1,16 +1,16 @@
 //! Initial placement of new shards. Checks that the policy can be satisfied; the planner chooses the brokers.
 
 use super::{Candidate, DomainLimit, Duty, FailureDomain};
-use super::{planner_node, racks, racks_of};
+use super::{planner_broker, racks, racks_of};
 use crate::counted;
 use crate::entity::*;
 use crate::reply::Rejection;
-use crate::state::{NodeEntry, NodeLoad, State};
+use crate::state::{BrokerCounts, BrokerEntry, State};
 use planner::{self, GroupToPlace};
 use std::collections::BTreeMap;
 
 /// The replicas and leaderships that each broker is about to get, and that the state does not show yet.
-pub type Booked = BTreeMap<NodeId, NodeLoad>;
+pub type Booked = BTreeMap<BrokerId, BrokerCounts>;
 
 /// Chooses brokers for `count` new shards numbered from `first`, the leader first for each. This function runs inside
 /// `apply`, so its result is part of the log's format; see [`planner::place()`].
@@ -24,7 +24,7 @@ pub fn place(
     options: &GroupOptions,
     first: u32,
     count: u32,
-) -> Result<Vec<Vec<NodeId>>, Rejection> {
+) -> Result<Vec<Vec<BrokerId>>, Rejection> {
     let (group, shards) = ((policy, options), (first, count));
     place_weighted(state, cluster, group, shards, &Booked::new(), |broker| {
         Some(broker.weight)
@@ -39,19 +39,19 @@ pub fn place_weighted(
     group: (&Policy, &GroupOptions),
     shards: (u32, u32),
     booked: &Booked,
-    weigh: impl Fn(&Node) -> Option<u32>,
-) -> Result<Vec<Vec<NodeId>>, Rejection> {
-    let weigh_trusted = |broker: &Node| weigh(broker).filter(|_| broker.suspicion.is_none());
+    weigh: impl Fn(&Broker) -> Option<u32>,
+) -> Result<Vec<Vec<BrokerId>>, Rejection> {
+    let weigh_trusted = |broker: &Broker| weigh(broker).filter(|_| broker.suspicion.is_none());
     place_among(state, cluster, group, shards, booked, &weigh_trusted).or_else(|_| {
         let mut placed = place_among(state, cluster, group, shards, booked, &weigh)?;
         for replicas in &mut placed {
             replicas.sort_by_key(|node| {
                 state
-                    .node(NodeKey {
+                    .broker(BrokerKey {
                         cluster,
                         node: *node,
                     })
-                    .and_then(Node::symptom)
+                    .and_then(Broker::symptom)
             });
         }
         Ok(placed)
@@ -64,10 +64,10 @@ fn place_among(
     (policy, options): (&Policy, &GroupOptions),
     (first, count): (u32, u32),
     booked: &Booked,
-    weigh: &dyn Fn(&Node) -> Option<u32>,
-) -> Result<Vec<Vec<NodeId>>, Rejection> {
-    let node_entries = state.node_entries(cluster);
-    let open: Vec<&NodeEntry> = node_entries
+    weigh: &dyn Fn(&Broker) -> Option<u32>,
+) -> Result<Vec<Vec<BrokerId>>, Rejection> {
+    let broker_entries = state.broker_entries(cluster);
+    let open: Vec<&BrokerEntry> = broker_entries
         .filter(|entry| {
             Candidate::without_rules(&entry.node)
                 .if_need_be()
@@ -75,7 +75,7 @@ fn place_among(
         })
         .filter(|entry| weigh(&entry.node).is_some())
         .collect();
-    let constraint = |entry: &NodeEntry| {
+    let constraint = |entry: &BrokerEntry| {
         state
             .candidate(cluster, options, &entry.node)
             .if_need_be()
@@ -94,22 +94,22 @@ fn place_among(
             counted(wanted, "replica")
         )));
     }
-    let is_preferred = |entry: &&NodeEntry| options.rules.prefers(&entry.node.labels);
+    let is_preferred = |entry: &&BrokerEntry| options.rules.prefers(&entry.node.labels);
     if options.is_assignment() && targets.iter().any(is_preferred) {
         targets.retain(is_preferred);
     }
-    let nodes: Vec<&Node> = targets.iter().map(|entry| &entry.node).collect();
+    let nodes: Vec<&Broker> = targets.iter().map(|entry| &entry.node).collect();
     check_domains(state, cluster, policy, &options.rules, &nodes)?;
     let candidates = targets.iter().zip(racks(&nodes, policy.spread));
-    let candidates = candidates.map(|(target, rack)| planner::NodeForGroup {
-        node: planner::NodeInput {
+    let candidates = candidates.map(|(target, rack)| planner::BrokerForGroup {
+        node: planner::BrokerInput {
             weight: weigh(&target.node)
                 .unwrap_or(1)
                 .clamp(1, planner::WEIGHT_MAX),
-            ..planner_node(&target.node, rack, 0, Millis::MAX)
+            ..planner_broker(&target.node, rack, 0, Millis::MAX)
         },
-        replicas: target.node_load.replicas,
-        leaders: target.node_load.leaders,
+        replicas: target.broker_counts.replicas,
+        leaders: target.broker_counts.leaders,
     });
     let mut candidates = Vec::from_iter(candidates);
     if options.is_elastic {
@@ -130,7 +130,7 @@ fn place_among(
         planner::place(&candidates, group).map_err(|rejection| refuse(rejection, group, first))?;
     let shards = placed.chunks(usize::from(policy.replicas.max(1)));
     let ids = shards.map(|shard| {
-        let mut replicas: Vec<&Node> = shard.iter().map(|at| nodes[*at as usize]).collect();
+        let mut replicas: Vec<&Broker> = shard.iter().map(|at| nodes[*at as usize]).collect();
         let leader = replicas
             .iter()
             .position(|node| options.rules.prefers(&node.labels));
@@ -146,10 +146,10 @@ fn count_only_class(
     state: &State,
     cluster: ClusterId,
     options: &GroupOptions,
-    brokers: &[&Node],
-    candidates: &mut [planner::NodeForGroup],
+    brokers: &[&Broker],
+    candidates: &mut [planner::BrokerForGroup],
 ) {
-    let mut counts = vec![NodeLoad::default(); brokers.len()];
+    let mut counts = vec![BrokerCounts::default(); brokers.len()];
     let class = state
         .groups()
         .filter(|group| group.cluster == cluster && group.options == *options);
@@ -182,7 +182,7 @@ fn count_only_class(
 fn refuse(rejection: planner::Unplaceable, group: GroupToPlace, first: u32) -> Rejection {
     match rejection {
         planner::Unplaceable::Invalid(invalid) => Rejection::Invalid(invalid.to_string()),
-        planner::Unplaceable::Nodes { replicas, nodes } => Rejection::TooFewNodes {
+        planner::Unplaceable::Nodes { replicas, nodes } => Rejection::TooFewBrokers {
             wanted: replicas,
             eligible: nodes,
         },
@@ -200,12 +200,12 @@ fn check_domains(
     cluster: ClusterId,
     policy: &Policy,
     rules: &Rules,
-    nodes: &[&Node],
+    nodes: &[&Broker],
 ) -> Result<(), Rejection> {
     let wanted = u32::from(policy.replicas);
     let eligible = u32::try_from(nodes.len()).unwrap_or(u32::MAX);
     if eligible < wanted {
-        return Err(Rejection::TooFewNodes { wanted, eligible });
+        return Err(Rejection::TooFewBrokers { wanted, eligible });
     }
     let mut sizes = BTreeMap::new();
     for node in nodes {

@@ -6,11 +6,11 @@ use planner::{Racks, UNLIMITED, WEIGHT_MAX};
 use std::collections::BTreeMap;
 
 /// Converts a broker for the planner. One that has been down for `wait` counts as lost.
-pub fn planner_node(node: &Node, rack: u32, now: Millis, wait: Millis) -> planner::NodeInput {
+pub fn planner_broker(node: &Broker, rack: u32, now: Millis, wait: Millis) -> planner::BrokerInput {
     let serves = node.liveness == Liveness::Serving;
     let waited = now.saturating_sub(node.since) >= wait && node.maintenance.is_none();
     let spare = Spare::of(node.caps, 0, 0);
-    planner::NodeInput {
+    planner::BrokerInput {
         weight: node.weight.clamp(1, WEIGHT_MAX),
         rack,
         host: None,
@@ -31,7 +31,7 @@ pub fn planner_cap(spare: i64) -> u32 {
 }
 
 /// Maps the failure domain of each broker to a rack index.
-pub fn racks(nodes: &[&Node], domain: Domain) -> Vec<u32> {
+pub fn racks(nodes: &[&Broker], domain: Domain) -> Vec<u32> {
     let mut numbers = BTreeMap::new();
     let places = nodes.iter().map(|node| FailureDomain::of(node, domain));
     let number = places.map(|place| {

@@ -1,7 +1,7 @@
 //! The one ranking of the brokers that the filters leave. `apply` knows no load, so it ranks all of them as idle.
 
 use super::filters::{Candidate, Duty, Force};
-use crate::entity::{Node, Symptom};
+use crate::entity::{Broker, Symptom};
 use mutants::mutant;
 use std::cmp::Ordering;
 
@@ -30,7 +30,7 @@ struct Fill {
 
 impl Rank {
     /// `count` is the broker's number of replicas or of leaderships.
-    pub fn new(broker: &Node, utilization: u64, count: u32) -> Rank {
+    pub fn new(broker: &Broker, utilization: u64, count: u32) -> Rank {
         let weight = broker.weight;
         Rank {
             symptom: broker.symptom(),

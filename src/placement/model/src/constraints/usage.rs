@@ -10,12 +10,12 @@ use std::collections::BTreeMap;
 /// Running moves by target, source and rack.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    into: BTreeMap<NodeId, u32>,
-    away: BTreeMap<NodeId, u32>,
+    into: BTreeMap<BrokerId, u32>,
+    away: BTreeMap<BrokerId, u32>,
     racks: BTreeMap<String, u32>,
     total: u32,
     /// Sizes of the replicas that are being copied, by target, as far as they are known.
-    bytes_into: BTreeMap<NodeId, u64>,
+    bytes_into: BTreeMap<BrokerId, u64>,
     bytes_total: u64,
 }
 
@@ -43,8 +43,8 @@ impl Usage {
         &mut self,
         state: &State,
         cluster: ClusterId,
-        from: Option<NodeId>,
-        to: Option<NodeId>,
+        from: Option<BrokerId>,
+        to: Option<BrokerId>,
     ) {
         let Some(to) = to else {
             return;
@@ -60,19 +60,19 @@ impl Usage {
     }
 
     /// Whether a copy to the broker is running.
-    pub fn receives(&self, node: NodeId) -> bool {
+    pub fn receives(&self, node: BrokerId) -> bool {
         self.into.contains_key(&node)
     }
 
     /// Counts the size of a replica that is being copied.
-    pub fn add_bytes(&mut self, to: NodeId, bytes: u64) {
+    pub fn add_bytes(&mut self, to: BrokerId, bytes: u64) {
         let into = self.bytes_into.entry(to).or_default();
         *into = into.saturating_add(bytes);
         self.bytes_total = self.bytes_total.saturating_add(bytes);
     }
 
     /// Whether the byte budgets allow copying one more replica. One that exceeds a budget by itself moves alone.
-    pub fn has_budget(&self, state: &State, cluster: ClusterId, to: NodeId, bytes: u64) -> bool {
+    pub fn has_budget(&self, state: &State, cluster: ClusterId, to: BrokerId, bytes: u64) -> bool {
         let settings = state.load_settings(cluster);
         let fits = |used: u64, budget: u64| used == 0 || used.saturating_add(bytes) <= budget;
         let into = self.bytes_into.get(&to).copied().unwrap_or_default();
@@ -84,8 +84,8 @@ impl Usage {
         &self,
         state: &State,
         cluster: ClusterId,
-        from: Option<NodeId>,
-        to: Option<NodeId>,
+        from: Option<BrokerId>,
+        to: Option<BrokerId>,
     ) -> Option<String> {
         // Removing a replica copies no data.
         let to = to.filter(|_| !mutant!(LimitsForgotten))?;
@@ -115,7 +115,12 @@ impl Usage {
     }
 
     /// Describes the limit that one more move from `from` would exceed, whatever its target.
-    pub fn spent(&self, state: &State, cluster: ClusterId, from: Option<NodeId>) -> Option<String> {
+    pub fn spent(
+        &self,
+        state: &State,
+        cluster: ClusterId,
+        from: Option<BrokerId>,
+    ) -> Option<String> {
         let limits = &state.cluster(cluster)?.limits;
         if self.total >= limits.cluster {
             return Some(format!(
@@ -124,8 +129,8 @@ impl Usage {
             ));
         }
         // A replica on a dead broker is copied from other brokers.
-        let alive = |node: &NodeId| {
-            let node = state.node(NodeKey {
+        let alive = |node: &BrokerId| {
+            let node = state.broker(BrokerKey {
                 cluster,
                 node: *node,
             });
@@ -142,6 +147,8 @@ impl Usage {
     }
 }
 
-fn rack(state: &State, cluster: ClusterId, node: NodeId) -> Option<&str> {
-    state.node(NodeKey { cluster, node })?.domain(Domain::Rack)
+fn rack(state: &State, cluster: ClusterId, node: BrokerId) -> Option<&str> {
+    state
+        .broker(BrokerKey { cluster, node })?
+        .domain(Domain::Rack)
 }

@@ -1,6 +1,6 @@
 //! Broker clusters, their limits and their broker configuration.
 
-use super::{ClusterId, Millis, NodeId};
+use super::{BrokerId, ClusterId, Millis};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -79,7 +79,7 @@ pub struct ConfigScope {
     /// The cluster.
     pub cluster: ClusterId,
     /// One broker, whose values override the cluster's; `None` means all brokers.
-    pub node: Option<NodeId>,
+    pub node: Option<BrokerId>,
 }
 
 /// The settings of a group, or of the brokers of a scope.

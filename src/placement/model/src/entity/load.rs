@@ -1,7 +1,7 @@
 //! The replicated side of load balancing: settings, watermark crossings, and the load on which a plan was decided. The
 //! reports themselves are never replicated.
 
-use super::{Millis, NodeId, Resources, ShardId};
+use super::{BrokerId, Millis, Resources, ShardId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -147,7 +147,7 @@ pub struct LoadEffect {
     /// Total size of the replicas that are copied.
     pub bytes_moved: u64,
     /// The serving brokers, by id, followed by those that a simulation adds.
-    pub nodes: Vec<NodeEffect>,
+    pub nodes: Vec<BrokerEffect>,
     /// The load of each shard that the plan moves.
     pub shards: BTreeMap<ShardId, ShardLoad>,
     /// The hottest of the shards that exceed the capacity of every broker that may hold them.
@@ -156,9 +156,10 @@ pub struct LoadEffect {
 
 /// The load of a broker before and after some moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct NodeEffect {
+#[schema(as = NodeEffect)]
+pub struct BrokerEffect {
     /// Null for a broker that a simulation adds.
-    pub node: Option<NodeId>,
+    pub node: Option<BrokerId>,
     /// What it can sustain; 0 if it did not say.
     pub capacity: Resources,
     /// Its load before the moves.

@@ -2,12 +2,12 @@
 //!
 //! Serde names are part of the REST API. The layouts for the log and the state store are in the crate `state-machine`.
 
+mod broker;
 mod cluster;
 mod group;
 mod identity;
 mod lineage;
 mod load;
-mod node;
 mod operator;
 mod plan;
 mod policy;
@@ -16,15 +16,15 @@ mod rules;
 mod shard;
 mod suspicion;
 
+pub use broker::{Broker, BrokerLifecycle, Caps, Labels, Liveness, Run};
 pub use cluster::{Balance, Cluster, Config, ConfigScope, Limits};
 pub use group::{Consumption, Group};
-pub use identity::{ClusterIdentity, IdentityClaim, NodeIdentity};
+pub use identity::{BrokerIdentity, ClusterIdentity, IdentityClaim};
 pub use lineage::{KeyRange, Lineage, Phase, Reshard};
 pub use load::{
-    ClusterLoad, DiskPressure, LoadEffect, LoadSettings, LoadSettingsChange, NodeEffect, ShardLoad,
-    Watermark,
+    BrokerEffect, ClusterLoad, DiskPressure, LoadEffect, LoadSettings, LoadSettingsChange,
+    ShardLoad, Watermark,
 };
-pub use node::{Caps, Labels, Liveness, Node, NodeState, Run};
 pub use operator::{Kind, Operator, Progress, Step};
 pub use plan::{Move, Plan, PlanState, StartedMove};
 pub use policy::{Domain, Policy, PolicyPatch, Strictness, Unclean};
@@ -74,17 +74,18 @@ impl ClusterId {
     Deserialize,
     ToSchema,
 )]
-pub struct NodeId(pub u32);
+#[schema(as = NodeId)]
+pub struct BrokerId(pub u32);
 
 /// Identifies a broker across clusters.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-pub struct NodeKey {
+pub struct BrokerKey {
     /// Its cluster.
     pub cluster: ClusterId,
     /// Its id within the cluster.
-    pub node: NodeId,
+    pub node: BrokerId,
 }
 
 /// Group id. Assigned by the center and never reused: a group recreated under the same name gets a new id.
@@ -126,7 +127,7 @@ pub struct OperatorId(pub u64);
 pub struct PlanId(pub u64);
 
 /// Broker epoch: identifies one registration. Later ones are greater, even after the broker was removed.
-pub type NodeEpoch = u64;
+pub type BrokerEpoch = u64;
 
 /// Identifies one run of a broker process. Chosen at random by the broker when it starts.
 pub type Incarnation = u128;
@@ -134,7 +135,7 @@ pub type Incarnation = u128;
 /// Log time: Unix milliseconds as stamped into the log by the Raft leader. Never read from a local clock.
 pub type Millis = u64;
 
-impl fmt::Display for NodeId {
+impl fmt::Display for BrokerId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }

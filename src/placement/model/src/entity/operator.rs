@@ -1,6 +1,6 @@
 //! Operators: multi-step changes to the replicas of one shard.
 
-use super::{Millis, NodeId, OperatorId, PlanId, ShardId};
+use super::{BrokerId, Millis, OperatorId, PlanId, ShardId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -16,9 +16,9 @@ pub struct Operator {
     /// The plan that it belongs to.
     pub plan: Option<PlanId>,
     /// The replica to remove, if any.
-    pub from: Option<NodeId>,
+    pub from: Option<BrokerId>,
     /// The replica to add, if any.
-    pub to: Option<NodeId>,
+    pub to: Option<BrokerId>,
     /// The remaining steps, in order.
     pub steps: Vec<Step>,
     /// When it was created.

@@ -1,6 +1,6 @@
 //! Plans: lists of moves that are computed together and can be reviewed before they run.
 
-use super::{ClusterId, Millis, NodeId, PlanId, ShardId};
+use super::{BrokerId, ClusterId, Millis, PlanId, ShardId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -31,7 +31,7 @@ pub struct StartedMove {
     /// The move.
     pub plan_move: Move,
     /// The shard's leader before the move.
-    pub leader: Option<NodeId>,
+    pub leader: Option<BrokerId>,
 }
 
 /// One move of a plan.
@@ -42,16 +42,16 @@ pub enum Move {
         /// The shard.
         shard: ShardId,
         /// The source broker.
-        from: NodeId,
+        from: BrokerId,
         /// The target broker.
-        to: NodeId,
+        to: BrokerId,
     },
     /// Transfers leadership to an in-sync replica.
     Leader {
         /// The shard.
         shard: ShardId,
         /// The new leader.
-        to: NodeId,
+        to: BrokerId,
     },
 }
 

@@ -1,7 +1,7 @@
 //! Shards: replicas, ISR and leader. A million shards are held in memory, so a replica takes eight bytes and up to four
 //! are stored inline.
 
-use super::{NodeEpoch, NodeId};
+use super::{BrokerEpoch, BrokerId};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use utoipa::ToSchema;
@@ -18,7 +18,7 @@ pub struct Shard {
     /// Increases with every change; used for optimistic concurrency control.
     pub shard_epoch: u64,
     /// The preferred leader.
-    pub preferred: NodeId,
+    pub preferred: BrokerId,
     /// The leader came from an unclean election and has not finished truncating its log.
     pub recovering: bool,
     /// The deposed leader that must step down before `leader` starts.
@@ -33,9 +33,9 @@ pub struct Shard {
 #[repr(Rust, packed(4))]
 pub struct Leader {
     /// The broker.
-    pub node: NodeId,
+    pub node: BrokerId,
     /// Its broker epoch; a later incarnation does not inherit the leadership.
-    pub epoch: NodeEpoch,
+    pub epoch: BrokerEpoch,
 }
 
 /// A leader that was deposed while it may still hold a lease. The shard has no acting leader until the old one applies
@@ -55,7 +55,7 @@ pub struct Handover {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaAddress {
     /// The broker epoch. A later run may use the port for another shard.
-    pub epoch: NodeEpoch,
+    pub epoch: BrokerEpoch,
     /// Of the report that it came with, since a retry can overtake a report.
     pub sequence: u64,
     /// `host:port`; empty if it was withdrawn.
@@ -66,7 +66,7 @@ pub struct ReplicaAddress {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Slot {
     /// The broker that hosts it.
-    pub node: NodeId,
+    pub node: BrokerId,
     /// Its role in the replica set.
     pub role: Role,
     /// Its ISR status.
@@ -122,44 +122,44 @@ impl Shard {
     }
 
     /// The replica on a broker.
-    pub fn slot(&self, node: NodeId) -> Option<&Slot> {
+    pub fn slot(&self, node: BrokerId) -> Option<&Slot> {
         self.slots.iter().find(|slot| slot.node == node)
     }
 
     /// All replicas except learners.
-    pub fn replicas(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.nodes_where(|slot| slot.role != Role::Learner)
+    pub fn replicas(&self) -> impl Iterator<Item = BrokerId> + '_ {
+        self.brokers_where(|slot| slot.role != Role::Learner)
     }
 
     /// Replicas that are being added.
-    pub fn adding(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.nodes_where(|slot| matches!(slot.role, Role::Learner | Role::Adding))
+    pub fn adding(&self) -> impl Iterator<Item = BrokerId> + '_ {
+        self.brokers_where(|slot| matches!(slot.role, Role::Learner | Role::Adding))
     }
 
     /// Replicas that are being removed.
-    pub fn removing(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.nodes_where(|slot| slot.role == Role::Removing)
+    pub fn removing(&self) -> impl Iterator<Item = BrokerId> + '_ {
+        self.brokers_where(|slot| slot.role == Role::Removing)
     }
 
     /// New replicas that have not caught up yet.
-    pub fn learners(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.nodes_where(|slot| slot.role == Role::Learner)
+    pub fn learners(&self) -> impl Iterator<Item = BrokerId> + '_ {
+        self.brokers_where(|slot| slot.role == Role::Learner)
     }
 
     /// The in-sync replicas.
-    pub fn isr(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.nodes_where(|slot| slot.sync == InSync::Yes)
+    pub fn isr(&self) -> impl Iterator<Item = BrokerId> + '_ {
+        self.brokers_where(|slot| slot.sync == InSync::Yes)
     }
 
     /// The eligible leader replicas; see [`InSync::Eligible`].
-    pub fn elr(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.nodes_where(|slot| slot.sync == InSync::Eligible)
+    pub fn elr(&self) -> impl Iterator<Item = BrokerId> + '_ {
+        self.brokers_where(|slot| slot.sync == InSync::Eligible)
     }
 
     /// The replicas that were in sync or eligible when the shard lost its leader. Empty while it has one.
-    pub fn last_known_isr(&self) -> impl Iterator<Item = NodeId> + '_ {
+    pub fn last_known_isr(&self) -> impl Iterator<Item = BrokerId> + '_ {
         let lost = self.leader.is_none();
-        self.nodes_where(move |slot| lost && !matches!(slot.sync, InSync::No | InSync::Yes))
+        self.brokers_where(move |slot| lost && !matches!(slot.sync, InSync::No | InSync::Yes))
     }
 
     /// Whether it waits for the logs of its replicas after a restore.
@@ -181,17 +181,17 @@ impl Shard {
     }
 
     /// Whether the replica on this broker has every committed record.
-    pub fn is_complete_on(&self, node: NodeId) -> bool {
+    pub fn is_complete_on(&self, node: BrokerId) -> bool {
         self.slot(node)
             .is_some_and(|slot| matches!(slot.sync, InSync::Yes | InSync::Eligible))
     }
 
     /// Whether this broker is the leader, possibly pending a handover.
-    pub fn is_led_by(&self, node: NodeId) -> bool {
+    pub fn is_led_by(&self, node: BrokerId) -> bool {
         self.leader.is_some_and(|leader| leader.node == node)
     }
 
-    fn nodes_where(&self, wanted: impl Fn(&Slot) -> bool) -> impl Iterator<Item = NodeId> {
+    fn brokers_where(&self, wanted: impl Fn(&Slot) -> bool) -> impl Iterator<Item = BrokerId> {
         self.slots
             .iter()
             .filter(move |slot| wanted(slot))

@@ -12,7 +12,7 @@ pub struct ShardLeader<'a> {
     /// The shard's number in its group.
     pub number: u32,
     /// `None` during an election or a handover, and once the leader is fenced.
-    pub broker: Option<NodeId>,
+    pub broker: Option<BrokerId>,
     /// See [`Shard::leader_epoch`].
     pub epoch: u64,
     /// See [`State::address_on`].
@@ -28,7 +28,7 @@ pub(crate) fn split_port(address: &str) -> (&str, Option<&str>) {
 
 impl State {
     /// Where clients reach a replica: the address that its broker has published for it, or else the broker's first.
-    pub fn address<'a>(&'a self, shard: ShardId, broker: &'a Node) -> Option<&'a str> {
+    pub fn address<'a>(&'a self, shard: ShardId, broker: &'a Broker) -> Option<&'a str> {
         let own = self.addresses.get(&(shard, broker.id));
         let own = own.filter(|it| it.epoch == broker.epoch && !it.address.is_empty());
         own.map(|it| &it.address)
@@ -42,7 +42,7 @@ impl State {
         &'a self,
         listener: Option<&str>,
         shard: ShardId,
-        broker: &'a Node,
+        broker: &'a Broker,
     ) -> Option<Cow<'a, str>> {
         let default = self.address(shard, broker);
         let Some(listener) = listener else {
@@ -64,7 +64,7 @@ impl State {
         listener: Option<&str>,
     ) -> ShardLeader<'_> {
         let broker = shard.acting_leader().and_then(|Leader { node, epoch }| {
-            let broker = self.node(NodeKey { cluster, node })?;
+            let broker = self.broker(BrokerKey { cluster, node })?;
             (broker.epoch == epoch && broker.liveness == Liveness::Serving).then_some(broker)
         });
         ShardLeader {
@@ -98,12 +98,12 @@ impl State {
 
     /// The live brokers that share an address with another one, each with the lowest id among those that do. A follower
     /// could not tell such a leader from itself, so no shard is placed on two of them.
-    pub fn address_clashes(&self, cluster: ClusterId) -> BTreeMap<NodeId, NodeId> {
+    pub fn address_clashes(&self, cluster: ClusterId) -> BTreeMap<BrokerId, BrokerId> {
         let (mut owners, mut clashes) = (BTreeMap::new(), BTreeMap::new());
-        let is_live = |node: &&Node| {
+        let is_live = |node: &&Broker| {
             matches!(node.liveness, Liveness::Serving | Liveness::Registered) && !node.run.hidden
         };
-        for node in self.nodes(cluster).filter(is_live) {
+        for node in self.brokers(cluster).filter(is_live) {
             for address in &node.addresses {
                 let owner = *owners.entry(address.as_str()).or_insert(node.id);
                 if owner != node.id {

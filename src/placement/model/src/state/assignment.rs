@@ -10,11 +10,11 @@ use crate::entity::*;
 
 impl State {
     /// The best broker to own a shard of `group`, other than `except`; `None` if no broker may.
-    pub(crate) fn best_owner(&self, group: &Group, except: Option<NodeId>) -> Option<Successor> {
+    pub(crate) fn best_owner(&self, group: &Group, except: Option<BrokerId>) -> Option<Successor> {
         let rules = &self.options(group.id).rules;
         let waits = self.waits_for_room(group);
         let others = self
-            .node_entries(group.cluster)
+            .broker_entries(group.cluster)
             .filter(|entry| Some(entry.node.id) != except)
             .filter(|entry| {
                 !waits || entry.room() > self.stopping_under_cap(group, &entry.node).into()
@@ -28,7 +28,7 @@ impl State {
         &self,
         group: &Group,
         shard: &Shard,
-        owner: &Node,
+        owner: &Broker,
         is_alive: bool,
     ) -> Option<Shard> {
         let must_leave = !is_alive || owner.stopping;

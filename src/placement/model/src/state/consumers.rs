@@ -42,9 +42,9 @@ impl ConsumerGroup<'_> {
 
 impl Session {
     /// That of a consumer group's member.
-    pub fn of_consumer(member: &Node) -> Session {
+    pub fn of_consumer(member: &Broker) -> Session {
         Session {
-            node: NodeKey {
+            node: BrokerKey {
                 cluster: ClusterId::CONSUMERS,
                 node: member.id,
             },
@@ -172,7 +172,7 @@ impl State {
     pub fn held_shards(
         &self,
         group: ConsumerGroup<'_>,
-        member: NodeId,
+        member: BrokerId,
     ) -> impl Iterator<Item = (ShardId, &Shard)> {
         let log = |number| ShardId {
             group: group.topic.id,
@@ -203,16 +203,16 @@ impl State {
     }
 
     /// The members of a consumer group, oldest first.
-    pub fn consumers(&self, group: GroupId) -> impl Iterator<Item = &Node> {
+    pub fn consumers(&self, group: GroupId) -> impl Iterator<Item = &Broker> {
         self.nodes
             .consumers
-            .range((group, NodeId(0))..=(group, NodeId(u32::MAX)))
+            .range((group, BrokerId(0))..=(group, BrokerId(u32::MAX)))
             .filter_map(|(_, member)| self.consumer(*member))
     }
 
     /// A member of any consumer group.
-    pub fn consumer(&self, node: NodeId) -> Option<&Node> {
-        self.node(NodeKey {
+    pub fn consumer(&self, node: BrokerId) -> Option<&Broker> {
+        self.broker(BrokerKey {
             cluster: ClusterId::CONSUMERS,
             node,
         })

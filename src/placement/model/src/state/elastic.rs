@@ -31,7 +31,7 @@ impl State {
     pub(crate) fn elastic_loads(
         &self,
         group: GroupId,
-    ) -> impl Iterator<Item = (&NodeId, &super::NodeLoad)> {
+    ) -> impl Iterator<Item = (&BrokerId, &super::BrokerCounts)> {
         self.shard_list(group).elastic.loads.iter()
     }
 
@@ -170,7 +170,7 @@ impl State {
         &self,
         id: GroupId,
         change: &Reshard,
-    ) -> Result<Vec<Vec<NodeId>>, Rejection> {
+    ) -> Result<Vec<Vec<BrokerId>>, Rejection> {
         let group = self
             .group(id)
             .ok_or(Rejection::Unknown(Missing::Group(id)))?;
@@ -196,15 +196,15 @@ impl State {
     fn with_excluded_broker(&self, group: &Group, rejection: Rejection) -> Rejection {
         if !matches!(
             rejection,
-            Rejection::TooFewNodes { .. } | Rejection::CapsReached(_)
+            Rejection::TooFewBrokers { .. } | Rejection::CapsReached(_)
         ) {
             return rejection;
         }
-        let excluded = self.node_entries(group.cluster).find_map(|entry| {
+        let excluded = self.broker_entries(group.cluster).find_map(|entry| {
             let constraint = self
                 .candidate(group.cluster, &group.options, &entry.node)
                 .if_need_be()
-                .holding(entry.node_load.replicas, entry.node_load.leaders)
+                .holding(entry.broker_counts.replicas, entry.broker_counts.leaders)
                 .constraint(Duty::Replica)?;
             Some((entry.node.id, constraint))
         });

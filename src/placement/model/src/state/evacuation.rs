@@ -15,19 +15,19 @@ pub enum EvacuationKind {
 /// One kind of evacuation for one broker.
 #[derive(Clone, Copy, Debug)]
 pub struct Evacuation {
-    node: NodeId,
+    node: BrokerId,
     kind: EvacuationKind,
     is_down: bool,
 }
 
 impl Evacuation {
     /// Captures the broker's current liveness.
-    pub fn new(state: &State, key: NodeKey, kind: EvacuationKind) -> Evacuation {
-        let serves = |node: &Node| node.liveness == Liveness::Serving;
+    pub fn new(state: &State, key: BrokerKey, kind: EvacuationKind) -> Evacuation {
+        let serves = |node: &Broker| node.liveness == Liveness::Serving;
         Evacuation {
             node: key.node,
             kind,
-            is_down: !state.node(key).is_some_and(serves),
+            is_down: !state.broker(key).is_some_and(serves),
         }
     }
 

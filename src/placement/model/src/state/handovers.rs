@@ -19,7 +19,7 @@ const LAST: ShardId = ShardId {
 
 /// Pending handovers, sorted by deposed leader, then by revision.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub(crate) struct Handovers(BTreeSet<(NodeKey, NodeEpoch, u64, ShardId)>);
+pub(crate) struct Handovers(BTreeSet<(BrokerKey, BrokerEpoch, u64, ShardId)>);
 
 impl Handovers {
     /// Updates the index for a created, changed or deleted shard.
@@ -37,7 +37,7 @@ impl Handovers {
         }
         let entry = |Handover { from, revision, .. }: Handover| {
             let node = from.node;
-            (NodeKey { cluster, node }, from.epoch, revision, id)
+            (BrokerKey { cluster, node }, from.epoch, revision, id)
         };
         if let Some(old) = old {
             self.0.remove(&entry(old));
@@ -65,12 +65,12 @@ impl State {
 
     /// Whether the cluster has reached the limit of pending handovers at which rebalancing pauses its transfers.
     pub fn is_at_handover_limit(&self, cluster: ClusterId) -> bool {
-        let node = |node| NodeKey {
+        let node = |node| BrokerKey {
             cluster,
-            node: NodeId(node),
+            node: BrokerId(node),
         };
         let first = (node(0), 0, 0, FIRST);
-        let last = (node(u32::MAX), NodeEpoch::MAX, u64::MAX, LAST);
+        let last = (node(u32::MAX), BrokerEpoch::MAX, u64::MAX, LAST);
         self.handovers
             .0
             .range(first..=last)

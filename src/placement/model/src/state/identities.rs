@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub(crate) struct Identities {
     pub(crate) clusters: BTreeMap<ClusterId, ClusterIdentity>,
-    pub(crate) nodes: BTreeMap<NodeKey, NodeIdentity>,
+    pub(crate) nodes: BTreeMap<BrokerKey, BrokerIdentity>,
     /// Tombstones of groups. No set is empty.
     pub(crate) deleted: BTreeMap<ClusterId, BTreeSet<GroupId>>,
 }
@@ -22,7 +22,7 @@ impl Identities {
         let clusters =
             clusters.map(|(id, identity)| Record::ClusterIdentity(*id, identity.clone()));
         let nodes = self.nodes.iter();
-        let nodes = nodes.map(|(key, identity)| Record::NodeIdentity(*key, identity.clone()));
+        let nodes = nodes.map(|(key, identity)| Record::BrokerIdentity(*key, identity.clone()));
         let deleted = self.deleted.iter().flat_map(|(cluster, groups)| {
             groups.iter().map(|id| Record::DeletedGroup(*cluster, *id))
         });
@@ -30,10 +30,13 @@ impl Identities {
     }
 
     /// The nodes of one cluster that have an identity.
-    pub(crate) fn of(&self, cluster: ClusterId) -> impl Iterator<Item = (&NodeKey, &NodeIdentity)> {
-        let key = |node| NodeKey {
+    pub(crate) fn of(
+        &self,
+        cluster: ClusterId,
+    ) -> impl Iterator<Item = (&BrokerKey, &BrokerIdentity)> {
+        let key = |node| BrokerKey {
             cluster,
-            node: NodeId(node),
+            node: BrokerId(node),
         };
         self.nodes.range(key(0)..=key(u32::MAX))
     }
@@ -57,7 +60,7 @@ impl State {
     }
 
     /// The identity of a node, if its latest run presented one.
-    pub fn node_identity(&self, key: NodeKey) -> Option<&NodeIdentity> {
+    pub fn broker_identity(&self, key: BrokerKey) -> Option<&BrokerIdentity> {
         self.identities.nodes.get(&key)
     }
 
@@ -85,7 +88,7 @@ impl State {
         &self,
         kind: &str,
         name: &str,
-        node: NodeId,
+        node: BrokerId,
         claim: &IdentityClaim,
     ) -> Result<(), Rejection> {
         claim.validate()?;
@@ -101,8 +104,8 @@ impl State {
                 "the broker's data belongs to cluster {presented}, but {kind}:{name} {found}"
             )));
         }
-        let key = cluster.map(|cluster| NodeKey { cluster, node });
-        let is_known = key.is_some_and(|key| self.node(key).is_some());
+        let key = cluster.map(|cluster| BrokerKey { cluster, node });
+        let is_known = key.is_some_and(|key| self.broker(key).is_some());
         if presented.is_empty() && claim.has_replicas && !is_known {
             return Err(Rejection::IdentityMismatch(format!(
                 "the broker has replicas and no cluster UUID, and this center knows no broker {node} in {kind}:{name}"
@@ -114,14 +117,18 @@ impl State {
         }
     }
 
-    fn check_directory(&self, key: NodeKey, claim: &IdentityClaim) -> Result<(), Rejection> {
+    fn check_directory(&self, key: BrokerKey, claim: &IdentityClaim) -> Result<(), Rejection> {
         let (node, presented) = (key.node, &claim.directory);
-        let own = self.node_identity(key).map_or("", |known| &known.directory);
+        let own = self
+            .broker_identity(key)
+            .map_or("", |known| &known.directory);
         let mut nodes = self.identities.of(key.cluster);
         let owner = nodes.find(|(other, known)| **other != key && known.directory == *presented);
         // An empty directory replaces a lost disk. A later epoch means that the center's record is from a backup.
         let is_empty = claim.cluster_uuid.is_empty() && !claim.has_replicas;
-        let is_newer = self.node(key).is_some_and(|it| claim.last_epoch > it.epoch);
+        let is_newer = self
+            .broker(key)
+            .is_some_and(|it| claim.last_epoch > it.epoch);
         let recorded = match own {
             "" => String::new(),
             own => format!(", whose directory is {own}"),

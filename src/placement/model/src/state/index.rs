@@ -1,13 +1,13 @@
 //! Maintains the derived indexes: broker loads, group names, running operators and unhealthy shards. Every change to a
 //! shard, group or operator goes through here.
 
-use super::{GroupEntry, Nodes, State};
+use super::{BrokerTable, GroupEntry, State};
 use crate::entity::*;
 use std::cmp::Reverse;
 
 /// The load of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct NodeLoad {
+pub struct BrokerCounts {
     /// Replicas hosted, including learners.
     pub replicas: u32,
     /// Shards led.
@@ -172,7 +172,7 @@ fn position(shard: &Shard) -> Option<(&[u32], Option<u64>)> {
 
 /// Adds a shard to its brokers' loads, or subtracts it. Skips replicas that count the same in the `other` version.
 fn adjust_loads(
-    nodes: &mut Nodes,
+    nodes: &mut BrokerTable,
     cluster: ClusterId,
     shard: &Shard,
     other: Option<&Shard>,
@@ -186,16 +186,16 @@ fn adjust_loads(
             continue;
         }
         let node = slot.node;
-        let Some(entry) = nodes.get_mut(&NodeKey { cluster, node }) else {
+        let Some(entry) = nodes.get_mut(&BrokerKey { cluster, node }) else {
             continue;
         };
-        let node_load = &mut entry.node_load;
+        let broker_counts = &mut entry.broker_counts;
         let count = |figure: &mut u32, counts: bool| {
             *figure = figure.saturating_add_signed(if counts { sign } else { 0 });
         };
-        count(&mut node_load.replicas, true);
-        count(&mut node_load.leaders, leads);
-        count(&mut node_load.in_sync, sync == InSync::Yes);
-        count(&mut node_load.eligible, sync == InSync::Eligible);
+        count(&mut broker_counts.replicas, true);
+        count(&mut broker_counts.leaders, leads);
+        count(&mut broker_counts.in_sync, sync == InSync::Yes);
+        count(&mut broker_counts.eligible, sync == InSync::Eligible);
     }
 }

@@ -6,15 +6,15 @@
 //! The `State` methods return the shard as it would be and change nothing: `apply` stores the result, and the checkers
 //! use it to see whether a command is needed.
 
-use super::{NodeEntry, State};
+use super::{BrokerEntry, State};
 use crate::command::LeaderChoice;
 use crate::constraints::{Candidate, Duty, Rank};
 use crate::entity::*;
 use mutants::mutant;
 
 impl State {
-    fn node_entry(&self, cluster: ClusterId, node: NodeId) -> Option<&NodeEntry> {
-        self.nodes.get(&NodeKey { cluster, node })
+    fn broker_entry(&self, cluster: ClusterId, node: BrokerId) -> Option<&BrokerEntry> {
+        self.nodes.get(&BrokerKey { cluster, node })
     }
 
     /// The replica with status `sync` that has the best [`Rank`]; among equals, the first in the shard's order.
@@ -23,13 +23,13 @@ impl State {
         group: &Group,
         shard: &Shard,
         sync: InSync,
-        except: Option<NodeId>,
+        except: Option<BrokerId>,
     ) -> Option<Successor> {
         let rules = &self.options(group.id).rules;
         let slots = shard.slots().iter();
         let fitting = slots.filter(|slot| slot.sync == sync && Some(slot.node) != except);
         let candidates = fitting.filter_map(|slot| {
-            let entry = self.node_entry(group.cluster, slot.node)?;
+            let entry = self.broker_entry(group.cluster, slot.node)?;
             Some((entry, slot.role == Role::Removing))
         });
         Successor::best(candidates, rules, Duty::Leader)
@@ -38,10 +38,15 @@ impl State {
     /// Returns the shard after `leader` is replaced. A dead leader is always removed, even if that leaves the shard
     /// leaderless. A live one that may no longer lead stays until there is a suitable candidate, unless it is stopping
     /// and no replica can catch up. `None` if there is nothing to do yet.
-    pub fn after_leader_leaves(&self, id: ShardId, shard: &Shard, leader: NodeId) -> Option<Shard> {
+    pub fn after_leader_leaves(
+        &self,
+        id: ShardId,
+        shard: &Shard,
+        leader: BrokerId,
+    ) -> Option<Shard> {
         let current = shard.leader.filter(|current| current.node == leader)?;
         let group = self.group(id.group)?;
-        let node = &self.node_entry(group.cluster, leader)?.node;
+        let node = &self.broker_entry(group.cluster, leader)?.node;
         let alive = node.liveness == Liveness::Serving && node.epoch == current.epoch;
         if alive && node.keeps_leaders() {
             return None;
@@ -58,7 +63,7 @@ impl State {
             // Without a leader in between, asynchronous followers go on to catch up.
             let suffices = |Successor { leader, rank }: &Successor| {
                 let is_asynchronous = self
-                    .node_entry(group.cluster, leader.node)
+                    .broker_entry(group.cluster, leader.node)
                     .is_some_and(|entry| entry.node.is_asynchronous);
                 !rank.is_last_resort || node.stopping && (rank.symptom.is_some() || is_asynchronous)
             };
@@ -89,20 +94,20 @@ impl State {
         &self,
         id: ShardId,
         shard: &Shard,
-        follower: NodeId,
+        follower: BrokerId,
     ) -> Option<Shard> {
         let slot = shard
             .slot(follower)
             .filter(|_| !shard.is_led_by(follower))?;
         let group = self.group(id.group)?;
-        let node = &self.node_entry(group.cluster, follower)?.node;
+        let node = &self.broker_entry(group.cluster, follower)?.node;
         if slot.sync == InSync::Eligible && node.unclean {
             let mut after = shard.clone();
             after.remove_from_isr(follower, false);
             return Some(after);
         }
         // Keep the ISR intact until a dead leader is replaced: its members are the candidates.
-        let leader = self.node_entry(group.cluster, shard.leader?.node)?;
+        let leader = self.broker_entry(group.cluster, shard.leader?.node)?;
         if slot.sync != InSync::Yes || leader.node.liveness != Liveness::Serving {
             return None;
         }
@@ -147,14 +152,14 @@ impl State {
             .shard(id)
             .filter(|shard| shard.shard_epoch == expected && shard.is_complete_on(to))?;
         let broker = &self
-            .node_entry(group.cluster, to)
+            .broker_entry(group.cluster, to)
             .filter(|entry| entry.node.may_follow())?
             .node;
         let mut after = shard.clone();
         // Otherwise the ISR could reach `min_isr` with a replica that does not follow, and the ELR would be forgotten.
         if let Some(old) = shard.leader.filter(|_| shard.elr().any(|node| node == to)) {
             let is_intact = self
-                .node_entry(group.cluster, old.node)
+                .broker_entry(group.cluster, old.node)
                 .is_some_and(|entry| !entry.node.unclean);
             after.remove_from_isr(old.node, is_intact);
         }
@@ -171,10 +176,10 @@ impl State {
 
     /// Whether the leader would drop out of the ISR as a follower, and the shard cannot commit without it.
     pub fn needs_lagging_leader(&self, group: &Group, shard: &Shard) -> bool {
-        let broker = |node| Some(&self.node_entry(group.cluster, node)?.node);
+        let broker = |node| Some(&self.broker_entry(group.cluster, node)?.node);
         let reliable = shard
             .isr()
-            .filter(|node| broker(*node).is_some_and(Node::is_reliable));
+            .filter(|node| broker(*node).is_some_and(Broker::is_reliable));
         shard
             .leader
             .and_then(|leader| broker(leader.node)?.symptom())
@@ -187,7 +192,7 @@ impl State {
     fn may_catch_up(&self, cluster: ClusterId, shard: &Shard) -> bool {
         let mut behind = shard.slots().iter().filter(|slot| slot.sync != InSync::Yes);
         behind.any(|slot| {
-            self.node_entry(cluster, slot.node)
+            self.broker_entry(cluster, slot.node)
                 .is_some_and(|at| at.node.may_follow())
         })
     }
@@ -197,7 +202,7 @@ impl State {
         shard.leader = None;
         for slot in &mut shard.slots {
             let lost = self
-                .node_entry(cluster, slot.node)
+                .broker_entry(cluster, slot.node)
                 .is_none_or(|at| at.node.unclean);
             slot.sync = match slot.sync {
                 InSync::No => InSync::No,
@@ -226,7 +231,7 @@ impl Shard {
 
     /// Removes a replica from the ISR or ELR. An `intact` one becomes or stays eligible, because it may be the only
     /// replica with all committed records.
-    pub(crate) fn remove_from_isr(&mut self, node: NodeId, intact: bool) {
+    pub(crate) fn remove_from_isr(&mut self, node: BrokerId, intact: bool) {
         let leaderless = self.leader.is_none();
         for slot in self.slots.iter_mut().filter(|slot| slot.node == node) {
             slot.sync = match slot.sync {
@@ -265,14 +270,14 @@ impl Successor {
     /// The first of the brokers with the best rank. Each comes with whether its replica is being removed.
     #[inline(always)]
     pub(super) fn best<'a>(
-        brokers: impl Iterator<Item = (&'a NodeEntry, bool)>,
+        brokers: impl Iterator<Item = (&'a BrokerEntry, bool)>,
         rules: &Rules,
         duty: Duty,
     ) -> Option<Successor> {
         let mut best: Option<Successor> = None;
         for (entry, is_leaving) in brokers {
             let broker = &entry.node;
-            let counts = entry.node_load;
+            let counts = entry.broker_counts;
             let wins = |rank: Rank| best.as_ref().is_none_or(|best| rank < best.rank);
             // Filters only worsen a rank, so most brokers need not go through them.
             if !wins(Rank::new(broker, 0, counts.leaders)) {

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod assignment;
+mod brokers;
 mod consumers;
 mod elastic;
 mod evacuation;
@@ -9,7 +10,6 @@ mod handovers;
 mod identities;
 mod index;
 mod leader_election;
-mod nodes;
 mod pool;
 mod readings;
 mod restore;
@@ -22,13 +22,13 @@ mod walk;
 
 pub use addresses::ShardLeader;
 pub(crate) use addresses::split_port;
+use brokers::BrokerTable;
 pub use consumers::{ConsumerGroup, Reading};
 pub(crate) use elastic::OPEN_SHARDS_MAX;
 pub use evacuation::{Evacuation, EvacuationKind};
 use handovers::Handovers;
 use identities::Identities;
-pub use index::NodeLoad;
-use nodes::Nodes;
+pub use index::BrokerCounts;
 pub use restore::RestoreError;
 use scheduling::Scheduling;
 use unhealthy::UnhealthyShards;
@@ -47,14 +47,14 @@ pub struct State {
     pub(crate) counters: Counters,
     pub(crate) clusters: BTreeMap<ClusterId, Cluster>,
     pub(crate) configs: BTreeMap<ConfigScope, Config>,
-    pub(crate) nodes: Nodes,
+    pub(crate) nodes: BrokerTable,
     pub(crate) groups: BTreeMap<GroupId, GroupEntry>,
     pub(crate) operators: BTreeMap<OperatorId, Operator>,
     pub(crate) plans: BTreeMap<PlanId, Plan>,
     pub(crate) balances: BTreeMap<ClusterId, Balance>,
     pub(crate) identities: Identities,
     pub(crate) scheduling: Scheduling,
-    pub(crate) addresses: BTreeMap<(ShardId, NodeId), ReplicaAddress>,
+    pub(crate) addresses: BTreeMap<(ShardId, BrokerId), ReplicaAddress>,
     offsets: BTreeMap<ShardId, u64>,
     /// Derived: groups by name.
     names: BTreeMap<(ClusterId, String), GroupId>,
@@ -70,11 +70,11 @@ pub struct State {
 
 /// A broker and its derived load.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeEntry {
+pub struct BrokerEntry {
     /// The broker.
-    pub node: Node,
+    pub node: Broker,
     /// What it holds and leads.
-    pub node_load: NodeLoad,
+    pub broker_counts: BrokerCounts,
 }
 
 /// A group and its shards by number.
@@ -123,25 +123,25 @@ impl State {
     }
 
     /// The brokers of a cluster by id, including removed ones that still have replicas.
-    pub fn nodes(&self, cluster: ClusterId) -> impl Iterator<Item = &Node> {
-        self.node_entries(cluster).map(|entry| &entry.node)
+    pub fn brokers(&self, cluster: ClusterId) -> impl Iterator<Item = &Broker> {
+        self.broker_entries(cluster).map(|entry| &entry.node)
     }
 
     /// The brokers of all clusters and the members of all consumer groups, sorted by key.
-    pub fn all_nodes(&self) -> impl Iterator<Item = (NodeKey, &Node)> {
+    pub fn all_brokers(&self) -> impl Iterator<Item = (BrokerKey, &Broker)> {
         self.nodes.iter().map(|(key, entry)| (*key, &entry.node))
     }
 
     /// A broker.
-    pub fn node(&self, key: NodeKey) -> Option<&Node> {
+    pub fn broker(&self, key: BrokerKey) -> Option<&Broker> {
         self.nodes.get(&key).map(|entry| &entry.node)
     }
 
     /// The load of a broker; zero if it is unknown.
-    pub fn node_load(&self, key: NodeKey) -> NodeLoad {
+    pub fn broker_counts(&self, key: BrokerKey) -> BrokerCounts {
         self.nodes
             .get(&key)
-            .map_or(NodeLoad::default(), |entry| entry.node_load)
+            .map_or(BrokerCounts::default(), |entry| entry.broker_counts)
     }
 
     /// The groups of all clusters, by id.
@@ -300,7 +300,7 @@ impl State {
             Key::Counters => Record::Counters(self.counters),
             Key::Cluster(id) => Record::Cluster(self.cluster(id)?.clone()),
             Key::Config(scope) => Record::Config(scope, self.config(scope)?.clone()),
-            Key::Node(key) => Record::Node(key.cluster, self.node(key)?.clone()),
+            Key::Broker(key) => Record::Broker(key.cluster, self.broker(key)?.clone()),
             Key::Group(id) => Record::Group(self.group(id)?.clone()),
             Key::Shard(id) => Record::Shard(id, self.shard(id)?.clone()),
             Key::Operator(id) => Record::Operator(self.operator(id)?.clone()),
@@ -309,7 +309,9 @@ impl State {
             Key::ClusterIdentity(id) => {
                 Record::ClusterIdentity(id, self.cluster_identity(id)?.clone())
             }
-            Key::NodeIdentity(key) => Record::NodeIdentity(key, self.node_identity(key)?.clone()),
+            Key::BrokerIdentity(key) => {
+                Record::BrokerIdentity(key, self.broker_identity(key)?.clone())
+            }
             Key::DeletedGroup(cluster, group) => self
                 .was_deleted(cluster, group)
                 .then_some(Record::DeletedGroup(cluster, group))?,
@@ -347,7 +349,7 @@ impl State {
             .chain(
                 self.nodes
                     .iter()
-                    .map(|(key, at)| Record::Node(key.cluster, at.node.clone())),
+                    .map(|(key, at)| Record::Broker(key.cluster, at.node.clone())),
             )
             .chain(self.groups().cloned().map(Record::Group))
             .chain(shards)
@@ -372,13 +374,13 @@ impl State {
             )
     }
 
-    /// Like [`State::all_nodes`], each with its load.
-    pub fn all_node_entries(&self) -> impl Iterator<Item = (&NodeKey, &NodeEntry)> {
+    /// Like [`State::all_brokers`], each with its load.
+    pub fn all_broker_entries(&self) -> impl Iterator<Item = (&BrokerKey, &BrokerEntry)> {
         self.nodes.iter()
     }
 
-    /// Like [`State::nodes`], each with its load.
-    pub fn node_entries(&self, cluster: ClusterId) -> impl Iterator<Item = &NodeEntry> {
+    /// Like [`State::brokers`], each with its load.
+    pub fn broker_entries(&self, cluster: ClusterId) -> impl Iterator<Item = &BrokerEntry> {
         self.nodes.of(cluster)
     }
 }

@@ -1,6 +1,6 @@
 //! A cluster as a pool of workers: their ids, their room, and the shards that wait for it.
 
-use super::{NodeEntry, State};
+use super::{BrokerEntry, State};
 use crate::command::{Registration, Session};
 use crate::constraints::Spare;
 use crate::entity::*;
@@ -15,11 +15,11 @@ impl State {
     ///
     /// # Errors
     /// If a numbered broker asks for the id of an ephemeral worker, or no id is left.
-    pub fn key_for(&self, registration: &Registration) -> Result<NodeKey, Rejection> {
-        let NodeKey { cluster, node } = registration.node;
+    pub fn key_for(&self, registration: &Registration) -> Result<BrokerKey, Rejection> {
+        let BrokerKey { cluster, node } = registration.node;
         if !registration.is_ephemeral {
             if self
-                .node(registration.node)
+                .broker(registration.node)
                 .is_some_and(|known| known.is_ephemeral)
             {
                 return Err(Rejection::Invalid(format!(
@@ -28,7 +28,7 @@ impl State {
             }
             return Ok(registration.node);
         }
-        let earlier = self.nodes(cluster).find(|worker| {
+        let earlier = self.brokers(cluster).find(|worker| {
             let is_same = worker.incarnation == registration.incarnation
                 || Some(worker.epoch) == registration.clean_shutdown_of;
             is_same && worker.is_ephemeral && worker.liveness != Liveness::Removed
@@ -37,7 +37,7 @@ impl State {
         earlier.map_or_else(
             || self.next_worker(cluster),
             |worker| {
-                Ok(NodeKey {
+                Ok(BrokerKey {
                     cluster,
                     node: worker.id,
                 })
@@ -45,13 +45,13 @@ impl State {
         )
     }
 
-    pub(crate) fn next_worker(&self, cluster: ClusterId) -> Result<NodeKey, Rejection> {
+    pub(crate) fn next_worker(&self, cluster: ClusterId) -> Result<BrokerKey, Rejection> {
         (self.counters.last_worker.max(WORKER_IDS_ABOVE)..u32::MAX)
-            .map(|last| NodeKey {
+            .map(|last| BrokerKey {
                 cluster,
-                node: NodeId(last + 1),
+                node: BrokerId(last + 1),
             })
-            .find(|next| self.node(*next).is_none())
+            .find(|next| self.broker(*next).is_none())
             .ok_or_else(|| Rejection::Limit("no worker ids are left".to_owned()))
     }
 
@@ -75,11 +75,11 @@ impl State {
     }
 
     /// The shards that a broker has lost and is still stopping, if those count against its caps.
-    pub fn stopping_under_cap(&self, group: &Group, broker: &Node) -> u32 {
+    pub fn stopping_under_cap(&self, group: &Group, broker: &Broker) -> u32 {
         if broker.caps == Caps::default() || !self.waits_for_room(group) {
             return 0;
         }
-        let node = NodeKey {
+        let node = BrokerKey {
             cluster: group.cluster,
             node: broker.id,
         };
@@ -94,13 +94,13 @@ impl State {
     }
 }
 
-impl NodeEntry {
+impl BrokerEntry {
     /// How many more assignment shards its caps allow; negative above a cap.
     pub fn room(&self) -> i64 {
         let spare = Spare::of(
             self.node.caps,
-            self.node_load.replicas,
-            self.node_load.leaders,
+            self.broker_counts.replicas,
+            self.broker_counts.leaders,
         );
         spare.replicas.min(spare.leaders)
     }

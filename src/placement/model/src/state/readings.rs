@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Readings {
     /// With their owners, and with the holders that have yet to release them.
-    pub(crate) claimed: BTreeSet<(NodeId, u32)>,
+    pub(crate) claimed: BTreeSet<(BrokerId, u32)>,
     /// Those that are unfinished, or have such an ancestor.
     blocking: BTreeSet<u32>,
     due: BTreeSet<u32>,
@@ -124,7 +124,7 @@ impl State {
     pub fn claimed_shards(
         &self,
         group: GroupId,
-        member: NodeId,
+        member: BrokerId,
     ) -> impl Iterator<Item = (ShardId, &Shard)> {
         let claims = self.groups.get(&group).map(|entry| {
             entry

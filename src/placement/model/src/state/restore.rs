@@ -1,7 +1,7 @@
 //! Rebuilds the placement state from its records. Inconsistent records are rejected, because continuing with them would
 //! let the members diverge.
 
-use super::{NodeEntry, NodeLoad, State};
+use super::{BrokerCounts, BrokerEntry, State};
 use crate::entity::*;
 use crate::record::{Key, Record};
 
@@ -46,14 +46,20 @@ impl State {
                 self.cluster(scope.cluster)?;
                 self.configs.insert(scope, config);
             }
-            Record::Node(cluster, node) => {
+            Record::Broker(cluster, node) => {
                 self.cluster(cluster)?;
-                let key = NodeKey {
+                let key = BrokerKey {
                     cluster,
                     node: node.id,
                 };
-                let node_load = NodeLoad::default();
-                self.nodes.insert(key, NodeEntry { node, node_load });
+                let broker_counts = BrokerCounts::default();
+                self.nodes.insert(
+                    key,
+                    BrokerEntry {
+                        node,
+                        broker_counts,
+                    },
+                );
             }
             Record::Group(group) => {
                 self.cluster(group.cluster)?;
@@ -62,7 +68,7 @@ impl State {
             Record::Shard(id, shard) => {
                 let cluster = self.group(id.group)?.cluster;
                 for slot in shard.slots() {
-                    self.node(NodeKey {
+                    self.broker(BrokerKey {
                         cluster,
                         node: slot.node,
                     })?;
@@ -92,8 +98,8 @@ impl State {
                 self.cluster(cluster)?;
                 self.identities.clusters.insert(cluster, identity);
             }
-            Record::NodeIdentity(key, identity) => {
-                self.node(key)?;
+            Record::BrokerIdentity(key, identity) => {
+                self.broker(key)?;
                 self.identities.nodes.insert(key, identity);
             }
             Record::DeletedGroup(cluster, group) => {
@@ -106,7 +112,7 @@ impl State {
                 self.scheduling.clusters.insert(cluster, load);
             }
             Record::DiskPressure(key, pressure) => {
-                self.node(key)?;
+                self.broker(key)?;
                 self.scheduling.disks.insert(key, pressure);
             }
             Record::PlanLoad(plan, effect) => {

@@ -19,7 +19,7 @@ static DEFAULT_OPTIONS: GroupOptions = GroupOptions {
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub(crate) struct Scheduling {
     pub(crate) clusters: BTreeMap<ClusterId, ClusterLoad>,
-    pub(crate) disks: BTreeMap<NodeKey, DiskPressure>,
+    pub(crate) disks: BTreeMap<BrokerKey, DiskPressure>,
     pub(crate) plans: BTreeMap<PlanId, LoadEffect>,
 }
 
@@ -71,13 +71,13 @@ impl State {
     }
 
     /// The highest disk watermark that a broker is above.
-    pub fn watermark(&self, key: NodeKey) -> Watermark {
+    pub fn watermark(&self, key: BrokerKey) -> Watermark {
         let pressure = self.scheduling.disks.get(&key);
         pressure.map_or(Watermark::None, |pressure| pressure.watermark)
     }
 
     /// The brokers above the high watermark, each with the time at which it crossed.
-    pub fn full_disks(&self, cluster: ClusterId) -> impl Iterator<Item = (NodeId, Millis)> {
+    pub fn full_disks(&self, cluster: ClusterId) -> impl Iterator<Item = (BrokerId, Millis)> {
         let disks = self.scheduling.disks.iter();
         let full = disks
             .filter(move |(key, it)| key.cluster == cluster && it.watermark == Watermark::High);

@@ -1,7 +1,7 @@
 //! The shards of one group, by number. Only a group with gaps pays for storing the numbers.
 
-use super::NodeLoad;
-use crate::entity::{NodeId, Shard};
+use super::BrokerCounts;
+use crate::entity::{BrokerId, Shard};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub(super) struct ElasticIndex {
     /// Sorted, by parent.
     pub(super) children: BTreeMap<u32, Vec<u32>>,
     /// Only replicas and leaders.
-    pub(super) loads: BTreeMap<NodeId, NodeLoad>,
+    pub(super) loads: BTreeMap<BrokerId, BrokerCounts>,
 }
 
 impl ElasticIndex {

@@ -7,7 +7,7 @@ use crate::state::State;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Violation {
     /// This broker holds a replica, although its labels are not allowed.
-    Replica(NodeId),
+    Replica(BrokerId),
     /// The leader is outside the preferred zones, or the labels of the owner are not allowed.
     Leader,
 }
@@ -16,7 +16,10 @@ impl State {
     /// The first violation of a shard of `group`.
     pub fn violation(&self, group: &Group, shard: &Shard) -> Option<Violation> {
         let (options, cluster) = (self.options(group.id), group.cluster);
-        let labels = |node| self.node(NodeKey { cluster, node }).map(|it| &it.labels);
+        let labels = |node| {
+            self.broker(BrokerKey { cluster, node })
+                .map(|it| &it.labels)
+        };
         let mut nodes = shard.slots().iter().map(|slot| slot.node);
         match nodes.find(|node| labels(*node).is_some_and(|it| !options.rules.allows(it))) {
             Some(_) if options.is_assignment() => shard.leader.map(|_| Violation::Leader),
@@ -29,11 +32,11 @@ impl State {
     }
 
     /// The broker that should take over a shard with a [`Violation::Leader`]; `None` if no better one can.
-    pub fn leader_by_rules(&self, group: &Group, shard: &Shard) -> Option<NodeId> {
+    pub fn leader_by_rules(&self, group: &Group, shard: &Shard) -> Option<BrokerId> {
         let (options, cluster) = (self.options(group.id), group.cluster);
         let node = shard.leader?.node;
         let (candidate, must_leave) = if options.is_assignment() {
-            let labels = &self.node(NodeKey { cluster, node })?.labels;
+            let labels = &self.broker(BrokerKey { cluster, node })?.labels;
             let must_leave = !options.rules.allows(labels);
             (self.best_owner(group, Some(node))?, must_leave)
         } else {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConsumerActivity {
     /// The time since each member's last poll, as of its last heartbeat.
-    pub polls: BTreeMap<NodeId, Millis>,
+    pub polls: BTreeMap<BrokerId, Millis>,
     /// The samples of each group's lag, oldest first and one sampling interval apart. `None` is an unknown lag.
     pub lags: BTreeMap<GroupId, Vec<Option<u64>>>,
 }

@@ -1,7 +1,7 @@
 //! The signs that a broker has crashed or is silent.
 
 use crate::command::Session;
-use crate::entity::{NodeEpoch, NodeId};
+use crate::entity::{BrokerEpoch, BrokerId};
 
 /// A sign that a broker's process has ended, or does not respond.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,9 +31,9 @@ pub struct CrashReport {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CrashedPeer {
     /// The broker's id in the reporter's cluster.
-    pub node: NodeId,
+    pub node: BrokerId,
     /// The epoch of its registration.
-    pub epoch: NodeEpoch,
+    pub epoch: BrokerEpoch,
     /// It commits and answers nothing without the reporter, in the shards whose ISR has the reporter.
     pub always_confirms: bool,
 }

@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PartialUpdate {
     /// Of a broker.
-    Broker(NodeKey, BrokerEdit),
+    Broker(BrokerKey, BrokerEdit),
     /// Of a cluster's limits.
     Limits(ClusterId, LimitsChange),
 }
@@ -59,9 +59,9 @@ impl PartialUpdate {
         Ok(match self {
             PartialUpdate::Broker(key, edit) => {
                 let broker = state
-                    .node(*key)
-                    .ok_or(Rejection::Unknown(Missing::Node(key.node)))?;
-                Command::DescribeNode(Description {
+                    .broker(*key)
+                    .ok_or(Rejection::Unknown(Missing::Broker(key.node)))?;
+                Command::DescribeBroker(Description {
                     node: *key,
                     weight: edit.weight,
                     labels: edit.new_labels(&broker.labels),

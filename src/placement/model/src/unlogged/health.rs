@@ -65,11 +65,11 @@ pub struct CopyProgress {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Readiness {
     /// The live brokers that report. The shards that they lead are ready, unless they are listed.
-    pub reporting: BTreeSet<NodeId>,
+    pub reporting: BTreeSet<BrokerId>,
     /// The replicas that do not work or that have a warning, sorted by shard.
     pub unready: Vec<Unready>,
     /// The brokers that have handed each shard over since it last worked.
-    pub taken_from: BTreeMap<ShardId, BTreeSet<NodeId>>,
+    pub taken_from: BTreeMap<ShardId, BTreeSet<BrokerId>>,
     /// The history of the shards, which their current states do not show.
     pub runs: Runs,
 }
@@ -89,7 +89,7 @@ impl Readiness {
     }
 
     /// Whether a broker has reported its replica of a shard as failing.
-    pub fn is_failing(&self, id: ShardId, node: NodeId) -> bool {
+    pub fn is_failing(&self, id: ShardId, node: BrokerId) -> bool {
         self.reports_on(id)
             .any(|report| report.node == node && report.state == ShardState::Failing)
     }
@@ -113,7 +113,7 @@ pub struct Unready {
     /// The shard.
     pub shard: ShardId,
     /// The broker.
-    pub node: NodeId,
+    pub node: BrokerId,
     /// Whether the broker is the shard's leader.
     pub leads: bool,
     /// The replica's state, usually starting or failing. A ready replica is listed only for its
@@ -132,7 +132,7 @@ pub struct Runs {
     /// The shards that keep failing after a while, each with a description.
     pub unstable: BTreeMap<ShardId, String>,
     /// The brokers on which shards have failed that work elsewhere.
-    pub blamed: BTreeSet<NodeId>,
+    pub blamed: BTreeSet<BrokerId>,
     /// Why a rolling restart does not trust the broker that it has restarted.
     pub failed_restart: Option<String>,
     /// The shards that were already failing before the rolling restart began. The restart does not wait for them.

@@ -1,6 +1,6 @@
 //! The types in which the status of long-running work is reported.
 
-use crate::entity::NodeId;
+use crate::entity::BrokerId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -12,7 +12,7 @@ pub struct Intent {
     /// The id of the broker, group, plan, operator or restart, by kind.
     pub id: u64,
     /// The broker concerned; for a rolling restart, the one that is restarting.
-    pub node: Option<NodeId>,
+    pub node: Option<BrokerId>,
     /// Names the work, such as `drain broker 3`.
     pub title: String,
     /// The operation's progress.
@@ -41,7 +41,7 @@ pub struct CopyStatus {
     /// At that rate.
     pub seconds_left: Option<u64>,
     /// The brokers in its running copies that have a copy rate or are paused, and do not say that they enforce it.
-    pub not_enforced_by: Vec<NodeId>,
+    pub not_enforced_by: Vec<BrokerId>,
 }
 
 /// The kinds of [`Intent`].

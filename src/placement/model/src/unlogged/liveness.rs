@@ -1,7 +1,7 @@
 //! Heartbeats, and the leases that they renew.
 
 use crate::command::Session;
-use crate::entity::NodeState;
+use crate::entity::BrokerLifecycle;
 use serde::{Deserialize, Serialize};
 
 /// A broker's heartbeat.
@@ -38,7 +38,7 @@ pub struct HeartbeatAck {
     /// How long the broker may lead, counted from when it sent the heartbeat. With 0, the broker must not lead.
     pub lease_ms: u64,
     /// The broker's state.
-    pub state: NodeState,
+    pub state: BrokerLifecycle,
     /// Number of shards that the broker leads.
     pub leaders: u32,
     /// Newest version of the broker's configuration.

@@ -54,7 +54,7 @@ pub struct Summary {
     /// A highest utilization that no placement can beat; 0 while `waiting`.
     pub lower_bound_permille: u64,
     /// The serving brokers, by id.
-    pub nodes: Vec<NodeUsage>,
+    pub nodes: Vec<BrokerUsage>,
     /// The shards that use most of their leader, hottest first.
     pub hottest: Vec<HotShard>,
     /// The number of shards that are too hot for any broker.
@@ -63,9 +63,9 @@ pub struct Summary {
 
 /// The load of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeUsage {
+pub struct BrokerUsage {
     /// The broker.
-    pub node: NodeId,
+    pub node: BrokerId,
     /// The state of its reports.
     pub reports: Freshness,
     /// The highest watermark that its disk or its memory is above.
@@ -82,7 +82,7 @@ pub struct HotShard {
     /// The shard.
     pub shard: ShardId,
     /// Its leader.
-    pub leader: NodeId,
+    pub leader: BrokerId,
     /// Its load on the leader.
     pub load: Resources,
     /// The resource of the leader that it uses most.
@@ -103,5 +103,5 @@ pub struct LoadExplanation {
     /// Whether it stays where it is because a plan has moved it recently.
     pub cooling: bool,
     /// For each broker with reports: its utilization, and what the shard adds or would add.
-    pub nodes: BTreeMap<NodeId, String>,
+    pub nodes: BTreeMap<BrokerId, String>,
 }

@@ -61,7 +61,7 @@ impl Extent {
 pub type Extents = BTreeMap<ShardId, Extent>;
 
 /// The leader's records that each follower lacks, by shard.
-pub type FollowerLags = BTreeMap<ShardId, BTreeMap<NodeId, u64>>;
+pub type FollowerLags = BTreeMap<ShardId, BTreeMap<BrokerId, u64>>;
 
 /// A broker's report of its offsets, or the part of that report about one shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -5,7 +5,7 @@
     reason = "a field whose name says everything has no description in the OpenAPI document"
 )]
 
-use crate::entity::{GroupId, GroupMode, NodeId, PolicyPatch, Rules, is_default};
+use crate::entity::{BrokerId, GroupId, GroupMode, PolicyPatch, Rules, is_default};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -27,14 +27,14 @@ pub struct Creation {
     pub rules: Option<Rules>,
     /// The brokers of each shard, preferred leader first.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub assignment: Option<Vec<Vec<NodeId>>>,
+    pub assignment: Option<Vec<Vec<BrokerId>>>,
     /// After a restore: the id under which brokers still store the group. Its shards, or those that an existing group
     /// with this id lacks, get leaders once the brokers have reported their logs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recover_id: Option<GroupId>,
     /// The broker that already has the group's data. It leads every shard, and the other replicas are copied from it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub adopt_from: Option<NodeId>,
+    pub adopt_from: Option<BrokerId>,
     /// Opaque to the center, and sent to the brokers. At most 64, of 4,096 bytes in all.
     #[serde(default, skip_serializing_if = "is_default")]
     pub settings: BTreeMap<String, String>,

@@ -4,18 +4,18 @@ use crate::*;
 
 /// A healthy cluster with nodes of weight 1, all shards placed by the planner.
 pub fn cluster(racks: u32, per_rack: u32, shards: u32, replicas: u32) -> Problem {
-    let nodes = (0..racks * per_rack).map(|node| NodeInput::new(1, node % racks));
+    let nodes = (0..racks * per_rack).map(|node| BrokerInput::new(1, node % racks));
     filled(nodes.collect(), shards, replicas)
 }
 
 /// Nodes with one group placed on them.
-pub fn filled(nodes: Vec<NodeInput>, shards: u32, replicas: u32) -> Problem {
-    let candidate = |node: &NodeInput| NodeForGroup {
+pub fn filled(nodes: Vec<BrokerInput>, shards: u32, replicas: u32) -> Problem {
+    let candidate = |node: &BrokerInput| BrokerForGroup {
         node: *node,
         replicas: 0,
         leaders: 0,
     };
-    let candidates: Vec<NodeForGroup> = nodes.iter().map(candidate).collect();
+    let candidates: Vec<BrokerForGroup> = nodes.iter().map(candidate).collect();
     let racks = Racks::Strict;
     let group = GroupToPlace {
         shards,

@@ -57,7 +57,7 @@ fn invalid_problems_are_rejected() {
 fn empty_problem_gives_empty_plan() {
     assert_eq!(plan(&Problem::default()), Ok(Solution::default()));
     let idle = Problem {
-        nodes: vec![NodeInput::new(1, 0)],
+        nodes: vec![BrokerInput::new(1, 0)],
         ..Problem::default()
     };
     assert_eq!(plan(&idle).unwrap().moves, []);
@@ -152,7 +152,7 @@ fn invalid_events_are_rejected() {
     assert_eq!(refused(weigh(7, 1)), Invalid::NoNode { node: 7 });
     assert_eq!(refused(weigh(0, 0)), Invalid::Weight { node: 0, weight: 0 });
     assert_eq!(
-        refused(Event::AddNode(NodeInput::new(1, 9))),
+        refused(Event::AddNode(BrokerInput::new(1, 9))),
         Invalid::Rack { node: 3, rack: 9 }
     );
 }

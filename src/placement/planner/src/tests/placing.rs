@@ -4,8 +4,8 @@ use super::fixture::*;
 use crate::*;
 use std::assert_matches;
 
-fn candidates(nodes: &[NodeInput], replicas: u32) -> Vec<NodeForGroup> {
-    let candidate = |node: &NodeInput| NodeForGroup {
+fn candidates(nodes: &[BrokerInput], replicas: u32) -> Vec<BrokerForGroup> {
+    let candidate = |node: &BrokerInput| BrokerForGroup {
         node: *node,
         replicas,
         leaders: 0,
@@ -38,8 +38,8 @@ fn a_new_group_needs_no_move() {
 
 #[test]
 fn weights_are_respected() {
-    let nodes: Vec<NodeInput> = (0..12)
-        .map(|it| NodeInput::new(1 + it % 2, it / 4))
+    let nodes: Vec<BrokerInput> = (0..12)
+        .map(|it| BrokerInput::new(1 + it % 2, it / 4))
         .collect();
     let loads = loads(&filled(nodes, 1800, 3));
     let replicas: Vec<u32> = loads.iter().map(|load| load.replicas).collect();
@@ -48,7 +48,7 @@ fn weights_are_respected() {
 
 #[test]
 fn failed_node_shares_shards_with_many_others() {
-    let nodes: Vec<NodeInput> = (0..30).map(|it| NodeInput::new(1, it % 10)).collect();
+    let nodes: Vec<BrokerInput> = (0..30).map(|it| BrokerInput::new(1, it % 10)).collect();
     let group = GroupToPlace {
         shards: 3000,
         ..GROUP
@@ -68,7 +68,7 @@ fn failed_node_shares_shards_with_many_others() {
 
 #[test]
 fn a_new_node_does_not_get_a_whole_group() {
-    let nodes: Vec<NodeInput> = (0..6).map(|node| NodeInput::new(1, node % 3)).collect();
+    let nodes: Vec<BrokerInput> = (0..6).map(|node| BrokerInput::new(1, node % 3)).collect();
     let mut candidates = candidates(&nodes, 1000);
     candidates[0].replicas = 0;
     let placed = place(&candidates, GROUP).unwrap();
@@ -77,7 +77,7 @@ fn a_new_node_does_not_get_a_whole_group() {
 
 #[test]
 fn a_single_shard_goes_to_the_emptiest_nodes() {
-    let nodes: Vec<NodeInput> = (0..6).map(|node| NodeInput::new(1, node % 3)).collect();
+    let nodes: Vec<BrokerInput> = (0..6).map(|node| BrokerInput::new(1, node % 3)).collect();
     let mut candidates = candidates(&nodes, 10);
     for node in [1, 3, 5] {
         candidates[node].replicas = 9;
@@ -89,8 +89,8 @@ fn a_single_shard_goes_to_the_emptiest_nodes() {
 
 #[test]
 fn unplaceable_group_is_rejected_with_the_reason() {
-    let mut nodes: Vec<NodeInput> = (0..4).map(|node| NodeInput::new(1, node % 2)).collect();
-    let refused = |nodes: &[NodeInput], group| place(&candidates(nodes, 0), group).unwrap_err();
+    let mut nodes: Vec<BrokerInput> = (0..4).map(|node| BrokerInput::new(1, node % 2)).collect();
+    let refused = |nodes: &[BrokerInput], group| place(&candidates(nodes, 0), group).unwrap_err();
     let too_many = GroupToPlace {
         replicas: 5,
         ..GROUP
@@ -159,7 +159,9 @@ fn unplaceable_group_is_rejected_with_the_reason() {
 fn leaders_of_a_new_group_are_balanced() {
     for (nodes, shards, seed) in (0..400).map(|case| (4 + case % 9, 1 + case % 40, u64::from(case)))
     {
-        let nodes: Vec<NodeInput> = (0..nodes).map(|node| NodeInput::new(1, node % 3)).collect();
+        let nodes: Vec<BrokerInput> = (0..nodes)
+            .map(|node| BrokerInput::new(1, node % 3))
+            .collect();
         let group = GroupToPlace {
             shards,
             seed,

@@ -11,16 +11,16 @@ use crate::run::Planning;
 use crate::score::score;
 use crate::*;
 
-fn nodes() -> impl Strategy<Value = Vec<NodeInput>> {
+fn nodes() -> impl Strategy<Value = Vec<BrokerInput>> {
     let node = (1_u32..5, 0_u32..5, 0_u32..20, 0_u32..60);
     vec(node, 1..14).prop_map(|rows| {
         let racks = rows.len() as u32;
-        let node = |(weight, rack, state, max): &(u32, u32, u32, u32)| NodeInput {
+        let node = |(weight, rack, state, max): &(u32, u32, u32, u32)| BrokerInput {
             accepts: *state != 0,
             leaves: matches!(state, 1 | 2),
             live: !matches!(state, 2 | 3),
             replicas_max: if *max < 30 { *max } else { UNLIMITED },
-            ..NodeInput::new(*weight, rack % racks)
+            ..BrokerInput::new(*weight, rack % racks)
         };
         rows.iter().map(node).collect()
     })
@@ -188,13 +188,13 @@ proptest! {
         loads in vec(0_u32..20, 14),
         (shards, replicas, strict, seed) in (0_u32..40, 1_u32..6, any::<bool>(), any::<u64>())
     ) {
-        let candidate = |(node, replicas): (&NodeInput, u32)| NodeForGroup { node: *node, replicas, leaders: 0 };
-        let candidates: Vec<NodeForGroup> = nodes.iter().zip(loads).map(candidate).collect();
+        let candidate = |(node, replicas): (&BrokerInput, u32)| BrokerForGroup { node: *node, replicas, leaders: 0 };
+        let candidates: Vec<BrokerForGroup> = nodes.iter().zip(loads).map(candidate).collect();
         let racks = if strict { Racks::Strict } else { Racks::Preferred };
         let group = GroupToPlace { shards, replicas, racks, seed };
-        let room = |candidate: &NodeForGroup| if candidate.node.takes_replicas() { candidate.node.replicas_max.saturating_sub(candidate.replicas) } else { 0 };
-        let open = candidates.iter().map(|candidate| NodeInput { replicas_max: room(candidate), ..candidate.node });
-        let open: Vec<NodeInput> = open.collect();
+        let room = |candidate: &BrokerForGroup| if candidate.node.takes_replicas() { candidate.node.replicas_max.saturating_sub(candidate.replicas) } else { 0 };
+        let open = candidates.iter().map(|candidate| BrokerInput { replicas_max: room(candidate), ..candidate.node });
+        let open: Vec<BrokerInput> = open.collect();
         let most = RackLimits::new(&open, |_| true).most(replicas);
         // A node takes one replica of each shard at most, and under a strict spread a rack takes `most`.
         let rack_room = |rack: u32| {
@@ -236,7 +236,7 @@ proptest! {
     ) {
         let mut problem = super::fixture::cluster(racks, per_rack, shards, 3);
         problem.tuning.tolerance = 0;
-        problem.nodes.extend((0..added).map(|node| NodeInput::new(1, node % racks)));
+        problem.nodes.extend((0..added).map(|node| BrokerInput::new(1, node % racks)));
         let (plan, _) = settled(&problem);
         prop_assert!(plan.copies() >= plan.lower_bound);
         prop_assert_eq!((plan.after.crowded, plan.after.missing), (0, 0));

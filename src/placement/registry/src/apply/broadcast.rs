@@ -51,7 +51,7 @@ impl Edit<'_> {
     pub(super) fn acknowledge(
         &mut self,
         entry_key: &EntryKey,
-        node: NodeId,
+        node: BrokerId,
         ack: Ack,
     ) -> ApplyResult {
         match &ack {
@@ -93,7 +93,7 @@ impl Edit<'_> {
     }
 
     /// Fails the receipts that open broadcasts still expect from a worker.
-    pub(super) fn fail_receipts(&mut self, cluster: ClusterId, node: NodeId) {
+    pub(super) fn fail_receipts(&mut self, cluster: ClusterId, node: BrokerId) {
         let entries = self
             .state
             .entries_from(cluster, Bound::Included(Key::Broadcast(0)));

@@ -64,7 +64,7 @@ impl State {
         &mut self,
         context: &CommandContext<'_>,
         cluster: ClusterId,
-        node: NodeId,
+        node: BrokerId,
         presence: Option<Presence>,
     ) -> Vec<Event> {
         self.edit(context, |edit| {
@@ -79,7 +79,7 @@ impl State {
         &mut self,
         context: &CommandContext<'_>,
         cluster: ClusterId,
-        node: NodeId,
+        node: BrokerId,
     ) -> Vec<Event> {
         self.edit(context, |edit| edit.retire_worker(cluster, node))
             .1

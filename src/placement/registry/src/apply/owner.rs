@@ -37,11 +37,11 @@ impl Edit<'_> {
     pub(super) fn update_presence(
         &mut self,
         cluster: ClusterId,
-        node: NodeId,
+        node: BrokerId,
         presence: Option<Presence>,
     ) {
         let old = self.state.presence(cluster, node);
-        let key = Key::Node(node);
+        let key = Key::Broker(node);
         let entry_key = EntryKey { cluster, key };
         match presence {
             Some(presence) => self.put(&entry_key, Entry::Presence(presence)),
@@ -54,11 +54,11 @@ impl Edit<'_> {
         self.on_broker_lost(cluster, node);
     }
 
-    pub(super) fn retire_worker(&mut self, cluster: ClusterId, node: NodeId) {
+    pub(super) fn retire_worker(&mut self, cluster: ClusterId, node: BrokerId) {
         let Some(old) = self.state.presence(cluster, node).filter(|old| old.up) else {
             return;
         };
-        let key = Key::Node(node);
+        let key = Key::Broker(node);
         self.put(
             &EntryKey { cluster, key },
             Entry::Presence(Presence { up: false, ..old }),

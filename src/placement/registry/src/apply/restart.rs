@@ -15,7 +15,7 @@ impl Edit<'_> {
     pub(super) fn start_restart(
         &mut self,
         cluster: ClusterId,
-        nodes: Vec<NodeId>,
+        nodes: Vec<BrokerId>,
         timeout: Millis,
     ) -> ApplyResult {
         let (entry_key, restart) = self.new_restart(cluster, nodes, timeout)?;
@@ -26,7 +26,7 @@ impl Edit<'_> {
     pub(super) fn queue_restart(
         &mut self,
         cluster: ClusterId,
-        nodes: Vec<NodeId>,
+        nodes: Vec<BrokerId>,
         timeout: Millis,
         mode: RestartMode,
     ) -> ApplyResult {
@@ -38,7 +38,7 @@ impl Edit<'_> {
     fn new_restart(
         &self,
         cluster: ClusterId,
-        nodes: Vec<NodeId>,
+        nodes: Vec<BrokerId>,
         timeout: Millis,
     ) -> Result<(EntryKey, Restart), Rejection> {
         check_timeout(timeout)?;
@@ -49,7 +49,7 @@ impl Edit<'_> {
             .state
             .presences(cluster)
             .filter(|(_, presence)| presence.up);
-        let serving: BTreeSet<NodeId> = serving.map(|(node, _)| node).collect();
+        let serving: BTreeSet<BrokerId> = serving.map(|(node, _)| node).collect();
         if let Some(node) = nodes.iter().find(|node| !serving.contains(node)) {
             return Err(Rejection::NotServing(*node));
         }
@@ -84,7 +84,7 @@ impl Edit<'_> {
         &mut self,
         cluster: ClusterId,
         restart: u64,
-        node: NodeId,
+        node: BrokerId,
         is_replaced: bool,
     ) -> ApplyResult {
         let (entry_key, mut restart) = self.restart(cluster, restart)?;
@@ -130,7 +130,7 @@ impl Edit<'_> {
     }
 
     /// Stops the running restart if a broker other than the current one stopped serving.
-    pub(super) fn on_broker_lost(&mut self, cluster: ClusterId, node: NodeId) {
+    pub(super) fn on_broker_lost(&mut self, cluster: ClusterId, node: BrokerId) {
         let running = self
             .state
             .running(cluster)
@@ -146,7 +146,7 @@ impl Edit<'_> {
     }
 
     /// Takes a broker out of the queue of the running restart.
-    pub(super) fn skip_turn(&mut self, cluster: ClusterId, node: NodeId) {
+    pub(super) fn skip_turn(&mut self, cluster: ClusterId, node: BrokerId) {
         let Some((id, restart)) = self.state.running(cluster) else {
             return;
         };

@@ -1,6 +1,6 @@
 //! Broadcasts and their acknowledgements.
 
-use super::{Millis, NodeId};
+use super::{BrokerId, Millis};
 use serde::{Deserialize, Serialize};
 
 /// A message that every broker of a cluster must acknowledge.
@@ -24,7 +24,7 @@ pub struct Broadcast {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
     /// The broker.
-    pub node: NodeId,
+    pub node: BrokerId,
     /// Its acknowledgement, if it has sent one.
     pub ack: Option<Ack>,
 }

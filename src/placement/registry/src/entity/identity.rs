@@ -1,7 +1,7 @@
 //! The identity of the process behind a claim, and its backward-compatible encoding.
 
 use super::{Owner, Process};
-use placement_model::entity::{Incarnation, NodeEpoch, NodeId};
+use placement_model::entity::{BrokerEpoch, BrokerId, Incarnation};
 use serde::{Deserialize, Serialize};
 
 /// One incarnation of a process, as it reports itself. A later process with the same address, PID or owner differs.
@@ -44,9 +44,9 @@ pub(super) struct StoredHolder {
 /// An owner with an optional process identity. Variants are stored by position.
 #[derive(Serialize, Deserialize)]
 enum StoredOwner {
-    Node(NodeId, NodeEpoch),
+    Node(BrokerId, BrokerEpoch),
     Lease(i64),
-    NodeOf(NodeId, NodeEpoch, Identity),
+    NodeOf(BrokerId, BrokerEpoch, Identity),
     LeaseOf(i64, Identity),
 }
 

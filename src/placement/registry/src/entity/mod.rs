@@ -11,7 +11,7 @@ mod service;
 pub use broadcast::{Ack, Broadcast, Receipt};
 pub use claim::{Claim, Holder, Waiter};
 pub use identity::Identity;
-pub use placement_model::entity::{ClusterId, Incarnation, Millis, NodeEpoch, NodeId};
+pub use placement_model::entity::{BrokerEpoch, BrokerId, ClusterId, Incarnation, Millis};
 pub use restart::{Restart, RestartMode, RestartState};
 pub use service::{Check, Health, Instance, Probe, Process, Service};
 
@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Owner {
     /// A broker of the cluster, at one epoch.
-    Node(NodeId, NodeEpoch),
+    Node(BrokerId, BrokerEpoch),
     /// A lease of the key-value store.
     Lease(i64),
 }
@@ -42,7 +42,7 @@ impl EntryKey {
         match &self.key {
             Key::Claim(_, name) | Key::Service(name) | Key::Counter(name) => name.len(),
             Key::Instance(service, id) => service.len() + id.len(),
-            Key::Node(_) | Key::Broadcast(_) | Key::Restart(_) => 0,
+            Key::Broker(_) | Key::Broadcast(_) | Key::Restart(_) => 0,
         }
     }
 }
@@ -51,7 +51,7 @@ impl EntryKey {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Key {
     /// A broker's presence.
-    Node(NodeId),
+    Broker(BrokerId),
     /// A name, lock or election.
     Claim(Purpose, String),
     /// A service.
@@ -100,7 +100,7 @@ pub enum Entry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Presence {
     /// The broker's epoch.
-    pub epoch: NodeEpoch,
+    pub epoch: BrokerEpoch,
     /// Whether it is serving, and so may own entries.
     pub up: bool,
     /// Whether it is an observer, which only reads and watches and never owns entries.
@@ -136,7 +136,7 @@ impl Entry {
     }
 
     /// Whether the entry is addressed to the broker, or the broker is one of its owners.
-    pub fn concerns(&self, node: NodeId) -> bool {
+    pub fn concerns(&self, node: BrokerId) -> bool {
         match self {
             Entry::Broadcast(broadcast) => {
                 broadcast.receipts.iter().any(|known| known.node == node)
@@ -150,7 +150,7 @@ impl Entry {
     }
 
     /// Whether it is a broadcast or a rolling restart on which the broker has to act now.
-    pub fn waits_for(&self, node: NodeId) -> bool {
+    pub fn waits_for(&self, node: BrokerId) -> bool {
         match self {
             Entry::Broadcast(Broadcast {
                 closed: false,

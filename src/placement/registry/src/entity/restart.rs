@@ -1,6 +1,6 @@
 //! Rolling restarts of the brokers of a cluster.
 
-use super::{Millis, NodeEpoch, NodeId};
+use super::{BrokerEpoch, BrokerId, Millis};
 use crate::trailing::{is_default, trailing_optional};
 use serde::{Deserialize, Serialize};
 
@@ -10,9 +10,9 @@ pub struct Restart {
     /// Its progress.
     pub state: RestartState,
     /// Brokers that have restarted.
-    pub done: Vec<NodeId>,
+    pub done: Vec<BrokerId>,
     /// Brokers still to restart, in order.
-    pub waiting: Vec<NodeId>,
+    pub waiting: Vec<BrokerId>,
     /// Time allowed per broker.
     pub timeout: Millis,
     /// How it treats the brokers.
@@ -42,9 +42,9 @@ pub enum RestartState {
     /// A broker is restarting.
     Running {
         /// The broker.
-        node: NodeId,
+        node: BrokerId,
         /// Its epoch before the restart.
-        epoch: NodeEpoch,
+        epoch: BrokerEpoch,
         /// When its restart began.
         since: Millis,
     },
@@ -82,7 +82,7 @@ impl Restart {
     }
 
     /// The broker that is restarting, with its epoch before the restart.
-    pub fn turn(&self) -> Option<(NodeId, NodeEpoch)> {
+    pub fn turn(&self) -> Option<(BrokerId, BrokerEpoch)> {
         match self.state {
             RestartState::Running { node, epoch, .. } => Some((node, epoch)),
             _ => None,
@@ -90,7 +90,7 @@ impl Restart {
     }
 
     /// Whether a broker has had its turn, has it now, or waits for it.
-    pub fn includes(&self, node: NodeId) -> bool {
+    pub fn includes(&self, node: BrokerId) -> bool {
         let current = self.turn().map(|(node, _)| node);
         current == Some(node) || self.done.contains(&node) || self.waiting.contains(&node)
     }

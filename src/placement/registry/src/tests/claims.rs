@@ -64,7 +64,7 @@ fn claim_is_released_atomically_when_owner_ends() {
     assert_eq!(events.len(), 2, "the broker, and its lock: {events:?}");
     assert_eq!(
         fixture.refused(lock(old, false)),
-        Rejection::NotServing(NodeId(1))
+        Rejection::NotServing(BrokerId(1))
     );
     let new = fixture.start(1);
     assert_matches!(

@@ -86,7 +86,7 @@ impl Fixture {
 
     pub fn see(&mut self, node: u32, presence: Option<Presence>) -> Vec<Event> {
         let see = |state: &mut State, turn: &CommandContext<'_>| {
-            state.update_presence(turn, CLUSTER, NodeId(node), presence)
+            state.update_presence(turn, CLUSTER, BrokerId(node), presence)
         };
         self.turn(see, |events| events)
     }
@@ -95,13 +95,13 @@ impl Fixture {
     pub fn start(&mut self, node: u32) -> Owner {
         let epoch = self.index + 1;
         self.see(node, Some(present(epoch)));
-        Owner::Node(NodeId(node), epoch)
+        Owner::Node(BrokerId(node), epoch)
     }
 
     pub fn fence(&mut self, node: u32) -> Vec<Event> {
         let presence = self
             .state
-            .presence(CLUSTER, NodeId(node))
+            .presence(CLUSTER, BrokerId(node))
             .expect("it is known");
         self.see(
             node,
@@ -115,9 +115,9 @@ impl Fixture {
     pub fn node(&self, node: u32) -> Owner {
         let presence = self
             .state
-            .presence(CLUSTER, NodeId(node))
+            .presence(CLUSTER, BrokerId(node))
             .expect("it is known");
-        Owner::Node(NodeId(node), presence.epoch)
+        Owner::Node(BrokerId(node), presence.epoch)
     }
 
     pub fn end_lease(&mut self, lease: i64) -> Vec<Event> {

@@ -52,13 +52,13 @@ impl Fixture {
     fn restart(&mut self, nodes: &[u32]) -> u64 {
         self.made(Command::StartRestart {
             cluster: CLUSTER,
-            nodes: nodes.iter().copied().map(NodeId).collect(),
+            nodes: nodes.iter().copied().map(BrokerId).collect(),
             timeout: 1_000,
         })
     }
 
     fn proceed(&mut self, restart: u64, node: u32) -> Reply {
-        let node = NodeId(node);
+        let node = BrokerId(node);
         self.apply(Command::Proceed {
             cluster: CLUSTER,
             restart,
@@ -119,12 +119,12 @@ fn restart_advances_when_broker_returns_with_new_epoch() {
     let id = fixture.restart(&[2, 1]);
     assert_eq!(
         fixture.proceed(id, 2),
-        Reply::Refused(Rejection::Waiting(NodeId(2)))
+        Reply::Refused(Rejection::Waiting(BrokerId(2)))
     );
     fixture.fence(2);
     assert_eq!(
         fixture.proceed(id, 2),
-        Reply::Refused(Rejection::Waiting(NodeId(2)))
+        Reply::Refused(Rejection::Waiting(BrokerId(2)))
     );
     fixture.start(2);
     assert_eq!(fixture.proceed(id, 2), Reply::Done);
@@ -157,10 +157,10 @@ fn restart_stops_on_failure_or_timeout() {
     assert_matches!(fixture.restart_state(slow), RestartState::Stopped(reason) if reason.contains("too long"));
     let dead = Command::StartRestart {
         cluster: CLUSTER,
-        nodes: vec![NodeId(3)],
+        nodes: vec![BrokerId(3)],
         timeout: 1,
     };
-    assert_eq!(fixture.refused(dead), Rejection::NotServing(NodeId(3)));
+    assert_eq!(fixture.refused(dead), Rejection::NotServing(BrokerId(3)));
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn queued_restart_waits_without_a_timeout_and_can_be_stopped() {
     let mut fixture = Fixture::new();
     let queue = || Command::QueueRestart {
         cluster: CLUSTER,
-        nodes: vec![NodeId(2), NodeId(1)],
+        nodes: vec![BrokerId(2), BrokerId(1)],
         timeout: 1_000,
         is_forced: false,
     };
@@ -189,7 +189,7 @@ fn queued_restart_waits_without_a_timeout_and_can_be_stopped() {
     assert_eq!(fixture.proceed(second, 2), Reply::Done);
     assert_eq!(
         fixture.proceed(second, 2),
-        Reply::Refused(Rejection::Waiting(NodeId(2))),
+        Reply::Refused(Rejection::Waiting(BrokerId(2))),
         "a repeat skips no broker"
     );
 }

@@ -18,7 +18,7 @@ const CAUGHT_WITHIN: u32 = 3_000;
 #[derive(Clone, Copy, Debug)]
 enum Actor {
     Node(u32),
-    OldNode(u32),
+    OldBroker(u32),
     Lease(i64),
 }
 
@@ -48,7 +48,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let actor = || {
         prop_oneof![
             4 => node().prop_map(Actor::Node),
-            1 => node().prop_map(Actor::OldNode),
+            1 => node().prop_map(Actor::OldBroker),
             2 => lease().prop_map(Actor::Lease),
         ]
     };
@@ -102,10 +102,10 @@ fn run(history: &[Step]) {
 fn command(fixture: &mut Fixture, step: Step, made: &Made) -> Option<Command> {
     let owner = |fixture: &Fixture, actor| match actor {
         Actor::Lease(lease) => Some(Owner::Lease(lease)),
-        Actor::Node(node) | Actor::OldNode(node) => {
-            let epoch = fixture.state.presence(CLUSTER, NodeId(node))?.epoch;
-            let is_old = matches!(actor, Actor::OldNode(_));
-            Some(Owner::Node(NodeId(node), epoch - u64::from(is_old)))
+        Actor::Node(node) | Actor::OldBroker(node) => {
+            let epoch = fixture.state.presence(CLUSTER, BrokerId(node))?.epoch;
+            let is_old = matches!(actor, Actor::OldBroker(_));
+            Some(Owner::Node(BrokerId(node), epoch - u64::from(is_old)))
         }
     };
     match step {
@@ -114,7 +114,7 @@ fn command(fixture: &mut Fixture, step: Step, made: &Made) -> Option<Command> {
             None
         }
         Step::Fence(node) => {
-            if fixture.state.presence(CLUSTER, NodeId(node)).is_some() {
+            if fixture.state.presence(CLUSTER, BrokerId(node)).is_some() {
                 fixture.fence(node);
             }
             None
@@ -207,7 +207,7 @@ fn command(fixture: &mut Fixture, step: Step, made: &Made) -> Option<Command> {
         Step::Proceed(node) => Some(Command::Proceed {
             cluster: CLUSTER,
             restart: made.restart,
-            node: NodeId(node),
+            node: BrokerId(node),
         }),
     }
 }

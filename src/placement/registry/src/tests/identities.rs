@@ -110,8 +110,8 @@ fn hidden_broker_owns_nothing_and_gets_no_receipt() {
         ..present(9)
     };
     fixture.see(4, Some(presence));
-    let owner = Owner::Node(NodeId(4), 9);
-    let refused = Rejection::Hidden(NodeId(4));
+    let owner = Owner::Node(BrokerId(4), 9);
+    let refused = Rejection::Hidden(BrokerId(4));
     assert_eq!(fixture.refused(lock(owner, true)), refused);
     let member = Command::Register(registration("s", "i", Some(owner)));
     assert_eq!(fixture.refused(member), refused);

@@ -38,10 +38,11 @@ pub(super) fn propose_failovers(
         return;
     }
     // A consumer's shards move only within its consumer group, once its lease has expired.
-    let leaving = state.all_node_entries();
+    let leaving = state.all_broker_entries();
     let leaving = leaving.filter(|(key, _)| key.cluster != ClusterId::CONSUMERS);
-    let leaving = leaving.filter(|(_, it)| it.node_load.leaders > 0 && !it.node.keeps_leaders());
-    let mut leaving: Vec<NodeKey> = leaving.map(|(key, _)| *key).collect();
+    let leaving =
+        leaving.filter(|(_, it)| it.broker_counts.leaders > 0 && !it.node.keeps_leaders());
+    let mut leaving: Vec<BrokerKey> = leaving.map(|(key, _)| *key).collect();
     // The batches would take the heavy shards too, so they wait until none is left.
     leaving.retain(|key| {
         let targets = targets.get_mut(&key.cluster);
@@ -70,10 +71,11 @@ pub(super) fn propose_failovers(
     commands.extend(leaderless.chunks(BATCH_MAX).map(|shards| Command::Elect {
         shards: shards.to_vec(),
     }));
-    for (key, entry) in state.all_node_entries() {
+    for (key, entry) in state.all_broker_entries() {
         // `in_sync` includes the shards that it leads, which the elections above handle; scan only if there are others.
-        let follows = entry.node_load.in_sync > entry.node_load.leaders && !entry.node.may_follow();
-        let is_due = follows || entry.node_load.eligible > 0 && entry.node.unclean;
+        let follows =
+            entry.broker_counts.in_sync > entry.broker_counts.leaders && !entry.node.may_follow();
+        let is_due = follows || entry.broker_counts.eligible > 0 && entry.node.unclean;
         if is_due && !awaits_silent(observed, *key) {
             let starts =
                 batch_starts(state, *key, EvacuationKind::IsrMemberships).take(left(commands));
@@ -84,7 +86,7 @@ pub(super) fn propose_failovers(
 
 /// Whether the batches of a broker wait for silent ones to be heard or fenced. They could elect one, or shrink the ISR
 /// of a dead leader and so forget a complete replica.
-fn awaits_silent(observed: &Observations, key: NodeKey) -> bool {
+fn awaits_silent(observed: &Observations, key: BrokerKey) -> bool {
     let peers = observed.verdicts.iter();
     let peers = peers.filter(|(other, _)| *other != key && other.cluster == key.cluster);
     let away_ms = observed.away.get(&key).copied();
@@ -100,21 +102,21 @@ fn awaits_silent(observed: &Observations, key: NodeKey) -> bool {
 
 /// Whether a returning broker waits, because it is eligible in a shard whose leader may be dead. If it served, that
 /// leader's failover would elect it without a comparison of logs, and its disk may have been restored from a snapshot.
-pub(super) fn awaits_leader(state: &State, observed: &Observations, key: NodeKey) -> bool {
-    if state.node_load(key).eligible == 0
-        || !state.node(key).is_some_and(|broker| broker.compares_logs)
+pub(super) fn awaits_leader(state: &State, observed: &Observations, key: BrokerKey) -> bool {
+    if state.broker_counts(key).eligible == 0
+        || !state.broker(key).is_some_and(|broker| broker.compares_logs)
         || mutant!(ServesBesideSilentLeader)
     {
         return false;
     }
-    let doubtful = state.nodes(key.cluster).filter(|broker| {
-        let key = NodeKey {
+    let doubtful = state.brokers(key.cluster).filter(|broker| {
+        let key = BrokerKey {
             node: broker.id,
             ..key
         };
         let may_be_dead =
             broker.liveness != Liveness::Serving || observed.verdicts.of(key).may_be_dead();
-        may_be_dead && state.node_load(key).leaders > 0
+        may_be_dead && state.broker_counts(key).leaders > 0
     });
     let doubtful = BTreeSet::from_iter(doubtful.map(|broker| broker.id));
     !doubtful.is_empty()
@@ -131,11 +133,11 @@ pub(super) fn awaits_leader(state: &State, observed: &Observations, key: NodeKey
 /// Batches ignore memory and rebuilding replicas, so they take nothing from a broker that can wait.
 fn choose_successors(
     state: &State,
-    key: NodeKey,
+    key: BrokerKey,
     targets: &mut Targets<'_>,
     commands: &mut Vec<Command>,
 ) -> bool {
-    let led_with_rebuilding = |(id, _): &(ShardId, NodeId)| {
+    let led_with_rebuilding = |(id, _): &(ShardId, BrokerId)| {
         state
             .shard(*id)
             .is_some_and(|shard| shard.is_led_by(key.node))
@@ -143,7 +145,7 @@ fn choose_successors(
     };
     let has_rebuilding = targets.rebuilding.iter().any(led_with_rebuilding);
     let can_wait = (targets.ledger.guards_leaders() || has_rebuilding)
-        && state.node(key).is_some_and(Node::may_follow);
+        && state.broker(key).is_some_and(Broker::may_follow);
     let urgency = if can_wait {
         Urgency::Planned
     } else {
@@ -212,7 +214,7 @@ pub(super) fn propose_handovers(
 /// The start cursor of each batch that is needed to evacuate a broker.
 fn batch_starts(
     state: &State,
-    key: NodeKey,
+    key: BrokerKey,
     kind: EvacuationKind,
 ) -> impl Iterator<Item = Option<Cursor>> {
     let evacuation = Evacuation::new(state, key, kind);

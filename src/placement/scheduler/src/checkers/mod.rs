@@ -29,28 +29,28 @@ pub struct Observations {
     /// Leaderless shards whose election waits for the log ends of their replicas.
     pub compared: BTreeSet<ShardId>,
     /// How much longer than `replace_after` each broker keeps its replicas; see [`crate::freeze_delays`].
-    pub delays: BTreeMap<NodeKey, Millis>,
+    pub delays: BTreeMap<BrokerKey, Millis>,
     /// Brokers ready to serve: they send heartbeats and have applied their registration or, if fenced, their failover.
     pub caught_up: Vec<Session>,
     /// Deposed leaders, each with the revision up to which it is known to have stepped down.
     pub stepped_down: Vec<(Session, u64)>,
     /// How long each broker has been out of service, on the monotonic clock. Log time alone is not enough, because it
     /// runs slow while it is ahead of the clock.
-    pub away: BTreeMap<NodeKey, Millis>,
+    pub away: BTreeMap<BrokerKey, Millis>,
     /// The load of the clusters whose brokers report it.
     pub figures: BTreeMap<ClusterId, Figures>,
     /// Shards whose new replica reports that it is being copied, however long that takes.
     pub copying: BTreeSet<ShardId>,
     /// Brokers that do not take a replica of a shard until an administrator acts.
-    pub refusals: BTreeSet<(ShardId, NodeId)>,
+    pub refusals: BTreeSet<(ShardId, BrokerId)>,
     /// Replicas that may have all records, but could not serve as the leader yet: their state machine is catching up.
-    pub rebuilding: BTreeSet<(ShardId, NodeId)>,
+    pub rebuilding: BTreeSet<(ShardId, BrokerId)>,
     /// Replicas that a serving broker has reported as failing for `replace_after`, as on a broken disk.
-    pub failed_replicas: BTreeSet<(ShardId, NodeId)>,
+    pub failed_replicas: BTreeSet<(ShardId, BrokerId)>,
     /// Assignment shards that fail on their owner and have found no room, each with the brokers that are worth a try.
-    pub stranded: BTreeMap<ShardId, BTreeSet<NodeId>>,
+    pub stranded: BTreeMap<ShardId, BTreeSet<BrokerId>>,
     /// Brokers on which shards fail, or have failed and then worked elsewhere.
-    pub avoided: BTreeSet<NodeKey>,
+    pub avoided: BTreeSet<BrokerKey>,
     /// Shards that have failed and are not trusted yet. They do not move to make way, or they could be sent back.
     pub on_trial: BTreeSet<ShardId>,
 }
@@ -97,7 +97,7 @@ pub fn checkers(state: &State, observed: &Observations, now: Millis) -> Vec<Comm
             .verdicts
             .expired()
             .filter(|session| is_alive(state, *session))
-            .map(Command::FenceNode),
+            .map(Command::FenceBroker),
     );
     let clusters = state
         .clusters()
@@ -108,7 +108,7 @@ pub fn checkers(state: &State, observed: &Observations, now: Millis) -> Vec<Comm
     let served = observed.caught_up.iter().copied().filter(|session| {
         may_serve(state, *session) && !elections::awaits_leader(state, observed, session.node)
     });
-    commands.extend(served.map(Command::ServeNode));
+    commands.extend(served.map(Command::ServeBroker));
     commands.extend(overdue_seals(state, now));
     routine::propose_due(state, observed, &mut targets, now, &mut commands);
     crate::min_isr::propose(state, &mut commands);
@@ -126,23 +126,23 @@ pub fn checkers(state: &State, observed: &Observations, now: Millis) -> Vec<Comm
 
 fn is_alive(state: &State, session: Session) -> bool {
     let node = state
-        .node(session.node)
+        .broker(session.node)
         .filter(|node| node.epoch == session.epoch);
     node.is_some_and(|node| matches!(node.liveness, Liveness::Serving | Liveness::Registered))
 }
 
 fn may_serve(state: &State, session: Session) -> bool {
     let node = state
-        .node(session.node)
+        .broker(session.node)
         .filter(|node| node.epoch == session.epoch);
-    let waits = |node: &Node| {
+    let waits = |node: &Broker| {
         let is_out_of_service = matches!(node.liveness, Liveness::Fenced | Liveness::Registered);
         is_out_of_service && !node.run.hidden
     };
     node.is_some_and(|node| {
         waits(node)
             && state
-                .node_load(session.node)
+                .broker_counts(session.node)
                 .pending_failovers(node.unclean)
                 == 0
     })

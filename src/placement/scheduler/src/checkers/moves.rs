@@ -8,7 +8,7 @@ use crate::hosts;
 use crate::targets::{Targets, Urgency, has_capacity};
 use placement_model::constraints::spread;
 use placement_model::entity::*;
-use placement_model::{Command, MoveRequest, NodeEntry, Rejection, State, Violation};
+use placement_model::{BrokerEntry, Command, MoveRequest, Rejection, State, Violation};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,8 +63,8 @@ impl Moves<'_, '_> {
     fn repair(&mut self) {
         let state = self.state;
         let lost = !self.observed.failed_replicas.is_empty()
-            || state.node_entries(self.cluster.id).any(|entry| {
-                entry.node_load.replicas > 0
+            || state.broker_entries(self.cluster.id).any(|entry| {
+                entry.broker_counts.replicas > 0
                     && (self.is_lost(entry.node.id) || self.is_given_up(entry.node.id))
             });
         // While no broker or replica counts as lost, only a wrong replica count needs repair.
@@ -125,7 +125,7 @@ impl Moves<'_, '_> {
                 .is_some()
             };
             let is_away = |node| {
-                let node = state.node(NodeKey { cluster, node });
+                let node = state.broker(BrokerKey { cluster, node });
                 node.is_some_and(|it| {
                     it.liveness == Liveness::Fenced && self.now > it.since + STUCK_MS
                 })
@@ -144,7 +144,7 @@ impl Moves<'_, '_> {
         id: ShardId,
         group: &Group,
         shard: &Shard,
-    ) -> Option<(Option<NodeId>, bool)> {
+    ) -> Option<(Option<BrokerId>, bool)> {
         if group.cluster != self.cluster.id {
             return None;
         }
@@ -169,8 +169,8 @@ impl Moves<'_, '_> {
     }
 
     /// Whether a broker has had a fault in replication for so long that its replicas outside the ISR are replaced.
-    fn is_given_up(&self, node: NodeId) -> bool {
-        let broker = self.state.node(NodeKey {
+    fn is_given_up(&self, node: BrokerId) -> bool {
+        let broker = self.state.broker(BrokerKey {
             cluster: self.cluster.id,
             node,
         });
@@ -184,21 +184,21 @@ impl Moves<'_, '_> {
     }
 
     /// Whether a replica has failed for good. A broker in maintenance may be getting a new disk.
-    fn has_failed(&self, id: ShardId, node: NodeId) -> bool {
+    fn has_failed(&self, id: ShardId, node: BrokerId) -> bool {
         let cluster = self.cluster.id;
         self.observed.failed_replicas.contains(&(id, node))
             && self
                 .state
-                .node(NodeKey { cluster, node })
-                .is_some_and(Node::may_lead)
+                .broker(BrokerKey { cluster, node })
+                .is_some_and(Broker::may_lead)
     }
 
-    fn is_lost(&self, node: NodeId) -> bool {
-        let key = NodeKey {
+    fn is_lost(&self, node: BrokerId) -> bool {
+        let key = BrokerKey {
             cluster: self.cluster.id,
             node,
         };
-        let Some(node) = self.state.node(key) else {
+        let Some(node) = self.state.broker(key) else {
             return true;
         };
         let away = self.observed.away.get(&key).copied().unwrap_or_default();
@@ -215,15 +215,15 @@ impl Moves<'_, '_> {
     }
 
     /// Picks the surplus replica that is cheapest to drop.
-    fn surplus(&self, group: &Group, shard: &Shard) -> Option<NodeId> {
+    fn surplus(&self, group: &Group, shard: &Shard) -> Option<BrokerId> {
         let near = spread(self.state, group, shard, None);
         let all = hosts::staying(self.state, group.cluster, shard, None);
         let dispensable = |slot: &&Slot| {
-            let key = NodeKey {
+            let key = BrokerKey {
                 cluster: group.cluster,
                 node: slot.node,
             };
-            let node = self.state.node(key);
+            let node = self.state.broker(key);
             let crowd = node.and_then(|node| {
                 near.get(&placement_model::constraints::FailureDomain::of(
                     node,
@@ -239,7 +239,7 @@ impl Moves<'_, '_> {
                 crowd.copied(),
                 node.map(|node| hosts::count_beside(node, all.iter().copied(), Domain::Host)),
                 !leads,
-                self.state.node_load(key).replicas,
+                self.state.broker_counts(key).replicas,
             )
         };
         shard
@@ -252,19 +252,19 @@ impl Moves<'_, '_> {
     /// Moves replicas off draining brokers.
     fn drain(&mut self) {
         let (state, cluster) = (self.state, self.cluster.id);
-        let gives = |entry: &&NodeEntry| {
+        let gives = |entry: &&BrokerEntry| {
             let node = &entry.node;
             node.draining
                 && node.liveness == Liveness::Serving
-                && entry.node_load.replicas > 0
+                && entry.broker_counts.replicas > 0
                 && self
                     .targets
                     .usage
                     .spent(state, cluster, Some(node.id))
                     .is_none()
         };
-        let sources = state.node_entries(cluster).filter(gives);
-        let mut here: BTreeMap<NodeId, Vec<ShardId>> =
+        let sources = state.broker_entries(cluster).filter(gives);
+        let mut here: BTreeMap<BrokerId, Vec<ShardId>> =
             sources.map(|source| (source.node.id, Vec::new())).collect();
         if here.is_empty() || !has_capacity(&self.targets.usage, state, cluster) {
             return;
@@ -321,10 +321,10 @@ impl Moves<'_, '_> {
         }
     }
 
-    fn relieve(&mut self, node: NodeId, size: Resource, excess: u64) {
+    fn relieve(&mut self, node: BrokerId, size: Resource, excess: u64) {
         let state = self.state;
         let cluster = self.cluster.id;
-        let candidates = relief_candidates(state, NodeKey { cluster, node }, size, self.targets);
+        let candidates = relief_candidates(state, BrokerKey { cluster, node }, size, self.targets);
         let candidates = candidates.map(|(id, bytes)| {
             (
                 state.is_unhealthy(id),
@@ -401,7 +401,7 @@ impl Moves<'_, '_> {
     }
 
     /// Proposes a move if the limits allow it and a target exists.
-    fn start(&mut self, shard: ShardId, kind: Kind, from: Option<NodeId>, adds: bool) {
+    fn start(&mut self, shard: ShardId, kind: Kind, from: Option<BrokerId>, adds: bool) {
         let (state, cluster) = (self.state, self.cluster.id);
         let Some(expected) = state.shard(shard).map(|shard| shard.shard_epoch) else {
             return;

@@ -45,8 +45,8 @@ pub(super) fn propose_step(
         Some((node, _))
             if plan.state == PlanState::Automatic && state.cluster_load(cluster).is_some() =>
         {
-            let mark = |watermark| Command::SetWatermark(NodeKey { cluster, node }, watermark);
-            let current = state.watermark(NodeKey { cluster, node });
+            let mark = |watermark| Command::SetWatermark(BrokerKey { cluster, node }, watermark);
+            let current = state.watermark(BrokerKey { cluster, node });
             let other = if current == Watermark::Low {
                 Watermark::High
             } else {
@@ -68,7 +68,7 @@ pub(super) fn propose_step(
 pub(super) fn planned_owners(
     state: &State,
     cluster: ClusterId,
-) -> impl Iterator<Item = (ShardId, NodeId)> {
+) -> impl Iterator<Item = (ShardId, BrokerId)> {
     let plan = state
         .active_plan(cluster)
         .filter(|_| state.enforces_caps(cluster));
@@ -86,7 +86,7 @@ pub(super) fn planned_owners(
 fn swap(state: &State, cluster: ClusterId) -> Option<Vec<Command>> {
     let moves = Vec::from_iter(planned_owners(state, cluster).filter_map(|(id, node)| {
         let shard = state.shard(id)?;
-        let is_full = match state.leader_constraint(id.group, shard, NodeKey { cluster, node }) {
+        let is_full = match state.leader_constraint(id.group, shard, BrokerKey { cluster, node }) {
             None => false,
             Some(Constraint::ReplicaCap | Constraint::LeaderCap) => true,
             Some(_) => return None,
@@ -137,11 +137,11 @@ fn next_moves<'a>(state: &'a State, plan: &'a Plan) -> impl Iterator<Item = Move
         }
         // An earlier transfer of the same command may free a cap, so the constraints of the moment do not count.
         Move::Leader { to: node, .. } => state
-            .node(NodeKey {
+            .broker(BrokerKey {
                 cluster: plan.cluster,
                 node,
             })
-            .is_some_and(Node::may_lead),
+            .is_some_and(Broker::may_lead),
     })
 }
 
@@ -150,7 +150,7 @@ pub(crate) fn first_obstacle(
     state: &State,
     plan: &Plan,
     mut targets: Targets<'_>,
-) -> Option<(NodeId, Obstacle)> {
+) -> Option<(BrokerId, Obstacle)> {
     next_moves(state, plan).find_map(|step| {
         let obstacle = targets.move_obstacle(step);
         targets.reserve(step);

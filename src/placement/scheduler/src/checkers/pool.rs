@@ -8,7 +8,7 @@ use super::Observations;
 use crate::targets::{Targets, Urgency};
 use placement_model::constraints::{Candidate, Duty};
 use placement_model::entity::*;
-use placement_model::{Command, NodeEntry, State};
+use placement_model::{BrokerEntry, Command, State};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -24,9 +24,9 @@ struct Pool<'a, 't> {
     observed: &'a Observations,
     targets: &'a mut Targets<'t>,
     /// What the caps of each live broker leave, once it has stopped the shards that it has lost.
-    rooms: BTreeMap<NodeId, i64>,
+    rooms: BTreeMap<BrokerId, i64>,
     /// The shards for which this call has no plans yet. Filled on first use.
-    owned: Option<BTreeMap<NodeId, Owned>>,
+    owned: Option<BTreeMap<BrokerId, Owned>>,
     commands: Vec<Command>,
 }
 
@@ -41,8 +41,8 @@ pub(super) fn propose(
         return;
     }
     let is_live =
-        |entry: &&NodeEntry| entry.node.may_follow() && !targets.down.contains(&entry.node.id);
-    let live = state.node_entries(cluster.id).filter(is_live);
+        |entry: &&BrokerEntry| entry.node.may_follow() && !targets.down.contains(&entry.node.id);
+    let live = state.broker_entries(cluster.id).filter(is_live);
     let rooms = live.map(|entry| (entry.node.id, entry.room())).collect();
     let mut pool = Pool {
         state,
@@ -111,20 +111,21 @@ impl Pool<'_, '_> {
         }
     }
 
-    fn key(&self, node: NodeId) -> NodeKey {
-        NodeKey {
+    fn key(&self, node: BrokerId) -> BrokerKey {
+        BrokerKey {
             cluster: self.cluster,
             node,
         }
     }
 
-    fn is_sound(&self, broker: NodeId) -> bool {
+    fn is_sound(&self, broker: BrokerId) -> bool {
         let key = self.key(broker);
-        !self.observed.avoided.contains(&key) && self.state.node(key).is_some_and(Node::is_reliable)
+        !self.observed.avoided.contains(&key)
+            && self.state.broker(key).is_some_and(Broker::is_reliable)
     }
 
-    fn eligible(&self, group: &Group) -> Vec<NodeId> {
-        let eligible = self.state.nodes(self.cluster).filter(|broker| {
+    fn eligible(&self, group: &Group) -> Vec<BrokerId> {
+        let eligible = self.state.brokers(self.cluster).filter(|broker| {
             let candidate = Candidate::for_group(broker, &group.options).if_need_be();
             self.rooms.contains_key(&broker.id)
                 && broker.symptom() != Some(Symptom::Unreachable)
@@ -134,18 +135,18 @@ impl Pool<'_, '_> {
     }
 
     /// Gives a shard a free place on one of the sorted `brokers`, or else reserves one that is being vacated.
-    fn take_room(&mut self, id: ShardId, brokers: &[NodeId]) -> bool {
+    fn take_room(&mut self, id: ShardId, brokers: &[BrokerId]) -> bool {
         let state = self.state;
         let Some(vacated) = brokers.iter().find(|broker| self.rooms[broker] > 0) else {
             return false;
         };
         let penalty = |node| {
             brokers.binary_search(&node).ok()?;
-            let key = NodeKey {
+            let key = BrokerKey {
                 cluster: self.cluster,
                 node,
             };
-            let stopping = state.stopping_under_cap(state.group(id.group)?, state.node(key)?);
+            let stopping = state.stopping_under_cap(state.group(id.group)?, state.broker(key)?);
             (self.rooms[&node] > stopping.into()).then(|| self.observed.avoided.contains(&key))
         };
         let to = self.targets.leader_by(id, Urgency::Rescue, penalty);
@@ -162,9 +163,9 @@ impl Pool<'_, '_> {
     }
 
     /// Searches from some full brokers for the nearest room, or else for the shard of the lowest priority.
-    fn make_room(&mut self, group: &Group, brokers: &[NodeId]) -> Option<()> {
+    fn make_room(&mut self, group: &Group, brokers: &[BrokerId]) -> Option<()> {
         // For each broker that is reached, the broker and the group of the shard that would move there.
-        let mut steps: BTreeMap<NodeId, Option<(NodeId, &Group)>> =
+        let mut steps: BTreeMap<BrokerId, Option<(BrokerId, &Group)>> =
             brokers.iter().map(|broker| (*broker, None)).collect();
         let mut queue = VecDeque::from_iter(brokers.iter().copied());
         let mut expanded = BTreeSet::new();
@@ -209,7 +210,7 @@ impl Pool<'_, '_> {
         Some(())
     }
 
-    fn preempt_lowest(&mut self, broker: NodeId) -> Option<()> {
+    fn preempt_lowest(&mut self, broker: BrokerId) -> Option<()> {
         let lowest = *self.owned(broker).keys().next()?;
         let id = self.take_shard(broker, lowest)?;
         *self.rooms.get_mut(&broker)? += 1;
@@ -220,7 +221,7 @@ impl Pool<'_, '_> {
 
     fn take_shard(
         &mut self,
-        broker: NodeId,
+        broker: BrokerId,
         key @ (_, group, _): (u8, GroupId, bool),
     ) -> Option<ShardId> {
         let owned = self.owned(broker);
@@ -232,9 +233,9 @@ impl Pool<'_, '_> {
         Some(ShardId { group, number })
     }
 
-    fn owned(&mut self, broker: NodeId) -> &mut Owned {
+    fn owned(&mut self, broker: BrokerId) -> &mut Owned {
         let all = self.owned.get_or_insert_with(|| {
-            let mut all: BTreeMap<NodeId, Owned> = BTreeMap::new();
+            let mut all: BTreeMap<BrokerId, Owned> = BTreeMap::new();
             for group in self
                 .state
                 .groups()

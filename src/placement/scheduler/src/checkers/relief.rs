@@ -16,7 +16,7 @@ pub(crate) fn relief_kind(size: Resource) -> Kind {
 /// The shards whose move would free some of a size on a broker, with the bytes.
 pub(crate) fn relief_candidates<'a>(
     state: &'a State,
-    key: NodeKey,
+    key: BrokerKey,
     size: Resource,
     targets: &'a Targets<'_>,
 ) -> impl Iterator<Item = (ShardId, u64)> + 'a {
@@ -34,7 +34,7 @@ pub(crate) fn relief_candidates<'a>(
 pub(crate) fn relieving_transfer(
     state: &State,
     id: ShardId,
-    from: NodeId,
+    from: BrokerId,
     targets: &mut Targets<'_>,
 ) -> Option<Command> {
     let shard = state

@@ -16,7 +16,7 @@ pub(super) fn propose_due(
     now: Millis,
     commands: &mut Vec<Command>,
 ) {
-    for (key, entry) in state.all_node_entries() {
+    for (key, entry) in state.all_broker_entries() {
         let node = &entry.node;
         if node.maintenance.is_some_and(|end| end <= now) {
             commands.push(Command::ExpireMaintenance { node: *key });
@@ -30,7 +30,7 @@ pub(super) fn propose_due(
             && node.liveness == Liveness::Fenced
             && (node.stopping || away >= RETURN_TIME_MS);
         let is_gone =
-            (has_left || node.liveness == Liveness::Removed) && entry.node_load.replicas == 0;
+            (has_left || node.liveness == Liveness::Removed) && entry.broker_counts.replicas == 0;
         if is_gone && !state.has_pending_handover(session) {
             commands.push(Command::Forget(session));
         }
@@ -57,7 +57,7 @@ fn operator_command(
     let cluster = state.group(operator.shard.group)?.cluster;
     let (shard, targets) = state.shard(operator.shard).zip(targets.get_mut(&cluster))?;
     if let Some(node) = operator.to {
-        let target = state.node(NodeKey { cluster, node });
+        let target = state.broker(BrokerKey { cluster, node });
         let is_copying = shard.isr().all(|it| it != node);
         let refuses = |node| targets.refusals.contains(&(operator.shard, node));
         let has_alternative = || {
@@ -69,7 +69,7 @@ fn operator_command(
         };
         let is_suspect = |node| {
             state
-                .node(NodeKey { cluster, node })
+                .broker(BrokerKey { cluster, node })
                 .is_some_and(|broker| !broker.is_reliable())
         };
         let has_trusted_alternative = || {
@@ -102,8 +102,8 @@ fn operator_command(
     let stays = |node| {
         !targets.down.contains(&node)
             && state
-                .node(NodeKey { cluster, node })
-                .is_some_and(Node::may_follow)
+                .broker(BrokerKey { cluster, node })
+                .is_some_and(Broker::may_follow)
     };
     if !shard
         .isr()

@@ -16,12 +16,12 @@ pub fn rule_violations(state: &State, cluster: ClusterId) -> usize {
 }
 
 /// Whether it repairs a [`Violation::Leader`] if a broker that passes the filters takes over.
-pub(crate) fn repairs_leader(state: &State, group: &Group, shard: &Shard, to: NodeId) -> bool {
+pub(crate) fn repairs_leader(state: &State, group: &Group, shard: &Shard, to: BrokerId) -> bool {
     let options = state.options(group.id);
     let cluster = group.cluster;
     let labels = |node| {
         state
-            .node(NodeKey { cluster, node })
+            .broker(BrokerKey { cluster, node })
             .map(|broker| &broker.labels)
     };
     let leader = shard.leader.and_then(|leader| labels(leader.node));

@@ -26,7 +26,7 @@ impl IntentContext<'_> {
         &self,
         running: impl Iterator<Item = &'a Operator>,
         kind: Kind,
-        shards: impl Iterator<Item = (ShardId, Option<NodeId>)>,
+        shards: impl Iterator<Item = (ShardId, Option<BrokerId>)>,
     ) -> Option<Blocker> {
         let shards = shards.take(SHARDS_MAX);
         let shards = shards.map(|(id, from)| match self.state.operator_of(id) {
@@ -108,7 +108,7 @@ impl IntentContext<'_> {
     }
 
     /// What removes an obstacle. A broker that was full counts as full until it reports on its usage again.
-    pub(super) fn fix(&self, node: NodeId, obstacle: Obstacle) -> Option<Fix> {
+    pub(super) fn fix(&self, node: BrokerId, obstacle: Obstacle) -> Option<Fix> {
         let lacking = match obstacle {
             Obstacle::Constraint(Constraint::DiskFull) => Some(Resource::Disk),
             Obstacle::NoRoom(size) => Some(size),
@@ -120,12 +120,12 @@ impl IntentContext<'_> {
         Fix::of(node, obstacle)
     }
 
-    fn suspect(&self, broker: NodeId) -> Option<Suspect> {
-        let key = NodeKey {
+    fn suspect(&self, broker: BrokerId) -> Option<Suspect> {
+        let key = BrokerKey {
             cluster: self.cluster.id,
             node: broker,
         };
-        let suspicion = self.state.node(key)?.suspicion?;
+        let suspicion = self.state.broker(key)?.suspicion?;
         Some(Suspect { broker, suspicion })
     }
 
@@ -141,7 +141,7 @@ impl IntentContext<'_> {
         &self,
         id: ShardId,
         kind: Kind,
-        from: Option<NodeId>,
+        from: Option<BrokerId>,
     ) -> Option<Blocker> {
         let (group, shard) = self.shard(id)?;
         if shard.slots().len() > usize::from(group.policy.replicas) {
@@ -161,7 +161,7 @@ impl IntentContext<'_> {
         };
         others.retain(|(_, obstacle)| !is_obvious(*obstacle));
         let (rules, cluster) = (&self.state.options(id.group).rules, self.cluster.id);
-        let labels = |node| Some(&self.state.node(NodeKey { cluster, node })?.labels);
+        let labels = |node| Some(&self.state.broker(BrokerKey { cluster, node })?.labels);
         for (node, obstacle) in &mut others {
             if let (Obstacle::Constraint(constraint), Some(labels)) = (obstacle, labels(*node)) {
                 *constraint = cause_by_rules(rules, *constraint, labels);
@@ -203,8 +203,8 @@ impl IntentContext<'_> {
         &self,
         (group, shard): (&Group, &Shard),
         kind: Kind,
-        from: Option<NodeId>,
-        others: &[(NodeId, Obstacle)],
+        from: Option<BrokerId>,
+        others: &[(BrokerId, Obstacle)],
     ) -> WayOut {
         let replicas = shard.slots().len() - usize::from(from.is_some());
         let otherwise = match others.first().map(|(_, obstacle)| *obstacle) {
@@ -226,7 +226,7 @@ impl IntentContext<'_> {
     }
 
     /// Why none of a broker's leaderships can move.
-    pub(super) fn transfer_blocker(&self, node: &Node) -> Option<Blocker> {
+    pub(super) fn transfer_blocker(&self, node: &Broker) -> Option<Blocker> {
         let id = node.id;
         if node.liveness == Liveness::Serving && self.down.contains(id) {
             return Some(Blocker::Unresponsive(id));
@@ -254,7 +254,7 @@ impl IntentContext<'_> {
     pub(super) fn memory_blocker(
         &self,
         id: ShardId,
-        wanted: impl Fn(NodeId) -> bool,
+        wanted: impl Fn(BrokerId) -> bool,
     ) -> Option<Blocker> {
         let (_, shard) = self
             .shard(id)
@@ -262,10 +262,10 @@ impl IntentContext<'_> {
         let cluster = self.cluster.id;
         let passes = |node| {
             self.state
-                .leader_constraint(id.group, shard, NodeKey { cluster, node })
+                .leader_constraint(id.group, shard, BrokerKey { cluster, node })
                 .is_none()
         };
-        let brokers = self.state.nodes(cluster).map(|broker| broker.id);
+        let brokers = self.state.brokers(cluster).map(|broker| broker.id);
         first_of_all(
             brokers
                 .filter(|broker| wanted(*broker) && passes(*broker))

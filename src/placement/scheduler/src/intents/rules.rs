@@ -51,7 +51,7 @@ impl IntentContext<'_> {
         }
         let name = self.name(id);
         let (options, cluster) = (self.state.options(id.group), self.cluster.id);
-        let owner = self.state.node(NodeKey {
+        let owner = self.state.broker(BrokerKey {
             cluster,
             node: shard.leader?.node,
         })?;
@@ -60,10 +60,10 @@ impl IntentContext<'_> {
             return Some(Blocker::NoOwner { shard: name, label });
         }
         let replica = shard.replicas().find_map(|node| {
-            let key = NodeKey { cluster, node };
+            let key = BrokerKey { cluster, node };
             let broker = self
                 .state
-                .node(key)
+                .broker(key)
                 .filter(|broker| options.rules.prefers(&broker.labels))?;
             let constraint = if self.down.contains(node) {
                 Constraint::NotServing
@@ -98,7 +98,7 @@ impl IntentContext<'_> {
     fn departure_blocker(
         &self,
         id: ShardId,
-        from: NodeId,
+        from: BrokerId,
         size: Resource,
         targets: &mut Targets<'_>,
     ) -> Option<Blocker> {
@@ -108,7 +108,7 @@ impl IntentContext<'_> {
         self.target_blocker(id, relief_kind(size), Some(from))
     }
 
-    fn relief_blocker(&self, node: NodeId, size: Resource, since: Millis) -> Option<Blocker> {
+    fn relief_blocker(&self, node: BrokerId, size: Resource, since: Millis) -> Option<Blocker> {
         let leaves = |it: &&Operator| it.from == Some(node) && self.shard(it.shard).is_some();
         if self.operators().any(|operator| leaves(&operator)) {
             let running = self.operators().filter(leaves);
@@ -116,7 +116,7 @@ impl IntentContext<'_> {
         }
         let excess = self.targets.ledger.excess(node, size);
         if excess.is_some_and(|excess| excess > 0) {
-            let key = NodeKey {
+            let key = BrokerKey {
                 cluster: self.cluster.id,
                 node,
             };

@@ -7,7 +7,7 @@ use super::smoothing::{ReportCursors, Smoother};
 use super::snapshot::Snapshot;
 use mutants::mutant;
 use placement_model::Command;
-use placement_model::entity::{Millis, NodeId};
+use placement_model::entity::{BrokerId, Millis};
 use std::collections::BTreeMap;
 
 /// Consecutive samples in which a cluster must be unbalanced before it gets a plan.
@@ -21,7 +21,7 @@ pub struct Balancer {
     smoother: Smoother,
     footprints: Footprints,
     /// See [`Snapshot::full_memories`].
-    full_memories: BTreeMap<NodeId, Millis>,
+    full_memories: BTreeMap<BrokerId, Millis>,
     /// The time of the first sample and of the last.
     sampled: Option<(Millis, Millis)>,
     /// Consecutive samples in which the cluster was unbalanced.

@@ -3,7 +3,7 @@
 use super::layout::Class;
 use crate::hosts::Hosts;
 use placement_model::constraints::{Candidate, DomainLimit, Duty, racks};
-use placement_model::entity::Node;
+use placement_model::entity::Broker;
 
 /// The filters and rules of a [`Class`], evaluated for each broker.
 #[derive(Clone)]
@@ -23,7 +23,7 @@ pub(super) struct Eligibility {
 }
 
 impl Eligibility {
-    pub(super) fn new(class: &Class, brokers: &[Node]) -> Eligibility {
+    pub(super) fn new(class: &Class, brokers: &[Broker]) -> Eligibility {
         let rules = &class.options.rules;
         let candidates = || {
             brokers

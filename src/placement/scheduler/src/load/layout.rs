@@ -20,11 +20,11 @@ pub struct Layout {
     /// The newest operator that the layout reflects.
     pub(super) last_operator: OperatorId,
     /// By id.
-    pub(super) nodes: Vec<Node>,
+    pub(super) nodes: Vec<Broker>,
     /// One per broker.
     pub(super) watermarks: Vec<Watermark>,
     /// See [`State::address_clashes`].
-    pub(super) clashes: BTreeMap<NodeId, NodeId>,
+    pub(super) clashes: BTreeMap<BrokerId, BrokerId>,
     pub(super) classes: Vec<Class>,
     /// By id.
     pub(super) shards: Vec<ShardLayout>,
@@ -80,9 +80,9 @@ impl Layout {
     /// Copies a cluster at log time `now`. `None` if it does not exist or has no [`ClusterLoad`].
     pub fn of(state: &State, id: ClusterId, now: Millis) -> Option<Layout> {
         let (cluster, load) = (state.cluster(id)?, *state.cluster_load(id)?);
-        let nodes: Vec<Node> = state.nodes(id).cloned().collect();
-        let watermark = |node: &Node| {
-            state.watermark(NodeKey {
+        let nodes: Vec<Broker> = state.brokers(id).cloned().collect();
+        let watermark = |node: &Broker| {
+            state.watermark(BrokerKey {
                 cluster: id,
                 node: node.id,
             })
@@ -106,7 +106,7 @@ impl Layout {
             may_rebalance: state.balance(id) == Balance::Automatic
                 && plan.is_none_or(|plan| plan.state == PlanState::Automatic),
             is_stable: state
-                .node_entries(id)
+                .broker_entries(id)
                 .all(|entry| entry.node.is_ephemeral || is_stable(entry, cluster, now)),
             has_active_plan: plan.is_some(),
             enforces_caps: cluster.enforces_caps,
@@ -120,7 +120,7 @@ impl Layout {
     fn add_shards(&mut self, state: &State, cooling: &BTreeSet<ShardId>) {
         let mut numbers = BTreeMap::new();
         let cluster = self.cluster;
-        let ids: Vec<NodeId> = self.nodes.iter().map(|node| node.id).collect();
+        let ids: Vec<BrokerId> = self.nodes.iter().map(|node| node.id).collect();
         for group in state.groups().filter(|group| group.cluster == cluster) {
             let class = Class {
                 options: state.options(group.id).clone(),
@@ -147,7 +147,7 @@ impl Layout {
     }
 
     /// Gives some brokers no further leaderships, so that the others are balanced without them.
-    pub fn leave_out(&mut self, brokers: &BTreeSet<NodeId>) {
+    pub fn leave_out(&mut self, brokers: &BTreeSet<BrokerId>) {
         for broker in self
             .nodes
             .iter_mut()
@@ -163,7 +163,7 @@ impl Layout {
     }
 
     /// The index of a broker.
-    pub(super) fn broker(&self, id: NodeId) -> Option<usize> {
+    pub(super) fn broker(&self, id: BrokerId) -> Option<usize> {
         self.nodes.binary_search_by_key(&id, |node| node.id).ok()
     }
 
@@ -193,8 +193,8 @@ impl ShardLayout {
     }
 
     /// `nodes` are the cluster's brokers, sorted.
-    fn new(id: ShardId, class: u32, shard: &Shard, nodes: &[NodeId]) -> ShardLayout {
-        let index = |node: NodeId| nodes.binary_search(&node).ok().map(|at| at as u32);
+    fn new(id: ShardId, class: u32, shard: &Shard, nodes: &[BrokerId]) -> ShardLayout {
+        let index = |node: BrokerId| nodes.binary_search(&node).ok().map(|at| at as u32);
         let (mut replicas, mut in_sync) = (SmallVec::new(), 0);
         let staying = shard.slots().iter().filter(|it| it.role != Role::Removing);
         for slot in staying.take(u64::BITS as usize) {
@@ -238,7 +238,7 @@ fn cooling(state: &State, cluster: ClusterId, now: Millis) -> BTreeSet<ShardId> 
     let plans = state.plans().filter(|plan| plan.cluster == cluster);
     let plans = plans.filter(|plan| is_by_load(plan.id) && is_recent(plan.created));
     let last_arrival = state
-        .nodes(cluster)
+        .brokers(cluster)
         .filter(|broker| broker.may_receive())
         .map(|broker| broker.since)
         .max();

@@ -45,13 +45,13 @@ pub struct Ledger<'a> {
     state: &'a State,
     cluster: ClusterId,
     figures: &'a Figures,
-    booked: BTreeMap<NodeId, Booked>,
+    booked: BTreeMap<BrokerId, Booked>,
     /// The memory of each replica that this pass has changed.
-    promised: BTreeMap<(ShardId, NodeId), u64>,
+    promised: BTreeMap<(ShardId, BrokerId), u64>,
     /// The memory that has moved between the sample and this pass. Computed when first needed.
-    shifted: OnceCell<BTreeMap<NodeId, Booked>>,
+    shifted: OnceCell<BTreeMap<BrokerId, Booked>>,
     /// Computed when first needed, because it visits every shard.
-    tallies: OnceCell<BTreeMap<NodeId, Tally>>,
+    tallies: OnceCell<BTreeMap<BrokerId, Tally>>,
     /// The average of the measured shards, which stands in for the others.
     typical: OnceCell<ShardLoad>,
 }
@@ -87,7 +87,7 @@ impl<'a> Ledger<'a> {
         }
     }
 
-    fn broker(&self, node: NodeId) -> Option<(&'a BrokerLoad, &'a LoadSettings)> {
+    fn broker(&self, node: BrokerId) -> Option<(&'a BrokerLoad, &'a LoadSettings)> {
         let snapshot = self.snapshot()?;
         let broker = &snapshot.brokers[snapshot.layout.broker(node)?];
         Some((broker, snapshot.settings()))
@@ -130,22 +130,22 @@ impl<'a> Ledger<'a> {
         move |amount| scale.utilization(amount).peak()
     }
 
-    pub(crate) fn tally(&self, node: NodeId) -> Tally {
+    pub(crate) fn tally(&self, node: BrokerId) -> Tally {
         let tallies = self.tallies.get_or_init(|| self.count());
         tallies.get(&node).copied().unwrap_or_default()
     }
 
-    fn count(&self) -> BTreeMap<NodeId, Tally> {
-        let brokers = self.state.node_entries(self.cluster).map(|entry| {
+    fn count(&self) -> BTreeMap<BrokerId, Tally> {
+        let brokers = self.state.broker_entries(self.cluster).map(|entry| {
             let other = self.broker(entry.node.id).map(|(broker, _)| broker.other());
             let tally = Tally {
                 used: other.unwrap_or_default(),
-                replicas: entry.node_load.replicas,
-                leaders: entry.node_load.leaders,
+                replicas: entry.broker_counts.replicas,
+                leaders: entry.broker_counts.leaders,
             };
             (entry.node.id, tally)
         });
-        let mut tallies: BTreeMap<NodeId, Tally> = brokers.collect();
+        let mut tallies: BTreeMap<BrokerId, Tally> = brokers.collect();
         let shards = self
             .is_by_load()
             .then(|| self.state.walk(self.cluster, None));
@@ -162,7 +162,7 @@ impl<'a> Ledger<'a> {
 
     /// The highest utilization that `added` would raise on a broker. All idle brokers rank equal, so that counts decide
     /// among them, and one whose utilization is unknown ranks as full.
-    pub(crate) fn utilization_with(&self, node: NodeId, shard: ShardId, added: Resources) -> u64 {
+    pub(crate) fn utilization_with(&self, node: BrokerId, shard: ShardId, added: Resources) -> u64 {
         let Some(snapshot) = self.snapshot().filter(|_| self.is_by_load()) else {
             return 0;
         };
@@ -184,7 +184,12 @@ impl<'a> Ledger<'a> {
     }
 
     /// Accounts for a replica move. The source gains no room until it reports that the replica is deleted.
-    pub(crate) fn book_move(&mut self, shard: ShardId, from: Option<NodeId>, to: Option<NodeId>) {
+    pub(crate) fn book_move(
+        &mut self,
+        shard: ShardId,
+        from: Option<BrokerId>,
+        to: Option<BrokerId>,
+    ) {
         self.book_copy(shard, from, to);
         let memory = self.memory_of_replacement(shard, from);
         self.promise(shard, from, 0);
@@ -195,13 +200,13 @@ impl<'a> Ledger<'a> {
     }
 
     /// Accounts for a new leader or owner.
-    pub(crate) fn book_leader(&mut self, shard: ShardId, to: NodeId) {
+    pub(crate) fn book_leader(&mut self, shard: ShardId, to: BrokerId) {
         let replicas = u32::from(self.state.options(shard.group).is_assignment());
         self.add(to, self.leadership(shard), (replicas, 1));
         self.promise_lead(shard, to);
     }
 
-    fn add(&mut self, node: NodeId, load: Resources, (replicas, leaders): (u32, u32)) {
+    fn add(&mut self, node: BrokerId, load: Resources, (replicas, leaders): (u32, u32)) {
         if let Some(tally) = self.tallies.get_mut().and_then(|it| it.get_mut(&node)) {
             tally.used = tally.used + load;
             tally.replicas += replicas;

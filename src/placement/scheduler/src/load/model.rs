@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 #[derive(Clone)]
 pub(super) struct Model<'a> {
     pub(super) snapshot: &'a Snapshot,
-    pub(super) brokers: Vec<Broker>,
+    pub(super) brokers: Vec<ModelBroker>,
     pub(super) classes: Vec<Eligibility>,
     pub(super) shards: Vec<Placement>,
     /// The replica moves of each shard, in order, as source and target.
@@ -35,7 +35,7 @@ pub(super) struct Model<'a> {
 }
 
 #[derive(Clone)]
-pub(super) struct Broker {
+pub(super) struct ModelBroker {
     /// 0 for the resources that it does not measure. It gets no more of those than it has.
     pub(super) capacity: Resources,
     pub(super) scale: Scale,
@@ -51,7 +51,7 @@ pub(super) struct Broker {
     /// By resource; unused for a rate.
     headrooms: [Headroom; Resource::COUNT],
     /// The first broker with the same address.
-    clash: Option<NodeId>,
+    clash: Option<BrokerId>,
     pub(super) spare: Spare,
     pub(super) leaders: u32,
     /// The shards that it holds or has held, by index.
@@ -122,7 +122,7 @@ impl<'a> Model<'a> {
     }
 
     #[inline]
-    pub(super) fn broker(&self, node: u32) -> &Broker {
+    pub(super) fn broker(&self, node: u32) -> &ModelBroker {
         &self.brokers[node as usize]
     }
 
@@ -407,7 +407,7 @@ impl<'a> Model<'a> {
     }
 }
 
-impl Broker {
+impl ModelBroker {
     #[inline]
     pub(super) fn utilization(&self) -> Resources {
         self.scale.utilization(self.used)
@@ -427,7 +427,7 @@ impl Broker {
 }
 
 /// The brokers without their shards.
-fn brokers(snapshot: &Snapshot) -> Vec<Broker> {
+fn brokers(snapshot: &Snapshot) -> Vec<ModelBroker> {
     let layout = &snapshot.layout;
     let rows = layout.nodes.iter().zip(&snapshot.brokers);
     let brokers = rows.enumerate().map(|(at, (node, broker))| {
@@ -446,7 +446,7 @@ fn brokers(snapshot: &Snapshot) -> Vec<Broker> {
         if layout.watermarks[at] != Watermark::None {
             headrooms[Resource::Disk as usize].bytes = None;
         }
-        Broker {
+        ModelBroker {
             capacity: broker.capacity,
             scale: Scale::new(broker.capacity),
             used: broker.other(),

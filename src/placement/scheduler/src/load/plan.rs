@@ -138,10 +138,10 @@ fn moves(model: &Model<'_>) -> Vec<Move> {
 /// Compares two models. `after` may have more brokers, which a simulation has added.
 pub(super) fn effect(before: &Model<'_>, after: &Model<'_>, bound: &Bound) -> LoadEffect {
     let (layout, known) = (&after.snapshot.layout, before.brokers.len());
-    let serves = |node: &Node| node.liveness == Liveness::Serving;
+    let serves = |node: &Broker| node.liveness == Liveness::Serving;
     let listed = 0..after.brokers.len();
     let listed = listed.filter(|at| *at >= known || serves(&before.snapshot.layout.nodes[*at]));
-    let nodes = listed.map(|at| NodeEffect {
+    let nodes = listed.map(|at| BrokerEffect {
         node: (at < known).then_some(layout.nodes[at].id),
         capacity: after.snapshot.brokers[at].capacity,
         before: before.brokers.get(at).map(|it| it.used).unwrap_or_default(),

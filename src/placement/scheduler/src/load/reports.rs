@@ -21,12 +21,12 @@ const STALE_INTERVALS: u64 = 3;
 
 /// The latest reports of one cluster. A clone shares the shards, so it is cheap.
 #[derive(Clone, Debug, Default)]
-pub struct Reports(BTreeMap<NodeId, Reported>);
+pub struct Reports(BTreeMap<BrokerId, Reported>);
 
 /// What is known from one broker's reports.
 #[derive(Clone, Debug)]
 pub(super) struct Reported {
-    epoch: NodeEpoch,
+    epoch: BrokerEpoch,
     received: Millis,
     pub(super) capacity: Resources,
     /// Sorted by shard.
@@ -55,7 +55,7 @@ impl Reports {
         let node = state.shard(id)?.acting_leader()?.node;
         let interval = state.load_settings(cluster).report_interval_ms;
         let reported = self
-            .of(state.node(NodeKey { cluster, node })?)
+            .of(state.broker(BrokerKey { cluster, node })?)
             .filter(|reported| !reported.is_stale(interval, now))?;
         let index = reported
             .shards
@@ -70,8 +70,8 @@ impl Reports {
     /// [`Rejection::Invalid`] if the report is implausible. It is ignored.
     pub fn record(
         &mut self,
-        node: NodeId,
-        epoch: NodeEpoch,
+        node: BrokerId,
+        epoch: BrokerEpoch,
         mut report: Report,
         interval: Millis,
         now: Millis,
@@ -116,12 +116,12 @@ impl Reports {
     }
 
     /// Forgets the brokers for which `exists` is false.
-    pub fn retain(&mut self, exists: impl Fn(NodeId) -> bool) {
+    pub fn retain(&mut self, exists: impl Fn(BrokerId) -> bool) {
         self.0.retain(|node, _| exists(*node));
     }
 
     /// The reports of a broker's current process.
-    pub(super) fn of(&self, node: &Node) -> Option<&Reported> {
+    pub(super) fn of(&self, node: &Broker) -> Option<&Reported> {
         self.0.get(&node.id).filter(|it| it.epoch == node.epoch)
     }
 }
@@ -197,7 +197,7 @@ fn check_plausible(report: &Report, total: Resources, shards: usize) -> Result<(
 }
 
 /// Why the load of a broker with such reports is not known.
-pub(super) fn unknown_load(reports: Freshness, node: NodeId) -> Option<String> {
+pub(super) fn unknown_load(reports: Freshness, node: BrokerId) -> Option<String> {
     let problem = match reports {
         Freshness::Fresh => return None,
         Freshness::WarmingUp => "has sent too few load reports yet",

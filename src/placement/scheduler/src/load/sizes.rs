@@ -209,7 +209,7 @@ impl Snapshot {
     }
 
     /// `before` are the [`Snapshot::full_memories`] of the last sample.
-    pub(super) fn find_full_memories(&mut self, before: &BTreeMap<NodeId, Millis>) {
+    pub(super) fn find_full_memories(&mut self, before: &BTreeMap<BrokerId, Millis>) {
         let full = self
             .layout
             .nodes
@@ -350,7 +350,7 @@ impl Snapshot {
                 _ => *current,
             };
             let (cluster, node) = (layout.cluster, node.id);
-            let command = Command::SetWatermark(NodeKey { cluster, node }, watermark);
+            let command = Command::SetWatermark(BrokerKey { cluster, node }, watermark);
             (watermark != *current).then_some(command)
         });
         changes.collect()

@@ -24,7 +24,7 @@ pub struct Snapshot {
     /// How long this leader of the center has collected reports.
     pub(super) tenure: Millis,
     /// The brokers whose memory is above the high watermark, each with the log time at which it crossed.
-    pub(super) full_memories: BTreeMap<NodeId, Millis>,
+    pub(super) full_memories: BTreeMap<BrokerId, Millis>,
 }
 
 /// What a broker's reports say about the broker itself.

@@ -8,7 +8,7 @@ use super::scale::Scale;
 use super::sizes::{Room, SIZES};
 use super::snapshot::Snapshot;
 use placement_model::entity::*;
-use placement_model::unlogged::load::{Freshness, HotShard, LoadExplanation, NodeUsage, Summary};
+use placement_model::unlogged::load::{BrokerUsage, Freshness, HotShard, LoadExplanation, Summary};
 use std::cmp::Reverse;
 
 /// Most shards that a summary lists.
@@ -23,7 +23,7 @@ pub(crate) fn measured_resources(summary: &Summary) -> Vec<Resource> {
 }
 
 /// The brokers whose load is not fully known although others report theirs, each with a sentence that says why.
-pub fn left_out(summary: &Summary) -> Vec<(&NodeUsage, String)> {
+pub fn left_out(summary: &Summary) -> Vec<(&BrokerUsage, String)> {
     let measured = measured_resources(summary);
     let problems = summary.nodes.iter().filter_map(|usage| {
         let problem = unknown_load(usage.reports, usage.node).or_else(|| {
@@ -38,7 +38,7 @@ pub fn left_out(summary: &Summary) -> Vec<(&NodeUsage, String)> {
 }
 
 /// The most utilized of the resources that a broker has too little of, and that utilization in percent.
-pub fn overload(usage: &NodeUsage, settings: &LoadSettings) -> Option<(Resource, u64)> {
+pub fn overload(usage: &BrokerUsage, settings: &LoadSettings) -> Option<(Resource, u64)> {
     let permille = usage_permille(usage);
     let percent = Resources::from_fn(|resource| permille[resource].div_ceil(10));
     let excessive = percent.only(|resource| {
@@ -53,7 +53,7 @@ pub fn overload(usage: &NodeUsage, settings: &LoadSettings) -> Option<(Resource,
 }
 
 /// The utilization of each resource, in thousandths; 0 where the capacity is unknown.
-pub fn usage_permille(usage: &NodeUsage) -> Resources {
+pub fn usage_permille(usage: &BrokerUsage) -> Resources {
     let utilization = Scale::new(usage.capacity).utilization(usage.used);
     // Rounded, so that an exact share does not show as one thousandth less.
     Resources::from_fn(|it| permille(utilization[it] + 500))
@@ -69,7 +69,7 @@ impl Snapshot {
         let too_hot = bound.as_ref().map_or(&[][..], |bound| &bound.too_hot);
         let nodes = self.layout.nodes.iter().enumerate();
         let serving = nodes.filter(|(_, node)| node.liveness == Liveness::Serving);
-        let nodes = serving.map(|(at, node)| NodeUsage {
+        let nodes = serving.map(|(at, node)| BrokerUsage {
             node: node.id,
             reports: self.brokers[at].reports,
             watermark: self.highest_watermark(at),
@@ -82,7 +82,7 @@ impl Snapshot {
                 }
             }),
         });
-        let nodes: Vec<NodeUsage> = nodes.collect();
+        let nodes: Vec<BrokerUsage> = nodes.collect();
         Summary {
             waiting,
             peak_permille: nodes

@@ -41,7 +41,7 @@ impl Snapshot {
             return Ok(());
         }
         match event {
-            WhatIf::LoseNode(id) => Err(Rejection::Unknown(Missing::Node(*id))),
+            WhatIf::LoseNode(id) => Err(Rejection::Unknown(Missing::Broker(*id))),
             WhatIf::LoseDomain(label) => Err(unknown_domain(spread, label)),
             WhatIf::AddNode { label, weight } => self.add_node(spread, label, *weight),
         }

@@ -2,13 +2,13 @@
 //! follow its replica, whereas `apply` puts every new leader through the filters and the ranking.
 
 use placement_model::constraints::{Candidate, Duty};
-use placement_model::entity::{GroupOptions, Node};
-use planner::{self, Change, Motive, NodeCounts, PlannedMove, Problem};
+use placement_model::entity::{Broker, GroupOptions};
+use planner::{self, Change, ForecastCounts, Motive, PlannedMove, Problem};
 use smallvec::SmallVec;
 
 struct Replay<'a> {
-    brokers: &'a [Node],
-    counts: Vec<NodeCounts>,
+    brokers: &'a [Broker],
+    counts: Vec<ForecastCounts>,
     shards: Vec<SimulatedShard<'a>>,
     moves: Vec<PlannedMove>,
 }
@@ -22,7 +22,7 @@ struct SimulatedShard<'a> {
 /// The `planned` moves as the center would carry them out. `options` has an entry for each group of the problem.
 pub(super) fn as_applied(
     problem: &Problem,
-    brokers: &[Node],
+    brokers: &[Broker],
     options: &[GroupOptions],
     planned: &[PlannedMove],
 ) -> Vec<PlannedMove> {
@@ -193,7 +193,7 @@ impl Replay<'_> {
         &mut self,
         from: Option<u32>,
         to: Option<u32>,
-        count: fn(&mut NodeCounts) -> &mut u32,
+        count: fn(&mut ForecastCounts) -> &mut u32,
     ) {
         if let Some(from) = from {
             *count(&mut self.counts[from as usize]) -= 1;

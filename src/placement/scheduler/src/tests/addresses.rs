@@ -28,7 +28,7 @@ fn publish(
 fn address(fixture: &Fixture, shard: ShardId, node: u32) -> Option<String> {
     fixture
         .state
-        .address(shard, fixture.state.node(key(node))?)
+        .address(shard, fixture.state.broker(key(node))?)
         .map(str::to_owned)
 }
 
@@ -55,16 +55,16 @@ fn only_the_newest_address_of_the_current_run_counts() {
     publish(&mut fixture, shard, node, 4, 0, "");
     assert_eq!(address(&fixture, shard, node), registered);
     publish(&mut fixture, shard, node, 5, 0, "h:5");
-    fixture.done(Command::FenceNode(fixture.session(node)));
+    fixture.done(Command::FenceBroker(fixture.session(node)));
     assert_ne!(
         fixture
             .state
             .leader_of(CLUSTER, shard, fixture.shard(shard), None)
             .broker,
-        Some(NodeId(node))
+        Some(BrokerId(node))
     );
     fixture.settle(5);
-    fixture.done(Command::RegisterNode(registration(node, 99, "a")));
+    fixture.done(Command::RegisterBroker(registration(node, 99, "a")));
     assert_eq!(address(&fixture, shard, node), registered);
     publish(&mut fixture, shard, node, 1, 0, "h:1");
     assert_eq!(address(&fixture, shard, node).as_deref(), Some("h:1"));

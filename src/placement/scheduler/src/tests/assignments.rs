@@ -61,13 +61,13 @@ fn pass(fixture: &mut Fixture) {
 fn the_pass_after_a_fence_gives_every_shard_a_new_owner() {
     let mut fixture = with_jobs(3, 900);
     let before = fixture.state.shards(JOBS).to_vec();
-    fixture.done(Command::FenceNode(fixture.session(1)));
+    fixture.done(Command::FenceBroker(fixture.session(1)));
     pass(&mut fixture);
     assert_eq!(owned(&fixture, 3), [0, 450, 450]);
     for (old, new) in before.iter().zip(fixture.state.shards(JOBS)) {
         assert_eq!(
             new.leader_epoch > old.leader_epoch,
-            old.is_led_by(NodeId(1))
+            old.is_led_by(BrokerId(1))
         );
     }
     assert_eq!(fixture.state.unhealthy_shards().len(), 0);
@@ -96,7 +96,7 @@ fn the_last_broker_keeps_its_shards_on_a_drain_and_any_new_one_takes_them_after_
     });
     fixture.settle(5);
     assert_eq!(owned(&fixture, 1), [4]);
-    fixture.done(Command::FenceNode(fixture.session(1)));
+    fixture.done(Command::FenceBroker(fixture.session(1)));
     fixture.settle(5);
     assert_eq!(fixture.state.leaderless().len(), 4);
     fixture.start(2, "b");
@@ -145,7 +145,7 @@ fn replicas_and_replica_moves_are_refused() {
         expected: fixture.shard(shard).shard_epoch,
         kind: Kind::Manual,
         from: Some(from),
-        to: Some(NodeId(from.0 % 3 + 1)),
+        to: Some(BrokerId(from.0 % 3 + 1)),
         plan: None,
     };
     let rejection = fixture.refused(Command::StartMove(request));

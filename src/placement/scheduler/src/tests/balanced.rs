@@ -55,10 +55,10 @@ fn replicas_moved(fixture: &Fixture) -> u64 {
 }
 
 fn loads(fixture: &Fixture) -> Vec<(u32, u32)> {
-    let nodes = fixture.state.nodes(CLUSTER);
-    let tallies = nodes.map(|node| fixture.state.node_load(key(node.id.0)));
+    let nodes = fixture.state.brokers(CLUSTER);
+    let tallies = nodes.map(|node| fixture.state.broker_counts(key(node.id.0)));
     tallies
-        .map(|node_load| (node_load.replicas, node_load.leaders))
+        .map(|broker_counts| (broker_counts.replicas, broker_counts.leaders))
         .collect()
 }
 
@@ -105,7 +105,7 @@ fn crowded_rack_is_repaired_by_spread_operators() {
     let mut fixture = Fixture::new(6);
     let group = fixture.group("orders", 60, Policy::default());
     // Broker 4 was labelled as rack a.
-    fixture.done(Command::DescribeNode(Description {
+    fixture.done(Command::DescribeBroker(Description {
         node: key(4),
         weight: None,
         labels: Some(Labels {
@@ -159,14 +159,14 @@ fn only_one_plan_is_active_per_cluster() {
     fixture.now += STABLE_WAIT;
     assert_eq!(planned(&fixture), None, "the drain goes first");
     run_to_completion(&mut fixture, |_| {});
-    assert_eq!(fixture.state.node_load(key(1)).replicas, 0);
+    assert_eq!(fixture.state.broker_counts(key(1)).replicas, 0);
     fixture.now += STABLE_WAIT;
     while let Some(plan) = planned(&fixture) {
         fixture.done(Command::Rebalance(plan));
         run_to_completion(&mut fixture, |_| {});
         fixture.now += STABLE_WAIT;
     }
-    let least = (2..=8).map(|node| fixture.state.node_load(key(node)).replicas);
+    let least = (2..=8).map(|node| fixture.state.broker_counts(key(node)).replicas);
     assert!(least.min() > Some(330));
     let balance = Balance::Manual;
     let cluster = CLUSTER;
@@ -187,7 +187,7 @@ fn returning_broker_regains_leaders_after_catching_up() {
     let mut fixture = Fixture::new(6);
     fixture.group("orders", 120, Policy::default());
     fixture.now += STABLE_WAIT;
-    fixture.done(Command::FenceNode(fixture.session(2)));
+    fixture.done(Command::FenceBroker(fixture.session(2)));
     fixture.settle(8);
     fixture.now += STABLE_WAIT;
     assert_eq!(planned(&fixture), None, "it may come back");
@@ -200,18 +200,18 @@ fn returning_broker_regains_leaders_after_catching_up() {
     assert!(plan.moves.iter().all(leads), "no replica is misplaced");
     fixture.done(Command::Rebalance(plan));
     run_to_completion(&mut fixture, |_| {});
-    assert!(fixture.state.node_load(key(2)).leaders.abs_diff(20) <= 1);
+    assert!(fixture.state.broker_counts(key(2)).leaders.abs_diff(20) <= 1);
 }
 
 /// An event kind, and two numbers that select its targets.
 type Event = (u8, u32, u32);
 
 fn apply_event(fixture: &mut Fixture, (kind, a, b): Event) {
-    let nodes = fixture.state.nodes(CLUSTER).count() as u32;
+    let nodes = fixture.state.brokers(CLUSTER).count() as u32;
     let (id, rack) = (a % nodes + 1, ["a", "b", "c", "d"][b as usize % 4]);
     let node = key(id);
     let describe = |weight, labels| {
-        Command::DescribeNode(Description {
+        Command::DescribeBroker(Description {
             node,
             weight,
             labels,
@@ -233,15 +233,15 @@ fn apply_event(fixture: &mut Fixture, (kind, a, b): Event) {
             on: b % 3 > 0,
         })),
         _ => {
-            fixture.done(Command::FenceNode(fixture.session(id)));
+            fixture.done(Command::FenceBroker(fixture.session(id)));
             fixture.settle(8);
-            let known = fixture.state.node(node).expect("known").clone();
+            let known = fixture.state.broker(node).expect("known").clone();
             let incarnation = u128::from(fixture.index) + 1;
-            fixture.done(Command::RegisterNode(Registration {
+            fixture.done(Command::RegisterBroker(Registration {
                 clean_shutdown_of: Some(known.epoch),
                 ..super::fixture::registration(id, incarnation, &known.labels.rack)
             }));
-            fixture.done(Command::ServeNode(fixture.session(id)));
+            fixture.done(Command::ServeBroker(fixture.session(id)));
         }
     }
 }

@@ -20,16 +20,20 @@ fn adding_shards_publishes_the_group() {
 
 /// Registers broker 1 as a new incarnation, or as the same one if `again`, and returns its effective labels.
 fn registered(cluster: &mut Fixture, labels: Labels, again: bool) -> Labels {
-    let known = cluster.state.node(key(1)).expect("registered").incarnation;
+    let known = cluster
+        .state
+        .broker(key(1))
+        .expect("registered")
+        .incarnation;
     let incarnation = if again { known } else { known + 100 };
     if !again {
-        cluster.done(Command::FenceNode(cluster.session(1)));
+        cluster.done(Command::FenceBroker(cluster.session(1)));
     }
-    cluster.done(Command::RegisterNode(Registration {
+    cluster.done(Command::RegisterBroker(Registration {
         labels,
         ..registration(1, incarnation, "")
     }));
-    let node = cluster.state.node(key(1)).expect("just registered");
+    let node = cluster.state.broker(key(1)).expect("just registered");
     node.labels.clone()
 }
 
@@ -43,7 +47,7 @@ fn label_overrides_survive_broker_restart() {
     };
     let mut cluster = Fixture::new(3);
     registered(&mut cluster, labels("a", "h", "hdd"), false);
-    cluster.done(Command::DescribeNode(Description {
+    cluster.done(Command::DescribeBroker(Description {
         node: key(1),
         weight: None,
         labels: Some(labels("b", "h", "ssd")),

@@ -33,13 +33,13 @@ fn the_freeze_delays_repairs_unless_the_broker_is_drained() {
     let mut center = Fixture::new(9);
     center.group("orders", 3, Policy::default());
     for node in [1, 4] {
-        center.done(Command::FenceNode(center.session(node)));
+        center.done(Command::FenceBroker(center.session(node)));
     }
     center.settle(10);
-    assert_eq!(center.state.node_load(key(4)).leaders, 0);
+    assert_eq!(center.state.broker_counts(key(4)).leaders, 0);
     assert_eq!(
         scheduler::frozen_brokers(FREEZE, &center.state, CLUSTER, center.now),
-        [NodeId(4)]
+        [BrokerId(4)]
     );
     assert_eq!(
         scheduler::frozen_brokers(
@@ -62,13 +62,13 @@ fn the_freeze_delays_repairs_unless_the_broker_is_drained() {
 }
 
 fn may_stop_first(center: &Fixture, expired: &[u32], is_forced: bool) -> bool {
-    let down = DownNodes::of(&center.state, CLUSTER, |broker| {
+    let down = DownBrokers::of(&center.state, CLUSTER, |broker| {
         expired.contains(&broker.id.0)
     });
     scheduler::may_restart(
         &center.state,
         CLUSTER,
-        (None, Some(NodeId(1))),
+        (None, Some(BrokerId(1))),
         is_forced,
         &down,
     )
@@ -84,7 +84,7 @@ fn a_restart_waits_for_a_replica_that_is_silent_or_behind() {
 
     let mut shards = (0..3).map(|number| ShardId { group, number });
     let id = shards
-        .find(|id| center.shard(*id).is_led_by(NodeId(2)))
+        .find(|id| center.shard(*id).is_led_by(BrokerId(2)))
         .unwrap();
     center.report(id, &[1, 2]);
     assert!(!may_stop_first(&center, &[], false));
@@ -110,10 +110,10 @@ fn a_broker_that_is_cut_off_is_the_last_choice_of_a_failover_but_still_one() {
             ..Observations::default()
         };
         let mut targets = observed.targets(&center.state, CLUSTER);
-        let others = |node| (node != NodeId(1)).then_some(());
+        let others = |node| (node != BrokerId(1)).then_some(());
         targets.leader_by(ShardId { group, number: 0 }, Urgency::Rescue, others)
     };
-    assert_eq!(successor(&[2]), Some(NodeId(3)));
-    assert_eq!(successor(&[3]), Some(NodeId(2)));
+    assert_eq!(successor(&[2]), Some(BrokerId(3)));
+    assert_eq!(successor(&[3]), Some(BrokerId(2)));
     assert!(successor(&[2, 3]).is_some());
 }

@@ -7,7 +7,7 @@ use placement_model::*;
 
 /// Creates shards with replicas on brokers 1, 2 and 3, led by broker 1.
 fn create_group(cluster: &mut Fixture, shards: u32, strictness: Strictness) -> GroupId {
-    let nodes = vec![NodeId(1), NodeId(2), NodeId(3)];
+    let nodes = vec![BrokerId(1), BrokerId(2), BrokerId(3)];
     let policy = Policy {
         strictness,
         ..Policy::default()
@@ -101,7 +101,7 @@ fn simulation_counts_the_shards_that_fall_below_min_isr() {
     let mut cluster = Fixture::new(3);
     create_group(&mut cluster, 4, Strictness::Preferred);
     let events = [
-        WhatIf::LoseNode(NodeId(2)),
+        WhatIf::LoseNode(BrokerId(2)),
         WhatIf::LoseDomain("a".to_owned()),
     ];
     let unwritable =

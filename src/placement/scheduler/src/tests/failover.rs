@@ -10,20 +10,20 @@ use std::assert_matches;
 fn shards_of_a_fenced_node_get_live_leaders() {
     let mut cluster = Fixture::new(6);
     let group = cluster.group("orders", 3_000, Policy::default());
-    let led = cluster.state.node_load(key(1)).leaders;
+    let led = cluster.state.broker_counts(key(1)).leaders;
     assert!(led > 400, "{led}");
     let session = cluster.session(1);
-    cluster.done(Command::FenceNode(session));
+    cluster.done(Command::FenceBroker(session));
     cluster.settle(8);
-    assert_eq!(cluster.state.node_load(key(1)).leaders, 0);
-    assert_eq!(cluster.state.node_load(key(1)).in_sync, 0);
+    assert_eq!(cluster.state.broker_counts(key(1)).leaders, 0);
+    assert_eq!(cluster.state.broker_counts(key(1)).in_sync, 0);
     for shard in cluster.state.shards(group) {
         let leader = shard.leader.expect("two live replicas were in sync");
-        assert_ne!(leader.node, NodeId(1));
+        assert_ne!(leader.node, BrokerId(1));
         assert!(shard.isr().any(|node| node == leader.node));
     }
     // Broker 4 is in the same rack as broker 1, so they share no shard.
-    let leaders = [2, 3, 5, 6].map(|node| cluster.state.node_load(key(node)).leaders);
+    let leaders = [2, 3, 5, 6].map(|node| cluster.state.broker_counts(key(node)).leaders);
     let (least, most) = (leaders.iter().min(), leaders.iter().max());
     assert!(most <= least.map(|least| least + 5).as_ref(), "{leaders:?}");
 }
@@ -47,7 +47,7 @@ fn leaderless_index_matches_a_full_scan() {
     };
     assert_eq!(counts(&cluster), (0, 0));
     let session = cluster.session(1);
-    cluster.done(Command::FenceNode(session));
+    cluster.done(Command::FenceBroker(session));
     cluster.settle(8);
     assert_eq!(
         counts(&cluster),
@@ -89,7 +89,7 @@ fn handover_from_removed_leader_waits_for_lease_expiry() {
     let mut cluster = Fixture::new(4);
     let group = cluster.group("orders", 40, Policy::default());
     let (node, session, force) = (key(1), cluster.session(1), true);
-    let led = cluster.state.node_load(node).leaders as usize;
+    let led = cluster.state.broker_counts(node).leaders as usize;
     cluster.done(Command::Unregister { node, force });
     run_checkers(&mut cluster, Vec::new());
     run_checkers(&mut cluster, Vec::new());
@@ -106,7 +106,7 @@ fn handover_from_live_leader_waits_until_it_steps_down() {
     let others: Vec<u32> = (1..=3).filter(|node| *node != first.node.0).collect();
     let transfer = |to: u32| Command::TransferLeader {
         shard,
-        to: Some(NodeId(to)),
+        to: Some(BrokerId(to)),
         expected: None,
     };
     let epoch = cluster.shard(shard).leader_epoch;
@@ -120,7 +120,7 @@ fn handover_from_live_leader_waits_until_it_steps_down() {
     let reply = cluster.report(shard, &[others[0]]).reply;
     assert_eq!(
         reply,
-        Reply::Refused(Rejection::NotLeader(NodeId(others[0])))
+        Reply::Refused(Rejection::NotLeader(BrokerId(others[0])))
     );
     // A second transfer still waits for the first leader.
     cluster.done(transfer(others[1]));
@@ -131,7 +131,7 @@ fn handover_from_live_leader_waits_until_it_steps_down() {
         .shard(shard)
         .acting_leader()
         .expect("the first leader has stepped down");
-    assert_eq!(acting.node, NodeId(others[1]));
+    assert_eq!(acting.node, BrokerId(others[1]));
     assert_eq!(
         cluster.shard(shard).leader_epoch,
         epoch + 2,
@@ -155,31 +155,31 @@ fn removed_broker_is_kept_until_its_handovers_finish() {
         expected: cluster.shard(shard).shard_epoch,
         kind: Kind::Manual,
         from: Some(from),
-        to: Some(NodeId(3 - from.0)),
+        to: Some(BrokerId(3 - from.0)),
         plan: None,
     }));
     super::planned::catch_up(&mut cluster, shard);
     for _ in 0..3 {
         run_checkers(&mut cluster, Vec::new());
     }
-    assert_eq!(cluster.state.node_load(node).replicas, 0);
+    assert_eq!(cluster.state.broker_counts(node).replicas, 0);
     cluster.done(Command::Unregister { node, force });
     run_checkers(&mut cluster, Vec::new());
     assert!(
-        cluster.state.node(node).is_some(),
+        cluster.state.broker(node).is_some(),
         "it may lead as long as its lease runs"
     );
     run_checkers(&mut cluster, vec![(session, u64::MAX)]);
     run_checkers(&mut cluster, Vec::new());
-    assert!(cluster.state.node(node).is_none());
+    assert!(cluster.state.broker(node).is_none());
 }
 
 #[test]
 fn transfer_back_to_deposed_leader_needs_no_handover() {
     let mut cluster = Fixture::new(3);
     let (shard, first) = led(&mut cluster, Policy::default());
-    let other = if first.node == NodeId(1) { 2 } else { 1 };
-    for to in [NodeId(other), first.node] {
+    let other = if first.node == BrokerId(1) { 2 } else { 1 };
+    for to in [BrokerId(other), first.node] {
         let (to, expected) = (Some(to), None);
         cluster.done(Command::TransferLeader {
             shard,
@@ -195,7 +195,7 @@ fn shutdown_waits_for_pending_handovers() {
     let mut cluster = Fixture::new(3);
     cluster.group("orders", 2, Policy::default());
     let session = (1..=3).map(|node| cluster.session(node));
-    let leads = |session: &Session| cluster.state.node_load(session.node).leaders > 0;
+    let leads = |session: &Session| cluster.state.broker_counts(session.node).leaders > 0;
     let session = session.into_iter().find(leads).expect("a leader");
     cluster.done(Command::RequestShutdown(session));
     let mut request_shutdown = |stepped_down| {
@@ -222,28 +222,28 @@ fn fenced_leader_is_rejected_until_failover_completes() {
         .node
         .0;
     let others: Vec<u32> = (1..=3).filter(|node| *node != leader).collect();
-    cluster.done(Command::FenceNode(cluster.session(leader)));
+    cluster.done(Command::FenceBroker(cluster.session(leader)));
     let reply = cluster.report(id, &[leader, others[0]]).reply;
     let liveness = Liveness::Fenced;
     assert_eq!(
         reply,
         Reply::Refused(Rejection::NotServing {
-            node: NodeId(leader),
+            node: BrokerId(leader),
             liveness
         })
     );
     let session = cluster.session(leader);
-    let rejection = cluster.refused(Command::ServeNode(session));
+    let rejection = cluster.refused(Command::ServeBroker(session));
     assert_eq!(
         rejection,
         Rejection::ElectionsPending {
-            node: NodeId(leader),
+            node: BrokerId(leader),
             shards: 1
         }
     );
     cluster.settle(4);
-    cluster.done(Command::ServeNode(session));
-    assert!(!cluster.shard(id).is_led_by(NodeId(leader)));
+    cluster.done(Command::ServeBroker(session));
+    assert!(!cluster.shard(id).is_led_by(BrokerId(leader)));
     assert_eq!(cluster.shard(id).isr().count(), 2);
     let new = cluster
         .shard(id)
@@ -252,14 +252,14 @@ fn fenced_leader_is_rejected_until_failover_completes() {
         .node
         .0;
     cluster.report(id, &[new, leader]);
-    assert!(cluster.shard(id).isr().any(|node| node == NodeId(leader)));
+    assert!(cluster.shard(id).isr().any(|node| node == BrokerId(leader)));
 }
 
 #[test]
 fn a_state_is_rebuilt_from_its_records() {
     let mut cluster = Fixture::new(4);
     cluster.group("orders", 50, Policy::default());
-    cluster.done(Command::FenceNode(cluster.session(2)));
+    cluster.done(Command::FenceBroker(cluster.session(2)));
     cluster.settle(4);
     let rebuilt = State::restore(cluster.state.records()).expect("the records are complete");
     assert_eq!(rebuilt, cluster.state);
@@ -271,10 +271,10 @@ fn a_state_is_rebuilt_from_its_records() {
             Some(key)
         );
     }
-    let without_nodes = cluster
+    let without_brokers = cluster
         .state
         .records()
-        .filter(|record| !matches!(record, Record::Node(..)));
-    let missing = State::restore(without_nodes).expect_err("shards stand on nodes");
+        .filter(|record| !matches!(record, Record::Broker(..)));
+    let missing = State::restore(without_brokers).expect_err("shards stand on nodes");
     assert_matches!(missing, RestoreError::Orphan(Key::Shard(_)));
 }

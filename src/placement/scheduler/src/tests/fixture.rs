@@ -17,10 +17,10 @@ pub struct Fixture {
     pub now: Millis,
 }
 
-pub fn key(node: u32) -> NodeKey {
-    NodeKey {
+pub fn key(node: u32) -> BrokerKey {
+    BrokerKey {
         cluster: CLUSTER,
-        node: NodeId(node),
+        node: BrokerId(node),
     }
 }
 
@@ -63,13 +63,13 @@ impl Fixture {
 
     /// Registers a new incarnation of a broker and puts it into service.
     pub fn start(&mut self, node: u32, rack: &str) -> Session {
-        self.done(Command::RegisterNode(registration(
+        self.done(Command::RegisterBroker(registration(
             node,
             u128::from(self.index) + 1,
             rack,
         )));
         let session = self.session(node);
-        self.done(Command::ServeNode(session));
+        self.done(Command::ServeBroker(session));
         session
     }
 
@@ -121,7 +121,10 @@ impl Fixture {
     }
 
     pub fn session(&self, node: u32) -> Session {
-        let known = self.state.node(key(node)).expect("the node is registered");
+        let known = self
+            .state
+            .broker(key(node))
+            .expect("the node is registered");
         Session {
             node: key(node),
             epoch: known.epoch,
@@ -159,7 +162,7 @@ impl Fixture {
         let leader = shard.leader.expect("the shard has a leader");
         let isr = isr
             .iter()
-            .map(|node| (NodeId(*node), self.session(*node).epoch))
+            .map(|node| (BrokerId(*node), self.session(*node).epoch))
             .collect();
         self.apply(Command::ReportIsr(IsrReport {
             leader: Session {

@@ -12,13 +12,13 @@ fn a_hidden_node_never_serves_and_gets_nothing() {
         hidden: true,
         ..Run::default()
     };
-    fixture.done(Command::RegisterNode(Registration {
+    fixture.done(Command::RegisterBroker(Registration {
         run,
         ..registration(4, 99, "d")
     }));
     let session = fixture.session(4);
-    let refused = fixture.refused(Command::ServeNode(session));
-    assert_eq!(refused, Rejection::Hidden(NodeId(4)));
+    let refused = fixture.refused(Command::ServeBroker(session));
+    assert_eq!(refused, Rejection::Hidden(BrokerId(4)));
     let observed = Observations {
         caught_up: vec![session],
         ..Observations::default()
@@ -36,18 +36,18 @@ fn a_hidden_node_never_serves_and_gets_nothing() {
         name: "h".to_owned(),
         policy,
         shards: 1,
-        assignment: Some(vec![vec![NodeId(1), NodeId(2), NodeId(4)]]),
+        assignment: Some(vec![vec![BrokerId(1), BrokerId(2), BrokerId(4)]]),
         ..NewGroup::default()
     };
     let refused = fixture.refused(Command::CreateGroup(named));
-    let hidden = Rejection::Node {
-        node: NodeId(4),
+    let hidden = Rejection::Broker {
+        node: BrokerId(4),
         constraint: Constraint::Hidden,
     };
     assert_eq!(refused, hidden);
     fixture.now += 10 * 60 * 60 * 1000;
     fixture.settle(100);
-    assert_eq!(fixture.state.node_load(key(4)).replicas, 0);
+    assert_eq!(fixture.state.broker_counts(key(4)).replicas, 0);
     let inputs = scheduler::planner_inputs(&fixture.state, CLUSTER, fixture.now);
     let plans = inputs.iter().filter_map(PlannerInput::rebalance);
     assert_eq!(plans.count(), 0, "it gets no share of {group:?}");

@@ -23,12 +23,12 @@ fn claim(directory: &str, cluster_uuid: &str) -> IdentityClaim {
 
 /// Fences a broker and registers a new incarnation.
 fn restart(center: &mut Fixture, node: u32, claim: IdentityClaim) -> Reply {
-    if center.state.node(key(node)).is_some() {
-        center.done(Command::FenceNode(center.session(node)));
+    if center.state.broker(key(node)).is_some() {
+        center.done(Command::FenceBroker(center.session(node)));
     }
     let registration = registration(node, center.index.into(), "a");
     center
-        .apply(Command::RegisterNode(Registration {
+        .apply(Command::RegisterBroker(Registration {
             identity: Some(claim.into()),
             ..registration
         }))
@@ -75,7 +75,7 @@ fn adopted_directory_is_accepted_but_unclean() {
     };
     for claim in [adopted, durable("d2", UUID)] {
         assert_matches!(restart(&mut center, 1, claim), Reply::Registered { .. });
-        assert!(center.state.node(key(1)).is_some_and(|node| node.unclean));
+        assert!(center.state.broker(key(1)).is_some_and(|node| node.unclean));
     }
 }
 
@@ -85,7 +85,7 @@ fn stray_replica_is_deleted_only_after_a_recorded_removal() {
     let group = center.group("orders", 1, Policy::default());
     let id = ShardId { group, number: 0 };
     let shard = center.shard(id).clone();
-    let stray = (1..=4).find(|node| shard.slot(NodeId(*node)).is_none());
+    let stray = (1..=4).find(|node| shard.slot(BrokerId(*node)).is_none());
     let stray = key(stray.expect("one has no replica"));
     let judge = |center: &Fixture, node, id, epoch| {
         scheduler::classify_stray(&center.state, node, id, epoch)

@@ -9,7 +9,7 @@ use scheduler::*;
 /// Runs the checkers, then returns the only intent of a kind.
 fn intent(center: &mut Fixture, kind: IntentKind, expired: &[u32]) -> Intent {
     center.settle(10);
-    let down = DownNodes::of(&center.state, CLUSTER, |node| expired.contains(&node.id.0));
+    let down = DownBrokers::of(&center.state, CLUSTER, |node| expired.contains(&node.id.0));
     let mut intents = scheduler::intents(
         &center.state,
         CLUSTER,
@@ -78,7 +78,7 @@ fn the_drain_of_a_dead_broker_does_not_wait_for_its_return() {
     let mut center = Fixture::new(3);
     center.group("orders", 2, Policy::default());
     center.start(4, "c");
-    center.done(Command::FenceNode(center.session(3)));
+    center.done(Command::FenceBroker(center.session(3)));
     assert_blocked(
         &intent(&mut center, IntentKind::Repair, &[]),
         "left to return",
@@ -140,7 +140,7 @@ fn a_plan_is_blocked_while_its_target_is_down() {
     let mut center = Fixture::new(3);
     let group = center.group("orders", 1, Policy::default());
     center.start(4, "a");
-    let (shard, from, to) = (ShardId { group, number: 0 }, NodeId(1), NodeId(4));
+    let (shard, from, to) = (ShardId { group, number: 0 }, BrokerId(1), BrokerId(4));
     center.done(Command::Rebalance(NewPlan {
         cluster: CLUSTER,
         base: center.state.cluster(CLUSTER).expect("a cluster").layout,

@@ -7,7 +7,7 @@ use scheduler::*;
 
 /// Fails a broker permanently: runs its failover, then lets `replace_after` pass.
 fn lose(cluster: &mut Fixture, node: u32) {
-    cluster.done(Command::FenceNode(cluster.session(node)));
+    cluster.done(Command::FenceBroker(cluster.session(node)));
     cluster.settle(8);
     cluster.now += Limits::default().replace_after;
 }
@@ -30,7 +30,7 @@ fn repair_waits_for_the_target_with_the_best_spread() {
     let targets = wanted(&cluster, &Observations::default());
     let targets: Vec<_> = targets.iter().map(|request| request.to).collect();
     // The other broker in the same rack, up to its limit of concurrent moves.
-    assert_eq!(targets, [Some(NodeId(6)); 4]);
+    assert_eq!(targets, [Some(BrokerId(6)); 4]);
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn unplaceable_replicas_do_not_starve_other_repairs() {
 fn repair_starts_on_time_when_log_time_is_ahead() {
     let mut cluster = Fixture::new(4);
     cluster.group("orders", 1, Policy::default());
-    let target = |id: &u32| cluster.state.node_load(key(*id)).replicas == 1;
+    let target = |id: &u32| cluster.state.broker_counts(key(*id)).replicas == 1;
     let node = (1..=4).find(target).expect("a shard has replicas");
     lose(&mut cluster, node);
     cluster.now -= Limits::default().replace_after + 500_000;

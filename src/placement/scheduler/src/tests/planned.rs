@@ -12,9 +12,9 @@ fn input(fixture: &Fixture) -> PlannerInput {
 }
 
 fn replicas(fixture: &Fixture) -> Vec<u32> {
-    let nodes = fixture.state.nodes(CLUSTER);
+    let nodes = fixture.state.brokers(CLUSTER);
     nodes
-        .map(|node| fixture.state.node_load(key(node.id.0)).replicas)
+        .map(|node| fixture.state.broker_counts(key(node.id.0)).replicas)
         .collect()
 }
 
@@ -73,7 +73,7 @@ fn a_new_node_gets_its_share_by_an_approved_plan() {
     assert_eq!(replicas(&fixture)[6], 23);
     let back = scheduler::revert(&fixture.state, id).unwrap();
     assert_eq!(back.lower_bound, 23);
-    let stays = |step: &Move| matches!(step, Move::Replica { from, .. } if *from != NodeId(7));
+    let stays = |step: &Move| matches!(step, Move::Replica { from, .. } if *from != BrokerId(7));
     assert!(!back.moves.iter().any(stays));
     fixture.done(Command::StorePlan(back));
     assert!(scheduler::revert(&fixture.state, PlanId(9)).is_err());
@@ -91,14 +91,14 @@ fn leader_moves_are_throttled_and_revertible() {
     let group = fixture.group("orders", 100, Policy::default());
     let (cluster, balance) = (CLUSTER, Balance::Manual);
     fixture.done(Command::SetBalance { cluster, balance });
-    let leaders = |fixture: &Fixture| -> Vec<NodeId> {
+    let leaders = |fixture: &Fixture| -> Vec<BrokerId> {
         let shards = fixture.state.shards(group).iter();
         shards.map(|shard| shard.leader.unwrap().node).collect()
     };
     let before = leaders(&fixture);
     let moves = (0..).zip(&before).map(|(number, leader)| Move::Leader {
         shard: ShardId { group, number },
-        to: NodeId(leader.0 % 3 + 1),
+        to: BrokerId(leader.0 % 3 + 1),
     });
     let run_to_completion = |fixture: &mut Fixture, plan: NewPlan| {
         let Reply::Plan(plan) = fixture.done(Command::StorePlan(plan)) else {
@@ -161,7 +161,7 @@ fn simulate_predicts_events_and_rejects_invalid_ones() {
             scheduler::Simulator::new(&fixture.state, CLUSTER, Domain::Rack, fixture.now);
         simulator.unwrap().run(events)
     };
-    let lost = simulate(&[WhatIf::LoseNode(NodeId(2))]).unwrap();
+    let lost = simulate(&[WhatIf::LoseNode(BrokerId(2))]).unwrap();
     assert_eq!((lost.plan.copies(), lost.loads[1].replicas), (30, 0));
     let rack = simulate(&[WhatIf::LoseDomain("b".to_owned())]).unwrap();
     assert_eq!((rack.loads[1].replicas, rack.loads[4].replicas), (0, 0));
@@ -176,7 +176,7 @@ fn simulate_predicts_events_and_rejects_invalid_ones() {
         Some(Rejection::Invalid(r#"no broker is in rack "z""#.to_owned()))
     );
     for invalid in [
-        WhatIf::LoseNode(NodeId(9)),
+        WhatIf::LoseNode(BrokerId(9)),
         WhatIf::LoseDomain(String::new()),
         added("a", 0),
     ] {

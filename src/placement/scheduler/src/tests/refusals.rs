@@ -31,7 +31,7 @@ fn isr_reports_are_validated_in_order() {
     let leader = shard.leader.expect("new shards have leaders");
     let isr = vec![(leader.node, leader.epoch)];
     let outsider = (1..=4)
-        .map(NodeId)
+        .map(BrokerId)
         .find(|node| shard.slot(*node).is_none())
         .expect("four brokers, three replicas");
     let report = IsrReport {
@@ -96,21 +96,21 @@ fn isr_reports_are_validated_in_order() {
         ),
         (
             with(vec![isr[0], (outsider, 0)]),
-            Rejection::Node {
+            Rejection::Broker {
                 node: outsider,
                 constraint: Constraint::NoReplica,
             },
         ),
         (
             with(vec![]),
-            Rejection::Node {
+            Rejection::Broker {
                 node: leader.node,
                 constraint: Constraint::Leads,
             },
         ),
         (
             with(vec![(leader.node, leader.epoch + 1)]),
-            Rejection::Node {
+            Rejection::Broker {
                 node: leader.node,
                 constraint: Constraint::StaleEpoch,
             },
@@ -185,7 +185,7 @@ fn unsatisfiable_policies_are_rejected() {
     };
     assert_eq!(
         create(policy(4, 2), 1),
-        Rejection::TooFewNodes {
+        Rejection::TooFewBrokers {
             wanted: 4,
             eligible: 3
         }
@@ -201,7 +201,7 @@ fn unsatisfiable_policies_are_rejected() {
         assert_matches!(create(policy, shards), Rejection::Invalid(_));
     }
     let session = cluster.session(2);
-    cluster.done(Command::FenceNode(session));
+    cluster.done(Command::FenceBroker(session));
     let strict = Policy {
         replicas: 2,
         min_isr: 1,
@@ -244,7 +244,7 @@ fn strict_group_needs_enough_racks() {
 
 #[test]
 fn noun_and_verb_agree_with_a_count() {
-    let node = NodeId(3);
+    let node = BrokerId(3);
     let pending = |shards| Rejection::ElectionsPending { node, shards }.to_string();
     assert_eq!(pending(1), "1 shard has not failed over from broker 3 yet");
     assert_eq!(
@@ -260,7 +260,7 @@ fn noun_and_verb_agree_with_a_count() {
 fn exhausted_caps_are_reported() {
     let mut cluster = Fixture::new(3);
     for node in 1..=3 {
-        cluster.done(Command::DescribeNode(Description {
+        cluster.done(Command::DescribeBroker(Description {
             node: key(node),
             weight: None,
             labels: None,
@@ -299,12 +299,12 @@ fn labels_are_short_and_few() {
         (many, "invalid: at most 32 labels"),
         (long, length),
     ] {
-        let registered = Command::RegisterNode(Registration {
+        let registered = Command::RegisterBroker(Registration {
             labels: labels.clone(),
             ..registration(2, 1, "a")
         });
         assert_eq!(cluster.refused(registered).to_string(), text);
-        let described = Command::DescribeNode(Description {
+        let described = Command::DescribeBroker(Description {
             node: key(1),
             weight: None,
             labels: Some(labels),
@@ -318,12 +318,12 @@ fn labels_are_short_and_few() {
 fn live_broker_cannot_be_replaced() {
     let mut cluster = Fixture::new(3);
     let epoch = cluster.session(1).epoch;
-    let other = Command::RegisterNode(registration(1, u128::MAX, "a"));
+    let other = Command::RegisterBroker(registration(1, u128::MAX, "a"));
     assert_eq!(
         cluster.refused(other.clone()),
-        Rejection::AlreadyAlive(NodeId(1))
+        Rejection::AlreadyAlive(BrokerId(1))
     );
-    cluster.done(Command::FenceNode(cluster.session(1)));
+    cluster.done(Command::FenceBroker(cluster.session(1)));
     let Reply::Registered {
         epoch: next,
         liveness,
@@ -345,9 +345,9 @@ fn live_broker_cannot_be_replaced() {
         epoch,
     };
     assert_eq!(
-        cluster.refused(Command::ServeNode(old)),
-        Rejection::StaleNodeEpoch {
-            node: NodeId(1),
+        cluster.refused(Command::ServeBroker(old)),
+        Rejection::StaleBrokerEpoch {
+            node: BrokerId(1),
             current: next
         }
     );
@@ -363,24 +363,24 @@ fn unclean_election_prefers_the_latest_epoch() {
             ..Policy::default()
         },
     );
-    (1..=3).for_each(|node| drop(cluster.done(Command::FenceNode(cluster.session(node)))));
+    (1..=3).for_each(|node| drop(cluster.done(Command::FenceBroker(cluster.session(node)))));
     cluster.settle(4);
     // New incarnations that report no clean shutdown.
     for node in 1..=3 {
-        cluster.done(Command::RegisterNode(registration(
+        cluster.done(Command::RegisterBroker(registration(
             node,
             u128::from(node) << 64,
             "a",
         )));
         cluster.settle(4);
-        cluster.done(Command::ServeNode(cluster.session(node)));
+        cluster.done(Command::ServeBroker(cluster.session(node)));
     }
     let shard = cluster.shard(id).clone();
     assert_eq!((shard.leader, shard.last_known_isr().count()), (None, 3));
     let report = |node: u32, last_epoch, end| {
         let node_epoch = cluster.session(node).epoch;
         LogReport {
-            node: NodeId(node),
+            node: BrokerId(node),
             node_epoch,
             last_epoch,
             end,
@@ -408,10 +408,10 @@ fn unclean_election_prefers_the_latest_epoch() {
     };
     assert_eq!(
         cluster.refused(Command::ApproveUnclean(silent)),
-        Rejection::ReportMissing(NodeId(3))
+        Rejection::ReportMissing(BrokerId(3))
     );
     cluster.done(Command::ApproveUnclean(recovery));
-    assert!(cluster.shard(id).is_led_by(NodeId(2)) && cluster.shard(id).recovering);
+    assert!(cluster.shard(id).is_led_by(BrokerId(2)) && cluster.shard(id).recovering);
 }
 
 #[test]
@@ -422,16 +422,16 @@ fn automatic_unclean_election_waits_for_the_last_known_isr() {
         ..Policy::default()
     };
     let id = one_shard(&mut cluster, allow.clone());
-    (1..=3).for_each(|node| drop(cluster.done(Command::FenceNode(cluster.session(node)))));
+    (1..=3).for_each(|node| drop(cluster.done(Command::FenceBroker(cluster.session(node)))));
     cluster.settle(4);
     for node in 1..=2 {
         let run = u128::from(node) << 64;
-        cluster.done(Command::RegisterNode(registration(node, run, "a")));
+        cluster.done(Command::RegisterBroker(registration(node, run, "a")));
         cluster.settle(4);
-        cluster.done(Command::ServeNode(cluster.session(node)));
+        cluster.done(Command::ServeBroker(cluster.session(node)));
     }
     let report = |node: u32, end| LogReport {
-        node: NodeId(node),
+        node: BrokerId(node),
         node_epoch: cluster.session(node).epoch,
         last_epoch: 3,
         end,
@@ -461,7 +461,7 @@ fn automatic_unclean_election_waits_for_the_last_known_isr() {
         assert_eq!(cluster.state.recovery(id, &all, true).is_some(), is_due);
     }
     cluster.done(Command::ApproveUnclean(due));
-    assert!(cluster.shard(id).is_led_by(NodeId(2)));
+    assert!(cluster.shard(id).is_led_by(BrokerId(2)));
     assert_eq!(cluster.state.recovery(id, &all, true), None, "it is led");
 }
 
@@ -469,11 +469,11 @@ fn automatic_unclean_election_waits_for_the_last_known_isr() {
 fn recreated_group_has_greater_epochs() {
     let mut cluster = Fixture::new(3);
     let id = one_shard(&mut cluster, Policy::default());
-    cluster.done(Command::FenceNode(cluster.session(1)));
+    cluster.done(Command::FenceBroker(cluster.session(1)));
     cluster.settle(4);
     let old = cluster.shard(id).clone();
     cluster.done(Command::DeleteGroup { group: id.group });
-    cluster.done(Command::ServeNode(cluster.session(1)));
+    cluster.done(Command::ServeBroker(cluster.session(1)));
     let again = one_shard(&mut cluster, Policy::default());
     let new = cluster.shard(again);
     assert!(

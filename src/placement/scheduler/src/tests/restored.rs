@@ -28,8 +28,8 @@ fn restore(backup: &State) -> Fixture {
     };
     center.done(Command::MarkRestored);
     for node in 1..=6 {
-        if center.state.node(key(node)).is_some() {
-            center.done(Command::FenceNode(center.session(node)));
+        if center.state.broker(key(node)).is_some() {
+            center.done(Command::FenceBroker(center.session(node)));
         }
         center.start(node, "a");
     }
@@ -37,9 +37,9 @@ fn restore(backup: &State) -> Fixture {
 }
 
 /// Every broker reports its replica of a shard. Returns the elected leader.
-fn elect(center: &mut Fixture, world: &World, id: ShardId) -> NodeId {
+fn elect(center: &mut Fixture, world: &World, id: ShardId) -> BrokerId {
     let mut reports = Vec::new();
-    for node in (1..=6).map(NodeId) {
+    for node in (1..=6).map(BrokerId) {
         let log = world.data[&id].logs.get(&node);
         let last_epoch = log.and_then(|log| log.last()).map_or(0, |entry| entry.0);
         let session = center.session(node.0);

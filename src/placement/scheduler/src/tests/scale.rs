@@ -23,8 +23,8 @@ impl Large {
         large.apply(Command::CreateCluster { name, kind });
         for node in 1..=nodes {
             let rack = ["a", "b", "c"][node as usize % 3];
-            large.apply(Command::RegisterNode(registration(node, 1, rack)));
-            large.apply(Command::ServeNode(large.session(node)));
+            large.apply(Command::RegisterBroker(registration(node, 1, rack)));
+            large.apply(Command::ServeBroker(large.session(node)));
         }
         large
     }
@@ -51,7 +51,7 @@ impl Large {
     }
 
     fn session(&self, node: u32) -> Session {
-        let known = self.state.node(key(node)).expect("it is registered");
+        let known = self.state.broker(key(node)).expect("it is registered");
         Session {
             node: key(node),
             epoch: known.epoch,
@@ -70,16 +70,16 @@ fn million_shards_fail_over_in_small_batches() {
     for group in 0..GROUPS {
         large.group(group, Policy::default());
     }
-    let led = large.state.node_load(key(7)).leaders;
+    let led = large.state.broker_counts(key(7)).leaders;
     assert!(led.abs_diff(GROUPS * SHARDS_MAX / 99) < 100, "{led}");
-    let fenced = large.apply(Command::FenceNode(large.session(7)));
+    let fenced = large.apply(Command::FenceBroker(large.session(7)));
     assert!(
         fenced.changes.len() <= 3,
         "fencing does not depend on the number of shards"
     );
     let mut largest = 0;
     for _ in 0..100 {
-        if large.state.node_load(key(7)).pending_failovers(false) == 0 {
+        if large.state.broker_counts(key(7)).pending_failovers(false) == 0 {
             break;
         }
         let commands = checkers(&large.state, &Observations::default(), 1_000_000);
@@ -88,7 +88,10 @@ fn million_shards_fail_over_in_small_batches() {
             largest = largest.max(large.apply(command).changes.len());
         }
     }
-    assert_eq!(large.state.node_load(key(7)).pending_failovers(false), 0);
+    assert_eq!(
+        large.state.broker_counts(key(7)).pending_failovers(false),
+        0
+    );
     assert!(largest <= BATCH_MAX + 2, "{largest}");
 }
 
@@ -99,7 +102,7 @@ fn placement_scales_to_ten_thousand_brokers() {
     for group in 0..GROUPS {
         large.group(group, Policy::default());
     }
-    let carried = (1..=10_000).map(|node| large.state.node_load(key(node)).replicas);
+    let carried = (1..=10_000).map(|node| large.state.broker_counts(key(node)).replicas);
     let (least, most) = carried.fold((u32::MAX, 0), |(least, most), carried| {
         (least.min(carried), most.max(carried))
     });

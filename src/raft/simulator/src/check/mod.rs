@@ -20,7 +20,7 @@ use coordination::RegistryObservations;
 pub(crate) use kv::{ServedRead, observed_revision};
 use leases::Promises;
 use log::CommittedLog;
-use protocol::NodeRecord;
+use protocol::MemberRecord;
 use quorum::LeaderTerm;
 use std::collections::BTreeMap;
 
@@ -45,7 +45,7 @@ pub(crate) struct Checker {
     disks: Vec<MemoryDisk>,
     /// The disk that was replaced. Its entries still count toward earlier commits.
     lost: Option<(usize, MemoryDisk)>,
-    nodes: Vec<NodeRecord>,
+    nodes: Vec<MemberRecord>,
     /// The leader of each term.
     leaders: BTreeMap<u64, LeaderTerm>,
     /// Each node's vote in each term.
@@ -61,7 +61,7 @@ pub(crate) struct Checker {
 
 impl Checker {
     pub(crate) fn new(disks: Vec<MemoryDisk>, initial_voters: usize) -> Self {
-        let nodes = disks.iter().map(|_| NodeRecord::default()).collect();
+        let nodes = disks.iter().map(|_| MemberRecord::default()).collect();
         Checker {
             violation: None,
             disks,
@@ -82,7 +82,7 @@ impl Checker {
     pub(crate) fn wiped(&mut self, node: usize, disk: MemoryDisk) {
         let lost = std::mem::replace(&mut self.disks[node], disk);
         self.lost = Some((node, lost));
-        self.nodes[node] = NodeRecord::default();
+        self.nodes[node] = MemberRecord::default();
     }
 
     /// Reports a violation. Only the first is kept.

@@ -18,7 +18,7 @@ const CHECKSUM_BYTES: usize = 4;
 
 /// What the checker tracks per node.
 #[derive(Default)]
-pub(super) struct NodeRecord {
+pub(super) struct MemberRecord {
     /// First index of its log, and the term of each entry from there, as its core sees them.
     first: u64,
     terms: Vec<u64>,
@@ -40,7 +40,7 @@ pub(super) struct NodeRecord {
     private: Vec<(u64, u64)>,
 }
 
-impl NodeRecord {
+impl MemberRecord {
     fn term_at(&self, index: u64) -> Option<u64> {
         let at = usize::try_from(index.checked_sub(self.first)?).ok()?;
         self.terms.get(at).copied()

@@ -154,10 +154,10 @@ impl Model {
         let own = &mut self.coordination;
         let outcome = own.clusters.apply(index, time, command.clone());
         for change in &outcome.changes {
-            let placement_model::Key::Node(key) = change else {
+            let placement_model::Key::Broker(key) = change else {
                 continue;
             };
-            let presence = own.clusters.node(*key).map(|node| Presence {
+            let presence = own.clusters.broker(*key).map(|node| Presence {
                 epoch: node.epoch,
                 up: node.liveness == Liveness::Serving,
                 hidden: node.run.hidden,

@@ -258,8 +258,8 @@ fn measured_peak(summary: &Summary) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use placement_model::entity::{NodeId, Watermark};
-    use placement_model::unlogged::load::NodeUsage;
+    use placement_model::entity::{BrokerId, Watermark};
+    use placement_model::unlogged::load::BrokerUsage;
 
     #[test]
     fn only_the_last_hour_is_kept() {
@@ -275,8 +275,8 @@ mod tests {
     #[test]
     fn peak_load_needs_a_fresh_report_with_a_capacity() {
         let peak = |reports, disk| {
-            let usage = NodeUsage {
-                node: NodeId(1),
+            let usage = BrokerUsage {
+                node: BrokerId(1),
                 reports,
                 watermark: Watermark::None,
                 capacity: Resources {

@@ -2,7 +2,7 @@
 
 use super::*;
 use placement_model::entity::{
-    Caps, ClusterId, ConfigScope, GroupId, Labels, NodeId, NodeKey, Policy,
+    BrokerId, BrokerKey, Caps, ClusterId, ConfigScope, GroupId, Labels, Policy,
 };
 use placement_model::{Command, ConfigChange, NewGroup, Registration, Session};
 use state_machine::machine::{StateReaders, encode_placement, encode_registry};
@@ -18,9 +18,9 @@ const MANY: u64 = 1 << 39;
 
 /// A cluster with a serving broker, two shards, a setting and a counter.
 fn commands() -> Vec<Bytes> {
-    let node = NodeKey {
+    let node = BrokerKey {
         cluster: CLUSTER,
-        node: NodeId(1),
+        node: BrokerId(1),
     };
     let policy = Policy {
         replicas: 1,
@@ -44,8 +44,8 @@ fn commands() -> Vec<Bytes> {
             name: "main".to_owned(),
             kind: "log".to_owned(),
         },
-        Command::RegisterNode(registration),
-        Command::ServeNode(Session { node, epoch: 2 }),
+        Command::RegisterBroker(registration),
+        Command::ServeBroker(Session { node, epoch: 2 }),
         Command::CreateGroup(NewGroup {
             cluster: CLUSTER,
             name: "orders".to_owned(),

@@ -5,7 +5,7 @@ use crate::audit::{audit_change, wording};
 use crate::error::ServiceError;
 use crate::raft::Deadline;
 use crate::server::cluster_name::check_full_name;
-use placement_model::entity::{Liveness, NodeKey};
+use placement_model::entity::{BrokerKey, Liveness};
 use protocol::placement::internal::v1::ClusterGrant;
 use protocol::placement::internal::v1::cluster_auth_change::Change;
 use state_machine::auth::{
@@ -137,10 +137,10 @@ fn check_closing(state: &placement_model::State, users: &State, name: &str) -> R
         });
     };
     let running = state
-        .nodes(cluster.id)
+        .brokers(cluster.id)
         .filter(|broker| matches!(broker.liveness, Liveness::Registered | Liveness::Serving));
     let locked_out = running.filter(|broker| {
-        let identity = state.node_identity(NodeKey {
+        let identity = state.broker_identity(BrokerKey {
             cluster: cluster.id,
             node: broker.id,
         });

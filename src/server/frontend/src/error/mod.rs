@@ -293,8 +293,9 @@ impl ServiceError {
     pub fn into_native_status(self) -> tonic::Status {
         let row = self.info();
         let mut metadata = metadata(&row);
-        if let ServiceError::Placement(placement_model::Rejection::StaleNodeEpoch {
-            current, ..
+        if let ServiceError::Placement(placement_model::Rejection::StaleBrokerEpoch {
+            current,
+            ..
         }) = self
         {
             metadata.insert(BROKER_EPOCH_METADATA, current.into());

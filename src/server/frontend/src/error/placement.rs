@@ -38,7 +38,7 @@ pub(super) fn refused(refusal: &Rejection) -> ErrorInfo {
             "already_exists",
             "choose another name",
         ),
-        Rejection::StaleNodeEpoch { .. } => (
+        Rejection::StaleBrokerEpoch { .. } => (
             Code::Aborted,
             StatusCode::CONFLICT,
             "stale_epoch",
@@ -66,10 +66,10 @@ pub(super) fn refused(refusal: &Rejection) -> ErrorInfo {
         }
         Rejection::Automatic => blocked("set the balance mode to manual first"),
         Rejection::NotEmpty { .. } => blocked("drain the broker first, or force it"),
-        Rejection::TooFewNodes { .. }
+        Rejection::TooFewBrokers { .. }
         | Rejection::TooFewDomains { .. }
         | Rejection::CapsReached(_) => blocked("add brokers, or request fewer replicas or shards"),
-        Rejection::Node { constraint, .. } => blocked(constraint_hint(*constraint)),
+        Rejection::Broker { constraint, .. } => blocked(constraint_hint(*constraint)),
         Rejection::Limit(_) => blocked(HINT_LIMIT),
         Rejection::Ended => blocked(HINT_ENDED),
         Rejection::MaintenanceTaken(_) => {
@@ -90,7 +90,7 @@ pub(super) fn refused(refusal: &Rejection) -> ErrorInfo {
     };
     let message = match refusal {
         // The rejection's own text can be replicated state, so it never changes.
-        Rejection::Node {
+        Rejection::Broker {
             node,
             constraint: Constraint::Unknown,
         } => format!("there is no broker {node}"),
@@ -157,7 +157,7 @@ impl super::ServiceError {
 mod tests {
     use super::*;
     use placement_model::Missing;
-    use placement_model::entity::{GroupId, NodeId};
+    use placement_model::entity::{BrokerId, GroupId};
 
     #[test]
     fn rejections_map_to_grpc_codes() {
@@ -170,13 +170,16 @@ mod tests {
             (Rejection::NameTaken("a".to_owned()), Code::AlreadyExists),
             (Rejection::StaleShardEpoch { current: 3 }, Code::Aborted),
             (
-                Rejection::StaleNodeEpoch {
-                    node: NodeId(1),
+                Rejection::StaleBrokerEpoch {
+                    node: BrokerId(1),
                     current: 3,
                 },
                 Code::Aborted,
             ),
-            (Rejection::AlreadyAlive(NodeId(1)), Code::FailedPrecondition),
+            (
+                Rejection::AlreadyAlive(BrokerId(1)),
+                Code::FailedPrecondition,
+            ),
         ];
         for (refusal, code) in cases {
             let row = refused(&refusal);

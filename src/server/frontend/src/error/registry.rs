@@ -42,11 +42,11 @@ pub(super) fn refused(refusal: &Rejection) -> ErrorInfo {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use placement_model::entity::NodeId;
+    use placement_model::entity::BrokerId;
 
     #[test]
     fn rejections_map_to_grpc_codes() {
-        let (node, current) = (NodeId(1), 3);
+        let (node, current) = (BrokerId(1), 3);
         let cases = [
             (Rejection::Invalid("no".to_owned()), Code::InvalidArgument),
             (Rejection::Unknown("lease 3".to_owned()), Code::NotFound),

@@ -329,8 +329,8 @@ fn retry_metadata_agrees_with_the_texts_that_released_clients_match() {
 
 #[test]
 fn stale_broker_learns_the_reason_and_the_epoch() {
-    let refusal = placement_model::Rejection::StaleNodeEpoch {
-        node: placement_model::entity::NodeId(1),
+    let refusal = placement_model::Rejection::StaleBrokerEpoch {
+        node: placement_model::entity::BrokerId(1),
         current: 3,
     };
     let status = ServiceError::from(refusal).into_native_status();

@@ -1,7 +1,7 @@
 //! Keeps new shards from brokers that have registered the same address.
 
 use crate::Result;
-use placement_model::entity::NodeId;
+use placement_model::entity::BrokerId;
 use placement_model::{NewGroup, Rejection, State};
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ pub(crate) fn check_addresses(state: &State, group: &NewGroup) -> Result<()> {
     let clashes = state.address_clashes(group.cluster);
     refuse_clash(assignment.iter().find_map(|brokers| {
         let mut seen = BTreeMap::new();
-        let other = |node: &NodeId| {
+        let other = |node: &BrokerId| {
             seen.insert(clashes.get(node)?, *node)
                 .filter(|it| it != node)
                 .map(|it| (*node, it))
@@ -22,7 +22,7 @@ pub(crate) fn check_addresses(state: &State, group: &NewGroup) -> Result<()> {
     }))
 }
 
-pub(crate) fn refuse_clash(clash: Option<(NodeId, NodeId)>) -> Result<()> {
+pub(crate) fn refuse_clash(clash: Option<(BrokerId, BrokerId)>) -> Result<()> {
     clash.map_or(Ok(()), |(node, other)| {
         let text =
             format!("brokers {other} and {node} have the same address; restart one with its own");

@@ -8,7 +8,7 @@ use crate::names::broker_id;
 use crate::{Result, Services, WEIGHT};
 use frontend::error::ServiceError;
 use placement_model::Registration;
-use placement_model::entity::{IdentityClaim, NodeId, Run};
+use placement_model::entity::{BrokerId, IdentityClaim, Run};
 use placement_model::unlogged::edit::BrokerEdit;
 use protocol::placement::v1::*;
 
@@ -19,7 +19,7 @@ pub(crate) async fn register_node(
 ) -> Result<RegisterNodeResponse> {
     let broker = match request.ephemeral {
         false => broker_id(request.node)?,
-        true if request.node == 0 && request.directory.is_none() => NodeId::default(),
+        true if request.node == 0 && request.directory.is_none() => BrokerId::default(),
         true => {
             return Err(ServiceError::Invalid(
                 "an ephemeral worker has neither a node id nor a data directory",

@@ -12,7 +12,7 @@ use frontend::server::http::ApiError;
 use frontend::server::http::decode::Query;
 use frontend::server::http::reference::{Api, Parameter, Values, about};
 use frontend::server::http::shared::Changed;
-use placement_model::entity::NodeId;
+use placement_model::entity::BrokerId;
 use placement_model::unlogged::edit::BrokerEdit;
 use rest_types::brokers::BrokerView;
 use rest_types::brokers::{BrokerPatch, Brokers, Maintenance};
@@ -103,7 +103,7 @@ pub(crate) fn routes() -> Api<Shared> {
 async fn views(
     shared: &Shared,
     cluster: &ClusterName,
-    wanted: Option<NodeId>,
+    wanted: Option<BrokerId>,
 ) -> Result<Vec<BrokerView>, ApiError> {
     let services = shared.services();
     let intents = if frontend::raft::last_known::is_accepted() {
@@ -128,7 +128,7 @@ async fn one(
     name: Named<(String, u32)>,
 ) -> Result<Json<BrokerView>, ApiError> {
     let (cluster, broker) = in_cluster(name)?;
-    let mut found = views(&shared, &cluster, Some(NodeId(broker))).await?;
+    let mut found = views(&shared, &cluster, Some(BrokerId(broker))).await?;
     Ok(Json(found.remove(0)))
 }
 
@@ -215,6 +215,6 @@ async fn change_broker(
     (cluster, broker): (ClusterName, u32),
     change: BrokerChange,
 ) -> Result<Json<Changed>, ApiError> {
-    let changing = (shared.services().brokers()).change(&cluster, NodeId(broker), [change]);
+    let changing = (shared.services().brokers()).change(&cluster, BrokerId(broker), [change]);
     Ok(Changed::at(changing.await?))
 }

@@ -6,7 +6,7 @@ use crate::names::full_name;
 use crate::store::Store;
 use frontend::error::ServiceError;
 use frontend::raft::Caller;
-use placement_model::entity::{ClusterId, Liveness, Node, NodeKey};
+use placement_model::entity::{Broker, BrokerKey, ClusterId, Liveness};
 use placement_model::{Session, State};
 use state_machine::auth::{self, ClusterAccess};
 
@@ -18,18 +18,18 @@ fn may_run_brokers(users: &auth::State, name: &str, cluster: &str) -> bool {
 
 /// Whether a broker's peer key depends on its user's access. That of a serving broker does not: its heartbeats are
 /// accepted, perhaps under another user, or else it is fenced when its lease ends.
-pub fn has_revocable_key(broker: &Node) -> bool {
+pub fn has_revocable_key(broker: &Broker) -> bool {
     !broker.peer_key.is_empty() && broker.liveness != Liveness::Serving
 }
 
 /// Whether the other brokers are to refuse a broker's peer key, because it has lost the access to the cluster.
-pub fn is_key_revoked(state: &State, users: &auth::State, key: NodeKey) -> bool {
+pub fn is_key_revoked(state: &State, users: &auth::State, key: BrokerKey) -> bool {
     let cluster = state.cluster(key.cluster);
-    let Some(cluster) = cluster.filter(|_| state.node(key).is_some_and(has_revocable_key)) else {
+    let Some(cluster) = cluster.filter(|_| state.broker(key).is_some_and(has_revocable_key)) else {
         return false;
     };
     let cluster = full_name(cluster);
-    let owner = state.node_identity(key).map(|identity| &identity.user);
+    let owner = state.broker_identity(key).map(|identity| &identity.user);
     let owner = owner.filter(|name| users.is_enabled() && !name.is_empty());
     owner.is_some_and(|name| !may_run_brokers(users, name, &cluster))
         || users.is_certificate_revoked(&cluster, key.node.0)
@@ -43,7 +43,7 @@ impl Store<'_> {
         }
         let is_admitted = self.local().read(|state| {
             let is_current = state
-                .node(session.node)
+                .broker(session.node)
                 .is_some_and(|broker| broker.epoch >= session.epoch);
             is_current && self.check_user(state, session.node).is_ok()
         });
@@ -61,7 +61,7 @@ impl Store<'_> {
         let key = session.node;
         let cluster = self.local().read(|state| {
             let broker = state
-                .node(key)
+                .broker(key)
                 .filter(|broker| broker.epoch == session.epoch)?;
             state
                 .cluster(key.cluster)
@@ -85,17 +85,16 @@ impl Store<'_> {
 
     /// Checks that the caller may register a broker. A broker that is down can come back under another user if it
     /// presents its data directory; one without a directory must have stopped cleanly.
-    pub(crate) fn authorize_registration(self, key: NodeKey, directory: &str) -> Result<()> {
+    pub(crate) fn authorize_registration(self, key: BrokerKey, directory: &str) -> Result<()> {
         self.local().read(|state| {
-            let is_released =
-                state
-                    .node(key)
-                    .zip(state.node_identity(key))
-                    .is_some_and(|(broker, identity)| {
-                        let is_down = broker.stopping
-                            || broker.liveness == Liveness::Fenced && !directory.is_empty();
-                        is_down && identity.directory == directory
-                    });
+            let is_released = state
+                .broker(key)
+                .zip(state.broker_identity(key))
+                .is_some_and(|(broker, identity)| {
+                    let is_down = broker.stopping
+                        || broker.liveness == Liveness::Fenced && !directory.is_empty();
+                    is_down && identity.directory == directory
+                });
             if is_released {
                 Ok(())
             } else {
@@ -117,10 +116,10 @@ impl Store<'_> {
         Ok(())
     }
 
-    fn check_user(self, state: &State, key: NodeKey) -> Result<()> {
+    fn check_user(self, state: &State, key: BrokerKey) -> Result<()> {
         let (Some(user), Some(identity), Some(cluster)) = (
             Caller::user(),
-            state.node_identity(key),
+            state.broker_identity(key),
             state.cluster(key.cluster),
         ) else {
             return Ok(());

@@ -10,7 +10,7 @@ use frontend::audit::Line;
 use frontend::error::ServiceError;
 use frontend::raft::Caller;
 use placement_model::entity::{
-    Caps, ClusterId, IdentityClaim, Liveness, Node, NodeEpoch, NodeId, NodeKey,
+    Broker, BrokerEpoch, BrokerId, BrokerKey, Caps, ClusterId, IdentityClaim, Liveness,
 };
 use placement_model::unlogged::crashes::CrashSign;
 use placement_model::{Command, Rejection, Session, State};
@@ -25,8 +25,8 @@ const PROPAGATION_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const REPLACEMENT_WAIT: Duration = Duration::from_millis(500);
 
 pub struct Registered {
-    pub node: NodeId,
-    pub epoch: NodeEpoch,
+    pub node: BrokerId,
+    pub epoch: BrokerEpoch,
     pub liveness: Liveness,
     /// Empty until every member supports identities.
     pub(crate) cluster_uuid: String,
@@ -52,10 +52,10 @@ impl Registration<'_> {
     pub async fn register(
         self,
         (kind, name): (String, String),
-        node: NodeId,
+        node: BrokerId,
         claim: Option<IdentityClaim>,
-        replaces_epoch: NodeEpoch,
-        describe: impl FnOnce(NodeKey) -> placement_model::Registration,
+        replaces_epoch: BrokerEpoch,
+        describe: impl FnOnce(BrokerKey) -> placement_model::Registration,
     ) -> Result<Registered> {
         let full_name = ClusterName::full(kind.clone(), name.clone())?;
         let found = match &claim {
@@ -70,7 +70,7 @@ impl Registration<'_> {
         if let Some(claim) = &claim {
             if let Some(cluster) = found {
                 self.store
-                    .authorize_registration(NodeKey { cluster, node }, &claim.directory)?;
+                    .authorize_registration(BrokerKey { cluster, node }, &claim.directory)?;
             }
             if let Some(cluster) = found.filter(|_| !claim.cluster_uuid.is_empty()) {
                 // So that a rejection can name the UUID to adopt.
@@ -92,19 +92,19 @@ impl Registration<'_> {
         } else {
             (self.store.local()).read(|state| state.cluster_uuid(cluster).to_owned())
         };
-        let described = describe(NodeKey { cluster, node });
+        let described = describe(BrokerKey { cluster, node });
         if let Some(claim) = &claim {
             self.end_crashed_run(&described, claim, replaces_epoch)
                 .await;
         }
-        let command = Command::RegisterNode(placement_model::Registration {
+        let command = Command::RegisterBroker(placement_model::Registration {
             identity: claim.map(Box::new),
             ..described
         });
         let ((epoch, liveness), revision) = self.store.propose(command).await?;
         let registered = |state: &State| {
             state
-                .nodes(cluster)
+                .brokers(cluster)
                 .find(|broker| broker.epoch == epoch)
                 .map(|broker| (broker.id, broker.caps))
         };
@@ -115,7 +115,7 @@ impl Registration<'_> {
             .ok_or_else(|| {
                 Rejection::Waiting("the broker was removed while it registered".to_owned())
             })?;
-        let key = NodeKey { cluster, node };
+        let key = BrokerKey { cluster, node };
         self.store
             .note_certificate(Session { node: key, epoch })
             .await;
@@ -136,14 +136,15 @@ impl Registration<'_> {
         self,
         new: &placement_model::Registration,
         claim: &IdentityClaim,
-        epoch: NodeEpoch,
+        epoch: BrokerEpoch,
     ) {
         let (key, placement) = (new.node, self.store.local());
         let is_in_the_way = |state: &State| {
-            let is_old_run = |old: &Node| old.epoch == epoch && old.incarnation != new.incarnation;
-            state.node(key).is_some_and(is_old_run)
+            let is_old_run =
+                |old: &Broker| old.epoch == epoch && old.incarnation != new.incarnation;
+            state.broker(key).is_some_and(is_old_run)
                 && state
-                    .node_identity(key)
+                    .broker_identity(key)
                     .is_some_and(|known| known.directory == claim.directory)
                 && !state.may_be_replaced(key)
         };
@@ -186,7 +187,7 @@ impl Registration<'_> {
         // The command is applied. If the others' progress cannot be read now, the broker retries.
         let may_stop =
             is_free && (self.others_have_applied(session, revision).await).unwrap_or(false);
-        let NodeKey { cluster, node } = session.node;
+        let BrokerKey { cluster, node } = session.node;
         let offline = |state: &State| {
             let own = state
                 .leaderless()
@@ -207,13 +208,13 @@ impl Registration<'_> {
 
     /// Whether all other serving brokers have applied `revision`. Waits briefly for them.
     async fn others_have_applied(self, session: Session, revision: u64) -> Result<bool> {
-        let NodeKey { cluster, node } = session.node;
+        let BrokerKey { cluster, node } = session.node;
         let wait_deadline = self.store.deadline.no_later_than(PROPAGATION_WAIT);
         loop {
             let contacts = self.leader.contacts(cluster).await?;
             let unresponsive = self.leader.unresponsive_brokers(cluster).await?;
             let all_applied = self.store.local().read(|state| {
-                let mut others = state.nodes(cluster).filter(|broker| {
+                let mut others = state.brokers(cluster).filter(|broker| {
                     broker.id != node
                         && broker.liveness == Liveness::Serving
                         && !unresponsive.contains(broker)
@@ -237,13 +238,13 @@ impl Registration<'_> {
 }
 
 /// Whether a shutdown request is audited. Repeated ones are not, nor is the routine exit of an ephemeral worker.
-fn is_audited(state: &State, key: NodeKey) -> bool {
+fn is_audited(state: &State, key: BrokerKey) -> bool {
     let is_own = Caller::user().is_none_or(|user| {
         state
-            .node_identity(key)
+            .broker_identity(key)
             .is_some_and(|identity| identity.user == user)
     });
     state
-        .node(key)
+        .broker(key)
         .is_some_and(|broker| !(broker.stopping || broker.is_ephemeral && is_own))
 }

@@ -10,11 +10,11 @@ use frontend::error::ServiceError;
 use placement_model::entity::*;
 use placement_model::unlogged::edit::{BrokerEdit, PartialUpdate};
 use placement_model::unlogged::liveness::LastHeartbeat;
-use placement_model::{Command, NodeLoad};
+use placement_model::{BrokerCounts, Command};
 use rest_types::brokers::BrokerStatus;
 use serde_json::json;
 
-pub(crate) fn broker_status(broker: &Node, unresponsive: &UnresponsiveBrokers) -> BrokerStatus {
+pub(crate) fn broker_status(broker: &Broker, unresponsive: &UnresponsiveBrokers) -> BrokerStatus {
     let is_expired = unresponsive.contains(broker);
     match broker.liveness {
         Liveness::Removed => BrokerStatus::Removed,
@@ -33,9 +33,9 @@ pub(crate) fn broker_status(broker: &Node, unresponsive: &UnresponsiveBrokers) -
 
 /// A broker with what the state and the Raft leader know about it.
 pub struct BrokerInfo<'a> {
-    pub broker: &'a Node,
-    pub identity: Option<&'a NodeIdentity>,
-    pub counts: NodeLoad,
+    pub broker: &'a Broker,
+    pub identity: Option<&'a BrokerIdentity>,
+    pub counts: BrokerCounts,
     pub contact: Option<&'a LastHeartbeat>,
     pub status: BrokerStatus,
     /// See [`UnresponsiveBrokers::contains`].
@@ -108,21 +108,21 @@ impl Brokers<'_> {
     pub async fn list<T>(
         self,
         cluster: &ClusterName,
-        only: Option<NodeId>,
+        only: Option<BrokerId>,
         view: impl Fn(BrokerInfo<'_>) -> T,
     ) -> Result<Versioned<Vec<T>>> {
         let cluster = self.store.cluster(cluster).await?;
         let contacts = self.leader.contacts(cluster).await?;
         let unresponsive = self.leader.unresponsive_brokers(cluster).await?;
         self.store.local().read(|state| {
-            let brokers = state.nodes(cluster);
+            let brokers = state.brokers(cluster);
             let brokers = brokers.filter(|broker| only.is_none_or(|id| id == broker.id));
             let views = brokers.map(|broker| {
                 let node = broker.id;
                 view(BrokerInfo {
                     broker,
-                    identity: state.node_identity(NodeKey { cluster, node }),
-                    counts: state.node_load(NodeKey { cluster, node }),
+                    identity: state.broker_identity(BrokerKey { cluster, node }),
+                    counts: state.broker_counts(BrokerKey { cluster, node }),
                     contact: contacts.of(broker),
                     status: broker_status(broker, &unresponsive),
                     is_expired: unresponsive.contains(broker),
@@ -140,7 +140,7 @@ impl Brokers<'_> {
     pub async fn change(
         self,
         cluster: &ClusterName,
-        node: NodeId,
+        node: BrokerId,
         changes: impl IntoIterator<Item = BrokerChange>,
     ) -> Result<u64> {
         let mut revision = None;
@@ -159,11 +159,11 @@ impl Brokers<'_> {
     async fn change_once(
         &self,
         cluster: &ClusterName,
-        node: NodeId,
+        node: BrokerId,
         change: BrokerChange,
     ) -> Result<u64> {
         let cluster = self.store.cluster(cluster).await?;
-        let node = NodeKey { cluster, node };
+        let node = BrokerKey { cluster, node };
         let command = match change {
             BrokerChange::Edit(edit) => {
                 let sets_caps =

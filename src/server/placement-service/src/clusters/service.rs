@@ -117,7 +117,7 @@ impl Clusters<'_> {
         let store = self.store;
         let deleting = async {
             let cluster = store.cluster(name).await?;
-            let has_brokers = (store.local()).read(|state| state.nodes(cluster).next().is_some());
+            let has_brokers = (store.local()).read(|state| state.brokers(cluster).next().is_some());
             let entries = (store.raft.published.registry).read(|registry| registry.size(cluster));
             // If there are brokers, the state machine rejects the command and names them.
             if !force && !has_brokers && entries > 0 {
@@ -189,20 +189,20 @@ impl Clusters<'_> {
     }
 
     /// The configuration of one broker, or else of all.
-    pub async fn config(self, name: &ClusterName, node: Option<NodeId>) -> Result<Rollout> {
+    pub async fn config(self, name: &ClusterName, node: Option<BrokerId>) -> Result<Rollout> {
         let cluster = self.store.cluster(name).await?;
         let contacts = self.leader.contacts(cluster).await?;
         Ok(self.store.local().read(|state| {
             let config = state.config(ConfigScope { cluster, node });
             let config = config.cloned().unwrap_or_default();
-            let in_scope = state.nodes(cluster).filter(|broker| {
+            let in_scope = state.brokers(cluster).filter(|broker| {
                 broker.liveness == Liveness::Serving && node.is_none_or(|id| id == broker.id)
             });
             let (in_force, pending) = in_scope.partition(|broker| {
                 (contacts.of(broker))
                     .is_some_and(|last| last.heartbeat.config_version >= config.version)
             });
-            let ids = |brokers: Vec<&Node>| brokers.iter().map(|broker| broker.id.0).collect();
+            let ids = |brokers: Vec<&Broker>| brokers.iter().map(|broker| broker.id.0).collect();
             Rollout {
                 in_force: ids(in_force),
                 pending: ids(pending),
@@ -215,7 +215,7 @@ impl Clusters<'_> {
     pub async fn set_config(
         self,
         name: &ClusterName,
-        node: Option<NodeId>,
+        node: Option<BrokerId>,
         mut values: BTreeMap<String, Option<String>>,
         expected: Option<u64>,
     ) -> Result<ChangedSettings> {
@@ -279,7 +279,7 @@ fn summarizer(state: &State) -> impl Fn(&Cluster) -> Summary {
             uuid: (state.cluster_identity(cluster.id)).map(|identity| identity.uuid.clone()),
             balance: state.balance(cluster.id),
             are_moves_paused: state.are_moves_paused(cluster.id),
-            brokers: state.nodes(cluster.id).count(),
+            brokers: state.brokers(cluster.id).count(),
             groups: groups().count(),
             shards: groups().map(|group| state.shards(group.id).len()).sum(),
             unhealthy: groups().filter_map(|group| unhealthy.get(&group.id)).sum(),

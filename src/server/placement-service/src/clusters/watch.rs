@@ -16,7 +16,9 @@ use frontend::raft::Caller;
 use frontend::server::grpc::call::Call;
 use frontend::server::grpc::feed::{Source, feed};
 use frontend::server::grpc::streaming::Streamed;
-use placement_model::entity::{ClusterId, ConfigScope, GroupId, NodeEpoch, NodeId, NodeKey, Shard};
+use placement_model::entity::{
+    BrokerEpoch, BrokerId, BrokerKey, ClusterId, ConfigScope, GroupId, Shard,
+};
 use placement_model::{COPY_RATE, LAST_CRASH, LAST_OUTAGE, MOVES_PAUSED, RESTART_SOAK, State};
 use protocol::Encoded;
 use protocol::placement::v1;
@@ -61,7 +63,7 @@ pub(crate) struct WatchOptions {
     /// The revision to resume after; 0 starts with a snapshot.
     pub(crate) after: u64,
     /// Only shards with a replica on this broker.
-    pub(crate) only: Option<NodeId>,
+    pub(crate) only: Option<BrokerId>,
     pub(crate) includes_elastic: bool,
     /// Whether it gets [`OWN_SETTINGS`]. A broker that does not know them may pass them on to a program that refuses
     /// them.
@@ -71,7 +73,7 @@ pub(crate) struct WatchOptions {
 struct Watcher {
     placement: Arc<PlacementReader>,
     revisions: watch::Receiver<u64>,
-    copy_limiters: watch::Receiver<BTreeMap<NodeKey, NodeEpoch>>,
+    copy_limiters: watch::Receiver<BTreeMap<BrokerKey, BrokerEpoch>>,
     auth: Arc<AuthReader>,
     /// The users by which the peer keys were sent. `None` at first, when a client that resumes has keys by unknown ones.
     users: Option<Arc<auth::State>>,
@@ -90,7 +92,7 @@ enum Stage {
     Snapshot {
         revision: u64,
         is_first: bool,
-        nodes: VecDeque<NodeId>,
+        nodes: VecDeque<BrokerId>,
         groups: VecDeque<GroupId>,
         scan: Option<Scan>,
     },
@@ -230,9 +232,9 @@ impl Watcher {
     fn is_copy_limiter(&mut self) -> bool {
         let cluster = self.options.cluster;
         self.options.only.is_some_and(|node| {
-            let key = NodeKey { cluster, node };
+            let key = BrokerKey { cluster, node };
             let epoch = self.copy_limiters.borrow_and_update().get(&key).copied();
-            epoch.is_some() && epoch == self.placement.read(|state| Some(state.node(key)?.epoch))
+            epoch.is_some() && epoch == self.placement.read(|state| Some(state.broker(key)?.epoch))
         })
     }
 
@@ -249,7 +251,7 @@ impl Watcher {
         self.stage = self.placement.read(|state| Stage::Snapshot {
             revision: state.revision(),
             is_first: true,
-            nodes: state.nodes(cluster).map(|node| node.id).collect(),
+            nodes: state.brokers(cluster).map(|node| node.id).collect(),
             groups: state
                 .groups()
                 .filter(|group| group.cluster == cluster)
@@ -285,7 +287,7 @@ impl Watcher {
                 options.add_subject(
                     state,
                     users,
-                    Subject::Node(NodeKey { cluster, node }),
+                    Subject::Broker(BrokerKey { cluster, node }),
                     &mut response,
                 );
                 options.add_subject(state, users, settings(Some(node)), &mut response);
@@ -333,7 +335,7 @@ impl Watcher {
             let rekeyed = self.options.rekeyed(state, earlier.as_deref(), users);
             self.unsent
                 .subjects
-                .extend(rekeyed.into_iter().map(Subject::Node));
+                .extend(rekeyed.into_iter().map(Subject::Broker));
             while response.room() > 0
                 && let Some(subject) = self.unsent.subjects.pop_front()
             {
@@ -363,19 +365,19 @@ impl WatchOptions {
         state: &State,
         earlier: Option<&auth::State>,
         users: &auth::State,
-    ) -> Vec<NodeKey> {
+    ) -> Vec<BrokerKey> {
         if earlier.is_some_and(|earlier| std::ptr::eq(earlier, users)) {
             return Vec::new();
         }
         let cluster = self.cluster;
         let revocable = state
-            .nodes(cluster)
+            .brokers(cluster)
             .filter(|broker| has_revocable_key(broker));
-        let keys = revocable.map(|broker| NodeKey {
+        let keys = revocable.map(|broker| BrokerKey {
             cluster,
             node: broker.id,
         });
-        let differs = |key: &NodeKey| {
+        let differs = |key: &BrokerKey| {
             earlier.map(|earlier| is_key_revoked(state, earlier, *key))
                 != Some(is_key_revoked(state, users, *key))
         };
@@ -410,7 +412,7 @@ impl WatchOptions {
                     response.add(Change::Config(config));
                 }
             }
-            Subject::Node(key) => response.add(match state.node(key) {
+            Subject::Broker(key) => response.add(match state.broker(key) {
                 Some(node) if is_key_revoked(state, users, key) => Change::Node(v1::Node {
                     peer_key: REVOKED_PEER_KEY.to_owned(),
                     ..translate::node(node)

@@ -8,7 +8,7 @@ use crate::names::{ClusterName, ConsumerGroupName, SessionName, find_group, miss
 use crate::store::Store;
 use crate::{Page, Result};
 use frontend::audit::audit_change;
-use placement_model::entity::{GroupId, Millis, NodeId, ShardId};
+use placement_model::entity::{BrokerId, GroupId, Millis, ShardId};
 use placement_model::unlogged::offsets::{Extents, LATEST, Lookups, Offsets, TimeQuery};
 use placement_model::{Command, ConsumerGroup, ConsumptionChange, Rejection, Session, State};
 use rest_types::consumers::{
@@ -199,7 +199,7 @@ impl ConsumerGroups<'_> {
     }
 
     /// The others get the member's shards when its lease has expired.
-    pub async fn evict(self, name: &ConsumerGroupName, id: NodeId) -> Result<u64> {
+    pub async fn evict(self, name: &ConsumerGroupName, id: BrokerId) -> Result<u64> {
         let command = |state: &State, _| {
             let member = state
                 .consumers(name.find(state)?.id)

@@ -335,7 +335,7 @@ pub(crate) async fn report_extents(
         let lags = reported
             .follower_lag
             .into_iter()
-            .map(|(node, lag)| (entity::NodeId(node), lag));
+            .map(|(node, lag)| (entity::BrokerId(node), lag));
         offsets.lags.insert(id, lags.collect());
     }
     for found in request.found {

@@ -9,7 +9,7 @@ use crate::names::ConsumerGroupName;
 use crate::store::Store;
 use controller::Host;
 use frontend::error::ServiceError;
-use placement_model::entity::{GroupId, Millis, NodeId, ShardId};
+use placement_model::entity::{BrokerId, GroupId, Millis, ShardId};
 use placement_model::unlogged::liveness::Heartbeat;
 use placement_model::unlogged::offsets::{Extents, LATEST};
 use placement_model::{
@@ -27,7 +27,7 @@ pub struct Consumers<'a> {
 /// A member, with the revisions that it has seen and applied.
 #[derive(Clone, Copy)]
 pub struct Progress {
-    pub member: NodeId,
+    pub member: BrokerId,
     pub incarnation: u128,
     pub seen: u64,
     pub applied: u64,
@@ -62,7 +62,7 @@ impl Consumers<'_> {
         alias: String,
         listener: Option<&str>,
         options: JoinOptions,
-    ) -> Result<Option<NodeId>> {
+    ) -> Result<Option<BrokerId>> {
         let change = ConsumptionChange {
             poll_limit_ms: options.poll_limit_ms,
             expiry_ms: options.expiry_ms,
@@ -210,7 +210,7 @@ impl Consumers<'_> {
     pub async fn renew(
         self,
         heartbeats: Vec<Heartbeat>,
-        polls: Vec<(NodeId, Millis)>,
+        polls: Vec<(BrokerId, Millis)>,
     ) -> Result<Vec<Option<Millis>>> {
         let request = calls::polls(heartbeats, polls);
         let acks = self.leader.ask(request).await?;
@@ -311,7 +311,7 @@ impl Consumers<'_> {
         let Some(session) = self.session(name, incarnation).await? else {
             return Ok(());
         };
-        match self.store.change(Command::FenceNode(session)).await {
+        match self.store.change(Command::FenceBroker(session)).await {
             Err(ServiceError::Placement(Rejection::Unknown(_))) => Ok(()),
             result => result.map(drop),
         }

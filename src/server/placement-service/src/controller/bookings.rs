@@ -4,7 +4,7 @@
 use parking_lot::Mutex;
 use placement_model::Rejection;
 use placement_model::constraints::Booked;
-use placement_model::entity::{ClusterId, NodeId};
+use placement_model::entity::{BrokerId, ClusterId};
 use std::collections::BTreeMap;
 
 /// The booked replicas and leaderships of each cluster.
@@ -15,7 +15,7 @@ pub(crate) struct Bookings(Mutex<BTreeMap<ClusterId, Booked>>);
 pub(crate) struct Booking<'a> {
     bookings: &'a Bookings,
     cluster: ClusterId,
-    assignment: Vec<Vec<NodeId>>,
+    assignment: Vec<Vec<BrokerId>>,
 }
 
 impl Bookings {
@@ -23,7 +23,7 @@ impl Bookings {
     pub(crate) fn book(
         &self,
         cluster: ClusterId,
-        place: impl FnOnce(&Booked) -> Result<Option<Vec<Vec<NodeId>>>, Rejection>,
+        place: impl FnOnce(&Booked) -> Result<Option<Vec<Vec<BrokerId>>>, Rejection>,
     ) -> Result<Option<Booking<'_>>, Rejection> {
         let mut clusters = self.0.lock();
         let placed = place(clusters.get(&cluster).unwrap_or(&Booked::new()))?;
@@ -40,7 +40,7 @@ impl Bookings {
 
 impl Booking<'_> {
     /// The replicas of each shard, leader first.
-    pub(crate) fn assignment(&self) -> &[Vec<NodeId>] {
+    pub(crate) fn assignment(&self) -> &[Vec<BrokerId>] {
         &self.assignment
     }
 }

@@ -6,7 +6,7 @@ use super::{Controller, sizes};
 use controller::NotLeader;
 use frontend::error::ServiceError;
 use placement_model::entity::{
-    ClusterId, Domain, GroupId, LoadEffect, Millis, NodeId, Resources, ShardId,
+    BrokerId, ClusterId, Domain, GroupId, LoadEffect, Millis, Resources, ShardId,
 };
 use placement_model::unlogged::consumers::{ConsumerActivity, LagStatuses, Setbacks};
 use placement_model::unlogged::crashes::CrashSign;
@@ -131,7 +131,7 @@ calls! {
     extents_of: ExtentsOf(shards: Vec<ShardId>) -> Extents(extents: Extents) = core.extents_of(shards)?;
 
     /// Renews the leases of consumers, and records when each has last polled.
-    polls: Polls(beats: Vec<Heartbeat>, polls: Vec<(NodeId, Millis)>) -> Heartbeats(acks: Vec<Option<HeartbeatAck>>) = {
+    polls: Polls(beats: Vec<Heartbeat>, polls: Vec<(BrokerId, Millis)>) -> Heartbeats(acks: Vec<Option<HeartbeatAck>>) = {
         core.record_polls(polls);
         leader.renew_leases(beats).await?
     };

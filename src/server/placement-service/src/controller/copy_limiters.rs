@@ -6,7 +6,7 @@ use super::{Controller, calls};
 use crate::Placement;
 use frontend::raft::Deadline;
 use futures::future::BoxFuture;
-use placement_model::entity::{ClusterId, NodeKey};
+use placement_model::entity::{BrokerKey, ClusterId};
 use placement_model::{Session, State};
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +33,7 @@ impl Controller {
                     known.retain(|node, epoch| {
                         *epoch > state.revision()
                             || state
-                                .node(*node)
+                                .broker(*node)
                                 .is_some_and(|broker| broker.epoch <= *epoch)
                     })
                 });
@@ -51,9 +51,10 @@ impl Controller {
     fn may_lack_copy_limiters(&self) -> bool {
         let known = self.copy_limiters.borrow().clone();
         let has_unknown = |state: &State, cluster: ClusterId| {
-            state.nodes(cluster).any(|broker| {
+            state.brokers(cluster).any(|broker| {
                 let node = broker.id;
-                !broker.seals_shards && known.get(&NodeKey { cluster, node }) != Some(&broker.epoch)
+                !broker.seals_shards
+                    && known.get(&BrokerKey { cluster, node }) != Some(&broker.epoch)
             })
         };
         self.core.host.placement.read(|state| {

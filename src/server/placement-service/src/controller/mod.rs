@@ -42,7 +42,7 @@ use config::PlacementConfig;
 use consensus::{Handle, PendingReply, ReadError, Role};
 use controller::{Core, Host, NotLeader, Turn};
 use parking_lot::Mutex;
-use placement_model::entity::{Millis, NodeEpoch, NodeKey};
+use placement_model::entity::{BrokerEpoch, BrokerKey, Millis};
 use placement_model::unlogged::liveness::{Heartbeat, HeartbeatAck};
 use placement_model::unlogged::settings::{Freeze, LivenessConfig, Settings};
 use placement_model::{Session, State};
@@ -109,7 +109,7 @@ impl Host for Member {
                 let RestartState::Running { node, epoch, since } = restart.state else {
                     return None;
                 };
-                let node = NodeKey { cluster, node };
+                let node = BrokerKey { cluster, node };
                 Some(Turn {
                     restart: id,
                     broker: Session { node, epoch },
@@ -127,11 +127,11 @@ impl Host for Member {
         })
     }
 
-    fn take_uncordoned(&self) -> BTreeSet<NodeKey> {
+    fn take_uncordoned(&self) -> BTreeSet<BrokerKey> {
         self.placement.take_uncordoned()
     }
 
-    fn take_restarted(&self) -> BTreeSet<NodeKey> {
+    fn take_restarted(&self) -> BTreeSet<BrokerKey> {
         self.placement.take_restarted()
     }
 }
@@ -154,7 +154,7 @@ pub struct Controller {
     has_news: Arc<Notify>,
     pub(crate) closed_streams: closed_streams::ClosedStreams,
     /// The registrations that are known to obey the limits on copies.
-    pub(crate) copy_limiters: watch::Sender<BTreeMap<NodeKey, NodeEpoch>>,
+    pub(crate) copy_limiters: watch::Sender<BTreeMap<BrokerKey, BrokerEpoch>>,
     /// Whether this member keeps up with the leader. Receivers are notified each time that it is found not to.
     pub(crate) freshness: watch::Sender<Freshness>,
     /// Exported as metrics.

@@ -8,7 +8,7 @@ use consensus::Role;
 use controller::Host;
 use controller::liveness::ProbeOutcome;
 use futures::future::BoxFuture;
-use placement_model::entity::{ClusterId, Millis, NodeKey, Symptom};
+use placement_model::entity::{BrokerKey, ClusterId, Millis, Symptom};
 use placement_model::{Command, Recovery, Session, State};
 use state_machine::machine::{self, Reply};
 use std::sync::Arc;
@@ -133,7 +133,7 @@ impl Controller {
         let count: usize = self.core.host.read(|state| {
             let clusters = state.clusters();
             clusters
-                .map(|cluster| state.nodes(cluster.id).count())
+                .map(|cluster| state.brokers(cluster.id).count())
                 .sum()
         });
         if count > 0 {
@@ -211,13 +211,13 @@ impl Controller {
                 log::debug!("{command:?} was rejected: {rejection}");
                 return false;
             }
-            (Command::FenceNode(session), _) if session.node.cluster == ClusterId::CONSUMERS => {
+            (Command::FenceBroker(session), _) if session.node.cluster == ClusterId::CONSUMERS => {
                 log::info!("the lease of consumer {} has expired", session.node.node)
             }
-            (Command::FenceNode(session), _) => {
+            (Command::FenceBroker(session), _) => {
                 self.counters.fenced.fetch_add(1, Relaxed);
                 let is_stopping = |state: &State| {
-                    (state.node(session.node)).is_some_and(|broker| broker.stopping)
+                    (state.broker(session.node)).is_some_and(|broker| broker.stopping)
                         && !state.is_being_replaced(session.node)
                 };
                 let broker = broker_label(session.node);
@@ -240,7 +240,7 @@ impl Controller {
                 log::warn!("broker {} {}", broker_label(key), evidence.describe())
             }
             (Command::SetSuspicion(key, verdict), _) => log_verdict(*key, *verdict),
-            (Command::ServeNode(session), _) => {
+            (Command::ServeBroker(session), _) => {
                 log::info!("broker {} is serving", broker_label(session.node))
             }
             (Command::StoreLoadPlan(new), placement_model::Reply::Plan(id)) => log::info!(
@@ -325,7 +325,7 @@ impl Controller {
 
 /// Whether applying the command can leave further elections pending.
 fn may_need_elections(command: &Command) -> bool {
-    is_bulk_change(command) || matches!(command, Command::FenceNode(_))
+    is_bulk_change(command) || matches!(command, Command::FenceBroker(_))
 }
 
 /// Whether the command changes many shards, and is therefore throttled.
@@ -340,11 +340,11 @@ fn is_bulk_change(command: &Command) -> bool {
     )
 }
 
-fn broker_label(node: NodeKey) -> String {
+fn broker_label(node: BrokerKey) -> String {
     format!("{} of cluster {}", node.node, node.cluster.0)
 }
 
-fn log_verdict(key: NodeKey, verdict: Option<(Symptom, Millis)>) {
+fn log_verdict(key: BrokerKey, verdict: Option<(Symptom, Millis)>) {
     let broker = broker_label(key);
     match verdict {
         Some((symptom, probation)) => log::warn!(

@@ -112,13 +112,13 @@ pub(crate) fn caps_from(caps: v1::Caps) -> Caps {
     }
 }
 
-pub(crate) fn node_state(state: NodeState) -> v1::NodeState {
+pub(crate) fn node_state(state: BrokerLifecycle) -> v1::NodeState {
     match state {
-        NodeState::Registered => v1::NodeState::Registered,
-        NodeState::Serving => v1::NodeState::Serving,
-        NodeState::Draining => v1::NodeState::Draining,
-        NodeState::Fenced => v1::NodeState::Fenced,
-        NodeState::Removed => v1::NodeState::Removed,
+        BrokerLifecycle::Registered => v1::NodeState::Registered,
+        BrokerLifecycle::Serving => v1::NodeState::Serving,
+        BrokerLifecycle::Draining => v1::NodeState::Draining,
+        BrokerLifecycle::Fenced => v1::NodeState::Fenced,
+        BrokerLifecycle::Removed => v1::NodeState::Removed,
     }
 }
 
@@ -132,7 +132,7 @@ pub(crate) fn liveness(liveness: Liveness) -> v1::NodeState {
 }
 
 /// Converts a broker. The caller adds its load and last heartbeat.
-pub(crate) fn node(node: &Node) -> v1::Node {
+pub(crate) fn node(node: &Broker) -> v1::Node {
     let Labels {
         rack,
         zone,
@@ -365,11 +365,11 @@ pub(crate) fn lineage(id: ShardId, shard: &Shard) -> Option<v1::Lineage> {
     })
 }
 
-pub(crate) fn numbers(nodes: impl Iterator<Item = NodeId>) -> Vec<u32> {
+pub(crate) fn numbers(nodes: impl Iterator<Item = BrokerId>) -> Vec<u32> {
     nodes.map(|node| node.0).collect()
 }
 
-pub fn config(broker: Option<NodeId>, config: &Config) -> v1::Config {
+pub fn config(broker: Option<BrokerId>, config: &Config) -> v1::Config {
     v1::Config {
         node: broker.map_or(0, |broker| broker.0),
         version: config.version,

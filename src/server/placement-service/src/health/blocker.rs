@@ -1,6 +1,6 @@
 //! What blocks work beyond the scheduler's knowledge: rolling restarts, and shards that the brokers report as failing.
 
-use placement_model::entity::NodeId;
+use placement_model::entity::BrokerId;
 use placement_model::unlogged::intents::{Blocks, Intent};
 use std::fmt;
 
@@ -10,15 +10,15 @@ pub(super) enum Blocker {
     /// The work waits for a replica on which `broker` has sent this `report`.
     Failing {
         report: String,
-        broker: NodeId,
+        broker: BrokerId,
         is_restart: bool,
     },
     /// Shards fail on a broker since its restart. The Raft leader has worded the `reason`.
-    NewVersionFails { broker: NodeId, reason: String },
+    NewVersionFails { broker: BrokerId, reason: String },
     /// The broker whose turn it is has not begun to shut down.
-    NotStopping(NodeId),
+    NotStopping(BrokerId),
     /// The broker whose turn it is has not returned.
-    NotBack(NodeId),
+    NotBack(BrokerId),
     /// A rolling restart waits for this blocked work, which would complete the replicas of some shards.
     NotReplicated(Box<Intent>),
     /// The next broker of a rolling restart must not stop.

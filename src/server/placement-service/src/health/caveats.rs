@@ -3,13 +3,13 @@
 use super::domains::noun;
 use super::problems::brokers;
 use placement_model::State;
-use placement_model::entity::{ClusterId, Liveness, NodeKey, Policy};
+use placement_model::entity::{BrokerKey, ClusterId, Liveness, Policy};
 use registry::entity::Restart;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Names the brokers that are down, and have no turn in a restart.
 pub(crate) fn left_out(state: &State, cluster: ClusterId, restart: &Restart) -> Option<String> {
-    let down = state.nodes(cluster).filter(|broker| {
+    let down = state.brokers(cluster).filter(|broker| {
         let is_expected =
             !broker.run.hidden && !broker.is_ephemeral && broker.liveness != Liveness::Removed;
         is_expected && broker.liveness != Liveness::Serving && !restart.includes(broker.id)
@@ -28,8 +28,8 @@ pub(crate) fn left_out(state: &State, cluster: ClusterId, restart: &Restart) -> 
 
 /// What a broker's drain costs, if it empties a failure domain without which some group no longer outlasts the loss
 /// of another.
-pub(crate) fn drain_caveat(state: &State, key: NodeKey) -> Option<String> {
-    let drained = state.node(key)?;
+pub(crate) fn drain_caveat(state: &State, key: BrokerKey) -> Option<String> {
+    let drained = state.broker(key)?;
     let mut groups = state.groups().filter(|group| group.cluster == key.cluster);
     let mut remaining = BTreeMap::new();
     groups.find_map(|group| {
@@ -42,7 +42,7 @@ pub(crate) fn drain_caveat(state: &State, key: NodeKey) -> Option<String> {
         let own = drained.domain(spread)?;
         let others = remaining.entry(spread).or_insert_with(|| {
             let staying = state
-                .nodes(key.cluster)
+                .brokers(key.cluster)
                 .filter(|broker| !broker.draining && broker.liveness != Liveness::Removed);
             BTreeSet::from_iter(staying.filter_map(|broker| broker.domain(spread)))
         });

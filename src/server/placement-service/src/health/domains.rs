@@ -1,9 +1,9 @@
 //! Forecasts what the loss of a rack, zone or host would do to the shards that outlast the loss of any one broker.
 
 use placement_model::State;
-use placement_model::entity::{Domain, NodeKey, Shard, ShardId};
+use placement_model::entity::{BrokerKey, Domain, Shard, ShardId};
 use rest_types::health::DomainLoss;
-use scheduler::{Availability, DownNodes};
+use scheduler::{Availability, DownBrokers};
 use std::collections::BTreeMap;
 
 /// The shards that would stop taking writes without each failure domain, by its kind and its label.
@@ -24,7 +24,7 @@ impl DomainForecast {
     pub(crate) fn add(
         &mut self,
         state: &State,
-        down: &DownNodes,
+        down: &DownBrokers,
         kind: Domain,
         id: ShardId,
         shard: &Shard,
@@ -43,7 +43,7 @@ impl DomainForecast {
         if !takes_writes || count <= min_isr {
             return;
         }
-        let label = |node| state.node(NodeKey { cluster, node })?.domain(kind);
+        let label = |node| state.broker(BrokerKey { cluster, node })?.domain(kind);
         let mut labels = Vec::from_iter(live().filter_map(label));
         labels.sort_unstable();
         for together in labels.chunk_by(PartialEq::eq) {

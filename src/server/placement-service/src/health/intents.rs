@@ -11,7 +11,7 @@ use crate::store::Store;
 use crate::topics::redis_groups::removal_caveat;
 use crate::unresponsive::UnresponsiveBrokers;
 use placement_model::Session;
-use placement_model::entity::{ClusterId, Liveness, Millis, NodeKey, ShardId};
+use placement_model::entity::{BrokerKey, ClusterId, Liveness, Millis, ShardId};
 use placement_model::unlogged::health::{Readiness, ShardState, Unready};
 use placement_model::unlogged::intents::{Intent, IntentKind, IntentState};
 use registry::entity::{Entry, Key, Restart, RestartState};
@@ -35,7 +35,7 @@ pub(crate) async fn of(
         for intent in &mut intents {
             let caveat = match (intent.kind, intent.node, &newest) {
                 (IntentKind::Drain, Some(node), _) => {
-                    drain_caveat(state, NodeKey { cluster, node })
+                    drain_caveat(state, BrokerKey { cluster, node })
                 }
                 (IntentKind::Repair, Some(node), _) => removal_caveat(state, cluster, node),
                 (IntentKind::RollingRestart, _, Some((_, restart))) => {
@@ -87,7 +87,7 @@ async fn statuses(
         // A queued restart is about to stop its first broker.
         let first = restart.waiting.first().filter(|_| restart.is_active());
         let (node, epoch) = restart.turn().or(first.map(|node| (*node, 0)))?;
-        let node = NodeKey { cluster, node };
+        let node = BrokerKey { cluster, node };
         Some(Session { node, epoch })
     });
     let mut intents = store.local().read(|state| {
@@ -248,10 +248,10 @@ fn next_blocker(
     unresponsive: &UnresponsiveBrokers,
 ) -> Option<Blocker> {
     let is_back = restart.turn().is_none_or(|(node, epoch)| {
-        let key = NodeKey { cluster, node };
-        let counts = state.node_load(key);
+        let key = BrokerKey { cluster, node };
+        let counts = state.broker_counts(key);
         state
-            .node(key)
+            .broker(key)
             .is_some_and(|broker| broker.epoch > epoch && broker.may_follow())
             && counts.in_sync == counts.replicas
     });
@@ -259,8 +259,12 @@ fn next_blocker(
         .waiting
         .first()
         .filter(|_| is_back && restart.is_active() && !restart.is_forced())?;
-    scheduler::restart_blocker(state, NodeKey { cluster, node }, &unresponsive.down(state))
-        .map(Blocker::NextBroker)
+    scheduler::restart_blocker(
+        state,
+        BrokerKey { cluster, node },
+        &unresponsive.down(state),
+    )
+    .map(Blocker::NextBroker)
 }
 
 /// Why the current broker's restart is blocked.
@@ -275,12 +279,12 @@ fn restart_blocker(
         return None;
     };
     let elapsed = now.saturating_sub(since);
-    let known = state.node(NodeKey { cluster, node });
+    let known = state.broker(BrokerKey { cluster, node });
     match known.filter(|it| it.liveness == Liveness::Serving && !it.stopping) {
         Some(known) if known.epoch == epoch => {
             (elapsed >= SHUTDOWN_GRACE).then_some(Blocker::NotStopping(node))
         }
-        None if scheduler::replacement_worker(state, NodeKey { cluster, node }, since)
+        None if scheduler::replacement_worker(state, BrokerKey { cluster, node }, since)
             .is_some() =>
         {
             None
@@ -292,7 +296,7 @@ fn restart_blocker(
             let lacks_replicas = match other.kind {
                 IntentKind::Repair | IntentKind::ReplicaCount => true,
                 _ => other.node.is_some_and(|node| {
-                    let known = state.node(NodeKey { cluster, node });
+                    let known = state.broker(BrokerKey { cluster, node });
                     known.is_some_and(|it| it.liveness != Liveness::Serving)
                 }),
             };

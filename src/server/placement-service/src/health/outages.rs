@@ -1,6 +1,6 @@
 //! Sorts the brokers that do not serve by the cause.
 
-use placement_model::entity::{Node, NodeId};
+use placement_model::entity::{Broker, BrokerId};
 use rest_types::brokers::BrokerStatus;
 
 use crate::brokers::service::broker_status;
@@ -10,18 +10,18 @@ use crate::unresponsive::UnresponsiveBrokers;
 /// Brokers that do not serve, by cause.
 #[derive(Debug, Default)]
 pub(super) struct Outages {
-    pub(super) not_serving: Vec<NodeId>,
-    pub(super) stopped: Vec<NodeId>,
-    pub(super) frozen: Vec<NodeId>,
+    pub(super) not_serving: Vec<BrokerId>,
+    pub(super) stopped: Vec<BrokerId>,
+    pub(super) frozen: Vec<BrokerId>,
     /// Fenced or unresponsive without having asked to shut down.
-    pub(super) failed: Vec<NodeId>,
+    pub(super) failed: Vec<BrokerId>,
     /// Serving only by the lease that a new Raft leader assumes.
-    pub(super) unheard: Vec<NodeId>,
+    pub(super) unheard: Vec<BrokerId>,
 }
 
 impl Outages {
     pub(super) fn of<'a>(
-        nodes: impl Iterator<Item = &'a Node>,
+        nodes: impl Iterator<Item = &'a Broker>,
         unresponsive: &UnresponsiveBrokers,
         contacts: &Contacts,
     ) -> Outages {

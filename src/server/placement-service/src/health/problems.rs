@@ -4,7 +4,7 @@ use super::outages::Outages;
 use crate::names::shard_name;
 use conventions::detail::Detail;
 use conventions::labels::{FAILSAFE_LABEL, SERVES_WITHOUT_CENTER};
-use placement_model::entity::{ClusterId, GroupId, Liveness, Node, NodeId, NodeKey, ShardId};
+use placement_model::entity::{Broker, BrokerId, BrokerKey, ClusterId, GroupId, Liveness, ShardId};
 use placement_model::unlogged::health::{Readiness, ShardCounts, ShardState, Unready};
 use placement_model::unlogged::intents::{Intent, IntentKind, IntentState};
 use placement_model::{State, counted};
@@ -39,15 +39,15 @@ pub(crate) fn find(
     let waiting = waiting(state, cluster).count() as u64;
     let has_unreachable = scheduler::suspects(state, cluster)
         .any(|(_, suspicion)| suspicion.symptom == placement_model::entity::Symptom::Unreachable);
-    let below_min_isr = if state.nodes(cluster).any(|broker| broker.is_asynchronous) {
+    let below_min_isr = if state.brokers(cluster).any(|broker| broker.is_asynchronous) {
         "refuse writes, or take them with too few replicas: fewer than min ISR replicas are in sync"
     } else {
         "refuse writes: fewer than min ISR replicas are in sync"
     };
-    let may_lead_unseen = state.nodes(cluster).any(|broker| {
+    let may_lead_unseen = state.brokers(cluster).any(|broker| {
         broker.labels.others.contains_key(FAILSAFE_LABEL) && outages.failed.contains(&broker.id)
     });
-    let may_serve_on = state.nodes(cluster).any(|broker| {
+    let may_serve_on = state.brokers(cluster).any(|broker| {
         broker.has_label(SERVES_WITHOUT_CENTER)
             && broker.liveness == Liveness::Serving
             && outages.failed.contains(&broker.id)
@@ -181,10 +181,10 @@ pub(crate) fn of_capacity(state: &State, cluster: ClusterId) -> Option<Problem> 
         .chunk_by(|one, next| one.group == next.group)
         .filter_map(|shards| {
             let group = state.group(shards[0].group)?;
-            let is_eligible = |broker: &Node| broker.may_own(&group.options.rules);
+            let is_eligible = |broker: &Broker| broker.may_own(&group.options.rules);
             let cause = if controller::old_owners::awaited_deletion(group).is_some() {
                 "until the workers have stopped the shards of the deleted group of that name"
-            } else if state.nodes(cluster).any(is_eligible) {
+            } else if state.brokers(cluster).any(is_eligible) {
                 "for a worker below its cap"
             } else {
                 "because no serving worker is eligible"
@@ -338,13 +338,13 @@ pub(crate) fn of_runs(state: &State, cluster: ClusterId, readiness: &Readiness) 
         )
     });
     let empty = Vec::from_iter(readiness.runs.blamed.iter().copied().filter(|node| {
-        let key = NodeKey {
+        let key = BrokerKey {
             cluster,
             node: *node,
         };
-        state.node_load(key).replicas == 0
+        state.broker_counts(key).replicas == 0
             && state
-                .node(key)
+                .broker(key)
                 .is_some_and(|broker| broker.may_receive() && broker.suspicion.is_none())
     }));
     let avoided = brokers(
@@ -399,7 +399,7 @@ fn blocked(intent: &Intent) -> Option<Problem> {
 pub(crate) fn address_clashes(state: &State, cluster: ClusterId) -> Option<Problem> {
     let addresses = |node| {
         state
-            .node(NodeKey { cluster, node })
+            .broker(BrokerKey { cluster, node })
             .into_iter()
             .flat_map(|it| &it.addresses)
     };
@@ -451,8 +451,12 @@ pub(crate) fn listed(findings: Vec<String>) -> Option<String> {
     }
 }
 
-pub(crate) fn brokers(before: &str, ids: &[NodeId]) -> Option<String> {
-    let named: Vec<String> = ids.iter().take(NAMED_MAX).map(NodeId::to_string).collect();
+pub(crate) fn brokers(before: &str, ids: &[BrokerId]) -> Option<String> {
+    let named: Vec<String> = ids
+        .iter()
+        .take(NAMED_MAX)
+        .map(BrokerId::to_string)
+        .collect();
     let named = named.join(", ");
     Some(match ids.len() {
         0 => return None,

@@ -5,7 +5,7 @@ use crate::topics::ignored_settings;
 use crate::topics::lost_groups::{self, LostGroups};
 use crate::topics::redis_groups;
 use conventions::detail::{Direction, Finding, Warning};
-use placement_model::entity::{ClusterId, NodeId, NodeKey};
+use placement_model::entity::{BrokerId, BrokerKey, ClusterId};
 use placement_model::unlogged::health::Readiness;
 use placement_model::{State, counted};
 use rest_types::health::Problem;
@@ -20,7 +20,7 @@ pub(crate) fn problems(state: &State, cluster: ClusterId, readiness: &Readiness)
     // Only a broker with an in-sync replica has a status that can carry a warning.
     let reporting = readiness.reporting.iter().copied();
     let voters = Vec::from_iter(
-        reporting.filter(|&node| state.node_load(NodeKey { cluster, node }).in_sync > 0),
+        reporting.filter(|&node| state.broker_counts(BrokerKey { cluster, node }).in_sync > 0),
     );
     let outvoted = [Direction::Ahead, Direction::Behind]
         .into_iter()
@@ -70,20 +70,20 @@ pub(crate) fn notes(state: &State, cluster: ClusterId, readiness: &Readiness) ->
 /// Blames the center's clock if most brokers, and at least two, differ from it in the same `direction`. Their warnings
 /// are then taken out of `warnings`.
 fn outvoted_clock(
-    warnings: &mut Vec<(NodeId, &Warning)>,
-    voters: &[NodeId],
+    warnings: &mut Vec<(BrokerId, &Warning)>,
+    voters: &[BrokerId],
     direction: Direction,
 ) -> Option<Problem> {
     let difference = |reported: &Warning| match &reported.finding {
         Finding::Clock(skew) if skew.direction == direction => Some(skew.difference.clone()),
         _ => None,
     };
-    let differs = |node: &&NodeId| {
+    let differs = |node: &&BrokerId| {
         warnings
             .iter()
             .any(|(broker, reported)| broker == *node && difference(reported).is_some())
     };
-    let (majority, others): (Vec<NodeId>, Vec<NodeId>) = voters.iter().partition(differs);
+    let (majority, others): (Vec<BrokerId>, Vec<BrokerId>) = voters.iter().partition(differs);
     if majority.len() <= others.len().max(1) {
         return None;
     }
@@ -103,8 +103,8 @@ fn outvoted_clock(
     Some(warning(BROKER_WARNING, message, &remedy))
 }
 
-fn named(brokers: &[NodeId]) -> String {
-    let ids = Vec::from_iter(brokers.iter().take(NAMED_MAX).map(NodeId::to_string)).join(", ");
+fn named(brokers: &[BrokerId]) -> String {
+    let ids = Vec::from_iter(brokers.iter().take(NAMED_MAX).map(BrokerId::to_string)).join(", ");
     match brokers.len() {
         1 => format!("broker {ids}"),
         ..=NAMED_MAX => format!("brokers {ids}"),

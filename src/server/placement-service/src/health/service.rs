@@ -11,7 +11,7 @@ use crate::store::Store;
 use frontend::error::ServiceError;
 use frontend::raft::last_known;
 use futures::future::BoxFuture;
-use placement_model::entity::{ClusterId, GroupId, NodeId, NodeKey, Shard, ShardId};
+use placement_model::entity::{BrokerId, BrokerKey, ClusterId, GroupId, Shard, ShardId};
 use placement_model::unlogged::health::{ShardCounts, ShardState};
 use placement_model::unlogged::intents::{Intent, IntentState};
 use planner::FailoverSimulator;
@@ -32,7 +32,7 @@ const SCAN_BATCH: usize = 5_000;
 /// Accumulates the effect of losing each broker during the shard scan.
 struct LossForecast {
     cluster: ClusterId,
-    nodes: Vec<NodeId>,
+    nodes: Vec<BrokerId>,
     losses: FailoverSimulator,
     /// The last assignment group in the scan, and the positions of the brokers that may own its shards.
     owners: (Option<GroupId>, Vec<u32>),
@@ -40,35 +40,35 @@ struct LossForecast {
 
 impl LossForecast {
     fn new(state: &placement_model::State, cluster: ClusterId) -> LossForecast {
-        let weighed = state.nodes(cluster).map(|node| {
-            let node_key = NodeKey {
+        let weighed = state.brokers(cluster).map(|node| {
+            let node_key = BrokerKey {
                 cluster,
                 node: node.id,
             };
             // A suspect takes over only what no other broker can.
             let is_willing = node.may_lead() && node.suspicion.is_none();
             let weight = if is_willing { node.weight } else { 0 };
-            (weight, state.node_load(node_key).leaders)
+            (weight, state.broker_counts(node_key).leaders)
         });
         LossForecast {
             cluster,
             owners: (None, Vec::new()),
             losses: FailoverSimulator::new(weighed),
-            nodes: state.nodes(cluster).map(|node| node.id).collect(),
+            nodes: state.brokers(cluster).map(|node| node.id).collect(),
         }
     }
 
     fn count(&mut self, state: &placement_model::State, id: ShardId, shard: &Shard) {
         let nodes = &self.nodes;
         // Brokers that registered after the scan began are ignored.
-        let position = |node: NodeId| u32::try_from(nodes.binary_search(&node).ok()?).ok();
+        let position = |node: BrokerId| u32::try_from(nodes.binary_search(&node).ok()?).ok();
         let leader = shard.leader.and_then(|leader| position(leader.node));
         let options = state.options(id.group);
         if !options.is_assignment() {
             return self.losses.count(leader, shard.isr().filter_map(position));
         }
         if self.owners.0 != Some(id.group) {
-            let brokers = state.nodes(self.cluster);
+            let brokers = state.brokers(self.cluster);
             let eligible = brokers.filter(|broker| broker.may_own(&options.rules));
             self.owners = (
                 Some(id.group),
@@ -129,7 +129,7 @@ impl<'a> Health<'a> {
         let mut broken_spreads = BTreeMap::new();
         let placement = self.store.local();
         let (mut forecast, down, outages) = placement.read(|state| {
-            let outages = Outages::of(state.nodes(cluster), &unresponsive, &contacts);
+            let outages = Outages::of(state.brokers(cluster), &unresponsive, &contacts);
             (
                 LossForecast::new(state, cluster),
                 unresponsive

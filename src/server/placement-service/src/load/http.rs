@@ -70,7 +70,7 @@ fn load_view(state: &placement_model::State, status: LoadStatus) -> LoadView {
     } = status;
     let nodes = summary.nodes.iter().map(|usage| {
         let node = usage.node;
-        let known = state.node(NodeKey { cluster, node });
+        let known = state.broker(BrokerKey { cluster, node });
         UsageView {
             node,
             rack: known

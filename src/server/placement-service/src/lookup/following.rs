@@ -6,7 +6,7 @@ use crate::names::{ClusterName, find_group};
 use crate::{Placement, Result};
 use frontend::error::ServiceError;
 use frontend::raft::Deadline;
-use placement_model::entity::{ClusterId, GroupId, KeyRange, NodeId, NodeKey, ShardId};
+use placement_model::entity::{BrokerId, BrokerKey, ClusterId, GroupId, KeyRange, ShardId};
 use placement_model::{CrashEvidence, ShardLeader, State};
 use state_machine::placement::Subject;
 use std::collections::BTreeMap;
@@ -39,7 +39,7 @@ pub struct Update<T> {
     pub ranges: Vec<(u32, KeyRange)>,
     pub leaders: Vec<T>,
     /// With `leaders`, the [`silent_brokers`].
-    pub silent: Vec<NodeId>,
+    pub silent: Vec<BrokerId>,
     pub next: Position,
 }
 
@@ -127,14 +127,14 @@ impl Follower {
 
 /// The brokers that lose their leaderships for their silence. A crashed one is not among them: its clients' connections
 /// close, unless the sign was false and it still responds.
-pub(crate) fn silent_brokers(state: &State, cluster: ClusterId) -> Vec<NodeId> {
-    let is_silent = |&node: &NodeId| {
+pub(crate) fn silent_brokers(state: &State, cluster: ClusterId) -> Vec<BrokerId> {
+    let is_silent = |&node: &BrokerId| {
         matches!(
-            state.crash_evidence(NodeKey { cluster, node }),
+            state.crash_evidence(BrokerKey { cluster, node }),
             Some(CrashEvidence::Silent | CrashEvidence::CutOff)
         )
     };
-    let brokers = state.nodes(cluster).map(|broker| broker.id);
+    let brokers = state.brokers(cluster).map(|broker| broker.id);
     brokers.filter(is_silent).collect()
 }
 
@@ -186,7 +186,7 @@ pub(crate) struct Changes {
     /// Created, changed or deleted, whether followed or not.
     pub(crate) groups: BTreeSet<GroupId>,
     pub(crate) shards: BTreeMap<GroupId, Vec<u32>>,
-    pub(crate) brokers: BTreeSet<NodeId>,
+    pub(crate) brokers: BTreeSet<BrokerId>,
 }
 
 impl Changes {
@@ -202,7 +202,7 @@ impl Changes {
                 Subject::Shard(id) if is_followed(id.group) => {
                     changes.shards.entry(id.group).or_default().push(id.number)
                 }
-                Subject::Node(key) if state.node_load(key).leaders > 0 => {
+                Subject::Broker(key) if state.broker_counts(key).leaders > 0 => {
                     _ = changes.brokers.insert(key.node)
                 }
                 _ => {}

@@ -7,7 +7,7 @@ use crate::{Result, Versioned};
 use bytes::Bytes;
 use frontend::error::ServiceError;
 use placement_model::entity::{
-    ClusterId, GroupId, Liveness, Node, NodeId, NodeKey, Shard, ShardId,
+    Broker, BrokerId, BrokerKey, ClusterId, GroupId, Liveness, Shard, ShardId,
 };
 use placement_model::{ShardLeader, State};
 use planner::{OWNERS_MAX, Owner, PARTS_MAX, Parts, owners_of, shard_of};
@@ -31,7 +31,7 @@ pub struct OwnerQuery {
 
 pub struct KeyOwners {
     /// In order of preference.
-    pub brokers: Vec<NodeId>,
+    pub brokers: Vec<BrokerId>,
     pub partition: u32,
 }
 
@@ -45,7 +45,7 @@ pub struct Located<'a> {
 }
 
 pub struct Replica<'a> {
-    pub broker: NodeId,
+    pub broker: BrokerId,
     pub address: Option<Cow<'a, str>>,
     /// It is in the ISR, and its broker serves.
     pub is_in_sync: bool,
@@ -57,8 +57,8 @@ impl Located<'_> {
             .leader_of(self.cluster, self.id, self.shard, self.listener)
     }
 
-    pub fn broker(&self, node: NodeId) -> Option<&Node> {
-        self.state.node(NodeKey {
+    pub fn broker(&self, node: BrokerId) -> Option<&Broker> {
+        self.state.broker(BrokerKey {
             cluster: self.cluster,
             node,
         })
@@ -84,10 +84,10 @@ pub(crate) fn check_listener(
     let Some(name) = listener else { return Ok(()) };
     let names = || {
         state
-            .nodes(cluster)
+            .brokers(cluster)
             .flat_map(|broker| broker.listeners.keys())
     };
-    if state.nodes(cluster).next().is_none() || names().any(|known| known == name) {
+    if state.brokers(cluster).next().is_none() || names().any(|known| known == name) {
         return Ok(());
     }
     let known = Vec::from_iter(BTreeSet::from_iter(names()));
@@ -156,7 +156,7 @@ impl Lookup<'_> {
         self,
         cluster: &ClusterName,
         query: &OwnerQuery,
-    ) -> Result<Versioned<(Vec<KeyOwners>, BTreeMap<NodeId, Node>)>> {
+    ) -> Result<Versioned<(Vec<KeyOwners>, BTreeMap<BrokerId, Broker>)>> {
         check(query)?;
         let read = |state: &State, cluster| Ok((cluster, scheduler::owners(state, cluster)));
         let ((cluster, candidates), revision) = self.store.read_cluster(cluster, read).await?;
@@ -166,7 +166,7 @@ impl Lookup<'_> {
         };
         let named: BTreeSet<_> = owners.iter().flat_map(|key| key.brokers.clone()).collect();
         let brokers = self.store.local().read(|state| {
-            let broker = |node| Some((node, state.node(NodeKey { cluster, node })?.clone()));
+            let broker = |node| Some((node, state.broker(BrokerKey { cluster, node })?.clone()));
             named.into_iter().filter_map(broker).collect()
         });
         Ok(((owners, brokers), revision))
@@ -197,7 +197,7 @@ async fn key_owners(candidates: &[Owner], query: &OwnerQuery) -> Vec<KeyOwners> 
     for key in &query.keys {
         let best = owners_of(key, candidates, count).into_iter();
         owners.push(KeyOwners {
-            brokers: best.map(|at| NodeId(candidates[at].id)).collect(),
+            brokers: best.map(|at| BrokerId(candidates[at].id)).collect(),
             partition: 0,
         });
         // Lets other tasks run, and cancels the work if the client is gone.
@@ -226,7 +226,7 @@ async fn partition_owners(candidates: &[Owner], query: &OwnerQuery) -> Vec<KeyOw
         KeyOwners {
             brokers: owner
                 .into_iter()
-                .map(|at| NodeId(candidates[*at].id))
+                .map(|at| BrokerId(candidates[*at].id))
                 .collect(),
             partition,
         }

@@ -4,7 +4,7 @@ use super::labels;
 use crate::controller::Controller;
 use frontend::metrics::count;
 use frontend::metrics::text::{Kind, Page};
-use placement_model::entity::{Cluster, NodeKey, Resource, Watermark};
+use placement_model::entity::{BrokerKey, Cluster, Resource, Watermark};
 use placement_model::unlogged::load::{Freshness, Summary};
 use state_machine::placement::PlacementReader;
 
@@ -104,11 +104,11 @@ fn replicated(page: &mut Page, placement: &PlacementReader, clusters: &[Cluster]
     for cluster in clusters {
         for watermark in [Watermark::Low, Watermark::High] {
             let above = placement.read(|state| {
-                let key = |node| NodeKey {
+                let key = |node| BrokerKey {
                     cluster: cluster.id,
                     node,
                 };
-                let nodes = state.nodes(cluster.id);
+                let nodes = state.brokers(cluster.id);
                 nodes
                     .filter(|it| state.watermark(key(it.id)) == watermark)
                     .count()

@@ -7,7 +7,7 @@ use crate::{Page, Result, Versioned};
 use controller::check_cancellation;
 use frontend::audit::audit_change;
 use frontend::raft::Caller;
-use placement_model::entity::{Kind, Move, NodeId, Operator, OperatorId, Progress};
+use placement_model::entity::{BrokerId, Kind, Move, Operator, OperatorId, Progress};
 use placement_model::{Command, Constraint, Missing, MoveRequest, NewPlan, Rejection, State};
 
 #[derive(Clone, Copy)]
@@ -21,7 +21,7 @@ impl Moves<'_> {
     pub async fn start(
         self,
         name: &ShardName,
-        (from, to): (NodeId, NodeId),
+        (from, to): (BrokerId, BrokerId),
         expected: Option<u64>,
     ) -> Result<Versioned<OperatorId>> {
         let starting = async {
@@ -38,7 +38,7 @@ impl Moves<'_> {
             };
             if self.load.within_watermarks(plan).await?.is_none() {
                 let (node, constraint) = (to, Constraint::DiskFull);
-                return Err(Rejection::Node { node, constraint }.into());
+                return Err(Rejection::Broker { node, constraint }.into());
             }
             let request = MoveRequest {
                 shard,

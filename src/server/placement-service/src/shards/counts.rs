@@ -1,14 +1,14 @@
 //! Counts shards by availability, without holding up the apply thread.
 
 use placement_model::unlogged::health::ShardCounts;
-use scheduler::DownNodes;
+use scheduler::DownBrokers;
 use state_machine::placement::{PlacementReader, Scan};
 
 /// Counts the shards of a scan by availability. Commands may be applied between its steps.
 pub(crate) fn count_shards(
     published: &PlacementReader,
     mut scan: Scan,
-    down: &DownNodes,
+    down: &DownBrokers,
 ) -> ShardCounts {
     let mut counts = ShardCounts::default();
     while published.read(|state| {

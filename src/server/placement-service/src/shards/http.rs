@@ -23,7 +23,7 @@ use frontend::server::http::decode::{AFTER, LIMIT, Query};
 use frontend::server::http::reference::{Api, Parameter, Values, about};
 use frontend::server::http::shared::Changed;
 use http::Uri;
-use placement_model::entity::{NodeId, Shard, ShardId};
+use placement_model::entity::{BrokerId, Shard, ShardId};
 use placement_model::unlogged::health::{Readiness, ShardState};
 use placement_model::unlogged::requests::Resharding;
 use rest_types::elastic::{LineageView, Resharded};
@@ -217,7 +217,7 @@ fn filters(query: &Query) -> Result<Selection, ApiError> {
     });
     Ok(Selection {
         group: query.text(GROUP),
-        broker: (query.number(NODE)?).and_then(|broker| u32::try_from(broker).ok().map(NodeId)),
+        broker: (query.number(NODE)?).and_then(|broker| u32::try_from(broker).ok().map(BrokerId)),
         problem: problem.transpose()?,
         after: None,
     })

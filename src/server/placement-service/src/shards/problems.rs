@@ -3,7 +3,7 @@
 use placement_model::Spread;
 use placement_model::entity::{Domain, Group, GroupId, Shard, ShardId};
 use placement_model::unlogged::health::{Readiness, ShardState};
-use scheduler::{Availability, DownNodes, Hosts};
+use scheduler::{Availability, DownBrokers, Hosts};
 
 /// A way in which a shard violates its group's policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub enum ShardProblem {
 /// Checks shards for problems. Caches per group, so shards should be checked in group order.
 pub(crate) struct ProblemChecker<'a> {
     state: &'a placement_model::State,
-    down: &'a DownNodes,
+    down: &'a DownBrokers,
     readiness: &'a Readiness,
     group: Option<(GroupId, Spread<'a>, Option<Hosts<'a>>)>,
 }
@@ -35,7 +35,7 @@ pub(crate) struct ProblemChecker<'a> {
 impl<'a> ProblemChecker<'a> {
     pub(crate) fn new(
         state: &'a placement_model::State,
-        down: &'a DownNodes,
+        down: &'a DownBrokers,
         readiness: &'a Readiness,
     ) -> ProblemChecker<'a> {
         ProblemChecker {

@@ -74,7 +74,7 @@ impl ShardReports<'_> {
         let session = self.store.session(session).await?;
         if self.store.local().read(|state| {
             state
-                .node(session.node)
+                .broker(session.node)
                 .is_none_or(|broker| broker.is_asynchronous)
         }) {
             return Ok(());

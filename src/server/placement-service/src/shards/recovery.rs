@@ -9,7 +9,7 @@ use crate::{Page, Result, Versioned};
 use frontend::audit::{audit_change, wording};
 use frontend::error::ServiceError;
 use futures::{StreamExt, TryStreamExt, stream};
-use placement_model::entity::{NodeEpoch, NodeId, NodeKey, Shard, ShardId};
+use placement_model::entity::{BrokerEpoch, BrokerId, BrokerKey, Shard, ShardId};
 use placement_model::unlogged::offsets::LogEnd;
 use placement_model::{Command, LogReport, Rejection, State};
 use scheduler::StrayAction;
@@ -32,9 +32,9 @@ pub struct Election {
 
 /// A replica and its log end.
 pub struct Candidate {
-    pub broker: NodeId,
+    pub broker: BrokerId,
     /// `None` means the broker's current epoch.
-    pub epoch: Option<NodeEpoch>,
+    pub epoch: Option<BrokerEpoch>,
     pub last_epoch: u64,
     pub end: u64,
 }
@@ -52,7 +52,7 @@ impl Election {
         for candidate in &self.candidates {
             let node = candidate.broker;
             let current = state
-                .node(NodeKey { cluster, node })
+                .broker(BrokerKey { cluster, node })
                 .map(|broker| broker.epoch);
             reports.push(LogReport {
                 node,
@@ -109,7 +109,7 @@ impl Recovery<'_> {
         let (mut removed, mut shards) = (Vec::new(), Vec::new());
         let classify = |state: &State| {
             // A broker that registered before its cluster had a UUID is known by its epoch.
-            if state.node(session.node).map(|broker| broker.epoch) != Some(session.epoch) {
+            if state.broker(session.node).map(|broker| broker.epoch) != Some(session.epoch) {
                 return Err(ServiceError::NotFound(
                     "this registration has ended".to_owned(),
                 ));

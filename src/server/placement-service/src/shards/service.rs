@@ -9,7 +9,7 @@ use crate::unresponsive::UnresponsiveBrokers;
 use crate::{Page, Result, Versioned};
 use frontend::audit::audit_change;
 use frontend::error::ServiceError;
-use placement_model::entity::{ClusterId, GroupId, Move, NodeId, NodeKey, Shard, ShardId};
+use placement_model::entity::{BrokerId, BrokerKey, ClusterId, GroupId, Move, Shard, ShardId};
 use placement_model::unlogged::health::Readiness;
 use placement_model::unlogged::load::LoadExplanation;
 use placement_model::{Command, LogReport, Missing, NewPlan, Rejection, Session, State};
@@ -26,7 +26,7 @@ pub struct Selection {
     pub group: Option<String>,
     pub after: Option<Cursor>,
     /// Only shards with a replica on this broker.
-    pub broker: Option<NodeId>,
+    pub broker: Option<BrokerId>,
     pub problem: Option<ShardProblem>,
 }
 
@@ -182,7 +182,7 @@ impl Shards<'_> {
     pub async fn transfer_leader(
         self,
         name: &ShardName,
-        to: Option<NodeId>,
+        to: Option<BrokerId>,
         expected: Option<u64>,
     ) -> Result<Versioned<(ShardId, Shard)>> {
         let (store, local) = (self.store, self.store.local());
@@ -233,7 +233,7 @@ impl Shards<'_> {
     }
 
     /// Refuses a leader transfer that would take its target above the low watermark of its memory.
-    async fn check_memory(self, shard: ShardId, to: Option<NodeId>) -> Result<()> {
+    async fn check_memory(self, shard: ShardId, to: Option<BrokerId>) -> Result<()> {
         let plan = self.store.local().read(|state| {
             let cluster = state.group(shard.group)?.cluster;
             let current = state.shard(shard)?;
@@ -264,9 +264,9 @@ pub(crate) async fn shard_at(
 }
 
 /// Why `leader` leads after a transfer to `wanted`.
-fn failed_catch_up(state: &State, shard: ShardId, wanted: NodeId, leader: NodeId) -> String {
+fn failed_catch_up(state: &State, shard: ShardId, wanted: BrokerId, leader: BrokerId) -> String {
     let successor = state.group(shard.group).and_then(|group| {
-        state.node(NodeKey {
+        state.broker(BrokerKey {
             cluster: group.cluster,
             node: wanted,
         })
@@ -284,11 +284,11 @@ fn failed_catch_up(state: &State, shard: ShardId, wanted: NodeId, leader: NodeId
 
 /// The state machine's refusals are the same in every version, so they are refined here.
 fn with_root_cause(state: &State, shard: ShardId, mut error: ServiceError) -> ServiceError {
-    if let ServiceError::Placement(Rejection::Node { node, constraint }) = &mut error
+    if let ServiceError::Placement(Rejection::Broker { node, constraint }) = &mut error
         && let Some(group) = state.group(shard.group)
     {
         let (cluster, node) = (group.cluster, *node);
-        *constraint = scheduler::root_cause(state, NodeKey { cluster, node }, *constraint);
+        *constraint = scheduler::root_cause(state, BrokerKey { cluster, node }, *constraint);
     }
     error
 }

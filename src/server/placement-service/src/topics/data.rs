@@ -9,8 +9,8 @@ use crate::load::service::Load;
 use crate::names::{ClusterName, find_group};
 use crate::store::Store;
 use placement_model::State;
-use placement_model::entity::{ClusterId, GroupId, NodeId, Resource, Resources, ShardId};
-use placement_model::unlogged::load::{Freshness, NodeUsage};
+use placement_model::entity::{BrokerId, ClusterId, GroupId, Resource, Resources, ShardId};
+use placement_model::unlogged::load::{BrokerUsage, Freshness};
 use placement_model::unlogged::offsets::{Extent, Extents};
 use rest_types::groups::{GroupData, ShardData, ShardSum};
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +32,7 @@ pub struct GroupReports<'a> {
 #[derive(Default)]
 struct Loads {
     shards: BTreeMap<ShardId, Resources>,
-    brokers: Vec<NodeUsage>,
+    brokers: Vec<BrokerUsage>,
 }
 
 impl GroupReports<'_> {
@@ -87,7 +87,7 @@ impl GroupReports<'_> {
         extents.ok().flatten().unwrap_or_default()
     }
 
-    async fn loads(self, cluster: ClusterId, led: &BTreeMap<ShardId, NodeId>) -> Loads {
+    async fn loads(self, cluster: ClusterId, led: &BTreeMap<ShardId, BrokerId>) -> Loads {
         let mut load = self.load;
         load.leader.deadline = load.leader.deadline.no_later_than(LEADER_TIMEOUT);
         let Ok(Some(summary)) = load.summary(cluster, 0).await else {
@@ -112,7 +112,7 @@ fn records(extent: &Extent) -> u64 {
 /// A load report has 0 for what its broker does not measure, so a 0 counts only with other evidence.
 fn sum_up(shards: usize, extents: &Extents, loads: &Loads) -> GroupData {
     let [measures_in, measures_out] = [Resource::BytesIn, Resource::BytesOut].map(|rate| {
-        let measures = |usage: &NodeUsage| usage.capacity[rate] > 0 || usage.used[rate] > 0;
+        let measures = |usage: &BrokerUsage| usage.capacity[rate] > 0 || usage.used[rate] > 0;
         loads.brokers.iter().any(measures)
     });
     let loads = Vec::from_iter(loads.shards.iter().map(|(id, load)| {
@@ -182,8 +182,8 @@ mod tests {
                 (id(2), load(0, 0)),
             ]
             .into(),
-            brokers: vec![NodeUsage {
-                node: NodeId(1),
+            brokers: vec![BrokerUsage {
+                node: BrokerId(1),
                 reports: Freshness::Fresh,
                 watermark: Watermark::None,
                 capacity: Resources::ZERO,

@@ -6,7 +6,7 @@ use crate::{Result, Services};
 use frontend::error::Outcome;
 use frontend::error::ServiceError;
 use placement_model::State;
-use placement_model::entity::{self, NodeId, PolicyPatch};
+use placement_model::entity::{self, BrokerId, PolicyPatch};
 use placement_model::unlogged::requests::{Creation, Update};
 use protocol::placement::v1::*;
 
@@ -20,7 +20,7 @@ pub(crate) async fn create_group(
         Err(_) => return Err(ServiceError::Invalid("unknown group mode")),
     };
     let assignment = (request.assignment.into_iter())
-        .map(|replicas| replicas.nodes.into_iter().map(NodeId).collect());
+        .map(|replicas| replicas.nodes.into_iter().map(BrokerId).collect());
     let creation = Creation {
         name: request.name.clone(),
         shards: request.shards,

@@ -7,7 +7,7 @@ use rest_types::setting_warnings::ignored;
 /// Whether brokers of the library can hold a group. Other brokers may read any setting in their own way.
 fn is_on_library(state: &State, cluster: ClusterId, options: &GroupOptions) -> bool {
     !options.is_assignment()
-        && state.nodes(cluster).any(|broker| {
+        && state.brokers(cluster).any(|broker| {
             broker.uses_library()
                 && broker.liveness != Liveness::Removed
                 && options.rules.allows(&broker.labels)

@@ -8,7 +8,7 @@ use crate::store::Store;
 use controller::Host;
 use controller::health::lost_groups;
 use conventions::detail::LostGroup;
-use placement_model::entity::{ClusterId, Group, GroupId, Liveness, Millis, Node};
+use placement_model::entity::{Broker, ClusterId, Group, GroupId, Liveness, Millis};
 use placement_model::unlogged::health::Readiness;
 use placement_model::{NewGroup, Rejection, State};
 use tokio::time::{Duration, Instant, sleep};
@@ -83,7 +83,7 @@ pub(crate) async fn check_not_lost(
 ) -> Result<()> {
     let local = store.local();
     let restored_at = local.read(|state| {
-        let has_library = state.nodes(cluster).any(Node::uses_library);
+        let has_library = state.brokers(cluster).any(Broker::uses_library);
         Some(state.restored_at(cluster)).filter(|revision| *revision > 0 && has_library)
     });
     let Some(restored_at) = restored_at else {
@@ -100,10 +100,11 @@ pub(crate) async fn check_not_lost(
             return Err(Rejection::Waiting(format!("{lost}: {remedy}")).into());
         }
         let now = leader.controller.core.host.log_time_ms();
-        let is_awaited = |broker: &&Node| {
+        let is_awaited = |broker: &&Broker| {
             is_about_to_report(broker, restored_at, now) && !reported.reporting.contains(&broker.id)
         };
-        let Some(node) = local.read(|state| Some(state.nodes(cluster).find(is_awaited)?.id)) else {
+        let Some(node) = local.read(|state| Some(state.brokers(cluster).find(is_awaited)?.id))
+        else {
             return Ok(());
         };
         if began.elapsed() > REPORT_WAIT {
@@ -151,7 +152,7 @@ pub(crate) async fn check_recovered_id(
 
 /// Whether a broker's report is worth waiting for. One that the backup shows as serving either reports or is fenced
 /// within its lease. One that has just registered reports once it has its first layout.
-fn is_about_to_report(broker: &Node, restored_at: u64, now: Millis) -> bool {
+fn is_about_to_report(broker: &Broker, restored_at: u64, now: Millis) -> bool {
     let is_new = broker.epoch >= restored_at && now.abs_diff(broker.since) < FIRST_REPORT_MS;
     broker.uses_library()
         && match broker.liveness {

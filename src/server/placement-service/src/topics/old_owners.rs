@@ -3,7 +3,7 @@
 use super::service::Groups;
 use crate::Result;
 use controller::old_owners::{awaited_deletion, hold, may_still_run};
-use placement_model::entity::{ClusterId, Group, NodeId, NodeKey, Rules, Strictness};
+use placement_model::entity::{BrokerId, BrokerKey, ClusterId, Group, Rules, Strictness};
 use placement_model::{NewGroup, Rejection};
 use tokio::time::{Duration, Instant, sleep};
 
@@ -48,11 +48,11 @@ impl Groups<'_> {
         Ok(())
     }
 
-    async fn running_before(self, cluster: ClusterId, revision: u64) -> Result<Vec<NodeId>> {
+    async fn running_before(self, cluster: ClusterId, revision: u64) -> Result<Vec<BrokerId>> {
         let contacts = self.leader.contacts(cluster).await?;
         Ok(self.store.local().read(|state| {
-            let applied = |key: NodeKey| {
-                let contact = state.node(key).and_then(|broker| contacts.of(broker));
+            let applied = |key: BrokerKey| {
+                let contact = state.broker(key).and_then(|broker| contacts.of(broker));
                 contact.map_or(0, |contact| contact.heartbeat.applied_revision)
             };
             may_still_run(state, cluster, revision, applied)

@@ -4,15 +4,15 @@
 use controller::enforced_min_isr::{is_redis, reached};
 use conventions::labels::{ENFORCED_MIN_ISR, ENFORCES_MIN_ISR};
 use placement_model::entity::{
-    ClusterId, Group, GroupOptions, Liveness, Node, NodeId, NodeKey, PolicyPatch,
+    Broker, BrokerId, BrokerKey, ClusterId, Group, GroupOptions, Liveness, PolicyPatch,
 };
 use placement_model::{GroupChange, NewGroup, Origin, State};
 use std::collections::BTreeSet;
 
 /// Whether a group's shards can be on Redis servers.
 fn has_servers(state: &State, cluster: ClusterId, options: &GroupOptions) -> bool {
-    let may_host = |broker: &Node| is_redis(broker) && options.rules.allows(&broker.labels);
-    !options.is_assignment() && state.nodes(cluster).any(may_host)
+    let may_host = |broker: &Broker| is_redis(broker) && options.rules.allows(&broker.labels);
+    !options.is_assignment() && state.brokers(cluster).any(may_host)
 }
 
 /// Binds a new group. Unless its min ISR `is_named`, a pair gets 1, or else the loss of either server would stop it.
@@ -46,19 +46,19 @@ pub(crate) fn bind_again(state: &State, change: &mut GroupChange, patch: Option<
 }
 
 /// The Redis servers that have a replica of a group.
-fn servers<'a>(state: &'a State, group: &Group) -> impl Iterator<Item = &'a Node> {
+fn servers<'a>(state: &'a State, group: &Group) -> impl Iterator<Item = &'a Broker> {
     let shards = state.shards(group.id).iter();
     let nodes = BTreeSet::from_iter(shards.flat_map(|shard| shard.replicas()));
     let cluster = group.cluster;
     let brokers = nodes
         .into_iter()
-        .filter_map(move |node| state.node(NodeKey { cluster, node }));
+        .filter_map(move |node| state.broker(BrokerKey { cluster, node }));
     brokers.filter(|broker| is_redis(broker))
 }
 
 /// Names the groups whose servers take writes below their min ISR.
 pub(crate) fn unbound(state: &State, cluster: ClusterId) -> Vec<String> {
-    if !state.nodes(cluster).any(is_redis) {
+    if !state.brokers(cluster).any(is_redis) {
         return Vec::new();
     }
     let groups = state.groups_by_name(cluster, "");
@@ -95,9 +95,9 @@ fn setting_min_isr(group: &str, min_isr: usize) -> String {
 }
 
 /// What to do if a forced removal leaves a shard with too few servers to take writes.
-pub(crate) fn removal_caveat(state: &State, cluster: ClusterId, node: NodeId) -> Option<String> {
+pub(crate) fn removal_caveat(state: &State, cluster: ClusterId, node: BrokerId) -> Option<String> {
     let is_removed = |node| {
-        let broker = state.node(NodeKey { cluster, node });
+        let broker = state.broker(BrokerKey { cluster, node });
         broker.is_none_or(|broker| broker.liveness == Liveness::Removed)
     };
     let mut groups = state

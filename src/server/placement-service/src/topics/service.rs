@@ -110,14 +110,12 @@ impl<'a> Groups<'a> {
                     check_recovered_id(self.store, self.leader, &group, id).await?;
                     let exists = self.store.local().read(|state| state.group(id).is_some());
                     match self.propose(group).await {
-                        Err(ServiceError::Placement(shortage @ Rejection::TooFewNodes { .. }))
-                            if exists =>
-                        {
-                            Err(ServiceError::Harmful(format!(
-                                "{shortage}; a group that exists keeps its policy, so start more brokers, or first \
+                        Err(ServiceError::Placement(
+                            shortage @ Rejection::TooFewBrokers { .. },
+                        )) if exists => Err(ServiceError::Harmful(format!(
+                            "{shortage}; a group that exists keeps its policy, so start more brokers, or first \
                                  lower its replicas with `placement-ctl group update`"
-                            )))
-                        }
+                        ))),
                         recovered => recovered,
                     }
                 }
@@ -165,7 +163,7 @@ impl<'a> Groups<'a> {
             };
             match self.propose(placed).await {
                 // A broker has changed meanwhile.
-                Err(ServiceError::Placement(Rejection::Node { .. })) => {}
+                Err(ServiceError::Placement(Rejection::Broker { .. })) => {}
                 created => return created,
             }
         }

@@ -72,7 +72,7 @@ impl<'a> Groups<'a> {
                 let ((), revision) = match self.add_shards(Command::UpdateGroup(change), pool).await
                 {
                     Err(ServiceError::Placement(
-                        rejection @ (Rejection::StalePolicy | Rejection::Node { .. }),
+                        rejection @ (Rejection::StalePolicy | Rejection::Broker { .. }),
                     )) => {
                         // A concurrent change does not cause the same refusal of a broker twice.
                         if rejection == last_rejection && rejection != Rejection::StalePolicy {
@@ -140,7 +140,7 @@ impl<'a> Groups<'a> {
                 shards: change.shards?.checked_sub(has).filter(|more| *more > 0)?,
                 ..NewGroup::default()
             };
-            (has_memory || Hosts::among(state.nodes(group.cluster), rules).is_some())
+            (has_memory || Hosts::among(state.brokers(group.cluster), rules).is_some())
                 .then_some((has, added))
         });
         let Some((has, added)) = added else {

@@ -4,7 +4,7 @@ use super::{Reply, bump, priority};
 use crate::kv::Rejection;
 use bytes::Bytes;
 use placement_model::State;
-use placement_model::entity::{Leader, Liveness, NodeId, NodeKey, ShardId};
+use placement_model::entity::{BrokerId, BrokerKey, Leader, Liveness, ShardId};
 use prost::encoding::message;
 use protocol::placement::internal::v1::{Fence, ShardFence, command::Command};
 
@@ -64,13 +64,13 @@ pub fn attach(command: &[u8], fence: &Fence) -> Bytes {
 /// [`Rejection::Deposed`] for a fence on a shard, and else [`Rejection::Fenced`].
 pub fn check(state: &State, fence: &Fence) -> Result<(), Rejection> {
     let writer = Leader {
-        node: NodeId(fence.node),
+        node: BrokerId(fence.node),
         epoch: fence.epoch,
     };
     let serves_in = state
         .cluster_named(&fence.kind, &fence.cluster)
         .filter(|cluster| {
-            let broker = state.node(NodeKey {
+            let broker = state.broker(BrokerKey {
                 cluster: cluster.id,
                 node: writer.node,
             });

@@ -230,16 +230,16 @@ fn housekeeping_terminates() {
 
 #[test]
 fn fenced_broker_write_is_rejected() {
-    use placement_model::entity::{Caps, ClusterId, Labels, NodeId, NodeKey};
+    use placement_model::entity::{BrokerId, BrokerKey, Caps, ClusterId, Labels};
     use placement_model::{Command, Registration, Session as Broker};
     let mut node = node();
-    let key = NodeKey {
+    let key = BrokerKey {
         cluster: ClusterId(1),
-        node: NodeId(4),
+        node: BrokerId(4),
     };
     let (name, kind) = ("main".to_owned(), "log".to_owned());
     let make = Command::CreateCluster { name, kind };
-    let register = Command::RegisterNode(Registration {
+    let register = Command::RegisterBroker(Registration {
         node: key,
         incarnation: 1,
         alias: String::new(),
@@ -257,7 +257,7 @@ fn fenced_broker_write_is_rejected() {
     let registered = node
         .published
         .placement
-        .read(|state| state.node(key).cloned());
+        .read(|state| state.broker(key).cloned());
     let epoch = registered.expect("registered").epoch;
     let broker = Broker { node: key, epoch };
     let session = |epoch| Fence {
@@ -276,7 +276,7 @@ fn fenced_broker_write_is_rejected() {
         }
     };
     assert!(!is_written(epoch), "it does not serve yet");
-    node.apply(encode_placement(&Command::ServeNode(broker)))
+    node.apply(encode_placement(&Command::ServeBroker(broker)))
         .expect("applied");
     let mut is_written = |epoch| {
         let put = fence::attach(&encode_put(put("k", "v")), &session(epoch));
@@ -285,7 +285,7 @@ fn fenced_broker_write_is_rejected() {
     assert!(is_written(epoch));
     assert!(!is_written(epoch - 1), "an earlier run");
     assert!(!is_written(epoch + 1), "no run at all");
-    node.apply(encode_placement(&Command::FenceNode(broker)))
+    node.apply(encode_placement(&Command::FenceBroker(broker)))
         .expect("applied");
     let put = fence::attach(&encode_put(put("k", "v")), &session(epoch));
     let refused = node.apply(put).expect("applied");

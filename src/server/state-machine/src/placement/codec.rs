@@ -139,7 +139,7 @@ pub(super) fn encode_key(key: Key) -> Vec<u8> {
             None => table(2, &[scope.cluster.0]),
             Some(node) => table(2, &[scope.cluster.0, node.0]),
         },
-        Key::Node(key) => table(3, &[key.cluster.0, key.node.0]),
+        Key::Broker(key) => table(3, &[key.cluster.0, key.node.0]),
         Key::Group(id) => table(4, &[id.0]),
         Key::Shard(id) => table(5, &[id.group.0, id.number]),
         Key::Operator(id) => {
@@ -152,7 +152,7 @@ pub(super) fn encode_key(key: Key) -> Vec<u8> {
         }
         Key::Balance(id) => table(8, &[id.0]),
         Key::ClusterIdentity(id) => table(9, &[id.0]),
-        Key::NodeIdentity(key) => table(10, &[key.cluster.0, key.node.0]),
+        Key::BrokerIdentity(key) => table(10, &[key.cluster.0, key.node.0]),
         Key::DeletedGroup(cluster, group) => table(11, &[cluster.0, group.0]),
         Key::ClusterLoad(id) => table(13, &[id.0]),
         Key::DiskPressure(key) => table(14, &[key.cluster.0, key.node.0]),

@@ -3,7 +3,7 @@
 #![expect(missing_docs, reason = "the table of calls describes them")]
 
 use placement_model::entity::{
-    ClusterId, Domain, GroupId, LoadEffect, Millis, NodeId, Resources, ShardId,
+    BrokerId, ClusterId, Domain, GroupId, LoadEffect, Millis, Resources, ShardId,
 };
 use placement_model::unlogged::consumers::{ConsumerActivity, LagStatuses, Setbacks};
 use placement_model::unlogged::crashes::CrashSign;
@@ -33,7 +33,7 @@ pub enum BrokerRequest {
     Extents(BTreeSet<GroupId>),
     ReportOffsets(Session, Offsets),
     Offsets(ShardId),
-    Polls(Vec<Heartbeat>, Vec<(NodeId, Millis)>),
+    Polls(Vec<Heartbeat>, Vec<(BrokerId, Millis)>),
     ExtentsOf(Vec<ShardId>),
     OffsetsAt(TimeQuery, Millis),
     ConsumerActivity(Vec<GroupId>),

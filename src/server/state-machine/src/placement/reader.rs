@@ -5,7 +5,7 @@ use super::deletions::Deletions;
 use super::journal::{Draft, Journal, Page};
 use super::recent::{ChangeHistory, Changed, Delta, Interest, Subject};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use placement_model::entity::{ClusterId, NodeKey};
+use placement_model::entity::{BrokerKey, ClusterId};
 use placement_model::{Command, Outcome, Rejection, Reply, State};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -18,8 +18,8 @@ pub struct PlacementReader {
     /// Revision of the newest change that is committed to the state store.
     revision: watch::Sender<u64>,
     /// See [`PlacementReader::take_restarted`].
-    restarted: Mutex<BTreeSet<NodeKey>>,
-    uncordoned: Mutex<BTreeSet<NodeKey>>,
+    restarted: Mutex<BTreeSet<BrokerKey>>,
+    uncordoned: Mutex<BTreeSet<BrokerKey>>,
     /// See [`PlacementReader::note_unknown_broker`].
     has_met_unknown_broker: AtomicBool,
 }
@@ -106,12 +106,12 @@ impl PlacementReader {
     }
 
     /// The brokers of which a new process was refused since the last call, because the previous one is not fenced.
-    pub fn take_restarted(&self) -> BTreeSet<NodeKey> {
+    pub fn take_restarted(&self) -> BTreeSet<BrokerKey> {
         std::mem::take(&mut self.restarted.lock())
     }
 
     /// The brokers that were uncordoned since the last call.
-    pub fn take_uncordoned(&self) -> BTreeSet<NodeKey> {
+    pub fn take_uncordoned(&self) -> BTreeSet<BrokerKey> {
         std::mem::take(&mut self.uncordoned.lock())
     }
 
@@ -154,11 +154,11 @@ impl PlacementReader {
             .filter(|group| group.options.is_assignment())
             .map(|group| (group.cluster, group.name.clone()));
         let registers = match &command {
-            Command::RegisterNode(registration) => inner.state.key_for(registration).ok(),
+            Command::RegisterBroker(registration) => inner.state.key_for(registration).ok(),
             _ => None,
         };
         if let Command::Cordon { node, on: false } = command
-            && inner.state.node(node).is_some()
+            && inner.state.broker(node).is_some()
         {
             self.uncordoned.lock().insert(node);
         }

@@ -1,7 +1,7 @@
 //! Recent placement changes, so that a watcher that reconnects gets a delta instead of a full snapshot. Only the keys
 //! of changed records are kept; the watcher reads their current values.
 
-use placement_model::entity::{ClusterId, ConfigScope, GroupId, NodeId, NodeKey, ShardId};
+use placement_model::entity::{BrokerId, BrokerKey, ClusterId, ConfigScope, GroupId, ShardId};
 use placement_model::{Key, State};
 use rustc_hash::FxHashMap;
 use std::collections::VecDeque;
@@ -20,7 +20,7 @@ pub enum Subject {
     /// Broker configuration.
     Config(ConfigScope),
     /// A broker.
-    Node(NodeKey),
+    Broker(BrokerKey),
     /// A group. Its deletion implies the deletion of its shards.
     Group(GroupId),
     /// A shard.
@@ -47,7 +47,7 @@ pub(super) struct ChangeHistory {
     /// The changes other than those of shards. With the per-broker index in `shards`, this serves a broker that watches
     /// only its own shards: after 100,000 elections each of 100 brokers scans a few thousand changes.
     non_shard: VecDeque<Change>,
-    shards: FxHashMap<NodeKey, VecDeque<Serial>>,
+    shards: FxHashMap<BrokerKey, VecDeque<Serial>>,
     /// All changes above this revision are retained.
     floor: u64,
     count_max: usize,
@@ -66,7 +66,7 @@ struct Change {
 pub(super) struct Changed<'a> {
     pub(super) keys: &'a [Key],
     /// Brokers that lost a replica of a shard.
-    pub(super) removed_replicas: &'a [(ShardId, NodeId)],
+    pub(super) removed_replicas: &'a [(ShardId, BrokerId)],
     /// The cluster of the deleted group, if the command deleted one.
     pub(super) gone: Option<ClusterId>,
 }
@@ -77,7 +77,7 @@ pub struct Interest {
     /// The watched cluster.
     pub cluster: ClusterId,
     /// Limits shard changes to shards of which this broker has or had a replica.
-    pub only: Option<NodeId>,
+    pub only: Option<BrokerId>,
 }
 
 impl ChangeHistory {
@@ -112,7 +112,7 @@ impl ChangeHistory {
         for key in changed.keys {
             let (cluster, subject) = match *key {
                 Key::Config(scope) => (Some(scope.cluster), Subject::Config(scope)),
-                Key::Node(node) => (Some(node.cluster), Subject::Node(node)),
+                Key::Broker(node) => (Some(node.cluster), Subject::Broker(node)),
                 Key::Group(group) => (cluster_of(group).or(changed.gone), Subject::Group(group)),
                 // Shards of a deleted group are implied by the group's change.
                 Key::Shard(shard) | Key::Address(shard, _) => {
@@ -124,7 +124,7 @@ impl ChangeHistory {
                 | Key::Plan(_)
                 | Key::Balance(_)
                 | Key::ClusterIdentity(_)
-                | Key::NodeIdentity(_)
+                | Key::BrokerIdentity(_)
                 | Key::DeletedGroup(..)
                 | Key::ClusterLoad(_)
                 | Key::DiskPressure(_)
@@ -169,8 +169,8 @@ impl ChangeHistory {
         serial
     }
 
-    fn index_for_broker(&mut self, cluster: ClusterId, node: NodeId, change: Serial) {
-        let shards = self.shards.entry(NodeKey { cluster, node });
+    fn index_for_broker(&mut self, cluster: ClusterId, node: BrokerId, change: Serial) {
+        let shards = self.shards.entry(BrokerKey { cluster, node });
         shards.or_default().push_back(change);
     }
 
@@ -232,7 +232,7 @@ impl ChangeHistory {
             return Some(delta);
         };
         let mut non_shard = changes_after(&self.non_shard, after, cluster).peekable();
-        let own = self.shards.get(&NodeKey { cluster, node });
+        let own = self.shards.get(&BrokerKey { cluster, node });
         let seen = self
             .changes
             .partition_point(|change| change.revision <= after);
@@ -352,7 +352,7 @@ mod tests {
         fn seen_by(&self, only: Option<u32>, after: u64, wanted: usize) -> Option<Delta> {
             let interest = Interest {
                 cluster: CLUSTER,
-                only: only.map(NodeId),
+                only: only.map(BrokerId),
             };
             let newest = self.state.revision();
             self.recent.since(after, newest, interest, wanted)
@@ -403,11 +403,11 @@ mod tests {
     fn one_shard(count_max: usize) -> (Rig, ShardId) {
         let mut rig = Rig::new(count_max);
         for id in 1..=3 {
-            let node = NodeKey {
+            let node = BrokerKey {
                 cluster: CLUSTER,
-                node: NodeId(id),
+                node: BrokerId(id),
             };
-            rig.apply(Command::RegisterNode(placement_model::Registration {
+            rig.apply(Command::RegisterBroker(placement_model::Registration {
                 node,
                 incarnation: 1,
                 alias: String::new(),
@@ -419,8 +419,11 @@ mod tests {
                 run: Default::default(),
                 ..placement_model::Registration::default()
             }));
-            let epoch = rig.state.node(node).expect("registered").epoch;
-            rig.apply(Command::ServeNode(placement_model::Session { node, epoch }));
+            let epoch = rig.state.broker(node).expect("registered").epoch;
+            rig.apply(Command::ServeBroker(placement_model::Session {
+                node,
+                epoch,
+            }));
         }
         let policy = Policy {
             replicas: 1,
@@ -432,7 +435,7 @@ mod tests {
             name: "orders".to_owned(),
             policy,
             shards: 1,
-            assignment: Some(vec![vec![NodeId(1)]]),
+            assignment: Some(vec![vec![BrokerId(1)]]),
             ..placement_model::NewGroup::default()
         }));
         let group = rig.state.groups().next().expect("just made").id;
@@ -446,8 +449,8 @@ mod tests {
             shard,
             expected: rig.state.shard(shard).expect("it is there").shard_epoch,
             kind: Kind::Manual,
-            from: Some(NodeId(1)),
-            to: Some(NodeId(to)),
+            from: Some(BrokerId(1)),
+            to: Some(BrokerId(to)),
             plan: None,
         };
         let between = rig.apply(Command::StartMove(request));

@@ -5,7 +5,7 @@ use super::rows::{self, load};
 use super::{PlacementReader, PlacementReply};
 use consensus::{ApplyContext, MachineError};
 use placement_model::Key;
-use placement_model::entity::{ClusterId, Liveness, NodeEpoch, NodeKey};
+use placement_model::entity::{BrokerEpoch, BrokerKey, ClusterId, Liveness};
 use std::sync::Arc;
 use storage::{ApplyBatch, Read, Result};
 
@@ -16,7 +16,7 @@ pub struct Store {
     published: Arc<PlacementReader>,
     changed: bool,
     /// Brokers that changed since the last `take_nodes`, with their new status.
-    nodes: Vec<(NodeKey, Option<BrokerStatus>)>,
+    nodes: Vec<(BrokerKey, Option<BrokerStatus>)>,
     /// The cluster that the last command deleted, until it is taken.
     deleted: Option<ClusterId>,
 }
@@ -24,13 +24,13 @@ pub struct Store {
 /// Whether a broker is serving, and under which epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BrokerStatus {
-    /// See [`placement_model::entity::Node::epoch`].
-    pub epoch: NodeEpoch,
+    /// See [`placement_model::entity::Broker::epoch`].
+    pub epoch: BrokerEpoch,
     /// Whether it is serving.
     pub serves: bool,
     /// Whether it is an observer that never serves; see [`placement_model::entity::Run::hidden`].
     pub hidden: bool,
-    /// See [`placement_model::entity::Node::is_ephemeral`].
+    /// See [`placement_model::entity::Broker::is_ephemeral`].
     pub is_ephemeral: bool,
 }
 
@@ -69,10 +69,10 @@ impl Store {
             .published
             .apply(context.index, context.time_ms, command);
         for key in &outcome.changes {
-            if let Key::Node(key) = key
+            if let Key::Broker(key) = key
                 && key.cluster != ClusterId::CONSUMERS
             {
-                let status = state.node(*key).map(|node| BrokerStatus {
+                let status = state.broker(*key).map(|node| BrokerStatus {
                     epoch: node.epoch,
                     serves: node.liveness == Liveness::Serving,
                     hidden: node.run.hidden,
@@ -94,7 +94,7 @@ impl Store {
     }
 
     /// Takes the brokers that changed since the last call, with their new status; `None` if deleted.
-    pub fn take_nodes(&mut self) -> Vec<(NodeKey, Option<BrokerStatus>)> {
+    pub fn take_nodes(&mut self) -> Vec<(BrokerKey, Option<BrokerStatus>)> {
         std::mem::take(&mut self.nodes)
     }
 

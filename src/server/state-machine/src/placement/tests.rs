@@ -64,12 +64,12 @@ impl Rig {
             kind: "log".to_owned(),
         });
         for node in 1..=3 {
-            let placed = rig.apply(&Command::RegisterNode(registration(node)));
+            let placed = rig.apply(&Command::RegisterBroker(registration(node)));
             let Reply::Registered { epoch, .. } = placed.reply else {
                 panic!("{placed:?}");
             };
             let node = node_key(node);
-            rig.apply(&Command::ServeNode(Session { node, epoch }));
+            rig.apply(&Command::ServeBroker(Session { node, epoch }));
         }
         let placed = rig.apply(&Command::CreateGroup(group("orders", 4)));
         assert_eq!(placed.reply, Reply::Group(GroupId(1)));
@@ -77,10 +77,10 @@ impl Rig {
     }
 }
 
-fn node_key(node: u32) -> NodeKey {
-    NodeKey {
+fn node_key(node: u32) -> BrokerKey {
+    BrokerKey {
         cluster: ClusterId(1),
-        node: NodeId(node),
+        node: BrokerId(node),
     }
 }
 
@@ -123,9 +123,9 @@ fn two_replicas(group: NewGroup) -> NewGroup {
 fn stored_state_matches_memory_after_each_command() {
     let mut rig = Rig::populated();
     assert_eq!(rig.stored(), rig.state());
-    let epoch = rig.state().node(node_key(2)).expect("registered").epoch;
+    let epoch = rig.state().broker(node_key(2)).expect("registered").epoch;
     let commands = [
-        Command::FenceNode(Session {
+        Command::FenceBroker(Session {
             node: node_key(2),
             epoch,
         }),
@@ -201,7 +201,7 @@ fn journal_records_group_updates_and_rebalances() {
         base,
         moves: vec![Move::Leader {
             shard,
-            to: NodeId(2),
+            to: BrokerId(2),
         }],
         lower_bound: 0,
     }));
@@ -232,7 +232,7 @@ fn key_encoding_preserves_order() {
     let operator = OperatorId(1 << 40);
     let scope = |cluster, node: Option<u32>| {
         let cluster = ClusterId(cluster);
-        let node = node.map(NodeId);
+        let node = node.map(BrokerId);
         Key::Config(ConfigScope { cluster, node })
     };
     let shard = |group, number| {
@@ -247,8 +247,8 @@ fn key_encoding_preserves_order() {
         scope(1, Some(0)),
         scope(1, Some(7)),
         scope(2, None),
-        Key::Node(node_key(255)),
-        Key::Node(node_key(256)),
+        Key::Broker(node_key(255)),
+        Key::Broker(node_key(256)),
         Key::Group(GroupId(u32::MAX)),
         shard(1, 255),
         shard(1, 256),
@@ -288,7 +288,7 @@ fn malformed_and_newer_encodings_are_rejected() {
 fn open_fails_on_missing_record() {
     let mut rig = Rig::populated();
     let mut batch = rig.stores.writer.begin();
-    batch.delete(PLACEMENT, &encode_key(Key::Node(node_key(1))));
+    batch.delete(PLACEMENT, &encode_key(Key::Broker(node_key(1))));
     let applied = Applied {
         index: rig.stores.state.applied().index + 1,
         term: 1,

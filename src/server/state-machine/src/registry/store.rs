@@ -4,7 +4,7 @@ use super::owners::{INSTANCES, Issuer, OWNERS, Owners};
 use super::{REGISTRY, RegistryReader, RegistryReply};
 use crate::versioned::{DecodeError, decode, encode};
 use consensus::{ApplyContext, MachineError};
-use placement_model::entity::NodeKey;
+use placement_model::entity::BrokerKey;
 use registry::entity::{ClusterId, EntryKey, Owner, Presence};
 use registry::{Command, CommandContext, Counters, Event, Rejection, Reply, State};
 use std::sync::Arc;
@@ -101,7 +101,7 @@ impl Store {
     pub fn update_presence(
         &mut self,
         turn: &CommandContext<'_>,
-        key: NodeKey,
+        key: BrokerKey,
         presence: Option<Presence>,
         user: Option<&str>,
         batch: &mut ApplyBatch<'_>,
@@ -131,7 +131,7 @@ impl Store {
     pub fn retire_worker(
         &mut self,
         turn: &CommandContext<'_>,
-        key: NodeKey,
+        key: BrokerKey,
         batch: &mut ApplyBatch<'_>,
     ) {
         self.change(batch, |state| {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::versioned::encode;
-use placement_model::entity::NodeKey;
+use placement_model::entity::BrokerKey;
 use registry::entity::*;
 use registry::{ClaimRequest, CommandContext, HealthReport, Registration, State};
 use storage::{Applied, Stores};
@@ -21,9 +21,9 @@ impl Rig {
         let mut rig = Rig { stores, store };
         for node in 1..=2 {
             rig.turn(|store, turn, batch| {
-                let key = NodeKey {
+                let key = BrokerKey {
                     cluster: CLUSTER,
-                    node: NodeId(node),
+                    node: BrokerId(node),
                 };
                 let presence = Presence {
                     epoch: 5,
@@ -97,7 +97,7 @@ fn bid(owner: Owner) -> Command {
 
 /// One command of each kind, ordered so that all are accepted.
 fn commands() -> Vec<Command> {
-    let (cluster, node) = (CLUSTER, NodeId(1));
+    let (cluster, node) = (CLUSTER, BrokerId(1));
     let name = || "s".to_owned();
     let check = Check {
         probe: Probe::Http {
@@ -282,7 +282,7 @@ fn user_cannot_act_for_another_users_owner() {
         answered.expect("a command of this version").reply
     };
     let refused = Reply::Refused(registry::Rejection::NotYours);
-    let node = Owner::Node(NodeId(1), 5);
+    let node = Owner::Node(BrokerId(1), 5);
     assert_eq!(apply_as(&mut rig, &bid(node), Some("bob")), refused);
     assert_ne!(apply_as(&mut rig, &bid(node), Some("ann")), refused);
     let release = Command::Release {

@@ -1,7 +1,7 @@
 //! Finds what every center would refuse in a registration, by trying it on an empty copy of the center's state machine.
 
 use super::Config;
-use placement_model::entity::{Cluster, ClusterId, NodeId, NodeKey};
+use placement_model::entity::{BrokerId, BrokerKey, Cluster, ClusterId};
 use placement_model::{Command, Registration, Reply, State};
 
 impl Config {
@@ -23,11 +23,11 @@ impl Config {
         )?;
         // One key is added at a time, so that a refusal names its cause.
         let mut register =
-            |key, trial: &Registration| apply(key, Command::RegisterNode(trial.clone()));
+            |key, trial: &Registration| apply(key, Command::RegisterBroker(trial.clone()));
         let mut trial = Registration {
-            node: NodeKey {
+            node: BrokerKey {
                 cluster: ClusterId(1),
-                node: NodeId(1),
+                node: BrokerId(1),
             },
             weight: self.weight.unwrap_or(1),
             ..Registration::default()

@@ -4,7 +4,7 @@ mod brokers;
 pub(crate) mod plans;
 mod policy;
 
-pub use brokers::{Maintenance, Node, NodeCommand};
+pub use brokers::{BrokerCommand, Maintenance, Node};
 pub use policy::{Policy, Rules};
 
 use clap::{Args, Subcommand, ValueEnum};

@@ -6,7 +6,9 @@ use rest_types::claims::ClaimView;
 use rest_types::clusters::ClusterView;
 use rest_types::groups::GroupView;
 
-use super::arguments::{ClusterCommand, Group, GroupCommand, Node, NodeCommand, PlacementCommand};
+use super::arguments::{
+    BrokerCommand, ClusterCommand, Group, GroupCommand, Node, PlacementCommand,
+};
 use super::arguments::{Shard, ShardCommand};
 use super::coordination::arguments::{Claim, ClaimCommand, CoordinationCommand};
 use super::{ClusterApi, names};
@@ -72,7 +74,7 @@ pub fn question(
         }) => Ok(command.question()),
         PlacementCommand::Consumer { command } => Ok(command.question()),
         PlacementCommand::Node(Node {
-            command: NodeCommand::Remove { node, force },
+            command: BrokerCommand::Remove { node, force },
         }) => {
             let api = cluster(None)?;
             let BrokerView { replicas, .. } =

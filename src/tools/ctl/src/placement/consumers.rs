@@ -5,7 +5,7 @@ mod tables;
 
 pub use arguments::ConsumerCommand;
 
-use placement_model::entity::NodeId;
+use placement_model::entity::BrokerId;
 use placement_model::{ConsumptionChange, counted};
 use rest_types::consumers::{
     ConsumerGroupView, ConsumerGroups, ConsumerView, Eviction, MovedOffsets, OffsetReset,
@@ -271,16 +271,20 @@ fn warn_of_unchecked(topic: &str, name: &str, moved: &MovedOffsets) {
     ));
 }
 
-fn evict(api: &ClusterApi<'_>, path: &str, member: NodeId) -> Result<Response, Error> {
+fn evict(api: &ClusterApi<'_>, path: &str, member: BrokerId) -> Result<Response, Error> {
     api.post(&format!("{path}/evict"), &Eviction { member })
 }
 
-fn evicted(member: NodeId, place: &str) -> String {
+fn evicted(member: BrokerId, place: &str) -> String {
     format!("member {member} evicted{place}; its shards move when its lease has expired")
 }
 
 /// A program is a member in each of its topics, with a number of its own there and one alias in all.
-fn evict_everywhere(api: &ClusterApi<'_>, topics: AllTopics<'_>, id: NodeId) -> Result<(), Error> {
+fn evict_everywhere(
+    api: &ClusterApi<'_>,
+    topics: AllTopics<'_>,
+    id: BrokerId,
+) -> Result<(), Error> {
     let (name, all) = (topics.name, in_all_topics(api, topics)?);
     let mut members = all.consumers.iter().flat_map(|view| &view.members);
     let chosen = members

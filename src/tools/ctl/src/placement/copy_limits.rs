@@ -6,7 +6,7 @@ use indicatif::HumanBytes;
 use placement_model::{COPY_RATE, MOVES_PAUSED, UNLIMITED};
 use rest_types::clusters::{Settings, SettingsChange};
 
-use super::names::NodeName;
+use super::names::BrokerName;
 use super::{ClusterApi, names};
 use crate::Error;
 use crate::http::response::Response;
@@ -22,7 +22,7 @@ pub struct CopyRate {
     copy_rate: Option<Rate>,
     /// Show or change the copy rate of this broker, which overrides the cluster's
     #[arg(long, value_name = "BROKER", conflicts_with_all = ["node_in", "node_out", "rack_in", "total", "replace_after_ms", "operator_timeout_ms"])]
-    broker: Option<NodeName>,
+    broker: Option<BrokerName>,
 }
 
 fn rate(text: &str) -> Result<Rate, &'static str> {

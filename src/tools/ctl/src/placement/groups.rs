@@ -1,7 +1,7 @@
 //! `placement-ctl group`
 
 use indicatif::BinaryBytes;
-use placement_model::entity::{GroupId, GroupMode, NodeId, is_default};
+use placement_model::entity::{BrokerId, GroupId, GroupMode, is_default};
 use placement_model::unlogged::intents::IntentKind;
 use placement_model::unlogged::requests::{BATCH_GROUPS_MAX, BATCH_SHARDS_MAX, Creation, Update};
 use placement_model::{SHARDS_MAX, counted};
@@ -70,7 +70,7 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
                 assignment: None,
                 elastic: *elastic,
                 recover_id: recover_id.map(GroupId),
-                adopt_from: adopt_from.map(NodeId),
+                adopt_from: adopt_from.map(BrokerId),
             };
             let send = || create(&cluster_api, names, *shards, creation);
             let created = match mode {

@@ -1,7 +1,7 @@
 //! `placement-ctl cluster health`
 
 use placement_model::counted;
-use placement_model::entity::NodeId;
+use placement_model::entity::BrokerId;
 use rest_types::health::Report;
 use serde_json::json;
 
@@ -150,7 +150,7 @@ fn forecast(health: &Report) -> Option<String> {
     Some(format!("if one more broker fails, {effect}"))
 }
 
-fn brokers(ids: &[NodeId]) -> String {
+fn brokers(ids: &[BrokerId]) -> String {
     match ids.len() {
         0 => "0".to_owned(),
         1 => format!("1 (id {})", cell(&ids)),

@@ -300,7 +300,7 @@ mod tests {
     fn peak_is_the_most_used_resource_of_fresh_reports() {
         for resource in Resource::ALL {
             let mut broker = UsageView {
-                node: placement_model::entity::NodeId(1),
+                node: placement_model::entity::BrokerId(1),
                 rack: String::new(),
                 reports: Freshness::Fresh.into(),
                 watermark: Watermark::None.into(),

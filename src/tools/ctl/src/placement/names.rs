@@ -9,30 +9,30 @@ use std::str::FromStr;
 
 /// A broker id or alias.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum NodeName {
+pub enum BrokerName {
     /// An id.
     Id(u32),
     /// An alias.
     Alias(String),
 }
 
-impl FromStr for NodeName {
+impl FromStr for BrokerName {
     type Err = &'static str;
 
-    fn from_str(text: &str) -> Result<NodeName, &'static str> {
+    fn from_str(text: &str) -> Result<BrokerName, &'static str> {
         match text.parse() {
-            Ok(id) => Ok(NodeName::Id(id)),
+            Ok(id) => Ok(BrokerName::Id(id)),
             Err(_) if text.is_empty() => Err("expected a number or an alias"),
-            Err(_) => Ok(NodeName::Alias(text.to_owned())),
+            Err(_) => Ok(BrokerName::Alias(text.to_owned())),
         }
     }
 }
 
-impl fmt::Display for NodeName {
+impl fmt::Display for BrokerName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            NodeName::Id(id) => write!(f, "{id}"),
-            NodeName::Alias(alias) => f.write_str(alias),
+            BrokerName::Id(id) => write!(f, "{id}"),
+            BrokerName::Alias(alias) => f.write_str(alias),
         }
     }
 }
@@ -86,10 +86,10 @@ impl FromStr for ShardName {
 }
 
 /// Resolves a broker id or alias to an id.
-pub(super) fn resolve_id(cluster_api: &ClusterApi<'_>, node: &NodeName) -> Result<u32, Error> {
+pub(super) fn resolve_id(cluster_api: &ClusterApi<'_>, node: &BrokerName) -> Result<u32, Error> {
     let alias = match node {
-        NodeName::Id(id) => return Ok(*id),
-        NodeName::Alias(alias) => alias,
+        BrokerName::Id(id) => return Ok(*id),
+        BrokerName::Alias(alias) => alias,
     };
     let brokers = cluster_api.get::<Brokers>("/nodes")?.nodes;
     let named: Vec<u32> = brokers

@@ -8,10 +8,10 @@ use rest_types::load::{LoadView, UsageView};
 use super::super::Error;
 use super::super::http::Client;
 use super::super::output::{Output, notify};
-use super::arguments::{Maintenance, Node, NodeCommand};
+use super::arguments::{BrokerCommand, Maintenance, Node};
 use super::intents::Wait;
 use super::load;
-use super::names::{NodeName, resolve_id};
+use super::names::{BrokerName, resolve_id};
 use super::{ClusterApi, intents, owner};
 use crate::http::NO_BODY;
 use crate::http::response::Response;
@@ -20,18 +20,18 @@ use crate::tables::{cell, facts, listed_with};
 /// Runs a `broker` subcommand.
 pub async fn run(client: &Client, output: &Output, Node { command }: &Node) -> Result<(), Error> {
     let cluster_api = ClusterApi::find(client, output, None)?;
-    let path = |node: &NodeName, rest: &str| -> Result<String, Error> {
+    let path = |node: &BrokerName, rest: &str| -> Result<String, Error> {
         Ok(format!(
             "{}/nodes/{}{rest}",
             cluster_api.path,
             resolve_id(&cluster_api, node)?
         ))
     };
-    let mark = |node: &NodeName, mark: &str, message: &str| {
+    let mark = |node: &BrokerName, mark: &str, message: &str| {
         let response = client.post(&path(node, mark)?, NO_BODY)?;
         cluster_api.done(&response, &format!("broker {node} {message}"))
     };
-    let started = async |response: Response, node: &NodeName, accepted: &str, kind, wait| {
+    let started = async |response: Response, node: &BrokerName, accepted: &str, kind, wait| {
         let accepted = format!("broker {node} {accepted}");
         let id = resolve_id(&cluster_api, node)?.into();
         cluster_api
@@ -39,24 +39,24 @@ pub async fn run(client: &Client, output: &Output, Node { command }: &Node) -> R
             .await
     };
     match command {
-        NodeCommand::List => cluster_api.print("/nodes", |all| {
+        BrokerCommand::List => cluster_api.print("/nodes", |all| {
             brokers_table(all, &measured_load(&cluster_api))
         }),
-        NodeCommand::Show { node } => Ok(output.print(&client.get(&path(node, "")?)?, details)?),
-        NodeCommand::Owner(options) => owner::run(&cluster_api, options),
-        NodeCommand::Labels(it) => it.run(&cluster_api, &path(&it.node, "")?),
-        NodeCommand::Caps(it) => it.run(&cluster_api, &path(&it.node, "")?),
-        NodeCommand::Config(it) => it.run(&cluster_api),
-        NodeCommand::Cordon { node } => mark(node, "/cordon", "gets no new replicas"),
-        NodeCommand::Uncordon { node } => {
+        BrokerCommand::Show { node } => Ok(output.print(&client.get(&path(node, "")?)?, details)?),
+        BrokerCommand::Owner(options) => owner::run(&cluster_api, options),
+        BrokerCommand::Labels(it) => it.run(&cluster_api, &path(&it.node, "")?),
+        BrokerCommand::Caps(it) => it.run(&cluster_api, &path(&it.node, "")?),
+        BrokerCommand::Config(it) => it.run(&cluster_api),
+        BrokerCommand::Cordon { node } => mark(node, "/cordon", "gets no new replicas"),
+        BrokerCommand::Uncordon { node } => {
             mark(node, "/uncordon", "is trusted, and may get new replicas")
         }
-        NodeCommand::Drain { node, wait } => {
+        BrokerCommand::Drain { node, wait } => {
             let response = client.post(&path(node, "/drain")?, NO_BODY)?;
             started(response, node, "is draining", IntentKind::Drain, *wait).await
         }
-        NodeCommand::Undrain { node } => mark(node, "/undrain", "is no longer draining"),
-        NodeCommand::Maintenance(Maintenance {
+        BrokerCommand::Undrain { node } => mark(node, "/undrain", "is no longer draining"),
+        BrokerCommand::Maintenance(Maintenance {
             node,
             minutes,
             wait,
@@ -77,7 +77,7 @@ pub async fn run(client: &Client, output: &Output, Node { command }: &Node) -> R
                 }
             }
         }
-        NodeCommand::Weight { node, weight } => {
+        BrokerCommand::Weight { node, weight } => {
             let patch = BrokerPatch {
                 weight: Some(*weight),
                 ..BrokerPatch::default()
@@ -85,13 +85,13 @@ pub async fn run(client: &Client, output: &Output, Node { command }: &Node) -> R
             let response = client.patch(&path(node, "")?, &patch)?;
             cluster_api.done(&response, &format!("broker {node} has weight {weight}"))
         }
-        NodeCommand::Remove { node, force: false } => cluster_api.done(
+        BrokerCommand::Remove { node, force: false } => cluster_api.done(
             &client.delete(&path(node, "")?)?,
             &format!("broker {node} removed"),
         ),
-        NodeCommand::Remove { node, force: true } => {
+        BrokerCommand::Remove { node, force: true } => {
             // The alias may be gone afterwards.
-            let node = NodeName::Id(resolve_id(&cluster_api, node)?);
+            let node = BrokerName::Id(resolve_id(&cluster_api, node)?);
             let response = client.delete(&path(&node, "?force")?)?;
             started(
                 response,

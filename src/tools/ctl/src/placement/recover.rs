@@ -4,7 +4,7 @@
 use std::str::FromStr;
 
 use clap::{ArgGroup, Args};
-use placement_model::entity::{InSync, NodeId, NodeState};
+use placement_model::entity::{BrokerId, BrokerLifecycle, InSync};
 use rest_types::brokers::{BrokerStatus, Brokers};
 use rest_types::recovery::{CandidateLog, RecoveryRequest};
 use rest_types::shards::{ExplanationView, ReasonView};
@@ -93,7 +93,7 @@ pub fn run(cluster_api: &ClusterApi<'_>, options: &Recover) -> Result<(), Error>
     let copies = options.copies.iter().map(|candidate| {
         let (last_epoch, end) = candidate.log.unzip();
         CandidateLog {
-            node: NodeId(candidate.node),
+            node: BrokerId(candidate.node),
             last_epoch,
             end,
         }
@@ -110,19 +110,19 @@ pub fn run(cluster_api: &ClusterApi<'_>, options: &Recover) -> Result<(), Error>
     cluster_api.done(&reply, &message)
 }
 
-fn running_brokers(cluster_api: &ClusterApi<'_>) -> Result<Vec<NodeId>, Error> {
+fn running_brokers(cluster_api: &ClusterApi<'_>) -> Result<Vec<BrokerId>, Error> {
     let all: Brokers = cluster_api.get("/nodes")?;
     let running = all.nodes.iter().filter(|broker| {
         matches!(
             broker.state.known(),
-            Some(NodeState::Serving | NodeState::Draining)
+            Some(BrokerLifecycle::Serving | BrokerLifecycle::Draining)
         ) && broker.status != Some(BrokerStatus::Unresponsive.into())
     });
     Ok(running.map(|broker| broker.id).collect())
 }
 
 /// Describes what may be lost, and which brokers may still have it.
-fn warning(name: &str, brokers: &[ReasonView], running: &[NodeId]) -> String {
+fn warning(name: &str, brokers: &[ReasonView], running: &[BrokerId]) -> String {
     let was_complete =
         |broker: &&ReasonView| broker.sync.as_ref().is_some_and(|sync| *sync != InSync::No);
     let complete = brokers.iter().filter(was_complete);
@@ -215,7 +215,7 @@ mod tests {
 
     fn broker(id: u32, sync: Option<InSync>) -> ReasonView {
         ReasonView {
-            node: NodeId(id),
+            node: BrokerId(id),
             role: None,
             sync: sync.map(Into::into),
             reason: "gone".to_owned(),
@@ -242,7 +242,7 @@ mod tests {
             message.ends_with("No replica is known to be complete."),
             "{message}"
         );
-        let running = [NodeId(1)];
+        let running = [BrokerId(1)];
         let message = warning("a/0", &explained, &running);
         assert!(message.ends_with("so waiting gains nothing."), "{message}");
     }

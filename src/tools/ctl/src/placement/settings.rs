@@ -5,7 +5,7 @@ use super::copy_limits::{CopyRate, per_second};
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use placement_model::entity::{self, Domain, NodeState, Strictness};
+use placement_model::entity::{self, BrokerLifecycle, Domain, Strictness};
 use placement_model::unlogged::edit::LimitsChange;
 use placement_model::unlogged::requests::Update;
 use rest_types::brokers::{BrokerPatch, BrokerView, Brokers};
@@ -13,7 +13,7 @@ use rest_types::clusters::{ClusterView, Settings, SettingsChange};
 use rest_types::groups::{GroupView, Groups};
 
 use super::labels::{DOMAINS, Values, by_name};
-use super::names::NodeName;
+use super::names::BrokerName;
 use super::{ClusterApi, names, typos};
 use crate::Error;
 use crate::http::response::Response;
@@ -41,7 +41,7 @@ struct Edits {
 pub struct Labels {
     /// Broker id or alias
     #[arg(value_name = "BROKER")]
-    pub node: NodeName,
+    pub node: BrokerName,
     #[command(flatten)]
     edits: Edits,
 }
@@ -51,7 +51,7 @@ pub struct Labels {
 pub struct Caps {
     /// Broker id or alias
     #[arg(value_name = "BROKER")]
-    pub node: NodeName,
+    pub node: BrokerName,
     /// Most replicas
     #[arg(long, value_name = "N|none", value_parser = cap)]
     replicas: Option<Cap>,
@@ -65,7 +65,7 @@ pub struct Caps {
 pub struct Config {
     /// The settings of this broker, which override those of all
     #[arg(long = "broker", value_name = "BROKER")]
-    node: Option<NodeName>,
+    node: Option<BrokerName>,
     #[command(flatten)]
     edits: Edits,
 }
@@ -228,7 +228,7 @@ fn warn_of_few_domains(
     let brokers = api.get::<Brokers>("/nodes")?.nodes.into_iter();
     let mut seen = BTreeSet::new();
     let count = brokers
-        .filter(|broker| broker.state != NodeState::Removed)
+        .filter(|broker| broker.state != BrokerLifecycle::Removed)
         .map(|broker| by_name(broker.labels).remove(domain))
         .filter(|label| label.is_none() || seen.insert(label.clone()))
         .count();

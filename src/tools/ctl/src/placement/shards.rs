@@ -1,7 +1,7 @@
 //! `placement-ctl shard`
 
 use clap::ValueEnum;
-use placement_model::entity::NodeId;
+use placement_model::entity::BrokerId;
 use placement_model::unlogged::intents::IntentKind;
 use rest_types::moves::{MoveRequest, StartedMove};
 use rest_types::shards::{ExplanationView, ShardView, Shards, Transfer};
@@ -40,7 +40,7 @@ pub async fn run(client: &Client, output: &Output, Shard { command }: &Shard) ->
         ShardCommand::Transfer { shard, to } => {
             let path = format!("{}{}", cluster_api.path, path(shard, "/leader"));
             let body = Transfer {
-                to: to.map(NodeId),
+                to: to.map(BrokerId),
                 expected_shard_epoch: None,
             };
             let response: Response<serde_json::Value> = client.post(&path, &body)?;
@@ -56,8 +56,8 @@ pub async fn run(client: &Client, output: &Output, Shard { command }: &Shard) ->
         } => {
             let path = format!("{}{}", cluster_api.path, path(shard, "/move"));
             let body = MoveRequest {
-                from: NodeId(*from),
-                to: NodeId(*to),
+                from: BrokerId(*from),
+                to: BrokerId(*to),
                 expected_shard_epoch: None,
             };
             let response: Response<StartedMove> = client.post(&path, &body)?;

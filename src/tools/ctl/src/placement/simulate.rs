@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use clap::Args;
 use placement_model::counted;
-use placement_model::entity::{Domain, NodeId};
+use placement_model::entity::{BrokerId, Domain};
 use rest_types::planning::{AddedBroker, BrokerLoad, Event, SimulationRequest, SimulationResult};
 
 use super::super::Error;
@@ -81,7 +81,7 @@ fn request_body(Simulate { fail, add, .. }: &Simulate) -> Result<SimulationReque
         return Err(Error::MixedDomains);
     }
     let lost = fail.iter().map(|selector| match selector {
-        Selector::Node(node) => Event::LoseNode(NodeId(*node)),
+        Selector::Node(node) => Event::LoseNode(BrokerId(*node)),
         Selector::Label(_, name) => Event::LoseDomain(name.clone()),
     });
     let added = add.iter().filter_map(|selector| match selector {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use conventions::compaction::{self, COMPACTION};
 use conventions::retention::{self, Limit, RETENTION};
-use placement_model::entity::{GroupMode, NodeState, Rules};
+use placement_model::entity::{BrokerLifecycle, GroupMode, Rules};
 use placement_model::{OWN_SETTINGS, PENDING_MIN_ISR, STATE_MACHINE, lists_setting};
 use rest_types::brokers::Brokers;
 use rest_types::clusters::Settings;
@@ -57,7 +57,7 @@ pub(super) fn check_labels(api: &ClusterApi<'_>, rules: Option<Rules>) {
     let known: BTreeSet<String> = brokers
         .nodes
         .into_iter()
-        .filter(|broker| broker.state != NodeState::Removed)
+        .filter(|broker| broker.state != BrokerLifecycle::Removed)
         .flat_map(|broker| by_name(broker.labels))
         .map(|(name, value)| format!("{name}={value}"))
         .collect();

@@ -7,7 +7,7 @@ mod unprivileged;
 use super::http::ask;
 use crate::testing::bounded;
 use crate::testing::http_client::TestResponse;
-use crate::testing::node::TestNode;
+use crate::testing::node::TestMember;
 use serde_json::json;
 use std::collections::BTreeMap;
 use tonic::Request;
@@ -28,7 +28,7 @@ const USERS: [&str; 8] = [
 const CLUSTERS: [&str; 3] = ["own", "other", "open"];
 
 struct Teams {
-    node: TestNode,
+    node: TestMember,
     channel: Channel,
     tokens: BTreeMap<&'static str, String>,
 }
@@ -36,7 +36,7 @@ struct Teams {
 impl Teams {
     /// Every user has a role of its own name, with access to all keys. Authentication is still disabled.
     async fn prepare() -> Teams {
-        let node = TestNode::start().await;
+        let node = TestMember::start().await;
         let endpoint = Channel::from_shared(format!("http://{}", node.grpc)).unwrap();
         let teams = Teams {
             channel: bounded(endpoint.connect()).await.unwrap(),

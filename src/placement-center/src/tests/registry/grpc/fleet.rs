@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::testing::until;
-use registry::entity::NodeId;
+use registry::entity::BrokerId;
 use std::sync::Arc;
 
 #[tokio::test]
@@ -51,7 +51,7 @@ async fn restart_proceeds_one_broker_at_a_time() {
     let registry = Arc::clone(&rig.fixture.raft.published.registry);
     let turn = || registry.read(|state| state.all_running().next()?.2.turn());
     for node in [2, 1] {
-        let expected = Some((NodeId(node), rig.sessions[&node].epoch));
+        let expected = Some((BrokerId(node), rig.sessions[&node].epoch));
         until(|| turn() == expected).await;
         rig.restart(node).await;
     }

@@ -211,7 +211,7 @@ fn check_impossible(
         let (shard, options) = (fleet.state.shard(*id), fleet.state.options(id.group));
         let (shard, group) = shard.zip(fleet.state.group(id.group)).expect("a shard");
         let is_allowed = |node| options.rules.allows(&fleet.broker(node).labels);
-        let replicas: Vec<NodeId> = shard.replicas().collect();
+        let replicas: Vec<BrokerId> = shard.replicas().collect();
         let from = replicas.iter().copied().find(|node| match intent.kind {
             IntentKind::Rules => u64::from(id.group.0) == intent.id && !is_allowed(*node),
             _ => intent.node == Some(*node),

@@ -9,27 +9,27 @@ const BROKERS_MAX: usize = 10;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Event {
-    Dies(NodeId),
+    Dies(BrokerId),
     /// A new process starts, whether or not the old one had died.
-    Restarts(NodeId),
-    Drains(NodeId, bool),
+    Restarts(BrokerId),
+    Drains(BrokerId, bool),
     Joins,
     CenterElects,
-    Reports(NodeId, bool),
+    Reports(BrokerId, bool),
     AllReport(bool),
-    ReportsTake(NodeId, Millis),
-    StopsMeasuring(NodeId, Resource),
+    ReportsTake(BrokerId, Millis),
+    StopsMeasuring(BrokerId, Resource),
     /// Other data fills its disk to this percentage, which may exceed the capacity.
-    DiskFills(NodeId, u64),
+    DiskFills(BrokerId, u64),
     /// Other data fills its memory to this percentage.
-    MemoryFills(NodeId, u64),
+    MemoryFills(BrokerId, u64),
     /// The traffic goes to other shards, and takes this percentage of the fleet's network.
     LoadShifts(u64),
     /// A shard grows by half.
     Grows(ShardId),
     RulesChange(GroupId, Rules),
     /// One of its disks fails, with up to three replicas that it does not lead.
-    DiskFails(NodeId),
+    DiskFails(BrokerId),
     /// From now on, temporary groups come and go.
     ChurnBegins,
 }
@@ -81,7 +81,7 @@ pub(super) fn add_broker_with(
     (disk, network): (u64, u64),
     tier: &str,
     rack: Option<&str>,
-) -> NodeId {
+) -> BrokerId {
     let capacity = Resources {
         disk: CAPACITY.disk * disk,
         ..Resources::from_fn(|resource| CAPACITY[resource] * network)
@@ -154,7 +154,7 @@ fn shift_load(fleet: &mut Fleet, percent: u64) {
 }
 
 fn draw_event(fleet: &mut Fleet) -> Event {
-    let node = NodeId(1 + fleet.random.below(fleet.machines.len() as u64) as u32);
+    let node = BrokerId(1 + fleet.random.below(fleet.machines.len() as u64) as u32);
     let shards: Vec<ShardId> = fleet.loads.keys().copied().collect();
     let shard = pick(fleet, &shards);
     let mut machines = fleet.machines.iter();

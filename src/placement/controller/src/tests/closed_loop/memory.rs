@@ -36,7 +36,7 @@ pub(super) fn draw_fleet(seed: u64) -> Fleet {
     fleet
 }
 
-pub(super) fn equip(fleet: &mut Fleet, broker: NodeId) {
+pub(super) fn equip(fleet: &mut Fleet, broker: BrokerId) {
     fleet.machine(broker).capacity.memory = MEMORY * pick(fleet, &[1, 1, 2]);
     fleet.machine(broker).capacity.cpu = MILLICORES * pick(fleet, &[1, 2]);
 }
@@ -82,7 +82,7 @@ impl Guard {
         let before: Vec<_> = brokers
             .map(|broker| (*broker, fleet.memory_when_grown(*broker)))
             .collect();
-        let down: Vec<NodeId> = fleet
+        let down: Vec<BrokerId> = fleet
             .machines
             .keys()
             .copied()

@@ -33,7 +33,7 @@ fn carry_out(fleet: &mut Fleet, intent: &Intent) -> Result<(), String> {
     let remedy = intent.remedy.as_deref().unwrap_or_default();
     let step = remedy.split([',', ';']).next().unwrap_or_default();
     let number = step.split(' ').find_map(|word| word.parse().ok());
-    let named = number.map(NodeId).or(intent.node);
+    let named = number.map(BrokerId).or(intent.node);
     let brokers = named.map_or(Vec::from_iter(fleet.machines.keys().copied()), |node| {
         vec![node]
     });
@@ -77,7 +77,7 @@ fn carry_out(fleet: &mut Fleet, intent: &Intent) -> Result<(), String> {
     Ok(())
 }
 
-fn mend(fleet: &mut Fleet, node: NodeId, step: &str) -> Result<(), String> {
+fn mend(fleet: &mut Fleet, node: BrokerId, step: &str) -> Result<(), String> {
     let says = |words| step.starts_with(words);
     let machine = fleet.machine(node);
     if says("start") {

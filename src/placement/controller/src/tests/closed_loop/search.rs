@@ -10,7 +10,7 @@ const STEPS_MAX: usize = 200;
 
 impl Fleet {
     /// The bytes on a broker's disk once its copies are complete.
-    pub(super) fn disk_when_copied(&self, node: NodeId) -> u64 {
+    pub(super) fn disk_when_copied(&self, node: BrokerId) -> u64 {
         let holds = |id: &ShardId| {
             self.state
                 .shard(*id)
@@ -21,16 +21,16 @@ impl Fleet {
         size + self.machines[&node].other_disk
     }
 
-    pub(super) fn has_room(&self, node: NodeId, used: u64) -> bool {
+    pub(super) fn has_room(&self, node: BrokerId, used: u64) -> bool {
         used <= self.machines[&node].capacity.disk * ROOM_PERMILLE / 1_000
     }
 
-    pub(super) fn has_memory_for(&self, broker: NodeId, used: u64) -> bool {
+    pub(super) fn has_memory_for(&self, broker: BrokerId, used: u64) -> bool {
         used <= self.machines[&broker].capacity.memory * ROOM_PERMILLE / 1_000
     }
 
     /// Whether the broker takes new work, and the center can know all of its load.
-    pub(super) fn is_open(&self, node: NodeId) -> bool {
+    pub(super) fn is_open(&self, node: BrokerId) -> bool {
         let machine = &self.machines[&node];
         let is_known = machine.sends_reports && machine.unmeasured.is_none();
         self.serves(node) && !self.broker(node).draining && is_known
@@ -40,14 +40,14 @@ impl Fleet {
     pub(super) fn keeps_spread(
         &self,
         id: ShardId,
-        replicas: &[NodeId],
-        (from, to): (NodeId, NodeId),
+        replicas: &[BrokerId],
+        (from, to): (BrokerId, BrokerId),
     ) -> bool {
         let rules = &self.state.options(id.group).rules;
-        let usable = self.state.nodes(CLUSTER);
+        let usable = self.state.brokers(CLUSTER);
         let usable = usable.filter(|it| !it.draining && rules.allows(&it.labels));
         let racks: BTreeSet<&String> = usable.map(|it| &it.labels.rack).collect();
-        let rack = |node: NodeId| &self.broker(node).labels.rack;
+        let rack = |node: BrokerId| &self.broker(node).labels.rack;
         let mates = replicas
             .iter()
             .filter(|it| **it != from && rack(**it) == rack(to));
@@ -100,18 +100,18 @@ pub(super) fn fair_share(fleet: &Fleet) -> u64 {
 struct Search<'a> {
     fleet: &'a Fleet,
     /// The leader and the replicas of each shard.
-    shards: BTreeMap<ShardId, (NodeId, Vec<NodeId>)>,
+    shards: BTreeMap<ShardId, (BrokerId, Vec<BrokerId>)>,
     /// The load of each open broker.
-    used: BTreeMap<NodeId, Resources>,
+    used: BTreeMap<BrokerId, Resources>,
 }
 
 impl Search<'_> {
-    fn peak(&self, node: NodeId, used: Resources) -> u64 {
+    fn peak(&self, node: BrokerId, used: Resources) -> u64 {
         let capacity = self.fleet.machines[&node].capacity;
         Resources::from_fn(|it| used[it] * 1_000 / capacity[it].max(1)).peak()
     }
 
-    fn busiest(&self) -> Option<(u64, NodeId)> {
+    fn busiest(&self) -> Option<(u64, BrokerId)> {
         let peaks = self.used.iter();
         peaks
             .map(|(node, used)| (self.peak(*node, *used), *node))
@@ -128,7 +128,7 @@ impl Search<'_> {
                     .fleet
                     .has_memory_for(*to, self.used[to].memory + load.memory)
         });
-        let highest = |(_, to, load): &(ShardId, NodeId, Resources)| {
+        let highest = |(_, to, load): &(ShardId, BrokerId, Resources)| {
             let source = self.peak(from, self.used[&from] - *load);
             source.max(self.peak(*to, self.used[to] + *load))
         };
@@ -147,12 +147,12 @@ impl Search<'_> {
     }
 
     /// The load that would go from one broker to another with a shard's leadership or replica, if that is allowed.
-    fn shifted(&self, id: ShardId, from: NodeId, to: NodeId) -> Option<Resources> {
+    fn shifted(&self, id: ShardId, from: BrokerId, to: BrokerId) -> Option<Resources> {
         let (fleet, (leader, replicas)) = (self.fleet, &self.shards[&id]);
         let (load, options) = (fleet.loads[&id], fleet.state.options(id.group));
         let (rules, labels) = (&options.rules, |node| &fleet.broker(node).labels);
         let leaves_zone = rules.prefers(labels(from)) && !rules.prefers(labels(to));
-        let works = |node: &NodeId| fleet.serves(*node) && !fleet.broken.contains(&(id, *node));
+        let works = |node: &BrokerId| fleet.serves(*node) && !fleet.broken.contains(&(id, *node));
         let is_allowed = rules.allows(labels(to))
             && works(&to)
             && fleet.broker(to).suspicion.is_none()

@@ -3,7 +3,7 @@
 use super::*;
 
 /// One shard takes 71 % of its leader. Returns a broker that shares shards with that leader.
-fn with_a_hot_shard() -> (Fleet, NodeId) {
+fn with_a_hot_shard() -> (Fleet, BrokerId) {
     let mut loads = vec![requests(20); 120];
     loads[0] = requests(710);
     let fleet = settled(&loads);
@@ -72,7 +72,7 @@ fn leaders_are_balanced_while_a_broker_is_away() {
     fleet.run(30);
     for (id, load) in &mut fleet.loads {
         let shard = fleet.core.host.state.shard(*id).expect("a shard");
-        *load = requests(if shard.is_led_by(NodeId(2)) { 35 } else { 10 });
+        *load = requests(if shard.is_led_by(BrokerId(2)) { 35 } else { 10 });
     }
     assert!(fleet.peak() > 800, "{}", fleet.peak());
     fleet.run(60);
@@ -98,7 +98,7 @@ fn overload_overrides_the_cooldown() {
     fleet.run(60);
     // The clients of the shards that went to one broker are no longer slowed down.
     let moves: Vec<_> = fleet.moved.iter().filter(|it| it.from == FIRST).collect();
-    let twice = |to: &NodeId| moves.iter().filter(|it| it.to == *to).count() > 1;
+    let twice = |to: &BrokerId| moves.iter().filter(|it| it.to == *to).count() > 1;
     let to = moves.iter().map(|it| it.to).find(twice).expect("a target");
     for moved in moves.iter().filter(|it| it.to == to).take(2) {
         fleet.loads.insert(moved.shard, requests(525));

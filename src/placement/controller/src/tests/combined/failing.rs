@@ -4,7 +4,7 @@ use super::*;
 use placement_model::unlogged::health::ShardState;
 
 /// Runs the fleet, with a report from every broker in each second.
-fn run(fleet: &mut Fleet, seconds: u64, state: impl Fn(ShardId, NodeId) -> ShardState) {
+fn run(fleet: &mut Fleet, seconds: u64, state: impl Fn(ShardId, BrokerId) -> ShardState) {
     for _ in 0..seconds {
         fleet.report_shards(|id, broker| (state(id, broker), 0));
         fleet.run(1);
@@ -132,7 +132,7 @@ fn replicas_on_a_failed_disk_are_replaced_unless_the_shard_fails_everywhere() {
     assert_eq!(fleet.copies(), 0);
     let cordon = |fleet: &mut Fleet, on| {
         for id in 2..=6 {
-            let node = fleet.session(NodeId(id)).node;
+            let node = fleet.session(BrokerId(id)).node;
             fleet.apply(Command::Cordon { node, on });
         }
     };
@@ -161,7 +161,7 @@ fn followers_that_cannot_store_records_do_not_make_their_leader_suspect() {
             (registration.compares_logs, registration.seals_shards) = (true, true);
         });
     }
-    let assignment = vec![Vec::from_iter((1..=3).map(NodeId)); 4];
+    let assignment = vec![Vec::from_iter((1..=3).map(BrokerId)); 4];
     let (policy, options) = (Policy::default(), GroupOptions::default());
     let created = fleet.create_group(policy, options, Some(assignment), &[requests(1); 4]);
     created.expect("a group");
@@ -171,7 +171,7 @@ fn followers_that_cannot_store_records_do_not_make_their_leader_suspect() {
     });
     fleet.run(5);
     for id in Vec::from_iter(fleet.loads.keys().copied()) {
-        fleet.broken.extend([(id, NodeId(2)), (id, NodeId(3))]);
+        fleet.broken.extend([(id, BrokerId(2)), (id, BrokerId(3))]);
     }
     fleet.run(60);
     assert_eq!(fleet.counts(|counts| counts.in_sync), [4, 0, 0]);

@@ -35,7 +35,7 @@ fn fleet_in(racks: [&str; 4], by_load: bool) -> Fleet {
     fleet
 }
 
-fn create(fleet: &mut Fleet, assignment: Option<Vec<Vec<NodeId>>>) {
+fn create(fleet: &mut Fleet, assignment: Option<Vec<Vec<BrokerId>>>) {
     let (policy, options) = (Policy::default(), GroupOptions::default());
     let created = fleet.create_group(policy, options, assignment, &[requests(30); SHARDS]);
     assert_eq!(created, Ok(GroupId(1)));
@@ -76,8 +76,8 @@ fn placement_repairs_drains_and_new_brokers_keep_replicas_apart() {
         );
         assert_eq!(sharing(&fleet), 0, "{racks:?}");
         let steps: [&dyn Fn(&mut Fleet); 3] = [
-            &|fleet| lose(fleet, NodeId(1)),
-            &|fleet| fleet.drain(NodeId(7), true),
+            &|fleet| lose(fleet, BrokerId(1)),
+            &|fleet| fleet.drain(BrokerId(7), true),
             &|fleet| add_broker(fleet, racks, 0),
         ];
         for (number, step) in steps.into_iter().enumerate() {

@@ -1,6 +1,7 @@
 //! CPU and memory. A broker has 100 units of each, so amounts are percentages.
 
 use super::*;
+use placement_model::mutation::{Mutation, plant};
 
 const UNIT: u64 = 1_000;
 const WORKER: Resources = Resources {
@@ -8,8 +9,8 @@ const WORKER: Resources = Resources {
     memory: 100 * UNIT,
     ..Resources::ZERO
 };
-const SECOND: NodeId = NodeId(2);
-const THIRD: NodeId = NodeId(3);
+const SECOND: BrokerId = BrokerId(2);
+const THIRD: BrokerId = BrokerId(3);
 const SHARD: ShardId = ShardId {
     group: GroupId(1),
     number: 0,
@@ -41,7 +42,7 @@ fn fleet(other: &[u64], shards: &[&[u32]], leader: u64, follower: u64) -> Fleet 
     load.follower.memory = follower * UNIT;
     let assignment = shards
         .iter()
-        .map(|brokers| brokers.iter().copied().map(NodeId).collect());
+        .map(|brokers| brokers.iter().copied().map(BrokerId).collect());
     let options = GroupOptions {
         is_elastic: false,
         mode,

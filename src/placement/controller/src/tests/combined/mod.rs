@@ -18,7 +18,7 @@ use placement_model::*;
 use scheduler::*;
 
 /// The other broker in the rack of [`FIRST`].
-const MATE: NodeId = NodeId(4);
+const MATE: BrokerId = BrokerId(4);
 
 /// `count` percent of a broker's capacity.
 fn percent(count: u64, resource: Resource) -> u64 {
@@ -49,7 +49,7 @@ fn nearly_full() -> Fleet {
 }
 
 /// Kills a broker, whose replicas are replaced after ten seconds.
-fn lose(fleet: &mut Fleet, node: NodeId) {
+fn lose(fleet: &mut Fleet, node: BrokerId) {
     fleet.change_limits(|limits| limits.replace_after = 10_000);
     fleet.machine(node).process = Process::Dead;
 }

@@ -74,7 +74,7 @@ fn no_shard_moves_onto_two_brokers_with_one_address() {
             .add_broker_with(CAPACITY, |it| it.addresses = taken)
             .node;
         fleet.run(120);
-        fleet.drain(NodeId(2), true);
+        fleet.drain(BrokerId(2), true);
         fleet.run(120);
         let on_both = |shard: &&Shard| shard.slot(FIRST).and(shard.slot(twin)).is_some();
         let shards = fleet.state.shards(GroupId(1));
@@ -257,7 +257,7 @@ fn a_resumed_copy_that_ends_before_its_first_report_counts_only_its_rest() {
     fleet.run(1);
     let first = fleet.state.running().next().expect("a move").clone();
     let report = |fleet: &Fleet, copies: &[(ShardId, CopyProgress)]| {
-        for node in (1..=6).map(NodeId) {
+        for node in (1..=6).map(BrokerId) {
             let own = copies.iter().filter(|_| Some(node) == first.to);
             let report = ShardReport {
                 sequence: fleet.now,

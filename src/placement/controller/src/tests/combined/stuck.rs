@@ -21,7 +21,7 @@ fn swap(shards: u64, cold_rate: u64) {
     for (first, rate, size) in [(0, 103 * MB, 800 * MB), (3, cold_rate, 8_500 * MB)] {
         let nodes = |shard: u32| {
             (0..3)
-                .map(|at| NodeId(first + (shard + at) % 3 + 1))
+                .map(|at| BrokerId(first + (shard + at) % 3 + 1))
                 .collect()
         };
         let mut load = log_load(rate.div_ceil(shards), size.div_ceil(shards));
@@ -102,10 +102,10 @@ fn a_lost_replica_without_a_target_does_not_hold_up_another_one() {
         ..Policy::default()
     };
     // Broker 2 is the only one of its rack, and comes first.
-    let assignment = Some(vec![[3, 2, 1].map(NodeId).to_vec()]);
+    let assignment = Some(vec![[3, 2, 1].map(BrokerId).to_vec()]);
     let created = fleet.create_group(policy, GroupOptions::default(), assignment, &[requests(1)]);
     created.expect("a group");
-    lose(&mut fleet, NodeId(2));
+    lose(&mut fleet, BrokerId(2));
     lose(&mut fleet, FIRST);
     fleet.run(60);
     assert_eq!(replicas(&fleet), [0, 1, 1, 1]);
@@ -116,15 +116,15 @@ fn a_move_that_waits_for_lost_replicas_gives_way_to_their_repair() {
     let mut fleet = brokers(6);
     let (policy, assignment) = (
         Policy::default(),
-        Some(vec![[1, 2, 3].map(NodeId).to_vec()]),
+        Some(vec![[1, 2, 3].map(BrokerId).to_vec()]),
     );
     let created = fleet.create_group(policy, GroupOptions::default(), assignment, &[requests(1)]);
     created.expect("a group");
     fleet.copy_seconds = 8;
     fleet.drain(FIRST, true);
     fleet.run(2);
-    lose(&mut fleet, NodeId(2));
-    lose(&mut fleet, NodeId(3));
+    lose(&mut fleet, BrokerId(2));
+    lose(&mut fleet, BrokerId(3));
     fleet.run(90);
     assert_eq!(replicas(&fleet), [0, 0, 0, 1, 1, 1]);
 }
@@ -133,12 +133,12 @@ fn a_move_that_waits_for_lost_replicas_gives_way_to_their_repair() {
 fn moves_that_wait_for_absent_brokers_free_their_slots() {
     let mut fleet = brokers(6);
     let assignment = [[[1, 2, 3]; 4], [[1, 5, 6]; 4]].concat().into_iter();
-    let assignment = Some(assignment.map(|it| it.map(NodeId).to_vec()).collect());
+    let assignment = Some(assignment.map(|it| it.map(BrokerId).to_vec()).collect());
     let (policy, options) = (Policy::default(), GroupOptions::default());
     let group = fleet.create_group(policy, options, assignment, &[log_load(0, MB); 8]);
     fleet.change_limits(|limits| limits.node_out = 4);
-    fleet.machine(NodeId(2)).process = Process::Dead;
-    fleet.machine(NodeId(3)).process = Process::Dead;
+    fleet.machine(BrokerId(2)).process = Process::Dead;
+    fleet.machine(BrokerId(3)).process = Process::Dead;
     fleet.run(10);
     fleet.drain(FIRST, true);
     fleet.run(60);

@@ -40,7 +40,7 @@ fn only_a_shard_at_risk_is_repaired_without_reports_and_one_at_a_time() {
     fleet.copy_seconds = 5;
     (fleet.machines.values_mut()).for_each(|it| it.sends_reports = false);
     fleet.run(30);
-    let at_risk = |shard: &&Shard| shard.slot(FIRST).and(shard.slot(NodeId(2))).is_some();
+    let at_risk = |shard: &&Shard| shard.slot(FIRST).and(shard.slot(BrokerId(2))).is_some();
     let at_risk = fleet
         .state
         .shards(GroupId(1))
@@ -48,7 +48,7 @@ fn only_a_shard_at_risk_is_repaired_without_reports_and_one_at_a_time() {
         .filter(at_risk)
         .count();
     lose(&mut fleet, FIRST);
-    lose(&mut fleet, NodeId(2));
+    lose(&mut fleet, BrokerId(2));
     for _ in 0..120 {
         fleet.run(1);
         let into = fleet.state.running().filter(|it| it.to == Some(MATE));
@@ -83,7 +83,11 @@ fn a_capacity_of_zero_leaves_out_only_its_broker() {
         fleet.add_group(GroupOptions::default(), &[log_load(0, 200 * MB); 60]);
         for (id, load) in &mut fleet.loads {
             let shard = fleet.core.host.state.shard(*id).expect("a shard");
-            let permille = if shard.is_led_by(NodeId(2)) { 119 } else { 20 };
+            let permille = if shard.is_led_by(BrokerId(2)) {
+                119
+            } else {
+                20
+            };
             load.leader.bytes_out = CAPACITY.bytes_out * permille / 1_000;
         }
         let before = fleet.utilization()[&MATE][resource];
@@ -137,10 +141,10 @@ fn the_others_are_balanced_while_one_broker_sends_no_reports() {
 fn a_shard_at_risk_is_not_repaired_onto_a_disk_that_was_full_when_last_reported() {
     for silent in [4..=4, 1..=6] {
         let mut fleet = nearly_full();
-        silent.for_each(|node| fleet.machine(NodeId(node)).sends_reports = false);
+        silent.for_each(|node| fleet.machine(BrokerId(node)).sends_reports = false);
         fleet.run(30);
         lose(&mut fleet, FIRST);
-        lose(&mut fleet, NodeId(2));
+        lose(&mut fleet, BrokerId(2));
         fleet.run(120);
         assert!(
             fleet

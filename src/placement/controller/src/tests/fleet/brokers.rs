@@ -39,7 +39,7 @@ pub enum Process {
 
 impl Fleet {
     /// Starts the next broker. They are in the racks and zones `a`, `b` and `c` in turn.
-    pub fn add_broker(&mut self, capacity: Resources, weight: u32) -> NodeKey {
+    pub fn add_broker(&mut self, capacity: Resources, weight: u32) -> BrokerKey {
         self.add_broker_with(capacity, |registration| registration.weight = weight)
     }
 
@@ -47,11 +47,11 @@ impl Fleet {
         &mut self,
         capacity: Resources,
         change: impl FnOnce(&mut Registration),
-    ) -> NodeKey {
-        let (cluster, node) = (CLUSTER, NodeId(self.machines.len() as u32 + 1));
+    ) -> BrokerKey {
+        let (cluster, node) = (CLUSTER, BrokerId(self.machines.len() as u32 + 1));
         let place = ["a", "b", "c"][self.machines.len() % 3].to_owned();
         let mut registration = Registration {
-            node: NodeKey { cluster, node },
+            node: BrokerKey { cluster, node },
             incarnation: 1,
             alias: String::new(),
             addresses: vec![format!("10.0.0.{node}:9092")],
@@ -67,8 +67,8 @@ impl Fleet {
             ..Registration::default()
         };
         change(&mut registration);
-        self.apply(Command::RegisterNode(registration.clone()));
-        self.apply(Command::ServeNode(self.session(node)));
+        self.apply(Command::RegisterBroker(registration.clone()));
+        self.apply(Command::ServeBroker(self.session(node)));
         let machine = Machine {
             process: Process::Running,
             capacity,
@@ -80,20 +80,20 @@ impl Fleet {
             registration,
         };
         self.machines.insert(node, machine);
-        NodeKey { cluster, node }
+        BrokerKey { cluster, node }
     }
 
-    pub fn machine(&mut self, node: NodeId) -> &mut Machine {
+    pub fn machine(&mut self, node: BrokerId) -> &mut Machine {
         self.machines.get_mut(&node).expect("a broker")
     }
 
-    fn processes(&self, wanted: Process) -> impl Iterator<Item = NodeId> {
+    fn processes(&self, wanted: Process) -> impl Iterator<Item = BrokerId> {
         let machines = self.machines.iter();
         machines.filter_map(move |(node, machine)| (machine.process == wanted).then_some(*node))
     }
 
     /// Whether the broker runs, and the center knows that.
-    pub fn serves(&self, node: NodeId) -> bool {
+    pub fn serves(&self, node: BrokerId) -> bool {
         self.machines[&node].process == Process::Running
             && self.broker(node).liveness == Liveness::Serving
     }
@@ -105,7 +105,7 @@ impl Fleet {
                 clean_shutdown_of: Some(self.broker(node).epoch),
                 ..self.machines[&node].registration.clone()
             };
-            if let Reply::Registered { .. } = self.apply(Command::RegisterNode(registration)) {
+            if let Reply::Registered { .. } = self.apply(Command::RegisterBroker(registration)) {
                 self.machine(node).process = Process::Running;
             }
         }
@@ -202,7 +202,7 @@ impl Fleet {
     }
 
     /// Every running broker reports the state and the restarts of its shards.
-    pub fn report_shards(&self, state: impl Fn(ShardId, NodeId) -> (ShardState, u32)) {
+    pub fn report_shards(&self, state: impl Fn(ShardId, BrokerId) -> (ShardState, u32)) {
         for node in self.processes(Process::Running) {
             let shards = self.loads.keys().filter_map(|id| {
                 let shard = self
@@ -235,7 +235,7 @@ impl Fleet {
     }
 
     /// The true load that each shard puts on each broker.
-    fn hosted(&self) -> BTreeMap<NodeId, Vec<(ShardId, Resources)>> {
+    fn hosted(&self) -> BTreeMap<BrokerId, Vec<(ShardId, Resources)>> {
         let mut hosted: BTreeMap<_, _> = self.machines.keys().map(|it| (*it, Vec::new())).collect();
         for (id, load) in &self.loads {
             let shard = self.state.shard(*id).expect("a shard");
@@ -264,7 +264,7 @@ impl Fleet {
         hosted
     }
 
-    fn total(&self, node: NodeId, shards: &[(ShardId, Resources)]) -> Resources {
+    fn total(&self, node: BrokerId, shards: &[(ShardId, Resources)]) -> Resources {
         let other = Resources {
             disk: self.machines[&node].other_disk,
             memory: self.machines[&node].other_memory,
@@ -274,13 +274,13 @@ impl Fleet {
     }
 
     /// The true load of each broker that runs.
-    pub fn used(&self) -> BTreeMap<NodeId, Resources> {
+    pub fn used(&self) -> BTreeMap<BrokerId, Resources> {
         let (hosted, running) = (self.hosted(), self.processes(Process::Running));
         (running.map(|node| (node, self.total(node, &hosted[&node])))).collect()
     }
 
     /// Each broker's load in thousandths of its capacity.
-    pub fn utilization(&self) -> BTreeMap<NodeId, Resources> {
+    pub fn utilization(&self) -> BTreeMap<BrokerId, Resources> {
         let mut used = self.used();
         for (node, used) in &mut used {
             let capacity = self.machines[node].capacity;
@@ -290,7 +290,7 @@ impl Fleet {
     }
 
     /// The memory that a broker uses once its shards have grown back.
-    pub fn memory_when_grown(&self, broker: NodeId) -> u64 {
+    pub fn memory_when_grown(&self, broker: BrokerId) -> u64 {
         let held = self.loads.iter().filter_map(|(id, load)| {
             let shard = self
                 .state
@@ -327,7 +327,7 @@ impl Fleet {
         }
     }
 
-    fn measure(&mut self, node: NodeId, mut shards: Vec<(ShardId, Resources)>) -> Report {
+    fn measure(&mut self, node: BrokerId, mut shards: Vec<(ShardId, Resources)>) -> Report {
         let (used, noise) = (self.total(node, &shards), self.noise_percent * 100);
         let Machine {
             capacity,

@@ -30,7 +30,7 @@ pub struct Member {
     pub state: State,
     pub now: Millis,
     pub turn: Option<Turn>,
-    uncordoned: std::cell::Cell<BTreeSet<NodeKey>>,
+    uncordoned: std::cell::Cell<BTreeSet<BrokerKey>>,
 }
 
 impl Host for Member {
@@ -50,11 +50,11 @@ impl Host for Member {
         Vec::from_iter(self.turn)
     }
 
-    fn take_uncordoned(&self) -> BTreeSet<NodeKey> {
+    fn take_uncordoned(&self) -> BTreeSet<BrokerKey> {
         self.uncordoned.take()
     }
 
-    fn take_restarted(&self) -> BTreeSet<NodeKey> {
+    fn take_restarted(&self) -> BTreeSet<BrokerKey> {
         BTreeSet::new()
     }
 }
@@ -64,15 +64,15 @@ impl Host for Member {
 pub struct Moved {
     pub time: Millis,
     pub shard: ShardId,
-    pub from: NodeId,
-    pub to: NodeId,
+    pub from: BrokerId,
+    pub to: BrokerId,
     /// The bytes that were copied; `None` for a change of leader.
     pub copied: Option<u64>,
 }
 
 pub struct Fleet {
     pub core: Core<Member>,
-    pub machines: BTreeMap<NodeId, Machine>,
+    pub machines: BTreeMap<BrokerId, Machine>,
     /// The true load of each shard.
     pub loads: BTreeMap<ShardId, ShardLoad>,
     /// Each reported rate is off by up to this many percent.
@@ -86,9 +86,9 @@ pub struct Fleet {
     /// How long the memory of a shard takes to grow back on a new leader or owner.
     pub growth_ms: Millis,
     /// Replicas that never catch up.
-    pub lagging: BTreeSet<(ShardId, NodeId)>,
+    pub lagging: BTreeSet<(ShardId, BrokerId)>,
     /// Replicas on a failed disk. They leave the ISR, and once there are any, all brokers report their shards.
-    pub broken: BTreeSet<(ShardId, NodeId)>,
+    pub broken: BTreeSet<(ShardId, BrokerId)>,
     /// Whether a temporary group comes and goes while each plan is made.
     pub churns: bool,
     pub random: Random,
@@ -99,9 +99,9 @@ pub struct Fleet {
     term: u64,
     /// Seconds since the start.
     seconds: u64,
-    leaders: BTreeMap<ShardId, NodeId>,
+    leaders: BTreeMap<ShardId, BrokerId>,
     /// How many seconds each learner has copied.
-    copied: BTreeMap<(ShardId, NodeId), u64>,
+    copied: BTreeMap<(ShardId, BrokerId), u64>,
     /// Reports on their way, each with the time of its arrival.
     in_transit: Vec<(Millis, Session, Report)>,
 }
@@ -167,7 +167,7 @@ impl Fleet {
         );
     }
 
-    pub fn drain(&mut self, node: NodeId, on: bool) {
+    pub fn drain(&mut self, node: BrokerId, on: bool) {
         let node = self.session(node).node;
         self.apply(Command::Drain { node, on });
     }
@@ -188,7 +188,7 @@ impl Fleet {
         &mut self,
         policy: Policy,
         options: GroupOptions,
-        assignment: Option<Vec<Vec<NodeId>>>,
+        assignment: Option<Vec<Vec<BrokerId>>>,
         loads: &[ShardLoad],
     ) -> Result<GroupId, Reply> {
         let new = NewGroup {
@@ -217,15 +217,15 @@ impl Fleet {
         Ok(group)
     }
 
-    pub fn broker(&self, node: NodeId) -> &Node {
+    pub fn broker(&self, node: BrokerId) -> &Broker {
         let cluster = CLUSTER;
-        let broker = self.state.node(NodeKey { cluster, node });
+        let broker = self.state.broker(BrokerKey { cluster, node });
         broker.expect("a broker")
     }
 
-    pub fn session(&self, node: NodeId) -> Session {
+    pub fn session(&self, node: BrokerId) -> Session {
         let (cluster, epoch) = (CLUSTER, self.broker(node).epoch);
-        let node = NodeKey { cluster, node };
+        let node = BrokerKey { cluster, node };
         Session { node, epoch }
     }
 
@@ -357,9 +357,10 @@ impl Fleet {
     }
 
     /// A count of each broker.
-    pub fn counts(&self, count: fn(NodeLoad) -> u32) -> Vec<u32> {
+    pub fn counts(&self, count: fn(BrokerCounts) -> u32) -> Vec<u32> {
         let keys = self.machines.keys().map(|node| self.session(*node).node);
-        keys.map(|key| count(self.state.node_load(key))).collect()
+        keys.map(|key| count(self.state.broker_counts(key)))
+            .collect()
     }
 
     /// The number of completed copies.

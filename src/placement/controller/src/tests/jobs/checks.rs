@@ -15,7 +15,7 @@ const QUIET_SECONDS: u64 = 700;
 const INTERRUPTIONS_MAX: usize = 4;
 
 /// One of the places that a worker's cap allows.
-type Place = (NodeId, u32);
+type Place = (BrokerId, u32);
 
 impl World {
     pub(super) fn check_blame(&self) -> Checked {
@@ -76,7 +76,7 @@ impl World {
     }
 
     /// The workers without a fault that may own a shard.
-    fn workers_for(&self, shard: ShardId) -> impl Iterator<Item = NodeId> {
+    fn workers_for(&self, shard: ShardId) -> impl Iterator<Item = BrokerId> {
         self.fleet.machines.keys().copied().filter(move |worker| {
             self.fleet.serves(*worker)
                 && self.is_sound(*worker)

@@ -156,7 +156,7 @@ fn a_full_pool_is_balanced_by_a_swap() {
     world.fleet.run(1);
     for (shard, worker) in Vec::from_iter(world.owners()) {
         world.fleet.loads.entry(shard).or_default().leader.cpu =
-            if worker == NodeId(1) { 400 } else { 50 };
+            if worker == BrokerId(1) { 400 } else { 50 };
     }
     world.fleet.check =
         Box::new(|state| assert!(scheduler::above_caps(state, super::fleet::CLUSTER).is_empty()));
@@ -198,11 +198,11 @@ fn a_failing_job_without_another_place_can_recover_during_a_drain() -> Checked {
     (0..3).for_each(|_| world.add_worker_with(&[], Some(1)));
     world.add_jobs(3, 0, None);
     world.faults.push(Fault {
-        worker: Some(NodeId(1)),
+        worker: Some(BrokerId(1)),
         shard: None,
         uptime: 0,
     });
-    world.fleet.drain(NodeId(1), true);
+    world.fleet.drain(BrokerId(1), true);
     world.run(20)?;
     world.faults.clear();
     world.run(20)?;
@@ -226,13 +226,13 @@ fn a_displaced_job_tries_the_free_slot_and_does_not_block_its_drain() -> Checked
     world.add_jobs(2, 0, None);
     world.run(20)?;
     world.faults.push(Fault {
-        worker: Some(NodeId(1)),
+        worker: Some(BrokerId(1)),
         shard: None,
         uptime: 0,
     });
     world.run(30)?;
     assert_eq!(world.fleet.counts(|counts| counts.leaders), [1, 1, 1]);
-    world.fleet.drain(NodeId(1), true);
+    world.fleet.drain(BrokerId(1), true);
     world.run(5)?;
     assert_eq!(world.fleet.counts(|counts| counts.leaders), [0, 1, 1]);
     Ok(())

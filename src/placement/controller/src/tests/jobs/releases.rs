@@ -12,7 +12,7 @@ const TIMEOUT_SECONDS: u64 = 600;
 const DISPLACEMENT_FACTOR: usize = 4;
 
 impl World {
-    fn begin_turn(&mut self, worker: NodeId) -> Checked {
+    fn begin_turn(&mut self, worker: BrokerId) -> Checked {
         let broker = self.fleet.session(worker);
         self.fleet.core.host.turn = Some(Turn {
             restart: 1,
@@ -45,7 +45,7 @@ impl World {
 
     /// A sound release reaches every worker. A bad one, on all disks or only on restarted workers, stops at the `first`
     /// and is rolled back.
-    pub(super) fn release(&mut self, first: NodeId) -> Checked {
+    pub(super) fn release(&mut self, first: BrokerId) -> Checked {
         if let Some(uptime) = self.pick(&[None, Some(0), Some(5), Some(25)]) {
             let worker = self.pick(&[None, Some(first)]);
             let hosted = self.owners().filter(|(_, owner)| *owner == first).count();
@@ -119,7 +119,7 @@ fn a_restart_without_a_soak_is_found() {
 
 #[test]
 fn a_new_leader_of_the_center_finds_a_bad_release_again() -> Checked {
-    for worker in [None, Some(NodeId(1))] {
+    for worker in [None, Some(BrokerId(1))] {
         let mut world = World::new(0);
         (0..4).for_each(|_| world.add_worker_with(&[], None));
         world.add_jobs(8, 0, None);
@@ -130,7 +130,7 @@ fn a_new_leader_of_the_center_finds_a_bad_release_again() -> Checked {
             shard: None,
             uptime: 5,
         });
-        world.begin_turn(NodeId(1))?;
+        world.begin_turn(BrokerId(1))?;
         for _ in 0..2 {
             assert_matches!(world.watch_turn(120)?, Phase::Failed(_));
             world.fleet.elect_new_center_leader();
@@ -162,7 +162,7 @@ fn canaries_cover_each_group_and_a_worker_without_jobs() -> Checked {
         let worker = world
             .owners()
             .find(|(id, _)| Some(*id) == shard)
-            .map_or(NodeId(3), |(_, owner)| owner);
+            .map_or(BrokerId(3), |(_, owner)| owner);
         world.released = world.fleet.now;
         world.faults.push(Fault {
             worker: Some(worker),
@@ -206,8 +206,8 @@ fn a_restart_says_what_it_awaits_and_when_it_proves_nothing() -> Checked {
             uptime: 0,
         }));
         world.run(20)?;
-        let broker = world.fleet.session(NodeId(1));
-        world.begin_turn(NodeId(1))?;
+        let broker = world.fleet.session(BrokerId(1));
+        world.begin_turn(BrokerId(1))?;
         world.run(15)?;
         let text = world.fleet.core.awaited(broker);
         assert!(text.starts_with("watching broker 1 for another"), "{text}");
@@ -228,7 +228,7 @@ fn balancing_spreads_no_bad_release_after_its_restart_was_stopped() -> Checked {
         shard: None,
         uptime: 0,
     });
-    world.begin_turn(NodeId(1))?;
+    world.begin_turn(BrokerId(1))?;
     world.run(20)?;
     world.fleet.core.host.turn = None;
     world.interruptions.clear();

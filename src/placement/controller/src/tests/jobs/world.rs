@@ -20,7 +20,7 @@ const TEAMS: usize = 3;
 /// Makes jobs exit after `uptime` seconds. `None` stands for all.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fault {
-    pub(super) worker: Option<NodeId>,
+    pub(super) worker: Option<BrokerId>,
     pub(super) shard: Option<ShardId>,
     pub(super) uptime: u64,
 }
@@ -57,9 +57,9 @@ pub(super) struct World {
     pub(super) warm_up_seconds: u64,
     pub(super) trace: Vec<String>,
     /// When each job was stopped although it worked.
-    pub(super) interruptions: Vec<(Millis, ShardId, NodeId)>,
+    pub(super) interruptions: Vec<(Millis, ShardId, BrokerId)>,
     pub(super) has_caps: bool,
-    jobs: BTreeMap<(ShardId, NodeId), Job>,
+    jobs: BTreeMap<(ShardId, BrokerId), Job>,
 }
 
 impl World {
@@ -142,7 +142,7 @@ impl World {
             .expect("a group")
     }
 
-    pub(super) fn owners(&self) -> impl Iterator<Item = (ShardId, NodeId)> {
+    pub(super) fn owners(&self) -> impl Iterator<Item = (ShardId, BrokerId)> {
         let owners = self
             .fleet
             .loads
@@ -152,7 +152,7 @@ impl World {
     }
 
     /// The fault that a job has on a worker.
-    pub(super) fn fault_of(&self, shard: ShardId, worker: NodeId) -> Option<Fault> {
+    pub(super) fn fault_of(&self, shard: ShardId, worker: BrokerId) -> Option<Fault> {
         let is_spared = self
             .jobs
             .get(&(shard, worker))
@@ -164,7 +164,7 @@ impl World {
         })
     }
 
-    pub(super) fn is_sound(&self, worker: NodeId) -> bool {
+    pub(super) fn is_sound(&self, worker: BrokerId) -> bool {
         self.faults.iter().all(|fault| fault.worker != Some(worker))
     }
 
@@ -247,7 +247,7 @@ impl World {
 
     pub(super) fn describe(&self) -> String {
         let state = &self.fleet.state;
-        let workers = state.nodes(CLUSTER).map(|worker| {
+        let workers = state.brokers(CLUSTER).map(|worker| {
             format!(
                 "  worker {}: {:?} {:?}\n",
                 worker.id,

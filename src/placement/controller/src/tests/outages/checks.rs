@@ -69,11 +69,11 @@ impl World {
         !self.observer.current.contains_key(&id)
     }
 
-    fn is_sick(&self, node: NodeId) -> bool {
+    fn is_sick(&self, node: BrokerId) -> bool {
         self.hosts[&node].fault.is_some() || self.cuts.iter().any(|(end, _)| *end == node)
     }
 
-    fn is_healthy(&self, node: NodeId) -> bool {
+    fn is_healthy(&self, node: BrokerId) -> bool {
         self.hosts[&node].process == Process::Running && !self.is_sick(node)
     }
 
@@ -81,7 +81,7 @@ impl World {
     fn is_servable(&self, id: ShardId, shard: &Shard) -> bool {
         let group = self.state().group(id.group).expect("a group");
         if group.options.is_assignment() {
-            let mut brokers = self.state().nodes(CLUSTER);
+            let mut brokers = self.state().brokers(CLUSTER);
             return brokers.any(|broker| {
                 self.is_healthy(broker.id) && !broker.draining && broker.maintenance.is_none()
             });
@@ -208,15 +208,15 @@ impl World {
     }
 
     /// A broker that has lost its third lease in a healthy fleet gets no leadership back for a while.
-    pub(super) fn check_probation(&mut self, node: NodeId) -> Checked {
+    pub(super) fn check_probation(&mut self, node: BrokerId) -> Checked {
         let is_only_fault = self
             .events
             .iter()
             .all(|(_, event)| *event == Event::Flaps(node));
-        let before = self.state().node_load(key(node)).leaders;
+        let before = self.state().broker_counts(key(node)).leaders;
         self.run(20_000)?;
         ensure!(
-            !is_only_fault || self.state().node_load(key(node)).leaders <= before,
+            !is_only_fault || self.state().broker_counts(key(node)).leaders <= before,
             "broker {node} flaps, and leads again"
         );
         Ok(())
@@ -249,7 +249,7 @@ impl World {
                 "the remedies leave shard {id} unwritable: {shard:?}"
             );
             let down = self.down();
-            let suspects: Vec<NodeId> = scheduler::suspects(self.state(), CLUSTER)
+            let suspects: Vec<BrokerId> = scheduler::suspects(self.state(), CLUSTER)
                 .map(|(node, _)| node)
                 .collect();
             suspects.into_iter().for_each(|node| self.heal(node));
@@ -313,14 +313,14 @@ impl World {
             .walk(CLUSTER, None)
             .filter(|(_, shard)| is_behind(shard))
         {
-            let is_free = |broker: &&Node| {
+            let is_free = |broker: &&Broker| {
                 shard.slot(broker.id).is_none()
                     && broker.caps.replicas.is_none()
                     && broker.may_receive()
             };
             let target = self
                 .state()
-                .nodes(CLUSTER)
+                .brokers(CLUSTER)
                 .find(is_free)
                 .map(|broker| broker.id);
             ensure!(

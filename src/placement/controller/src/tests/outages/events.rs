@@ -8,22 +8,22 @@ use placement_model::*;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Event {
-    Dies(NodeId),
+    Dies(BrokerId),
     ZoneDies(u32),
     /// Each broker dies with this probability in percent.
     ManyDie(u64),
     PowerFails,
-    Stops(NodeId),
-    Flaps(NodeId),
-    Sickens(Fault, NodeId),
-    LinkFails(NodeId, NodeId),
+    Stops(BrokerId),
+    Flaps(BrokerId),
+    Sickens(Fault, BrokerId),
+    LinkFails(BrokerId, BrokerId),
     /// The brokers that are down start, some seconds apart.
     AllStart,
     Heals,
     CenterElects,
     Transfers,
-    Drains(NodeId),
-    Maintenance(NodeId),
+    Drains(BrokerId),
+    Maintenance(BrokerId),
     RollingRestart,
     Joins,
     GroupsChange,
@@ -80,7 +80,8 @@ impl World {
             },
             ..Host::default()
         };
-        self.hosts.insert(NodeId(self.hosts.len() as u32 + 1), host);
+        self.hosts
+            .insert(BrokerId(self.hosts.len() as u32 + 1), host);
     }
 
     /// The fleet may be too small for it.
@@ -120,9 +121,9 @@ impl World {
 
     fn draw_event(&mut self) -> Event {
         use Event::*;
-        let known: Vec<NodeId> = self
+        let known: Vec<BrokerId> = self
             .state()
-            .nodes(CLUSTER)
+            .brokers(CLUSTER)
             .map(|broker| broker.id)
             .collect();
         let node = self.pick(&known);
@@ -182,7 +183,7 @@ impl World {
             Event::RollingRestart => {
                 let serving = self
                     .state()
-                    .nodes(CLUSTER)
+                    .brokers(CLUSTER)
                     .filter(|broker| broker.may_follow());
                 self.restart.1 = serving.map(|broker| broker.id).take(4).collect();
             }
@@ -192,7 +193,7 @@ impl World {
         Ok(())
     }
 
-    fn kill(&mut self, dies: impl Fn(&mut World, NodeId) -> bool) {
+    fn kill(&mut self, dies: impl Fn(&mut World, BrokerId) -> bool) {
         for node in self.nodes() {
             if dies(self, node) {
                 self.host(node).process = Process::Dead;
@@ -200,13 +201,13 @@ impl World {
         }
     }
 
-    pub(super) fn start(&mut self, node: NodeId) {
+    pub(super) fn start(&mut self, node: BrokerId) {
         if self.hosts[&node].process == Process::Dead {
             self.host(node).process = Process::StartsAt(self.now() + self.random.below(8_000));
         }
     }
 
-    pub(super) fn heal(&mut self, node: NodeId) {
+    pub(super) fn heal(&mut self, node: BrokerId) {
         self.host(node).fault = None;
         self.cuts
             .retain(|(one, other)| *one != node && *other != node);
@@ -242,7 +243,7 @@ impl World {
         Ok(())
     }
 
-    fn flap(&mut self, node: NodeId) -> Checked {
+    fn flap(&mut self, node: BrokerId) -> Checked {
         for _ in 0..3 {
             if self.hosts[&node].process != Process::Running {
                 return Ok(());
@@ -264,7 +265,7 @@ impl World {
             .state()
             .walk(CLUSTER, None)
             .filter_map(|(cursor, shard)| {
-                let is_fit = |node: &NodeId| {
+                let is_fit = |node: &BrokerId| {
                     self.hosts[node].runs() && self.broker(*node).suspicion.is_none()
                 };
                 let to = shard

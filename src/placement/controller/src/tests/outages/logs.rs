@@ -23,7 +23,7 @@ pub(super) struct Replica {
 
 #[derive(Debug, Default)]
 pub(super) struct Replication {
-    pub(super) replicas: BTreeMap<NodeId, Replica>,
+    pub(super) replicas: BTreeMap<BrokerId, Replica>,
     /// What every in-sync replica has had.
     pub(super) committed: Log,
     /// The leader epoch that has run last, and since when.
@@ -66,7 +66,7 @@ impl Log {
 }
 
 impl World {
-    fn can_fetch(&self, leader: NodeId, follower: NodeId) -> bool {
+    fn can_fetch(&self, leader: BrokerId, follower: BrokerId) -> bool {
         let source = &self.hosts[&leader];
         let target = &self.hosts[&follower];
         source.runs()
@@ -102,7 +102,7 @@ impl World {
         commits
     }
 
-    fn fetch(&self, leader: NodeId, data: &mut Replication) -> Log {
+    fn fetch(&self, leader: BrokerId, data: &mut Replication) -> Log {
         let source = data.replicas[&leader].log.clone();
         for (node, replica) in data
             .replicas
@@ -122,7 +122,7 @@ impl World {
         source
     }
 
-    fn lead(&mut self, id: ShardId, shard: &Shard, node: NodeId, data: &mut Replication) -> bool {
+    fn lead(&mut self, id: ShardId, shard: &Shard, node: BrokerId, data: &mut Replication) -> bool {
         let leader = self.session(node);
         let leader_epoch = shard.leader_epoch;
         if shard.recovering {

@@ -60,15 +60,15 @@ pub(super) struct Host {
 pub(super) struct World {
     pub(super) core: Core<Member>,
     pub(super) random: Random,
-    pub(super) hosts: BTreeMap<NodeId, Host>,
+    pub(super) hosts: BTreeMap<BrokerId, Host>,
     /// The leaders and followers between which nothing is replicated.
-    pub(super) cuts: BTreeSet<(NodeId, NodeId)>,
+    pub(super) cuts: BTreeSet<(BrokerId, BrokerId)>,
     pub(super) shards: BTreeMap<ShardId, Replication>,
     pub(super) is_asynchronous: bool,
     /// Whether commands are delayed and lost.
     is_lossy: bool,
     /// The broker whose turn it is in a rolling restart, and those that wait.
-    pub(super) restart: (Option<NodeId>, VecDeque<NodeId>),
+    pub(super) restart: (Option<BrokerId>, VecDeque<BrokerId>),
     pub(super) events: Vec<(Millis, Event)>,
     pub(super) observer: Observer,
     pub(super) term: u64,
@@ -77,8 +77,8 @@ pub(super) struct World {
     previous: Previous,
 }
 
-pub(super) fn key(node: NodeId) -> NodeKey {
-    NodeKey {
+pub(super) fn key(node: BrokerId) -> BrokerKey {
+    BrokerKey {
         cluster: CLUSTER,
         node,
     }
@@ -124,19 +124,19 @@ impl World {
         self.core.host.now
     }
 
-    pub(super) fn host(&mut self, node: NodeId) -> &mut Host {
+    pub(super) fn host(&mut self, node: BrokerId) -> &mut Host {
         self.hosts.entry(node).or_default()
     }
 
-    pub(super) fn nodes(&self) -> Vec<NodeId> {
+    pub(super) fn nodes(&self) -> Vec<BrokerId> {
         self.hosts.keys().copied().collect()
     }
 
-    pub(super) fn broker(&self, node: NodeId) -> &Node {
-        self.state().node(key(node)).expect("a broker")
+    pub(super) fn broker(&self, node: BrokerId) -> &Broker {
+        self.state().broker(key(node)).expect("a broker")
     }
 
-    pub(super) fn session(&self, node: NodeId) -> Session {
+    pub(super) fn session(&self, node: BrokerId) -> Session {
         Session {
             node: key(node),
             epoch: self.broker(node).epoch,
@@ -144,9 +144,9 @@ impl World {
     }
 
     /// The brokers that health reports as down.
-    pub(super) fn down(&self) -> DownNodes {
+    pub(super) fn down(&self) -> DownBrokers {
         let expired = self.core.unresponsive_brokers(CLUSTER).expect("it leads");
-        DownNodes::of(self.state(), CLUSTER, |broker| {
+        DownBrokers::of(self.state(), CLUSTER, |broker| {
             expired
                 .iter()
                 .any(|lease| lease.session.node.node == broker.id)
@@ -212,13 +212,13 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn stop(&mut self, node: NodeId) {
+    pub(super) fn stop(&mut self, node: BrokerId) {
         if self.hosts[&node].process == Process::Running {
             self.host(node).process = Process::StopsBy(self.now() + SHUTDOWN_MS);
         }
     }
 
-    fn run_process(&mut self, node: NodeId) {
+    fn run_process(&mut self, node: BrokerId) {
         let now = self.now();
         match self.hosts[&node].process {
             Process::StartsAt(time) if now >= time => self.register(node),
@@ -246,8 +246,8 @@ impl World {
         }
     }
 
-    fn register(&mut self, node: NodeId) {
-        let known = self.state().node(key(node));
+    fn register(&mut self, node: BrokerId) {
+        let known = self.state().broker(key(node));
         let host = &self.hosts[&node];
         let zone = (node.0 % 3).to_string();
         let registration = Registration {
@@ -266,7 +266,7 @@ impl World {
                 .filter(|_| !host.has_lost_power),
             ..Registration::default()
         };
-        if let Reply::Registered { .. } = self.apply(Command::RegisterNode(registration)) {
+        if let Reply::Registered { .. } = self.apply(Command::RegisterBroker(registration)) {
             let host = self.host(node);
             host.process = Process::Running;
             host.has_lost_power = false;
@@ -277,7 +277,7 @@ impl World {
         }
     }
 
-    fn send_heartbeat(&mut self, node: NodeId) {
+    fn send_heartbeat(&mut self, node: BrokerId) {
         if !self.hosts[&node].runs() {
             return;
         }
@@ -323,7 +323,7 @@ impl World {
             .into_iter()
             .for_each(|command| drop(self.apply(command)));
         for _ in 0..PASSES_PER_TICK {
-            let deposed: Vec<NodeId> = self
+            let deposed: Vec<BrokerId> = self
                 .state()
                 .deposed_leaders()
                 .map(|(from, _)| from.node.node)

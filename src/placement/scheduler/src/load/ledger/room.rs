@@ -35,8 +35,8 @@ impl Ledger<'_> {
     pub(crate) fn replica_obstacle(
         &self,
         shard: ShardId,
-        from: Option<NodeId>,
-        to: NodeId,
+        from: Option<BrokerId>,
+        to: BrokerId,
     ) -> Option<Obstacle> {
         let memory = self
             .has_memory()
@@ -49,7 +49,7 @@ impl Ledger<'_> {
     }
 
     /// Why a broker has no room to lead or own a shard.
-    pub(crate) fn lead_obstacle(&self, shard: ShardId, to: NodeId) -> Option<Obstacle> {
+    pub(crate) fn lead_obstacle(&self, shard: ShardId, to: BrokerId) -> Option<Obstacle> {
         if !self.guards_leaders() || mutant!(LeadsWithoutMemory) {
             return None;
         }
@@ -62,14 +62,14 @@ impl Ledger<'_> {
     }
 
     /// Why a broker cannot relieve the memory of another one, whatever the shard.
-    pub(crate) fn relief_obstacle(&self, to: NodeId) -> Option<Obstacle> {
+    pub(crate) fn relief_obstacle(&self, to: BrokerId) -> Option<Obstacle> {
         let is_unknown = self
             .broker(to)
             .is_none_or(|(broker, _)| broker.capacity.memory == 0);
         is_unknown.then_some(Obstacle::Unknown(Unknown::NoCapacity(Resource::Memory)))
     }
 
-    fn memory_obstacle(&self, shard: ShardId, to: NodeId, bytes: u64) -> Option<Obstacle> {
+    fn memory_obstacle(&self, shard: ShardId, to: BrokerId, bytes: u64) -> Option<Obstacle> {
         let is_new = self.snapshot().is_some_and(|snapshot| {
             snapshot
                 .layout
@@ -87,7 +87,7 @@ impl Ledger<'_> {
         }
     }
 
-    fn disk_obstacle(&self, shard: ShardId, to: NodeId) -> Option<Obstacle> {
+    fn disk_obstacle(&self, shard: ShardId, to: BrokerId) -> Option<Obstacle> {
         let mut in_sync = self.state.shard(shard).into_iter().flat_map(Shard::isr);
         Some(Obstacle::Unknown(
             match (self.room(to, Resource::Disk), self.size(shard)) {
@@ -113,7 +113,7 @@ impl Ledger<'_> {
     }
 
     /// The room of a broker at the time of the sample.
-    fn room(&self, broker: NodeId, size: Resource) -> Room {
+    fn room(&self, broker: BrokerId, size: Resource) -> Room {
         match self.broker(broker) {
             Some((broker, _)) => broker.space(size).room,
             None if matches!(self.figures, Figures::Unmeasured) => Room::Unlimited,
@@ -121,13 +121,13 @@ impl Ledger<'_> {
         }
     }
 
-    fn exceeds(&self, to: NodeId, size: Resource, bytes: u64, room: u64) -> Option<Obstacle> {
+    fn exceeds(&self, to: BrokerId, size: Resource, bytes: u64, room: u64) -> Option<Obstacle> {
         (self.booked(to).arriving[size].saturating_add(bytes) > room)
             .then_some(Obstacle::NoRoom(size))
     }
 
     /// Whether the last figures, however old, say that a broker's disk has no room for a replica.
-    pub(crate) fn had_no_room(&self, to: NodeId, shard: ShardId) -> bool {
+    pub(crate) fn had_no_room(&self, to: BrokerId, shard: ShardId) -> bool {
         let bytes = self
             .booked(to)
             .arriving
@@ -146,11 +146,11 @@ impl Ledger<'_> {
     }
 
     /// Whether a broker sends no reports, although it has served long enough before the sample.
-    fn is_silent(&self, node: NodeId) -> bool {
+    fn is_silent(&self, node: BrokerId) -> bool {
         let cluster = self.cluster;
         let since = self
             .state
-            .node(NodeKey { cluster, node })
+            .broker(BrokerKey { cluster, node })
             .map(|broker| broker.since);
         let sampled = self.snapshot().and_then(|snapshot| {
             let at = snapshot.layout.broker(node)?;
@@ -160,7 +160,7 @@ impl Ledger<'_> {
     }
 
     /// What is above the high watermark: the broker, the size, and the time at which it crossed.
-    pub(crate) fn full(&self) -> impl Iterator<Item = (NodeId, Resource, Millis)> {
+    pub(crate) fn full(&self) -> impl Iterator<Item = (BrokerId, Resource, Millis)> {
         let disks = self
             .state
             .full_disks(self.cluster)
@@ -173,7 +173,7 @@ impl Ledger<'_> {
     }
 
     /// Bytes that a broker must give away to be relieved; `None` if that is not known.
-    pub(crate) fn excess(&self, from: NodeId, size: Resource) -> Option<u64> {
+    pub(crate) fn excess(&self, from: BrokerId, size: Resource) -> Option<u64> {
         let (broker, settings) = self.broker(from)?;
         Some(
             broker
@@ -209,7 +209,7 @@ impl Ledger<'_> {
     }
 
     /// The bytes that a shard's replica takes on a broker, as far as they are known.
-    pub(crate) fn held(&self, shard: ShardId, broker: NodeId, size: Resource) -> u64 {
+    pub(crate) fn held(&self, shard: ShardId, broker: BrokerId, size: Resource) -> u64 {
         match (size, self.promised.get(&(shard, broker))) {
             (Resource::Disk, _) => self.size(shard).unwrap_or(0),
             (_, Some(promised)) => *promised,
@@ -218,7 +218,7 @@ impl Ledger<'_> {
     }
 
     /// The memory of a shard on a broker once its running move is complete. The lead may follow a replica.
-    fn assigned_memory(&self, id: ShardId, broker: NodeId) -> u64 {
+    fn assigned_memory(&self, id: ShardId, broker: BrokerId) -> u64 {
         let Some(shard) = self.state.shard(id) else {
             return 0;
         };
@@ -237,7 +237,7 @@ impl Ledger<'_> {
         }
     }
 
-    pub(super) fn memory_of_replacement(&self, shard: ShardId, from: Option<NodeId>) -> u64 {
+    pub(super) fn memory_of_replacement(&self, shard: ShardId, from: Option<BrokerId>) -> u64 {
         if !self.has_memory() {
             return 0;
         }
@@ -245,7 +245,7 @@ impl Ledger<'_> {
         replaced.max(self.sizes(shard).follower.memory)
     }
 
-    fn booked(&self, broker: NodeId) -> Booked {
+    fn booked(&self, broker: BrokerId) -> Booked {
         let mut booked = self.booked.get(&broker).copied().unwrap_or_default();
         if let Some(shifted) = self
             .shifted
@@ -259,8 +259,8 @@ impl Ledger<'_> {
     }
 
     /// Compares the shards with the sample, because a change of leader leaves no operator behind.
-    fn shifted_memory(&self) -> BTreeMap<NodeId, Booked> {
-        let mut shifted: BTreeMap<NodeId, Booked> = BTreeMap::new();
+    fn shifted_memory(&self) -> BTreeMap<BrokerId, Booked> {
+        let mut shifted: BTreeMap<BrokerId, Booked> = BTreeMap::new();
         let Some(Snapshot { layout, loads, .. }) = self.snapshot().filter(|_| self.has_memory())
         else {
             return shifted;
@@ -298,7 +298,12 @@ impl Ledger<'_> {
     }
 
     /// Accounts for the disk space of a replica move.
-    pub(super) fn book_copy(&mut self, shard: ShardId, from: Option<NodeId>, to: Option<NodeId>) {
+    pub(super) fn book_copy(
+        &mut self,
+        shard: ShardId,
+        from: Option<BrokerId>,
+        to: Option<BrokerId>,
+    ) {
         let size = self.size(shard);
         if let Some(from) = from {
             self.booked
@@ -315,7 +320,7 @@ impl Ledger<'_> {
     }
 
     /// Accounts for the memory that a shard is about to take on a broker.
-    pub(super) fn promise(&mut self, shard: ShardId, broker: Option<NodeId>, bytes: u64) {
+    pub(super) fn promise(&mut self, shard: ShardId, broker: Option<BrokerId>, bytes: u64) {
         if let Some(broker) = broker.filter(|_| self.has_memory()) {
             let old = self.held(shard, broker, Resource::Memory);
             self.booked
@@ -327,7 +332,7 @@ impl Ledger<'_> {
     }
 
     /// Accounts for the memory of a change of leader or owner.
-    pub(crate) fn promise_lead(&mut self, id: ShardId, to: NodeId) {
+    pub(crate) fn promise_lead(&mut self, id: ShardId, to: BrokerId) {
         if !self.has_memory() {
             return;
         }

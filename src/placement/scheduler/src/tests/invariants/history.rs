@@ -13,7 +13,7 @@ type Name = (ClusterId, String, u32);
 #[derive(Clone, Debug, Default)]
 pub struct Previous {
     state: State,
-    nodes: BTreeMap<NodeKey, NodeEpoch>,
+    nodes: BTreeMap<BrokerKey, BrokerEpoch>,
     shards: BTreeMap<Name, (u64, u64)>,
     leaders: BTreeMap<(Name, u64), Leader>,
 }
@@ -27,10 +27,10 @@ impl Previous {
     /// Advances to the next state. Call it once per command, after [`check`](super::check).
     pub fn advance(&mut self, state: &State) {
         for cluster in state.clusters() {
-            let nodes = state.nodes(cluster.id);
+            let nodes = state.brokers(cluster.id);
             self.nodes.extend(nodes.map(|node| {
                 (
-                    NodeKey {
+                    BrokerKey {
                         cluster: cluster.id,
                         node: node.id,
                     },
@@ -108,7 +108,7 @@ impl Previous {
 
     fn nodes(&self, state: &State, require: &mut impl FnMut(Rule, bool, Arguments<'_>)) {
         for (key, epoch) in &self.nodes {
-            let now = state.node(*key).map_or(*epoch, |node| node.epoch);
+            let now = state.broker(*key).map_or(*epoch, |node| node.epoch);
             require(
                 Rule::EpochsGrow,
                 now >= *epoch,
@@ -116,8 +116,8 @@ impl Previous {
             );
         }
         for cluster in state.clusters() {
-            for node in state.nodes(cluster.id) {
-                let old = self.state.node(NodeKey {
+            for node in state.brokers(cluster.id) {
+                let old = self.state.broker(BrokerKey {
                     cluster: cluster.id,
                     node: node.id,
                 });
@@ -163,10 +163,10 @@ fn arrivals(
         .filter(|it| it.sync != InSync::Unverified);
     for slot in placed.filter(is_new) {
         let (cluster, node) = (group.cluster, slot.node);
-        let key = NodeKey { cluster, node };
+        let key = BrokerKey { cluster, node };
         let found = format_args!("shard {id} came to node {node}");
         let is_allowed = state
-            .node(key)
+            .broker(key)
             .is_some_and(|it| options.rules.allows(&it.labels));
         require(Rule::Labels, is_allowed, found);
         let has_room = options.is_assignment() || state.watermark(key) == Watermark::None;
@@ -195,8 +195,8 @@ fn compare(
         counted,
         format_args!("shard {id}: {old:?} became {new:?}"),
     );
-    let serves = |node: NodeId| {
-        let node = state.node(NodeKey {
+    let serves = |node: BrokerId| {
+        let node = state.broker(BrokerKey {
             cluster: group.cluster,
             node,
         });
@@ -251,8 +251,8 @@ fn elr_preserved(
     require: &mut impl FnMut(Rule, bool, Arguments<'_>),
 ) {
     if new.leader.is_none() {
-        let intact = |node: &NodeId| {
-            let node = state.node(NodeKey {
+        let intact = |node: &BrokerId| {
+            let node = state.broker(BrokerKey {
                 cluster: group.cluster,
                 node: *node,
             });
@@ -281,13 +281,13 @@ fn limits(state: &State, started: &Operator, require: &mut impl FnMut(Rule, bool
     let Some(limits) = state.cluster(group.cluster).map(|cluster| &cluster.limits) else {
         return;
     };
-    let node = |node: NodeId| {
-        state.node(NodeKey {
+    let node = |node: BrokerId| {
+        state.broker(BrokerKey {
             cluster: group.cluster,
             node,
         })
     };
-    let rack = |id: NodeId| {
+    let rack = |id: BrokerId| {
         node(id)
             .map(|node| node.labels.rack.as_str())
             .filter(|rack| !rack.is_empty())

@@ -41,7 +41,7 @@ fn replicas(
     shard: &Shard,
     require: &mut impl FnMut(Rule, bool, &str),
 ) {
-    let nodes: BTreeSet<NodeId> = shard.slots().iter().map(|slot| slot.node).collect();
+    let nodes: BTreeSet<BrokerId> = shard.slots().iter().map(|slot| slot.node).collect();
     require(
         Rule::Replicas,
         nodes.len() == shard.slots().len(),
@@ -53,9 +53,9 @@ fn replicas(
         nodes.is_empty() == waits,
         "only a waiting shard has no replicas",
     );
-    let is_ephemeral = |node: &NodeId| {
+    let is_ephemeral = |node: &BrokerId| {
         state
-            .node(NodeKey {
+            .broker(BrokerKey {
                 cluster: group.cluster,
                 node: *node,
             })

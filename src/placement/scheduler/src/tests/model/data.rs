@@ -10,7 +10,7 @@ pub type Entry = (u64, u64);
 /// The replicas' logs of one shard.
 #[derive(Default)]
 pub struct Data {
-    pub logs: BTreeMap<NodeId, Vec<Entry>>,
+    pub logs: BTreeMap<BrokerId, Vec<Entry>>,
     /// The committed records. Only an unclean election shortens it.
     pub acknowledged: Vec<Entry>,
     /// The committed records up to the last one that was committed in its own leader epoch. Only then does its producer
@@ -26,9 +26,9 @@ pub struct View {
     pub shard: Shard,
     pub min_isr: usize,
     /// Replicas that the leader has proposed for the ISR since that state, which may already be in it.
-    pub proposed: BTreeSet<NodeId>,
+    pub proposed: BTreeSet<BrokerId>,
     /// Each follower's log end and broker epoch.
-    pub ends: BTreeMap<NodeId, (usize, NodeEpoch)>,
+    pub ends: BTreeMap<BrokerId, (usize, BrokerEpoch)>,
     /// The log end when this leader started.
     start: usize,
     /// The leader's high watermark.
@@ -61,23 +61,23 @@ impl View {
         self.min_isr = min_isr;
     }
 
-    pub fn has_caught_up(&self, node: NodeId) -> bool {
+    pub fn has_caught_up(&self, node: BrokerId) -> bool {
         self.ends
             .get(&node)
             .is_some_and(|(end, _)| *end >= self.start.max(self.high))
     }
 
     /// Advances the high watermark to what all current and proposed ISR members have, and returns it.
-    fn commit(&mut self, leader: NodeId, length: usize) -> usize {
+    fn commit(&mut self, leader: BrokerId, length: usize) -> usize {
         if self.shard.isr().count() < self.min_isr {
             return self.high;
         }
-        let members: BTreeSet<NodeId> = self
+        let members: BTreeSet<BrokerId> = self
             .shard
             .isr()
             .chain(self.proposed.iter().copied())
             .collect();
-        let end = |node: &NodeId| match self.ends.get(node) {
+        let end = |node: &BrokerId| match self.ends.get(node) {
             _ if *node == leader => Some(length),
             Some((end, _)) => Some(*end),
             None => (!mutant!(WatermarkSkipsSilent)).then_some(0),
@@ -93,11 +93,11 @@ impl View {
 }
 
 impl Data {
-    pub fn length(&self, node: NodeId) -> usize {
+    pub fn length(&self, node: BrokerId) -> usize {
         self.logs.get(&node).map_or(0, Vec::len)
     }
 
-    pub fn append(&mut self, leader: NodeId, view: &mut View, id: u64) {
+    pub fn append(&mut self, leader: BrokerId, view: &mut View, id: u64) {
         self.logs
             .entry(leader)
             .or_default()
@@ -108,9 +108,9 @@ impl Data {
     /// A follower truncates its log to match the leader's, reports its log end, and receives records.
     pub fn fetch(
         &mut self,
-        leader: NodeId,
+        leader: BrokerId,
         view: &mut View,
-        follower: (NodeId, NodeEpoch),
+        follower: (BrokerId, BrokerEpoch),
         most: usize,
     ) {
         let from = self.logs.get(&leader).cloned().unwrap_or_default();
@@ -122,7 +122,7 @@ impl Data {
         self.acknowledge(leader, view);
     }
 
-    fn acknowledge(&mut self, leader: NodeId, view: &mut View) {
+    fn acknowledge(&mut self, leader: BrokerId, view: &mut View) {
         if view.shard.leader_epoch < self.given_up {
             return;
         }
@@ -141,7 +141,7 @@ impl Data {
     }
 
     /// Whether a node has every acknowledged record.
-    pub fn is_complete(&self, node: NodeId) -> bool {
+    pub fn is_complete(&self, node: BrokerId) -> bool {
         self.logs
             .get(&node)
             .map_or(&[][..], Vec::as_slice)

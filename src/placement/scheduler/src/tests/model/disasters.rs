@@ -7,7 +7,7 @@ use placement_model::entity::*;
 
 impl World {
     /// A broker crashes and returns with an empty disk, or with a snapshot from before its last run.
-    pub(super) fn lose_disk(&mut self, node: NodeId, is_empty: bool) {
+    pub(super) fn lose_disk(&mut self, node: BrokerId, is_empty: bool) {
         self.stop(node, false, 0);
         let broker = self.brokers.entry(node).or_default();
         broker.clean_shutdown_of = None;
@@ -29,9 +29,9 @@ impl World {
 
     /// All brokers lose power and return. A shard whose in-sync replicas are all durable needs no recovery.
     pub(super) fn power_loss(&mut self, lost: u8) {
-        let is_safe = |node: NodeId| {
-            let (broker, known) = (&self.brokers[&node], self.state.node(key(node.0)));
-            let serves = |it: &Node| it.liveness == Liveness::Serving && it.epoch == broker.epoch;
+        let is_safe = |node: BrokerId| {
+            let (broker, known) = (&self.brokers[&node], self.state.broker(key(node.0)));
+            let serves = |it: &Broker| it.liveness == Liveness::Serving && it.epoch == broker.epoch;
             broker.up && broker.is_durable() && known.is_some_and(serves)
         };
         let mut safe = self.shard_ids();
@@ -40,7 +40,7 @@ impl World {
             shard.is_some_and(|shard| shard.leader.is_some() && shard.isr().all(is_safe))
         });
         self.wire.clear();
-        for node in (1..=NODES).map(NodeId) {
+        for node in (1..=NODES).map(BrokerId) {
             self.stop(node, false, usize::from(lost >> node.0 & 3));
             self.reach(node, true);
         }

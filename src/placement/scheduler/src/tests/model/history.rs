@@ -36,10 +36,10 @@ pub fn run_keeping_roles(operations: &[Operation]) -> usize {
     };
     for operation @ (_, a, b) in operations {
         if b % 8 == 0 {
-            world.reach(NodeId(u32::from(*a) % NODES + 1), b % 3 != 0);
+            world.reach(BrokerId(u32::from(*a) % NODES + 1), b % 3 != 0);
         }
         for id in world.shard_ids().into_iter().filter(|_| b % 4 == 1) {
-            for node in (1..=NODES).map(NodeId) {
+            for node in (1..=NODES).map(BrokerId) {
                 world.produce(id, node);
                 world.fetch(id, node, usize::MAX);
             }
@@ -52,7 +52,7 @@ pub fn run_keeping_roles(operations: &[Operation]) -> usize {
 
 impl World {
     pub fn perform(&mut self, (kind, a, b): Operation) {
-        let node = NodeId(u32::from(a) % NODES + 1);
+        let node = BrokerId(u32::from(a) % NODES + 1);
         let shards = self.shard_ids();
         let shard = shards.get(usize::from(b) % shards.len().max(1)).copied();
         match kind {
@@ -68,7 +68,7 @@ impl World {
             74 | 75 => self.stop(node, b % 2 == 0, usize::from(b >> 5)),
             // Half of the cluster loses power.
             76 => (0..3).for_each(|next| {
-                let node = NodeId((u32::from(a) + next) % NODES + 1);
+                let node = BrokerId((u32::from(a) + next) % NODES + 1);
                 self.stop(node, false, usize::from(b >> (2 * next) & 3));
             }),
             77..=81 => {
@@ -82,7 +82,7 @@ impl World {
             88..=90 => shard
                 .into_iter()
                 .for_each(|id| self.recover(id, a % 4 != 0)),
-            91 => drop(self.apply(Command::FenceNode(Session {
+            91 => drop(self.apply(Command::FenceBroker(Session {
                 node: key(node.0),
                 epoch: self.epoch(node),
             }))),
@@ -97,13 +97,13 @@ impl World {
         }
     }
 
-    fn epoch(&self, node: NodeId) -> NodeEpoch {
-        self.state.node(key(node.0)).map_or(0, |node| node.epoch)
+    fn epoch(&self, node: BrokerId) -> BrokerEpoch {
+        self.state.broker(key(node.0)).map_or(0, |node| node.epoch)
     }
 
     /// Restarts every stopped broker and puts it into service if possible.
     pub(super) fn come_back(&mut self) {
-        for node in (1..=NODES).map(NodeId) {
+        for node in (1..=NODES).map(BrokerId) {
             self.start(node);
             self.register(node);
         }
@@ -158,7 +158,7 @@ impl World {
 
     /// All replicas of a shard lose power and their unsynced records, then restart.
     fn black_out(&mut self, id: ShardId, lost: u8) {
-        let nodes: Vec<NodeId> = self
+        let nodes: Vec<BrokerId> = self
             .state
             .shard(id)
             .into_iter()
@@ -174,10 +174,10 @@ impl World {
     }
 
     /// A broker crashes and is back before its failover has run.
-    fn bounce(&mut self, node: NodeId, lost: usize) {
+    fn bounce(&mut self, node: BrokerId, lost: usize) {
         self.stop(node, false, lost);
         let epoch = self.epoch(node);
-        self.apply(Command::FenceNode(Session {
+        self.apply(Command::FenceBroker(Session {
             node: key(node.0),
             epoch,
         }));
@@ -187,12 +187,12 @@ impl World {
         self.tick_backwards();
     }
 
-    pub(super) fn reach(&mut self, node: NodeId, reachable: bool) {
+    pub(super) fn reach(&mut self, node: BrokerId, reachable: bool) {
         self.brokers.entry(node).or_default().reachable = reachable;
     }
 
     /// Administrative commands.
-    fn administer(&mut self, kind: u8, node: NodeId, shard: Option<ShardId>, b: u8) {
+    fn administer(&mut self, kind: u8, node: BrokerId, shard: Option<ShardId>, b: u8) {
         let at = key(node.0);
         let command = match (kind, b % 4, shard) {
             (92, 0, _) => Command::Drain {
@@ -207,7 +207,7 @@ impl World {
                 node: at,
                 until: (b < 64).then_some(self.now + 50_000),
             },
-            (92, _, _) => Command::DescribeNode(Description {
+            (92, _, _) => Command::DescribeBroker(Description {
                 node: at,
                 weight: Some(u32::from(b) + 1),
                 labels: None,
@@ -223,7 +223,7 @@ impl World {
             },
             // A second process of the same broker.
             (94, _, _) => {
-                Command::RegisterNode(registration(node.0, u128::MAX - u128::from(b), "a"))
+                Command::RegisterBroker(registration(node.0, u128::MAX - u128::from(b), "a"))
             }
             (95 | 96, _, Some(shard)) => {
                 let expected = self.state.shard(shard).map(|shard| shard.shard_epoch);
@@ -278,7 +278,7 @@ impl World {
     }
 
     /// The broker appends records if it believes that it leads.
-    fn produce(&mut self, id: ShardId, node: NodeId) {
+    fn produce(&mut self, id: ShardId, node: BrokerId) {
         let (Some(broker), Some(data)) = (self.brokers.get_mut(&node), self.data.get_mut(&id))
         else {
             return;
@@ -296,7 +296,7 @@ impl World {
     }
 
     /// A follower fetches from the leader in its view, if that broker agrees that it leads.
-    fn fetch(&mut self, id: ShardId, follower: NodeId, most: usize) {
+    fn fetch(&mut self, id: ShardId, follower: BrokerId, most: usize) {
         let broker = &self.brokers[&follower];
         let Some(view) = broker
             .views
@@ -335,7 +335,7 @@ impl World {
 
     /// A leader reports which followers have caught up. `choice` drops some as slow, and may delay the report.
     fn report(&mut self, id: ShardId, choice: u8) {
-        let leads = |(node, broker): &(&NodeId, &mut super::world::Broker)| {
+        let leads = |(node, broker): &(&BrokerId, &mut super::world::SimulatedBroker)| {
             let own = Leader {
                 node: **node,
                 epoch: broker.epoch,
@@ -414,7 +414,7 @@ impl World {
     }
 
     /// A leader learns that its proposal was accepted, but no other change.
-    fn accept(&mut self, id: ShardId, leader: NodeId) {
+    fn accept(&mut self, id: ShardId, leader: BrokerId) {
         let broker = self.brokers.get_mut(&leader);
         let view = broker.and_then(|broker| broker.views.get_mut(&id));
         if let Some((view, shard)) = view.zip(self.state.shard(id)) {

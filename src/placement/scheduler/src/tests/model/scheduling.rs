@@ -60,7 +60,7 @@ impl World {
     }
 
     fn schedule(&mut self, kind: u8, a: u8, b: u8) {
-        let node = NodeId(u32::from(a) % NODES + 1);
+        let node = BrokerId(u32::from(a) % NODES + 1);
         let groups: Vec<GroupId> = self.state.groups().map(|it| it.id).collect();
         let place = |choice: u8| ["a", "b", "c"][usize::from(choice % 3)].to_owned();
         let when = |bit: u8, rule: String| Vec::from_iter((a >> bit & 1 == 1).then_some(rule));
@@ -89,7 +89,7 @@ impl World {
                     others: [("tier".to_owned(), tier.to_owned())].into(),
                     ..Labels::default()
                 };
-                Command::DescribeNode(Description {
+                Command::DescribeBroker(Description {
                     node: key(node.0),
                     weight: None,
                     labels: Some(labels),
@@ -112,12 +112,12 @@ impl World {
     fn check_owned(&self) {
         for id in self.assignment_ids() {
             let rules = &self.state.options(id.group).rules;
-            let mut nodes = self.state.nodes(CLUSTER);
+            let mut nodes = self.state.brokers(CLUSTER);
             let is_possible = nodes.any(|node| node.may_receive() && rules.allows(&node.labels));
             let shard = self.state.shard(id).expect("the group is never deleted");
             let owner = shard
                 .acting_leader()
-                .and_then(|it| self.state.node(key(it.node.0)));
+                .and_then(|it| self.state.broker(key(it.node.0)));
             let is_owned = owner.is_some_and(|node| node.may_lead() && rules.allows(&node.labels));
             assert!(is_owned || !is_possible, "shard {id}: {shard:?}");
         }

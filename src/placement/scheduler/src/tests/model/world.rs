@@ -13,24 +13,24 @@ pub const NODES: u32 = 6;
 
 /// A broker process and its disk.
 #[derive(Default)]
-pub struct Broker {
+pub struct SimulatedBroker {
     pub up: bool,
     pub reachable: bool,
     pub incarnation: Incarnation,
-    pub epoch: NodeEpoch,
+    pub epoch: BrokerEpoch,
     /// Whether it has received the cluster's state up to its registration.
     pub caught_up: bool,
     /// The last revision that it applied.
     pub acted_on: u64,
     /// The last revision that changed its record or its load.
     pub changed: u64,
-    pub clean_shutdown_of: Option<NodeEpoch>,
+    pub clean_shutdown_of: Option<BrokerEpoch>,
     pub views: BTreeMap<ShardId, View>,
     /// Its identity file; `None` for a broker version without one.
     pub claim: Option<IdentityClaim>,
 }
 
-impl Broker {
+impl SimulatedBroker {
     pub fn is_durable(&self) -> bool {
         self.claim.as_ref().is_some_and(|claim| claim.durable)
     }
@@ -42,7 +42,7 @@ pub struct World {
     pub previous: Previous,
     pub index: u64,
     pub now: Millis,
-    pub brokers: BTreeMap<NodeId, Broker>,
+    pub brokers: BTreeMap<BrokerId, SimulatedBroker>,
     pub data: BTreeMap<ShardId, Data>,
     /// Commands on their way to the center.
     pub wire: Vec<Command>,
@@ -95,14 +95,14 @@ impl World {
                 ..IdentityClaim::default()
             });
             world.brokers.insert(
-                NodeId(node),
-                Broker {
+                BrokerId(node),
+                SimulatedBroker {
                     reachable: true,
                     claim,
-                    ..Broker::default()
+                    ..SimulatedBroker::default()
                 },
             );
-            world.start(NodeId(node));
+            world.start(BrokerId(node));
         }
         world.deliver_all();
         world.tick(false);
@@ -155,17 +155,17 @@ impl World {
                 "{command:?} had an effect twice: {second:?}"
             );
         }
-        // One controller proposes both in order, so a `ServeNode` that was decided before a fence cannot follow it.
-        if let Command::FenceNode(session) = &command {
-            let earlier = Command::ServeNode(*session);
+        // One controller proposes both in order, so a `ServeBroker` that was decided before a fence cannot follow it.
+        if let Command::FenceBroker(session) = &command {
+            let earlier = Command::ServeBroker(*session);
             self.wire.retain(|pending| *pending != earlier);
         }
         self.follow(&outcome.changes);
         for (node, broker) in &mut self.brokers {
             let of = |state: &State| {
                 (
-                    state.node(key(node.0)).cloned(),
-                    state.node_load(key(node.0)),
+                    state.broker(key(node.0)).cloned(),
+                    state.broker_counts(key(node.0)),
                 )
             };
             if of(&self.state) != of(self.previous.state()) {
@@ -180,7 +180,7 @@ impl World {
     fn is_stale(&self, command: &Command) -> bool {
         let session = |session: &Session| {
             self.state
-                .node(session.node)
+                .broker(session.node)
                 .is_some_and(|node| session.epoch < node.epoch)
         };
         let shard = |id: &ShardId, leader: u64, any: u64| {
@@ -188,7 +188,7 @@ impl World {
             shard.is_some_and(|shard| leader < shard.leader_epoch || any < shard.shard_epoch)
         };
         match command {
-            Command::ServeNode(at) | Command::FenceNode(at) | Command::RequestShutdown(at) => {
+            Command::ServeBroker(at) | Command::FenceBroker(at) | Command::RequestShutdown(at) => {
                 session(at)
             }
             Command::ReportIsr(report) => {
@@ -247,7 +247,7 @@ impl World {
     }
 
     /// Starts a new incarnation of a broker.
-    pub fn start(&mut self, node: NodeId) {
+    pub fn start(&mut self, node: BrokerId) {
         let incarnation = u128::from(self.index) + 1;
         let Some(broker) = self.brokers.get_mut(&node).filter(|broker| !broker.up) else {
             return;
@@ -261,7 +261,7 @@ impl World {
     }
 
     /// Registers a broker that has no epoch yet.
-    pub fn register(&mut self, node: NodeId) {
+    pub fn register(&mut self, node: BrokerId) {
         let broker = &self.brokers[&node];
         if !broker.up || !broker.reachable || broker.epoch > 0 {
             return;
@@ -273,11 +273,11 @@ impl World {
             ..registration(node.0, broker.incarnation, rack)
         };
         let command = match broker.claim.clone() {
-            Some(claim) => Command::RegisterNode(Registration {
+            Some(claim) => Command::RegisterBroker(Registration {
                 identity: Some(claim.into()),
                 ..registration
             }),
-            None => Command::RegisterNode(registration),
+            None => Command::RegisterBroker(registration),
         };
         if let Reply::Registered { epoch, .. } = self.apply(command) {
             let broker = self.brokers.entry(node).or_default();
@@ -289,7 +289,7 @@ impl World {
     }
 
     /// Stops a broker. After a crash, a non-durable broker loses up to `lost` records per log.
-    pub fn stop(&mut self, node: NodeId, clean: bool, lost: usize) {
+    pub fn stop(&mut self, node: BrokerId, clean: bool, lost: usize) {
         let broker = self.brokers.entry(node).or_default();
         if !broker.up {
             return;
@@ -310,7 +310,7 @@ impl World {
     }
 
     /// Delivers the cluster's state to a broker.
-    pub fn deliver(&mut self, node: NodeId) {
+    pub fn deliver(&mut self, node: BrokerId) {
         let broker = self.brokers.entry(node).or_default();
         if !broker.up || !broker.reachable || broker.epoch == 0 {
             return;
@@ -350,18 +350,18 @@ impl World {
 
     /// Asserts that at most one broker with a lease believes that it leads a shard.
     pub(super) fn check_single_leader(&self, id: ShardId) {
-        let leads = |(node, broker): &(&NodeId, &Broker)| {
+        let leads = |(node, broker): &(&BrokerId, &SimulatedBroker)| {
             let (node, epoch) = (**node, broker.epoch);
             let known = self
                 .state
-                .node(key(node.0))
+                .broker(key(node.0))
                 .filter(|known| known.epoch == epoch);
             let leased =
                 broker.up && known.is_some_and(|known| known.liveness == Liveness::Serving);
             let view = broker.views.get(&id);
             leased && view.is_some_and(|view| view.shard.leader == Some(Leader { node, epoch }))
         };
-        let leaders: Vec<&NodeId> = self
+        let leaders: Vec<&BrokerId> = self
             .brokers
             .iter()
             .filter(leads)
@@ -371,14 +371,14 @@ impl World {
     }
 
     pub fn deliver_all(&mut self) {
-        (1..=NODES).for_each(|node| self.deliver(NodeId(node)));
+        (1..=NODES).for_each(|node| self.deliver(BrokerId(node)));
     }
 
     /// The Raft leader's liveness observations.
     fn observed(&self) -> Observations {
         let (mut observed, mut expired) = (Observations::default(), Vec::new());
         for (node, broker) in &self.brokers {
-            let Some(known) = self.state.node(key(node.0)) else {
+            let Some(known) = self.state.broker(key(node.0)) else {
                 continue;
             };
             let session = Session {
@@ -402,7 +402,7 @@ impl World {
             let broker = &self.brokers[&session.node.node];
             let known = self
                 .state
-                .node(session.node)
+                .broker(session.node)
                 .filter(|known| known.epoch == session.epoch);
             let leased = known.is_some_and(|known| known.liveness == Liveness::Serving);
             let acts = broker.up && broker.epoch == session.epoch && leased;
@@ -467,12 +467,12 @@ impl World {
             let Some(shard) = self.state.shard(id) else {
                 continue;
             };
-            let serves = |node: NodeId| {
-                let node = self.state.node(key(node.0));
+            let serves = |node: BrokerId| {
+                let node = self.state.broker(key(node.0));
                 node.is_some_and(|node| node.liveness == Liveness::Serving && !node.stopping)
             };
             let led = shard.leader.is_some_and(|leader| {
-                let node = self.state.node(key(leader.node.0));
+                let node = self.state.broker(key(leader.node.0));
                 node.is_some_and(|node| {
                     node.liveness == Liveness::Serving && node.epoch == leader.epoch
                 })

@@ -3,7 +3,7 @@
 use super::RegistryController;
 use controller::Phase;
 use placement_model::Session;
-use placement_model::entity::{Liveness, NodeKey};
+use placement_model::entity::{BrokerKey, Liveness};
 use placement_service::unresponsive::UnresponsiveBrokers;
 use registry::Command;
 use registry::entity::{ClusterId, Restart, RestartState};
@@ -28,7 +28,7 @@ impl RegistryController {
 
     fn proceed(&self, cluster: ClusterId, id: u64, restart: &Restart) -> Option<Command> {
         let core = &self.brokers.core;
-        let key = |node| NodeKey { cluster, node };
+        let key = |node| BrokerKey { cluster, node };
         let returned = restart.turn().map(|(node, _)| node);
         let next = restart.waiting.first().copied();
         if let RestartState::Running { node, epoch, since } = restart.state {
@@ -58,7 +58,7 @@ impl RegistryController {
         );
         let command = self.placement.read(|state| {
             let command = match restart.state {
-                RestartState::Running { node, .. } if state.node(key(node)).is_none() => {
+                RestartState::Running { node, .. } if state.broker(key(node)).is_none() => {
                     Command::ProceedReplaced {
                         cluster,
                         restart: id,
@@ -66,7 +66,7 @@ impl RegistryController {
                     }
                 }
                 RestartState::Running { node, epoch, .. } => {
-                    state.node(key(node)).filter(|broker| {
+                    state.broker(key(node)).filter(|broker| {
                         broker.liveness == Liveness::Serving && broker.epoch > epoch
                     })?;
                     Command::Proceed {

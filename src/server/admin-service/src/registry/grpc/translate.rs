@@ -248,7 +248,7 @@ fn restart(id: u64, restart: &Restart) -> v1::Restart {
         RestartState::Running { node, epoch, since } => (node.0, epoch, since),
         _ => (0, 0, 0),
     };
-    let numbers = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
+    let numbers = |nodes: &[BrokerId]| nodes.iter().map(|node| node.0).collect();
     v1::Restart {
         id,
         state: state.into(),
@@ -266,7 +266,7 @@ fn restart(id: u64, restart: &Restart) -> v1::Restart {
 pub(super) fn entry(key: &Key, entry: &Entry) -> v1::Entry {
     use protocol::placement::v1::entry::Entry as Wire;
     let received = match (key, entry) {
-        (Key::Node(node), Entry::Presence(presence)) => Some(Wire::Node(v1::Presence {
+        (Key::Broker(node), Entry::Presence(presence)) => Some(Wire::Node(v1::Presence {
             node: node.0,
             epoch: presence.epoch,
             up: presence.up,

@@ -11,7 +11,7 @@ use frontend::server::grpc::feed::{Source, feed};
 use frontend::server::grpc::streaming::Streamed;
 use protocol::placement::v1::{RegistryEvent, WatchRegistryResponse, registry_event};
 use registry::Event;
-use registry::entity::{ClusterId, Entry, Key, NodeId};
+use registry::entity::{BrokerId, ClusterId, Entry, Key};
 use state_machine::registry::{Follower, Part, Payload, RegistryFilter, RegistryReader};
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +35,7 @@ struct Watcher {
 struct WatchFilter {
     entries: Filter,
     /// The broker that gets only the broadcasts and restarts that begin to wait for it.
-    only_due: Option<NodeId>,
+    only_due: Option<BrokerId>,
 }
 
 impl WatchFilter {

@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 
 fn owner_view(owner: Owner) -> OwnerView {
     match owner {
-        Owner::Node(NodeId(node), epoch) => OwnerView::Node { node, epoch },
+        Owner::Node(BrokerId(node), epoch) => OwnerView::Node { node, epoch },
         Owner::Lease(lease) => OwnerView::Lease {
             lease: leases::shown(lease),
         },
@@ -202,7 +202,7 @@ fn restart_view(id: u64, restart: &Restart) -> RestartView {
         RestartState::Done => ("done", None, None),
         RestartState::Stopped(reason) => ("stopped", Some(reason.clone()), None),
     };
-    let ids = |brokers: &[NodeId]| brokers.iter().map(|broker| broker.0).collect();
+    let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0).collect();
     RestartView {
         id,
         state: state.to_owned(),

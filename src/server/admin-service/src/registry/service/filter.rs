@@ -1,7 +1,7 @@
 //! Registry filters and filtered pagination.
 
 use frontend::error::ServiceError;
-use registry::entity::{ClusterId, Entry, EntryKey, Key, NodeId, Purpose};
+use registry::entity::{BrokerId, ClusterId, Entry, EntryKey, Key, Purpose};
 use registry::{Event, State};
 use state_machine::registry::RegistryFilter;
 use std::collections::BTreeSet;
@@ -29,7 +29,7 @@ pub enum Kind {
 impl Kind {
     pub fn of(key: &Key) -> Kind {
         match key {
-            Key::Node(_) => Kind::Broker,
+            Key::Broker(_) => Kind::Broker,
             Key::Claim(purpose, _) => Kind::Claim(*purpose),
             Key::Service(_) => Kind::Service,
             Key::Instance(..) => Kind::Instance,
@@ -48,7 +48,7 @@ impl Kind {
         let broker =
             |id| u32::try_from(id).map_err(|_| ServiceError::Invalid("node id is out of range"));
         Ok(match self {
-            Kind::Broker => Key::Node(NodeId(broker(number()?)?)),
+            Kind::Broker => Key::Broker(BrokerId(broker(number()?)?)),
             Kind::Claim(purpose) => Key::Claim(purpose, name.to_owned()),
             Kind::Service => Key::Service(name.to_owned()),
             Kind::Instance => Key::Instance(name.to_owned(), instance.to_owned()),
@@ -77,7 +77,7 @@ impl fmt::Display for Kind {
 /// The name in a key; that of its service for an instance.
 pub(crate) fn name_of(key: &Key) -> String {
     match key {
-        Key::Node(broker) => broker.to_string(),
+        Key::Broker(broker) => broker.to_string(),
         Key::Claim(_, name) | Key::Service(name) | Key::Instance(name, _) | Key::Counter(name) => {
             name.clone()
         }
@@ -92,7 +92,7 @@ pub struct Filter {
     pub kinds: BTreeSet<Kind>,
     pub name: String,
     pub(crate) is_prefix: bool,
-    pub broker: Option<NodeId>,
+    pub broker: Option<BrokerId>,
 }
 
 /// One page of matching entries.
@@ -107,7 +107,7 @@ pub struct Page {
 
 impl RegistryFilter for Filter {
     fn matches_entry(&self, key: &Key, entry: &Entry) -> bool {
-        let concerns = |node| *key == Key::Node(node) || entry.concerns(node);
+        let concerns = |node| *key == Key::Broker(node) || entry.concerns(node);
         self.matches_key(key) && self.broker.is_none_or(concerns)
     }
 

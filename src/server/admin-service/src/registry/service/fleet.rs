@@ -2,7 +2,7 @@
 
 use super::{Registry, or_default};
 use frontend::audit::{audit_change, wording};
-use placement_model::entity::{ClusterId, Liveness, NodeId, NodeKey};
+use placement_model::entity::{BrokerId, BrokerKey, ClusterId, Liveness};
 use placement_service::names::{ClusterName, SessionName, broker_id};
 use placement_service::{Result, Versioned};
 use registry::entity::{Ack, Millis, RestartMode};
@@ -117,7 +117,7 @@ impl Fleet<'_> {
     async fn queue_with_soak(
         &self,
         cluster: ClusterId,
-        nodes: Vec<NodeId>,
+        nodes: Vec<BrokerId>,
         timeout: Millis,
         soak: Millis,
     ) -> Result<Versioned<u64>> {
@@ -148,17 +148,21 @@ impl Fleet<'_> {
     }
 
     /// Why a broker, by default the first that serves, must not be stopped now.
-    async fn blocker(&self, cluster: ClusterId, broker: Option<NodeId>) -> Result<Option<String>> {
+    async fn blocker(
+        &self,
+        cluster: ClusterId,
+        broker: Option<BrokerId>,
+    ) -> Result<Option<String>> {
         let unresponsive = self.registry.leader.unresponsive_brokers(cluster).await?;
         Ok(self.registry.store.raft.published.placement.read(|state| {
             let mut serving = state
-                .nodes(cluster)
+                .brokers(cluster)
                 .filter(|known| known.liveness == Liveness::Serving);
             let node = broker.or_else(|| Some(serving.next()?.id))?;
             Some(
                 scheduler::restart_blocker(
                     state,
-                    NodeKey { cluster, node },
+                    BrokerKey { cluster, node },
                     &unresponsive.down(state),
                 )?
                 .to_string(),

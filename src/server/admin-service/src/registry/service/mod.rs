@@ -12,7 +12,7 @@ use frontend::error::ServiceError;
 use frontend::raft::Caller;
 use frontend::raft::reply::{FromReply, replies, typed};
 use placement_model::Session;
-use placement_model::entity::NodeKey;
+use placement_model::entity::BrokerKey;
 use placement_service::leader::Leader;
 use placement_service::names::{ClusterName, missing};
 use placement_service::store::Store;
@@ -120,7 +120,7 @@ impl<'a> Registry<'a> {
             // The registry checks this too, but knows no user for a broker that registered while access was open.
             self.store
                 .authorize_session(Session {
-                    node: NodeKey { cluster, node },
+                    node: BrokerKey { cluster, node },
                     epoch,
                 })
                 .await?;

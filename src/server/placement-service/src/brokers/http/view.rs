@@ -13,7 +13,7 @@ pub(crate) fn broker_view(info: BrokerInfo<'_>, intents: &[Intent]) -> BrokerVie
         contact,
         ..
     } = info;
-    let declared = |field: fn(&NodeIdentity) -> &String| {
+    let declared = |field: fn(&BrokerIdentity) -> &String| {
         identity.map(field).filter(|text| !text.is_empty()).cloned()
     };
     let intents = intents

@@ -11,7 +11,7 @@ use frontend::server::http::condition::{IF_TAG, etag, merge_versions, version_nu
 use frontend::server::http::decode::Query;
 use frontend::server::http::json_body;
 use frontend::server::http::reference::{Api, Parameter, Values, about};
-use placement_model::entity::NodeId;
+use placement_model::entity::BrokerId;
 use rest_types::clusters::{ChangedSettings, Settings, SettingsChange};
 
 const HINT_SET: &str = "send {\"values\": {\"retention\": \"7d\", \"old\": null}}: null removes a setting, \
@@ -51,7 +51,7 @@ pub(crate) fn routes() -> Api<Shared> {
 }
 
 /// The broker that the query names; `None` means all.
-fn broker(query: &Query) -> Result<Option<NodeId>, ApiError> {
+fn broker(query: &Query) -> Result<Option<BrokerId>, ApiError> {
     let number = query.number(NODE)?;
     Ok(number.and_then(|number| any_broker(u32::try_from(number).ok()?)))
 }

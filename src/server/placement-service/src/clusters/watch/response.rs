@@ -3,7 +3,7 @@
 //! A failover sends hundreds of thousands of shards. Encoding each straight from the placement state costs a fraction
 //! of building, measuring and dropping its generated message. A test checks that both produce the same bytes.
 
-use placement_model::entity::{NodeId, Shard, ShardId};
+use placement_model::entity::{BrokerId, Shard, ShardId};
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint, message};
 use protocol::Encoded;
@@ -107,7 +107,7 @@ fn number(field: u32, value: impl Into<u64>, bytes: &mut Vec<u8>) {
 }
 
 #[inline]
-fn nodes(field: u32, nodes: impl Iterator<Item = NodeId>, bytes: &mut Vec<u8>) {
+fn nodes(field: u32, nodes: impl Iterator<Item = BrokerId>, bytes: &mut Vec<u8>) {
     let mut nodes = nodes.peekable();
     if nodes.peek().is_some() {
         delimited(field, bytes, |bytes| {
@@ -137,7 +137,7 @@ fn delimited(field: u32, bytes: &mut Vec<u8>, fill: impl FnOnce(&mut Vec<u8>)) {
 mod tests {
     use super::*;
     use crate::grpc::translate;
-    use placement_model::entity::{GroupId, Handover, Leader, NodeId};
+    use placement_model::entity::{BrokerId, GroupId, Handover, Leader};
     use proptest::prelude::*;
     use proptest::sample::select;
     use serde_json::json;
@@ -171,13 +171,13 @@ mod tests {
             [is_led, waits, recovering] in any::<[bool; 3]>(),
             slots in prop::collection::vec(slot(), 0..50),
         ) -> (ShardId, Shard) {
-            let leader = Leader { node: NodeId(node), epoch };
+            let leader = Leader { node: BrokerId(node), epoch };
             let shard = Shard {
                 lineage: None, slots: serde_json::from_value(slots.into()).expect("slots"),
                 leader: is_led.then_some(leader),
                 leader_epoch,
                 shard_epoch,
-                preferred: NodeId(preferred),
+                preferred: BrokerId(preferred),
                 recovering,
                 handover: waits.then(|| Box::new(Handover { from: leader, revision: 1, compares_logs: false })),
             };

@@ -27,13 +27,17 @@ pub fn views<'a>(
     }: &Observed,
 ) -> Vec<ConsumerGroupView> {
     let views = groups.into_iter().map(|group| {
-        let mut members = Vec::from_iter(state.consumers(group.id).map(|member| ConsumerView {
-            id: member.id,
-            alias: member.alias.clone(),
-            shards: state.node_load(Session::of_consumer(member).node).leaders,
-            last_poll_ms: activity.polls.get(&member.id).copied(),
-            lag: Some(0),
-            evicted: member.is_evicted(),
+        let mut members = Vec::from_iter(state.consumers(group.id).map(|member| {
+            ConsumerView {
+                id: member.id,
+                alias: member.alias.clone(),
+                shards: state
+                    .broker_counts(Session::of_consumer(member).node)
+                    .leaders,
+                last_poll_ms: activity.polls.get(&member.id).copied(),
+                lag: Some(0),
+                evicted: member.is_evicted(),
+            }
         }));
         let mut lag = Some(0);
         let mut is_behind = false;

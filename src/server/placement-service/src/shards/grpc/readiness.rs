@@ -6,7 +6,7 @@ use config::check_reachable;
 use conventions::detail::Detail;
 use frontend::error::ServiceError;
 use placement_model::NewAddress;
-use placement_model::entity::{NodeId, ShardId};
+use placement_model::entity::{BrokerId, ShardId};
 use placement_model::unlogged::crashes::CrashedPeer;
 use placement_model::unlogged::health::{CopyProgress, ShardReport, ShardState, ShardStatus};
 use protocol::placement::v1;
@@ -103,7 +103,7 @@ fn peers_from(brokers: &[v1::CrashedBroker]) -> Result<Vec<CrashedPeer>> {
         ));
     }
     let peers = brokers.iter().map(|broker| CrashedPeer {
-        node: NodeId(broker.node),
+        node: BrokerId(broker.node),
         epoch: broker.epoch,
         always_confirms: broker.always_confirms,
     });

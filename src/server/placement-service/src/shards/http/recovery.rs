@@ -70,7 +70,7 @@ mod tests {
     use super::*;
     use crate::names::{ClusterName, ShardName};
     use placement_model::entity::{
-        Caps, ClusterId, GroupId, Labels, NodeId, NodeKey, Policy, ShardId,
+        BrokerId, BrokerKey, Caps, ClusterId, GroupId, Labels, Policy, ShardId,
     };
     use placement_model::{Command, LogReport, NewGroup, Registration, Reply, Session, State};
 
@@ -80,15 +80,15 @@ mod tests {
         number: 0,
     };
 
-    fn key(node: u32) -> NodeKey {
-        NodeKey {
+    fn key(node: u32) -> BrokerKey {
+        BrokerKey {
             cluster: CLUSTER,
-            node: NodeId(node),
+            node: BrokerId(node),
         }
     }
 
     fn session(state: &State, node: u32) -> Session {
-        let epoch = state.node(key(node)).expect("registered").epoch;
+        let epoch = state.broker(key(node)).expect("registered").epoch;
         Session {
             node: key(node),
             epoch,
@@ -115,9 +115,9 @@ mod tests {
             run: Default::default(),
             ..Registration::default()
         };
-        apply_ok(state, Command::RegisterNode(registration));
+        apply_ok(state, Command::RegisterBroker(registration));
         let session = session(state, node);
-        apply_ok(state, Command::ServeNode(session));
+        apply_ok(state, Command::ServeBroker(session));
     }
 
     /// Broker 2 fell behind, then broker 1 was lost with the only complete replica.
@@ -136,13 +136,13 @@ mod tests {
                 ..Policy::default()
             },
             shards: 1,
-            assignment: Some(vec![vec![NodeId(1), NodeId(2)]]),
+            assignment: Some(vec![vec![BrokerId(1), BrokerId(2)]]),
             ..NewGroup::default()
         };
         apply_ok(&mut state, Command::CreateGroup(group));
         for node in [2, 1] {
             let fenced = session(&state, node);
-            apply_ok(&mut state, Command::FenceNode(fenced));
+            apply_ok(&mut state, Command::FenceBroker(fenced));
             let (node, after) = (key(node), None);
             apply_ok(&mut state, Command::ElectBatch { node, after });
             apply_ok(&mut state, Command::ShrinkBatch { node, after: None });
@@ -174,7 +174,7 @@ mod tests {
         let election = command(body, &state, Vec::new()).expect("one replica needs no log end");
         apply_ok(&mut state, election);
         let shard = state.shard(SHARD).expect("a shard");
-        assert!(shard.is_led_by(NodeId(2)) && shard.recovering);
+        assert!(shard.is_led_by(BrokerId(2)) && shard.recovering);
     }
 
     #[test]
@@ -184,14 +184,14 @@ mod tests {
         let unreported = command(body, &state, Vec::new());
         assert_eq!(unreported.expect_err("none has").code(), "bad_request");
         let reported = LogReport {
-            node: NodeId(2),
+            node: BrokerId(2),
             node_epoch: session(&state, 2).epoch,
             last_epoch: 1,
             end: 7,
         };
         let election = command(body, &state, vec![reported]).expect("valid");
         apply_ok(&mut state, election);
-        assert!(state.shard(SHARD).expect("a shard").is_led_by(NodeId(2)));
+        assert!(state.shard(SHARD).expect("a shard").is_led_by(BrokerId(2)));
     }
 
     #[test]

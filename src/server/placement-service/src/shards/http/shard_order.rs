@@ -12,7 +12,7 @@ use placement_model::State;
 use placement_model::entity::{GroupId, Shard, ShardId};
 use placement_model::unlogged::health::{Readiness, ShardState};
 use rest_types::shards::WorstProblem;
-use scheduler::{Availability, DownNodes};
+use scheduler::{Availability, DownBrokers};
 use std::collections::{BTreeMap, BTreeSet};
 
 const COLUMNS: &[&str] = &["shard", "problem", "leader", "leader_epoch", "shard_epoch"];
@@ -34,7 +34,7 @@ pub(crate) const SEARCH: Parameter = Parameter::new(
 
 /// What the center's leader knows about a cluster's leases and shard reports.
 pub(crate) struct Conditions {
-    down: DownNodes,
+    down: DownBrokers,
     readiness: Readiness,
 }
 
@@ -49,7 +49,7 @@ impl Conditions {
         let expired: BTreeSet<_> = expired.into_iter().flatten().collect();
         let readiness = services.readiness().get(cluster).await?;
         let id = services.store().known_cluster(cluster).await?;
-        let down = |state: &State| DownNodes::of(state, id, |it| expired.contains(&it.id));
+        let down = |state: &State| DownBrokers::of(state, id, |it| expired.contains(&it.id));
         let down = shared
             .raft
             .published

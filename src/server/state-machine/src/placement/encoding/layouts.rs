@@ -16,20 +16,20 @@ use placement_model::unlogged::intents::{CopyStatus, Intent, IntentKind, IntentS
 use placement_model::unlogged::liveness::{
     ExpiredLease, Heartbeat, HeartbeatAck, LastHeartbeat, Load,
 };
-use placement_model::unlogged::load::{Freshness, HotShard, LoadExplanation, NodeUsage, Summary};
+use placement_model::unlogged::load::{BrokerUsage, Freshness, HotShard, LoadExplanation, Summary};
 use placement_model::unlogged::offsets::{Extent, LogEnd, Offsets, TimeQuery};
 use placement_model::unlogged::what_if::WhatIf;
 use placement_model::*;
 
 // Entities and records.
 structs! {
-    NodeKey { cluster, node };
+    BrokerKey { cluster, node };
     ShardId { group, number };
     Cluster { id, name, kind, limits, layout } since 3 { 1: enforces_caps } since 4 { 2: plans_valid_from };
     Limits { node_in, node_out, rack_in, cluster, replace_after, operator_timeout };
     ConfigScope { cluster, node };
     Config { version, values };
-    Node {
+    Broker {
         id, alias, incarnation, epoch, addresses, labels, weight, caps, liveness, since, cordoned, draining, stopping,
         unclean, maintenance; run
     } since 3 { 1: suspicion, 2: is_asynchronous, 3: is_ephemeral }
@@ -39,7 +39,7 @@ structs! {
     Labels { rack, zone, host, others };
     Caps { replicas, leaders };
     ClusterIdentity { uuid, restored_at };
-    NodeIdentity { directory, durable, served_epoch, user };
+    BrokerIdentity { directory, durable, served_epoch, user };
     IdentityClaim { directory, cluster_uuid, last_epoch, has_replicas, durable, adopt, user };
     Group { id, cluster, name, policy } since 3 { 1: options } since 4 { 2: settings, 3: lost_numbers }
         since 5 { 4: consumption };
@@ -70,14 +70,14 @@ structs! {
     };
     DiskPressure { watermark, since };
     LoadEffect { before_permille, after_permille, lower_bound_permille, bytes_moved, nodes, shards, too_hot };
-    NodeEffect { node, capacity, before, after };
+    BrokerEffect { node, capacity, before, after };
     Counters { revision, time, clusters, groups, operators, plans } since 3 { 1: last_worker };
 }
 
 enums! {
     Balance { 0 Automatic, 1 Manual }
     Liveness { 0 Registered, 1 Serving, 2 Fenced, 3 Removed }
-    NodeState { 0 Registered, 1 Serving, 2 Draining, 3 Fenced, 4 Removed }
+    BrokerLifecycle { 0 Registered, 1 Serving, 2 Draining, 3 Fenced, 4 Removed }
     Symptom { 0 Slow, 1 Failing, 2 Flapping, 3 Isolated, 4 Lagging, 5 Unreachable }
     Domain { 0 Host, 1 Rack, 2 Zone }
     Strictness { 0 Strict, 1 Preferred }
@@ -97,14 +97,14 @@ enums! {
         0 Counters(counters),
         1 Cluster(cluster),
         2 Config(scope, config),
-        3 Node(cluster, broker),
+        3 Broker(cluster, broker),
         4 Group(group),
         5 Shard(id, shard),
         6 Operator(operator),
         7 Plan(plan),
         8 Balance(cluster, balance),
         9 ClusterIdentity(cluster, identity),
-        10 NodeIdentity(broker, identity),
+        10 BrokerIdentity(broker, identity),
         11 DeletedGroup(cluster, group),
         13 ClusterLoad(cluster, load),
         14 DiskPressure(broker, pressure),
@@ -147,9 +147,9 @@ enums! {
         0 CreateCluster { name, kind },
         1 SetLimits { cluster, limits },
         2 SetConfig(change),
-        3 RegisterNode(registration),
-        4 ServeNode(session),
-        5 FenceNode(session),
+        3 RegisterBroker(registration),
+        4 ServeBroker(session),
+        5 FenceBroker(session),
         6 RequestShutdown(session),
         7 Unregister { node, force },
         8 Forget(session),
@@ -157,7 +157,7 @@ enums! {
         10 Drain { node, on },
         11 Maintenance { node, until },
         12 ExpireMaintenance { node },
-        13 DescribeNode(description),
+        13 DescribeBroker(description),
         14 CreateGroup(group),
         15 UpdateGroup(change),
         16 DeleteGroup { group },
@@ -215,16 +215,16 @@ enums! {
     }
     Rejection {
         0 Invalid(text), 1 NameTaken(text), 2 Unknown(missing), 3 AlreadyAlive(broker),
-        4 StaleNodeEpoch { node, current }, 5 NotServing { node, liveness }, 6 ElectionsPending { node, shards },
+        4 StaleBrokerEpoch { node, current }, 5 NotServing { node, liveness }, 6 ElectionsPending { node, shards },
         7 EpochAhead { claimed, current }, 8 StaleLeaderEpoch { current }, 9 StaleShardEpoch { current },
-        10 StaleConfig { claimed, current }, 11 NotLeader(broker), 12 Node { node, constraint },
-        13 TooFewNodes { wanted, eligible }, 14 TooFewDomains { wanted, possible, domains, domain },
+        10 StaleConfig { claimed, current }, 11 NotLeader(broker), 12 Broker { node, constraint },
+        13 TooFewBrokers { wanted, eligible }, 14 TooFewDomains { wanted, possible, domains, domain },
         15 CapsReached(number), 16 Limit(text), 17 Busy(operator), 18 Ended, 19 Waiting(text),
         20 MaintenanceTaken(broker), 21 NotEmpty { node, replicas }, 22 TooFewInSync { left, needed }, 23 NotLost,
         24 UncleanForbidden(unclean), 25 ReportMissing(broker), 26 StalePlan { base, layout }, 27 StalePolicy,
         28 Automatic, 29 Hidden(broker), 30 IdentityMismatch(text), 31 ClusterNotEmpty(text),
     }
-    Missing { 0 Cluster(cluster), 1 Node(broker), 2 Group(group), 3 Shard(id), 4 Operator(operator), 5 Plan(plan) }
+    Missing { 0 Cluster(cluster), 1 Broker(broker), 2 Group(group), 3 Shard(id), 4 Operator(operator), 5 Plan(plan) }
     Constraint {
         0 Unknown, 1 NotServing, 2 StaleEpoch, 3 Stopping, 4 Draining, 5 Cordoned, 6 Maintenance, 7 HasReplica,
         8 NoReplica, 9 NotInSync, 10 Leads, 11 LeadsAlready, 12 ReplicaCap, 13 LeaderCap, 14 Domain, 15 Recovering,
@@ -256,7 +256,7 @@ structs! {
     Runs { restarts, unstable, blamed, failed_restart, already_failing };
     Unready { shard, node, leads, state, detail };
     Summary { waiting, peak_permille, lower_bound_permille, nodes, hottest, too_hot };
-    NodeUsage { node, reports, watermark, capacity, used };
+    BrokerUsage { node, reports, watermark, capacity, used };
     HotShard { shard, leader, load, resource, permille, too_hot };
     LoadExplanation { load, too_hot, cooling, nodes };
     Intent { kind, id, node, title, state, remaining, unit, reason, remedy } since 4 { 1: copy };

@@ -2,7 +2,7 @@
 
 use super::{Decoded, Encodable, Reader, Writer};
 use crate::versioned::DecodeError;
-use placement_model::entity::{ClusterId, GroupId, NodeId, OperatorId, PlanId};
+use placement_model::entity::{BrokerId, ClusterId, GroupId, OperatorId, PlanId};
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +35,7 @@ macro_rules! scalars {
 }
 
 scalars!(bool, u8, u32, u64, u128, usize, String);
-scalars!(ClusterId, GroupId, NodeId, OperatorId, PlanId);
+scalars!(ClusterId, GroupId, BrokerId, OperatorId, PlanId);
 
 /// Allocates only for the items that are present, whatever length the input claims.
 fn read_items<T: Encodable, C: Default + Extend<T>>(input: &mut Reader<'_>) -> Decoded<C> {

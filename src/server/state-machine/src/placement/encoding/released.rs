@@ -65,7 +65,7 @@ impl Twin {
     /// The twin that comes closest to a command. It may lack some of its fields.
     fn closest(command: Command) -> Option<Twin> {
         Some(match command {
-            Command::RegisterNode(mut registration) => {
+            Command::RegisterBroker(mut registration) => {
                 Twin::RegisterIdentified(registration.identity.take()?, registration)
             }
             Command::CreateGroup(mut group) => {
@@ -104,10 +104,12 @@ impl Twin {
                 expected_shards: revision.expected_shards,
                 ..GroupChange::default()
             }),
-            Twin::RegisterIdentified(claim, registration) => Command::RegisterNode(Registration {
-                identity: Some(claim),
-                ..registration
-            }),
+            Twin::RegisterIdentified(claim, registration) => {
+                Command::RegisterBroker(Registration {
+                    identity: Some(claim),
+                    ..registration
+                })
+            }
             Twin::RecoverGroup(id, group) => Command::CreateGroup(NewGroup {
                 origin: Origin::Recovered(id),
                 ..group

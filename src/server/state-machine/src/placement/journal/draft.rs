@@ -7,8 +7,8 @@ mod settings;
 use super::Entry;
 use placement_model::entity::*;
 use placement_model::{
-    Command, CrashEvidence, GroupChange, LeaderChoice, NewPlan, NodeLoad, Origin, Outcome, Reply,
-    State, counted,
+    BrokerCounts, Command, CrashEvidence, GroupChange, LeaderChoice, NewPlan, Origin, Outcome,
+    Reply, State, counted,
 };
 
 /// An entry whose command has not been applied yet.
@@ -42,7 +42,7 @@ impl Draft {
     /// Drafts the entry for a command, or returns `None` if the command is not journaled.
     pub(crate) fn of(state: &State, command: &Command) -> Option<Draft> {
         use Command::*;
-        let broker = |node: &NodeKey, kind, text: &str| {
+        let broker = |node: &BrokerKey, kind, text: &str| {
             let text = format!("broker {} {text}", node.node);
             Some(draft(node.cluster, kind, text))
         };
@@ -51,14 +51,14 @@ impl Draft {
             return Some(draft);
         }
         match command {
-            RegisterNode(request) => {
+            RegisterBroker(request) => {
                 broker(&state.key_for(request).ok()?, "registered", "registered")
                     .map(|draft| draft.with_suffix(Suffix::Epoch))
             }
-            ServeNode(session) => broker(&session.node, "serving", "is serving"),
-            FenceNode(session) => {
-                let NodeLoad { leaders, .. } = state.node_load(session.node);
-                let is_stopping = state.node(session.node).is_some_and(|node| node.stopping)
+            ServeBroker(session) => broker(&session.node, "serving", "is serving"),
+            FenceBroker(session) => {
+                let BrokerCounts { leaders, .. } = state.broker_counts(session.node);
+                let is_stopping = state.broker(session.node).is_some_and(|node| node.stopping)
                     && !is_replaced(session.node);
                 let text = match leaders {
                     0 if is_stopping => return broker(&session.node, "stopped", "has shut down"),
@@ -90,7 +90,7 @@ impl Draft {
                 "maintained",
                 "reached the end of its maintenance window",
             ),
-            DescribeNode(request) => broker(
+            DescribeBroker(request) => broker(
                 &request.node,
                 "described",
                 "had its weight, labels or caps changed",
@@ -403,7 +403,7 @@ fn moves(plan: &NewPlan) -> String {
     counted(plan.moves.len(), "move")
 }
 
-fn describe_move(from: Option<NodeId>, to: Option<NodeId>) -> String {
+fn describe_move(from: Option<BrokerId>, to: Option<BrokerId>) -> String {
     match (from, to) {
         (Some(from), Some(to)) => format!("replica move from broker {from} to broker {to}"),
         (None, Some(to)) => format!("replica addition on broker {to}"),

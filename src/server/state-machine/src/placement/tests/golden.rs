@@ -28,12 +28,12 @@ fn hex(bytes: &[u8]) -> String {
 fn commands() -> Vec<(Command, &'static str)> {
     let cluster = ClusterId(1);
     let node = node_key(1);
-    let scope = ConfigScope { cluster, node: Some(NodeId(1)) };
+    let scope = ConfigScope { cluster, node: Some(BrokerId(1)) };
     let cursor = Some(Cursor { priority: 9, shard: SHARD });
     let full = Registration { clean_shutdown_of: Some(200), ..registration(1) };
     let labels = Labels { rack: "r".to_owned(), zone: "z".to_owned(), host: "h".to_owned(), others: [("k".to_owned(), "v".to_owned())].into() };
     let caps = Caps { replicas: Some(5), leaders: None };
-    let log = LogReport { node: NodeId(1), node_epoch: 300, last_epoch: 4, end: 5 };
+    let log = LogReport { node: BrokerId(1), node_epoch: 300, last_epoch: 4, end: 5 };
     let (operator, plan) = (OperatorId(8), PlanId(9));
     let claim = IdentityClaim { directory: "d".to_owned(), cluster_uuid: "u".to_owned(), last_epoch: 7, has_replicas: true, durable: false, adopt: true, user: "a".to_owned() };
     let change = LoadSettingsChange { enabled: Some(true), low_watermark_percent: Some(2), high_watermark_percent: Some(3), tolerance_percent: Some(4), idle_percent: Some(5), cooldown_ms: Some(6), report_interval_ms: Some(7), node_in_bytes: Some(8), cluster_bytes: Some(9) };
@@ -41,9 +41,9 @@ fn commands() -> Vec<(Command, &'static str)> {
         (Command::CreateCluster { name: "a".to_owned(), kind: "b".to_owned() }, "010001610162"),
         (Command::SetLimits { cluster, limits: Limits::default() }, "0101010408208001c0cf2480dddb01"),
         (Command::SetConfig(ConfigChange { scope, expected: Some(1), values: vec![("k".to_owned(), Some("v".to_owned())), ("l".to_owned(), None)] }), "0102010101010102016b010176016c00"),
-        (Command::RegisterNode(full), "0103010101066e6f64652d31010d31302e302e302e313a393039320000000064000001c801"),
-        (Command::ServeNode(session()), "01040101ac02"),
-        (Command::FenceNode(session()), "01050101ac02"),
+        (Command::RegisterBroker(full), "0103010101066e6f64652d31010d31302e302e302e313a393039320000000064000001c801"),
+        (Command::ServeBroker(session()), "01040101ac02"),
+        (Command::FenceBroker(session()), "01050101ac02"),
         (Command::RequestShutdown(session()), "01060101ac02"),
         (Command::Unregister { node, force: true }, "0107010101"),
         (Command::Forget(session()), "01080101ac02"),
@@ -51,32 +51,32 @@ fn commands() -> Vec<(Command, &'static str)> {
         (Command::Drain { node, on: true }, "010a010101"),
         (Command::Maintenance { node, until: Some(7) }, "010b01010107"),
         (Command::ExpireMaintenance { node }, "010c0101"),
-        (Command::DescribeNode(Description { node, weight: Some(2), labels: Some(labels), caps: Some(caps) }), "010d01010102010172017a016801016b017601010500"),
-        (Command::CreateGroup(NewGroup { assignment: Some(vec![vec![NodeId(1), NodeId(2)]]), ..group("g", 1) }), "010e010167030201010100010101020102"),
+        (Command::DescribeBroker(Description { node, weight: Some(2), labels: Some(labels), caps: Some(caps) }), "010d01010102010172017a016801016b017601010500"),
+        (Command::CreateGroup(NewGroup { assignment: Some(vec![vec![BrokerId(1), BrokerId(2)]]), ..group("g", 1) }), "010e010167030201010100010101020102"),
         (Command::UpdateGroup(GroupChange { group: GroupId(2), policy: Some(Policy { spread: Domain::Zone, strictness: Strictness::Strict, unclean: Unclean::Allow, ..Policy::default() }), shards: Some(4), ..GroupChange::default() }), "010f02010302020002000104"),
         (Command::DeleteGroup { group: GroupId(2) }, "011002"),
         (Command::ElectBatch { node, after: cursor }, "0111010101090203"),
         (Command::ShrinkBatch { node, after: None }, "0112010100"),
         (Command::Elect { shards: vec![SHARD] }, "0113010203"),
-        (Command::ReportIsr(IsrReport { leader: session(), shard: SHARD, leader_epoch: 4, shard_epoch: 5, isr: vec![(NodeId(1), 300)] }), "01140101ac02020304050101ac02"),
-        (Command::ReportReplica(ReplicaReport { leader: session(), shard: SHARD, leader_epoch: 4, replica: NodeId(6), replica_epoch: 7 }), "01150101ac020203040607"),
-        (Command::TransferLeader { shard: SHARD, to: Some(NodeId(6)), expected: Some(7) }, "0116020301060107"),
+        (Command::ReportIsr(IsrReport { leader: session(), shard: SHARD, leader_epoch: 4, shard_epoch: 5, isr: vec![(BrokerId(1), 300)] }), "01140101ac02020304050101ac02"),
+        (Command::ReportReplica(ReplicaReport { leader: session(), shard: SHARD, leader_epoch: 4, replica: BrokerId(6), replica_epoch: 7 }), "01150101ac020203040607"),
+        (Command::TransferLeader { shard: SHARD, to: Some(BrokerId(6)), expected: Some(7) }, "0116020301060107"),
         (Command::ApproveUnclean(Recovery { shard: SHARD, expected: 6, reports: vec![log], waited: true, approved: false }), "01170203060101ac0204050100"),
         (Command::Recovered { leader: session(), shard: SHARD, leader_epoch: 4 }, "01180101ac02020304"),
-        (Command::StartMove(MoveRequest { shard: SHARD, expected: 6, kind: Kind::Manual, from: Some(NodeId(1)), to: Some(NodeId(2)), plan: Some(plan) }), "011902030604010101020109"),
+        (Command::StartMove(MoveRequest { shard: SHARD, expected: 6, kind: Kind::Manual, from: Some(BrokerId(1)), to: Some(BrokerId(2)), plan: Some(plan) }), "011902030604010101020109"),
         (Command::StepOperator { operator, expected: 6 }, "011a0806"),
         (Command::CancelOperator { operator, reason: "r".to_owned() }, "011b080172"),
         (Command::ExpireOperator { operator }, "011c08"),
-        (Command::StorePlan(NewPlan { cluster, base: 6, moves: vec![Move::Replica { shard: SHARD, from: NodeId(1), to: NodeId(2) }, Move::Leader { shard: SHARD, to: NodeId(2) }], lower_bound: 1 }), "011d01060200020301020102030201"),
+        (Command::StorePlan(NewPlan { cluster, base: 6, moves: vec![Move::Replica { shard: SHARD, from: BrokerId(1), to: BrokerId(2) }, Move::Leader { shard: SHARD, to: BrokerId(2) }], lower_bound: 1 }), "011d01060200020301020102030201"),
         (Command::ApprovePlan { plan }, "011e09"),
         (Command::AdvancePlan { plan }, "011f09"),
         (Command::CancelPlan { plan }, "012009"),
         (Command::SetBalance { cluster, balance: Balance::Manual }, "01210101"),
-        (Command::Rebalance(NewPlan { cluster, base: 6, moves: vec![Move::Leader { shard: SHARD, to: NodeId(2) }], lower_bound: 1 }), "01220106010102030201"),
+        (Command::Rebalance(NewPlan { cluster, base: 6, moves: vec![Move::Leader { shard: SHARD, to: BrokerId(2) }], lower_bound: 1 }), "01220106010102030201"),
         (Command::UpdateGroup(GroupChange { group: GroupId(2), expected: Some(Policy::default()), policy: None, shards: Some(4), expected_shards: None, ..GroupChange::default() }), "012302030201010100000104"),
         (Command::FinishHandovers { from: session(), revision: 7, only: None }, "01240101ac0207"),
         (Command::IdentifyCluster { cluster, uuid: "u".to_owned() }, "0125010175"),
-        (Command::RegisterNode(Registration { identity: Some(Box::new(claim)), ..registration(1) }), "012601640175070100010161010101066e6f64652d31010d31302e302e302e313a393039320000000064000000"),
+        (Command::RegisterBroker(Registration { identity: Some(Box::new(claim)), ..registration(1) }), "012601640175070100010161010101066e6f64652d31010d31302e302e302e313a393039320000000064000000"),
         (Command::DeleteCluster { cluster, force: true }, "01270101"),
         (Command::MarkRestored, "0128"),
         (Command::ClaimReplicas { session: session(), shards: vec![SHARD] }, "01290101ac02010203"),
@@ -101,7 +101,7 @@ fn options() -> GroupOptions {
 #[rustfmt::skip]
 fn effect() -> LoadEffect {
     let from = |first: u64| Resources::from_fn(|resource| first + resource as u64).only(|resource| resource <= Resource::Requests);
-    let nodes = vec![NodeEffect { node: Some(NodeId(1)), capacity: from(0x10), before: from(0x20), after: from(0x30) }];
+    let nodes = vec![BrokerEffect { node: Some(BrokerId(1)), capacity: from(0x10), before: from(0x20), after: from(0x30) }];
     let shards = [(SHARD, ShardLoad { leader: from(0x40), follower: from(0x50) })].into();
     LoadEffect { before_permille: 9, after_permille: 8, lower_bound_permille: 7, bytes_moved: 6, nodes, shards, too_hot: vec![SHARD] }
 }
@@ -141,10 +141,10 @@ fn records() -> Vec<Record> {
         kind: "b".to_owned(),
     });
     for node in 1..=2 {
-        let state = apply(Command::RegisterNode(registration(node)));
+        let state = apply(Command::RegisterBroker(registration(node)));
         let node = node_key(node);
-        let epoch = state.node(node).expect("registered").epoch;
-        apply(Command::ServeNode(Session { node, epoch }));
+        let epoch = state.broker(node).expect("registered").epoch;
+        apply(Command::ServeBroker(Session { node, epoch }));
     }
     let scope = ConfigScope {
         cluster: ClusterId(1),
@@ -160,7 +160,7 @@ fn records() -> Vec<Record> {
         min_isr: 1,
         ..Policy::default()
     };
-    let assignment = Some(vec![vec![NodeId(1)]]);
+    let assignment = Some(vec![vec![BrokerId(1)]]);
     let state = apply(Command::CreateGroup(NewGroup {
         policy,
         assignment,
@@ -175,8 +175,8 @@ fn records() -> Vec<Record> {
         shard,
         expected,
         kind: Kind::Manual,
-        from: Some(NodeId(1)),
-        to: Some(NodeId(2)),
+        from: Some(BrokerId(1)),
+        to: Some(BrokerId(2)),
         plan: None,
     }));
     let cluster = state.cluster(ClusterId(1)).expect("made");
@@ -185,7 +185,7 @@ fn records() -> Vec<Record> {
         base: cluster.layout,
         moves: vec![Move::Leader {
             shard,
-            to: NodeId(2),
+            to: BrokerId(2),
         }],
         lower_bound: 1,
     }));
@@ -223,8 +223,8 @@ fn overridden_labels_are_encoded_last_in_a_node() {
             name: "a".to_owned(),
             kind: "b".to_owned(),
         },
-        Command::RegisterNode(registration(1)),
-        Command::DescribeNode(Description {
+        Command::RegisterBroker(registration(1)),
+        Command::DescribeBroker(Description {
             node: node_key(1),
             weight: None,
             labels: Some(labels),
@@ -234,7 +234,7 @@ fn overridden_labels_are_encoded_last_in_a_node() {
     for (index, command) in (1..).zip(commands) {
         state.apply(index, 1_000, command);
     }
-    let record = state.record(Key::Node(node_key(1))).expect("registered");
+    let record = state.record(Key::Broker(node_key(1))).expect("registered");
     let bytes = encode_record(&record);
     let golden = "01030101066e6f64652d310102010d31302e302e302e313a3930393201720000006400\
                   0000e80700000000000000000100000000";
@@ -263,7 +263,7 @@ fn identity_record_encoding_is_stable() {
         uuid: "u".to_owned(),
         restored_at: 7,
     };
-    let node = NodeIdentity {
+    let node = BrokerIdentity {
         directory: "d".to_owned(),
         durable: true,
         served_epoch: 7,
@@ -275,7 +275,7 @@ fn identity_record_encoding_is_stable() {
             "010901017507",
         ),
         (
-            Record::NodeIdentity(node_key(2), node),
+            Record::BrokerIdentity(node_key(2), node),
             "010a0102016401070161",
         ),
         (Record::DeletedGroup(ClusterId(1), GroupId(2)), "010b0102"),
@@ -295,7 +295,7 @@ fn scheduling_record_encoding_is_stable() {
     for (record, golden) in [
         (Record::ClusterLoad(ClusterId(1), ClusterLoad { settings, ..ClusterLoad::default() }), "010d0101505a0a050607080900"),
         (Record::DiskPressure(node_key(2), pressure), "010e01020107"),
-        (Record::Address(ShardId { group: GroupId(4), number: 5 }, NodeId(1), ReplicaAddress { epoch: 2, sequence: 3, address: "a:1".to_owned() }), "0110040501020303613a31"),
+        (Record::Address(ShardId { group: GroupId(4), number: 5 }, BrokerId(1), ReplicaAddress { epoch: 2, sequence: 3, address: "a:1".to_owned() }), "0110040501020303613a31"),
         (Record::PlanLoad(PlanId(9), effect()), "010f09090807060101011011121320212223303132330102034041424350515253010203"),
     ] {
         let bytes = encode_record(&record);

@@ -87,8 +87,8 @@ fn raising_epochs_does_not_revive_older_versions() {
     let mut rig = Rig::paged();
     rig.change_some();
     let node = node_key(1);
-    let epoch = rig.state().node(node).expect("registered").epoch;
-    rig.change(&Command::FenceNode(Session { node, epoch }));
+    let epoch = rig.state().broker(node).expect("registered").epoch;
+    rig.change(&Command::FenceBroker(Session { node, epoch }));
     rig.change(&Command::ElectBatch { node, after: None });
     rig.change(&Command::ShrinkBatch { node, after: None });
     let mut batch = rig.stores.writer.begin();
@@ -122,7 +122,7 @@ fn page_encoding_is_stable_and_corrupt_pages_are_rejected() {
 fn deleted_shards_of_an_elastic_group_leave_no_row() {
     let mut rig = Rig::populated();
     let node = node_key(9);
-    rig.change(&Command::RegisterNode(placement_model::Registration {
+    rig.change(&Command::RegisterBroker(placement_model::Registration {
         node,
         weight: 1,
         seals_shards: true,
@@ -130,9 +130,9 @@ fn deleted_shards_of_an_elastic_group_leave_no_row() {
     }));
     let leader = Session {
         node,
-        epoch: rig.state().node(node).unwrap().epoch,
+        epoch: rig.state().broker(node).unwrap().epoch,
     };
-    rig.change(&Command::ServeNode(leader));
+    rig.change(&Command::ServeBroker(leader));
     let mut new = group("events", 8);
     new.options.is_elastic = true;
     new.policy = Policy {

@@ -8,7 +8,7 @@ use placement_model::{Origin, Record};
 
 fn adoption() -> NewGroup {
     NewGroup {
-        origin: Origin::Adopted(NodeId(2)),
+        origin: Origin::Adopted(BrokerId(2)),
         ..group("kept", 2)
     }
 }
@@ -47,9 +47,9 @@ fn added_fields_are_tagged_and_left_out_while_they_are_zero() {
 fn added_commands_keep_their_bytes() {
     let command = Command::NoteMemory(ClusterId(7));
     assert_eq!(encode_command(&command)[..], [3, 51, 7]);
-    let node = NodeKey {
+    let node = BrokerKey {
         cluster: ClusterId(7),
-        node: NodeId(2),
+        node: BrokerId(2),
     };
     let shard = ShardId {
         group: GroupId(1),
@@ -180,7 +180,7 @@ fn one_command_adopts_with_the_whole_policy_and_only_the_source_in_sync() {
     let state = rig.stored();
     assert_eq!(state.group(id).unwrap().policy, Policy::default());
     let in_sync: Vec<_> = state.shards(id).iter().flat_map(Shard::isr).collect();
-    assert_eq!(in_sync, [NodeId(2); 2]);
+    assert_eq!(in_sync, [BrokerId(2); 2]);
     assert_eq!(
         state.unhealthy_shards().len(),
         2,

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 
 use crate::placement::intents::Wait;
-use crate::placement::names::NodeName;
+use crate::placement::names::BrokerName;
 use crate::placement::{owner, settings};
 
 /// `broker`
@@ -11,12 +11,12 @@ use crate::placement::{owner, settings};
 pub struct Node {
     /// Subcommand
     #[command(subcommand)]
-    pub command: NodeCommand,
+    pub command: BrokerCommand,
 }
 
 /// Subcommands of `broker`.
 #[derive(Debug, Subcommand)]
-pub enum NodeCommand {
+pub enum BrokerCommand {
     /// List the brokers and their load
     #[command(after_help = "Example:\n  placement-ctl broker list --cluster mqtt:main")]
     List,
@@ -25,7 +25,7 @@ pub enum NodeCommand {
     Show {
         /// Broker id or alias
         #[arg(value_name = "BROKER")]
-        node: NodeName,
+        node: BrokerName,
     },
     /// Show which brokers own an unsharded key
     #[command(after_help = "Example:\n  placement-ctl broker owner billing --count 2")]
@@ -35,21 +35,21 @@ pub enum NodeCommand {
     Cordon {
         /// Broker id or alias
         #[arg(value_name = "BROKER")]
-        node: NodeName,
+        node: BrokerName,
     },
     /// Allow new replicas on a broker again, and trust it if it is suspect
     #[command(after_help = "Example:\n  placement-ctl broker uncordon 3")]
     Uncordon {
         /// Broker id or alias
         #[arg(value_name = "BROKER")]
-        node: NodeName,
+        node: BrokerName,
     },
     /// Move all replicas off a broker
     #[command(after_help = "Example:\n  placement-ctl broker drain 3 --wait")]
     Drain {
         /// Broker id or alias
         #[arg(value_name = "BROKER")]
-        node: NodeName,
+        node: BrokerName,
         #[command(flatten)]
         wait: Wait,
     },
@@ -58,7 +58,7 @@ pub enum NodeCommand {
     Undrain {
         /// Broker id or alias
         #[arg(value_name = "BROKER")]
-        node: NodeName,
+        node: BrokerName,
     },
     /// Move leadership off a broker temporarily, keeping its replicas; one broker at a time
     #[command(
@@ -70,7 +70,7 @@ pub enum NodeCommand {
     Weight {
         /// Broker id or alias
         #[arg(value_name = "BROKER")]
-        node: NodeName,
+        node: BrokerName,
         /// Weight relative to the other brokers
         #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
         weight: u32,
@@ -98,7 +98,7 @@ pub enum NodeCommand {
     Remove {
         /// Broker id or alias
         #[arg(value_name = "BROKER")]
-        node: NodeName,
+        node: BrokerName,
         /// Remove it even if it has replicas, which are then lost
         #[arg(long)]
         force: bool,
@@ -110,7 +110,7 @@ pub enum NodeCommand {
 pub struct Maintenance {
     /// Broker id or alias
     #[arg(value_name = "BROKER")]
-    pub node: NodeName,
+    pub node: BrokerName,
     /// End the maintenance automatically after this many minutes
     #[arg(
         long,

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::{ArgGroup, Args, Subcommand};
-use placement_model::entity::NodeId;
+use placement_model::entity::BrokerId;
 use rest_types::consumers::ResetTarget;
 
 use crate::times::TimeError;
@@ -134,9 +134,9 @@ impl Name {
     }
 
     /// The scope and the member of an eviction. Without a topic, the member has taken the place of the name.
-    pub(super) fn evicted(&self, member: Option<u32>) -> Result<(Scope<'_>, NodeId), Error> {
+    pub(super) fn evicted(&self, member: Option<u32>) -> Result<(Scope<'_>, BrokerId), Error> {
         if let Some(member) = member {
-            return Ok((self.scope(), NodeId(member)));
+            return Ok((self.scope(), BrokerId(member)));
         }
         let member = self.name.as_ref().and_then(|text| text.parse().ok());
         let member = member.ok_or_else(|| {
@@ -148,7 +148,7 @@ impl Name {
             name: &self.group,
             including: None,
         };
-        Ok((Scope::AllTopics(topics), NodeId(member)))
+        Ok((Scope::AllTopics(topics), BrokerId(member)))
     }
 }
 

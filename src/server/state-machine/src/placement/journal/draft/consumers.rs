@@ -1,7 +1,7 @@
 //! The journal entries about consumer groups.
 
 use super::{Draft, draft};
-use placement_model::entity::{GroupId, Lineage, NodeKey, ShardId};
+use placement_model::entity::{BrokerKey, GroupId, Lineage, ShardId};
 use placement_model::{Command, State};
 use std::collections::BTreeMap;
 
@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 const NAMED_MAX: usize = 10;
 
 pub(super) fn draft_of(state: &State, command: &Command) -> Option<Draft> {
-    let evicted = |key: &NodeKey, cause| {
-        let member = state.node(*key)?;
+    let evicted = |key: &BrokerKey, cause| {
+        let member = state.broker(*key)?;
         Some((
             member.consumes?,
             "consumer_evicted",

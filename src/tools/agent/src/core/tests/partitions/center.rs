@@ -70,7 +70,7 @@ impl Host for Member {
         self.now
     }
 
-    fn take_restarted(&self) -> BTreeSet<NodeKey> {
+    fn take_restarted(&self) -> BTreeSet<BrokerKey> {
         BTreeSet::new()
     }
 }
@@ -84,14 +84,14 @@ pub(super) struct Center {
     pub(super) history: String,
 }
 
-fn key(at: usize) -> NodeKey {
-    NodeKey {
+fn key(at: usize) -> BrokerKey {
+    BrokerKey {
         cluster: CLUSTER,
-        node: NodeId(at as u32 + 1),
+        node: BrokerId(at as u32 + 1),
     }
 }
 
-fn numbers(nodes: impl Iterator<Item = NodeId>) -> Vec<u32> {
+fn numbers(nodes: impl Iterator<Item = BrokerId>) -> Vec<u32> {
     nodes.map(|node| node.0).collect()
 }
 
@@ -114,7 +114,7 @@ impl Center {
         });
         for at in 0..HOSTS {
             center.register(at);
-            center.apply(Command::ServeNode(center.session(at)));
+            center.apply(Command::ServeBroker(center.session(at)));
         }
         center.history.clear();
         center.apply(Command::CreateGroup(NewGroup {
@@ -165,7 +165,7 @@ impl Center {
     fn session(&self, at: usize) -> Session {
         Session {
             node: key(at),
-            epoch: self.state().node(key(at)).unwrap().epoch,
+            epoch: self.state().broker(key(at)).unwrap().epoch,
         }
     }
 
@@ -184,7 +184,7 @@ impl Center {
                 .others
                 .insert(FAILSAFE_LABEL.to_owned(), true.to_string());
         }
-        self.apply(Command::RegisterNode(Registration {
+        self.apply(Command::RegisterBroker(Registration {
             node: key(at),
             incarnation: self.index.into(),
             addresses: vec![at.to_string()],
@@ -216,7 +216,7 @@ impl Center {
     fn is_complete(&self) -> bool {
         let serving = self
             .state()
-            .nodes(CLUSTER)
+            .brokers(CLUSTER)
             .filter(|broker| broker.may_follow());
         let in_sync = serving.filter(|broker| self.shard().isr().any(|node| node == broker.id));
         [in_sync.count(), self.shard().slots().len()] == [usize::from(self.policy().replicas); 2]
@@ -326,14 +326,14 @@ impl Center {
                 isr: proposal
                     .members
                     .iter()
-                    .map(|member| (NodeId(member.node), member.epoch))
+                    .map(|member| (BrokerId(member.node), member.epoch))
                     .collect(),
             }),
             LeaderReport::CompleteLearners(learners) => Command::ReportReplica(ReplicaReport {
                 leader,
                 shard: SHARD,
                 leader_epoch,
-                replica: NodeId(learners[0].node),
+                replica: BrokerId(learners[0].node),
                 replica_epoch: learners[0].epoch,
             }),
         });
@@ -355,7 +355,7 @@ impl Center {
         if shard.slot(key(at).node).is_none() {
             return layout;
         }
-        for broker in self.state().nodes(CLUSTER) {
+        for broker in self.state().brokers(CLUSTER) {
             let state = match broker.liveness {
                 Liveness::Serving => wire::NodeState::Serving,
                 _ => wire::NodeState::Fenced,

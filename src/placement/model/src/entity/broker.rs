@@ -1,21 +1,21 @@
 //! Brokers: identity, labels, caps and liveness.
 
-use super::{Domain, Incarnation, Millis, NodeEpoch, NodeId, Suspicion, Symptom};
+use super::{BrokerEpoch, BrokerId, Domain, Incarnation, Millis, Suspicion, Symptom};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// A broker of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Node {
-    /// See [`NodeId`].
-    pub id: NodeId,
+pub struct Broker {
+    /// See [`BrokerId`].
+    pub id: BrokerId,
     /// Human-readable name. May be empty.
     pub alias: String,
     /// The incarnation that registered last.
     pub incarnation: Incarnation,
     /// The epoch of that registration. Every request from the broker carries it.
-    pub epoch: NodeEpoch,
+    pub epoch: BrokerEpoch,
     /// Where clients and other brokers reach it.
     pub addresses: Vec<String>,
     /// Addresses by name, as `host:port`, or as a host that has the port of the default address.
@@ -87,7 +87,8 @@ pub enum Liveness {
 /// The state of a broker, as shown to users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum NodeState {
+#[schema(as = NodeState)]
+pub enum BrokerLifecycle {
     /// Registered, but not caught up with the cluster's state yet.
     Registered,
     /// May lead and follow.
@@ -124,7 +125,7 @@ pub struct Caps {
     pub leaders: Option<u32>,
 }
 
-impl Node {
+impl Broker {
     /// Whether it is a consumer whose lease is no longer renewed: cordoned by an administrator, or drained for its poll
     /// limit.
     pub fn is_evicted(&self) -> bool {
@@ -137,13 +138,13 @@ impl Node {
     }
 
     /// The state shown to users.
-    pub fn state(&self) -> NodeState {
+    pub fn state(&self) -> BrokerLifecycle {
         match self.liveness {
-            Liveness::Registered => NodeState::Registered,
-            Liveness::Serving if self.draining || self.stopping => NodeState::Draining,
-            Liveness::Serving => NodeState::Serving,
-            Liveness::Fenced => NodeState::Fenced,
-            Liveness::Removed => NodeState::Removed,
+            Liveness::Registered => BrokerLifecycle::Registered,
+            Liveness::Serving if self.draining || self.stopping => BrokerLifecycle::Draining,
+            Liveness::Serving => BrokerLifecycle::Serving,
+            Liveness::Fenced => BrokerLifecycle::Fenced,
+            Liveness::Removed => BrokerLifecycle::Removed,
         }
     }
 

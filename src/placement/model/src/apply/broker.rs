@@ -6,7 +6,7 @@ use crate::command::{Description, Registration, Session};
 use crate::entity::*;
 use crate::record::Key;
 use crate::reply::{Rejection, Reply};
-use crate::state::{NodeEntry, NodeLoad, State, split_port};
+use crate::state::{BrokerCounts, BrokerEntry, State, split_port};
 use mutants::mutant;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,10 +28,10 @@ impl Edit<'_> {
         if let Some(claim) = &claim {
             self.state.check_claim(kind, name, key.node, claim)?;
         }
-        let node_load = self.state.node_load(key);
-        let known = self.state.node(key).cloned();
+        let broker_counts = self.state.broker_counts(key);
+        let known = self.state.broker(key).cloned();
         let node = match known {
-            None => self.new_node(registration),
+            None => self.new_broker(registration),
             Some(node) if node.incarnation == registration.incarnation => {
                 if node.liveness == Liveness::Removed {
                     return Err(Rejection::NotServing {
@@ -46,7 +46,7 @@ impl Edit<'_> {
                     labels,
                     ..
                 } = registration;
-                Node {
+                Broker {
                     alias,
                     addresses,
                     listeners,
@@ -59,8 +59,8 @@ impl Edit<'_> {
                     return Err(Rejection::AlreadyAlive(node.id));
                 }
                 let intact = self.is_intact(&node, &registration, claim.as_ref());
-                let new_node = self.new_node(registration);
-                Node {
+                let new_broker = self.new_broker(registration);
+                Broker {
                     weight: node.weight,
                     caps: node.caps,
                     cordoned: node.cordoned,
@@ -69,11 +69,11 @@ impl Edit<'_> {
                     suspicion: node.suspicion,
                     // An earlier incarnation's data loss stays flagged until every shard reflects it.
                     unclean: (node.unclean || !intact) && !mutant!(UncleanKeepsLogs),
-                    ..new_node
+                    ..new_broker
                 }
             }
         };
-        let node = match self.state.node(key) {
+        let node = match self.state.broker(key) {
             Some(before) => node.with_label_overrides(before),
             None => node,
         };
@@ -82,17 +82,23 @@ impl Edit<'_> {
             self.state.counters.last_worker = self.state.counters.last_worker.max(node.id.0);
             self.enforce_caps(key.cluster)?;
         }
-        if self.state.node(key) != Some(&node) {
-            self.state.nodes.insert(key, NodeEntry { node, node_load });
-            self.touched.push(Key::Node(key));
-            self.nodes_changed.insert(key.cluster);
+        if self.state.broker(key) != Some(&node) {
+            self.state.nodes.insert(
+                key,
+                BrokerEntry {
+                    node,
+                    broker_counts,
+                },
+            );
+            self.touched.push(Key::Broker(key));
+            self.brokers_changed.insert(key.cluster);
         }
         self.record_claim(key, claim);
         Ok(Reply::Registered { epoch, liveness })
     }
 
-    pub(super) fn new_node(&self, registration: Registration) -> Node {
-        Node {
+    pub(super) fn new_broker(&self, registration: Registration) -> Broker {
+        Broker {
             id: registration.node.node,
             alias: registration.alias,
             incarnation: registration.incarnation,
@@ -125,7 +131,7 @@ impl Edit<'_> {
         if node.run.hidden {
             return Err(Rejection::Hidden(node.id));
         }
-        let node_load = self.state.node_load(session.node);
+        let broker_counts = self.state.broker_counts(session.node);
         match node.liveness {
             Liveness::Serving => return Ok(Reply::Done),
             Liveness::Removed => {
@@ -136,7 +142,7 @@ impl Edit<'_> {
             }
             Liveness::Registered | Liveness::Fenced => {}
         }
-        let pending = node_load.pending_failovers(node.unclean);
+        let pending = broker_counts.pending_failovers(node.unclean);
         if pending > 0 {
             return Err(Rejection::ElectionsPending {
                 node: node.id,
@@ -144,7 +150,7 @@ impl Edit<'_> {
             });
         }
         self.set_liveness(session.node, Liveness::Serving);
-        self.edit_node(session.node, |node| node.unclean = false);
+        self.edit_broker(session.node, |node| node.unclean = false);
         self.record_serving(session.node, session.epoch);
         Ok(Reply::Done)
     }
@@ -162,24 +168,24 @@ impl Edit<'_> {
 
     pub(super) fn request_shutdown(&mut self, session: Session) -> ApplyResult {
         self.session(session)?;
-        self.edit_node(session.node, |node| node.stopping = true);
-        let NodeLoad {
+        self.edit_broker(session.node, |node| node.stopping = true);
+        let BrokerCounts {
             leaders, in_sync, ..
-        } = self.state.node_load(session.node);
+        } = self.state.broker_counts(session.node);
         // Count pending handovers: if the broker stopped now, the new leaders would have to wait out its lease.
         let waiting = self.state.handovers_from(session, u64::MAX).count();
         let leaders = leaders.saturating_add(u32::try_from(waiting).unwrap_or(u32::MAX));
         Ok(Reply::Shutdown { leaders, in_sync })
     }
 
-    pub(super) fn unregister(&mut self, key: NodeKey, force: bool) -> ApplyResult {
-        let epoch = self.node(key)?.epoch;
-        let replicas = self.state.node_load(key).replicas;
+    pub(super) fn unregister(&mut self, key: BrokerKey, force: bool) -> ApplyResult {
+        let epoch = self.broker(key)?.epoch;
+        let replicas = self.state.broker_counts(key).replicas;
         let has_pending_handover = self
             .state
             .has_pending_handover(Session { node: key, epoch });
         if replicas == 0 && !has_pending_handover {
-            self.drop_node(key);
+            self.drop_broker(key);
         } else if force || replicas == 0 {
             self.set_liveness(key, Liveness::Removed);
         } else {
@@ -193,7 +199,7 @@ impl Edit<'_> {
 
     pub(super) fn forget(&mut self, session: Session) -> ApplyResult {
         let node = self.session(session)?;
-        let replicas = self.state.node_load(session.node).replicas;
+        let replicas = self.state.broker_counts(session.node).replicas;
         let has_pending_handover = self.state.has_pending_handover(session);
         let is_gone = node.liveness == Liveness::Removed
             || node.is_ephemeral && node.liveness == Liveness::Fenced;
@@ -203,11 +209,11 @@ impl Edit<'_> {
                 replicas,
             });
         }
-        self.drop_node(session.node);
+        self.drop_broker(session.node);
         Ok(Reply::Done)
     }
 
-    pub(super) fn drop_node(&mut self, key: NodeKey) {
+    pub(super) fn drop_broker(&mut self, key: BrokerKey) {
         self.set_identity(key, None);
         let scope = ConfigScope {
             cluster: key.cluster,
@@ -220,17 +226,17 @@ impl Edit<'_> {
             self.touched.push(Key::DiskPressure(key));
         }
         self.state.nodes.remove(&key);
-        self.touched.push(Key::Node(key));
-        self.nodes_changed.insert(key.cluster);
+        self.touched.push(Key::Broker(key));
+        self.brokers_changed.insert(key.cluster);
     }
 
-    pub(super) fn mark(&mut self, key: NodeKey, change: impl FnOnce(&mut Node)) -> ApplyResult {
-        self.node(key)?;
-        self.edit_node(key, change);
+    pub(super) fn mark(&mut self, key: BrokerKey, change: impl FnOnce(&mut Broker)) -> ApplyResult {
+        self.broker(key)?;
+        self.edit_broker(key, change);
         Ok(Reply::Done)
     }
 
-    pub(super) fn cordon(&mut self, key: NodeKey, on: bool) -> ApplyResult {
+    pub(super) fn cordon(&mut self, key: BrokerKey, on: bool) -> ApplyResult {
         self.mark(key, |node| {
             node.cordoned = on;
             node.suspicion.take_if(|_| !on);
@@ -239,10 +245,10 @@ impl Edit<'_> {
 
     pub(super) fn set_suspicion(
         &mut self,
-        key: NodeKey,
+        key: BrokerKey,
         verdict: Option<(Symptom, Millis)>,
     ) -> ApplyResult {
-        let old = self.node(key)?.suspicion;
+        let old = self.broker(key)?.suspicion;
         let suspicion = verdict.map(|(symptom, probation)| {
             let since = old
                 .filter(|old| old.symptom == symptom)
@@ -258,20 +264,20 @@ impl Edit<'_> {
 
     pub(super) fn mark_asynchronous(&mut self, session: Session) -> ApplyResult {
         self.session(session)?;
-        self.edit_node(session.node, |node| node.is_asynchronous = true);
+        self.edit_broker(session.node, |node| node.is_asynchronous = true);
         // No plan depends on it.
-        self.nodes_changed.clear();
+        self.brokers_changed.clear();
         Ok(Reply::Done)
     }
 
-    pub(super) fn maintain(&mut self, key: NodeKey, until: Option<Millis>) -> ApplyResult {
-        self.node(key)?;
+    pub(super) fn maintain(&mut self, key: BrokerKey, until: Option<Millis>) -> ApplyResult {
+        self.broker(key)?;
         if until.is_some_and(|end| end <= self.now) {
             return Err(Rejection::Invalid(
                 "the end of the maintenance has passed".to_owned(),
             ));
         }
-        let nodes = self.state.nodes(key.cluster);
+        let nodes = self.state.brokers(key.cluster);
         let mut others = nodes.filter(|node| node.id != key.node && node.maintenance.is_some());
         let taken = others.next().map(|node| node.id);
         drop(others);
@@ -281,7 +287,7 @@ impl Edit<'_> {
         self.mark(key, |node| node.maintenance = until)
     }
 
-    pub(super) fn expire_maintenance(&mut self, key: NodeKey) -> ApplyResult {
+    pub(super) fn expire_maintenance(&mut self, key: BrokerKey) -> ApplyResult {
         let now = self.now;
         self.mark(key, |node| {
             node.maintenance = node.maintenance.filter(|end| *end > now)
@@ -307,14 +313,14 @@ impl Edit<'_> {
         })
     }
 
-    fn set_liveness(&mut self, key: NodeKey, liveness: Liveness) {
+    fn set_liveness(&mut self, key: BrokerKey, liveness: Liveness) {
         let now = self.now;
         if self
             .state
-            .node(key)
+            .broker(key)
             .is_some_and(|node| node.liveness != liveness)
         {
-            self.edit_node(key, |node| (node.liveness, node.since) = (liveness, now));
+            self.edit_broker(key, |node| (node.liveness, node.since) = (liveness, now));
         }
     }
 }
@@ -322,18 +328,18 @@ impl Edit<'_> {
 impl State {
     /// Whether a new process may register as a broker: its last run is fenced or removed, or is stopping and has given
     /// up its shards.
-    pub fn may_be_replaced(&self, key: NodeKey) -> bool {
-        let NodeLoad {
+    pub fn may_be_replaced(&self, key: BrokerKey) -> bool {
+        let BrokerCounts {
             leaders, in_sync, ..
-        } = self.node_load(key);
-        self.node(key).is_none_or(|node| {
+        } = self.broker_counts(key);
+        self.broker(key).is_none_or(|node| {
             matches!(node.liveness, Liveness::Fenced | Liveness::Removed)
                 || node.stopping && leaders == 0 && in_sync == 0
         })
     }
 }
 
-impl Node {
+impl Broker {
     /// The labels that the broker itself reported.
     fn reported_labels(&self) -> &Labels {
         self.run.labels.as_deref().unwrap_or(&self.labels)
@@ -346,7 +352,7 @@ impl Node {
     }
 
     /// Reapplies an administrator's label overrides from `before` to a broker that has just registered.
-    fn with_label_overrides(mut self, before: &Node) -> Node {
+    fn with_label_overrides(mut self, before: &Broker) -> Broker {
         let reported = std::mem::take(&mut self.labels);
         self.set_labels(
             before.labels.merged(before.reported_labels(), &reported),
@@ -379,7 +385,7 @@ impl Labels {
     }
 }
 
-impl NodeLoad {
+impl BrokerCounts {
     /// Number of shards that must fail over before the broker may serve again.
     pub fn pending_failovers(self, unclean: bool) -> u32 {
         if mutant!(ServesBeforeElections) {
