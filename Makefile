@@ -53,8 +53,9 @@ SUITES = skips=$$(tests/privileges.sh) && export skips && python3 tests/harness/
 # $(call rust_suite,TESTS_PER_CPU,SELECTION) is a command for SUITES.
 rust_suite = $(call quote,$(NEXTEST) --test-threads $$(($(1) * $$(nproc))) --run-ignored all $(2) -- $$skips)
 documentation_suite = documentation $(call quote,$(CARGO_TEST) --doc --quiet -- $(1))
-patterns = $(shell grep -Ex '[^ ]+' .config/$(1)-tests.txt | paste -sd '|' -)
-listed = test(/$(call patterns,$(1))/)
+# A test takes its suite from its module: `slow` or `stress`.
+SLOW := test(/(^|::)slow::/)
+STRESS := test(/(^|::)stress::/)
 SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/*/*.sh .ci/run packaging/debian/p*)
 SCRIPTS += $(wildcard packaging/container/*.sh example/*/*.sh)
 SCRIPTS += $(wildcard tests/center/*/*.sh tests/etcd/*/*.sh tests/packaging/*/*.sh)
@@ -90,8 +91,8 @@ ifneq ($(filter test_%,$(firstword $(ARGS))),)
 	@$(SUITES) Python $(call quote,$(UNITTEST) $(ARGS))
 else
 	@$(SUITES) $(if $(ARGS),$(call documentation_suite,$(filter-out -%,$(ARGS)))) \
-	    Rust $(call rust_suite,5,$(or $(ARGS),--filterset 'not ($(call listed,stress) | $(call listed,slow))')) \
-	    $(if $(ARGS),,Python $(call quote,$(UNITTEST) --without '$(call patterns,slow)'))
+	    Rust $(call rust_suite,5,$(or $(ARGS),--filterset 'not ($(STRESS) | $(SLOW))')) \
+	    $(if $(ARGS),,Python $(call quote,$(UNITTEST) --speed quick))
 endif
 
 programs: setup ## build all programs and examples into target/quick/release, the build that run and test use
@@ -235,9 +236,9 @@ test-all: ## run every suite and print a table of the results; it resumes, and A
 
 stress-test: test-tools ## run what make test leaves out: longer tests, doc tests, sweeps, scale and memory
 	@$(if $(ARGS),,export PLACEMENT_TEST_SMALL_WAL=1 && $(SUITES) \
-	    Rust $(call rust_suite,5,--filterset '$(call listed,slow) & not $(call listed,stress)') \
-	    Python $(call quote,$(UNITTEST) --only '$(call patterns,slow)') $(call documentation_suite))
-	@$(SUITES) Rust $(call rust_suite,2,--filterset '$(call listed,stress)$(if $(ARGS), | $(call listed,slow))' $(ARGS))
+	    Rust $(call rust_suite,5,--filterset '$(SLOW)') \
+	    Python $(call quote,$(UNITTEST) --speed slow) $(call documentation_suite))
+	@$(SUITES) Rust $(call rust_suite,2,--filterset '$(STRESS)$(if $(ARGS), | $(SLOW))' $(ARGS))
 
 test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARGS=name runs one of these tests
 	@$(CARGO) test $(FLAGS) --test simulation -- --ignored --nocapture $(ARGS)
@@ -246,8 +247,8 @@ test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARG
 	@$(CARGO_TEST) --lib -- --ignored --nocapture $(or $(ARGS),no_record_is_lost keys_keep_their_order states_survive \
 	    answers_stay_linearizable false_signs relayed_writes racks_and_sites true_and_false_silence \
 	    compacted_logs_keep versions_never_answer)
-	@$(if $(ARGS),,SIM_SEEDS=5000 $(CARGO_TEST) --tests -- core::tests::one_leader partitions::failsafe_mode_adds \
-	    slow_consumers::every_shard consumer_statuses::warnings_ deletions::no_child)
+	@$(if $(ARGS),,SIM_SEEDS=5000 $(CARGO_TEST) --tests -- core::tests::slow::one_leader partitions::slow::failsafe_mode_adds \
+	    slow_consumers::every_shard consumer_statuses::slow::warnings_ deletions::slow::no_child)
 	@$(if $(ARGS),,$(MAKE) test ARGS="--ignore-default-filter no_offset_goes_back")
 	@$(if $(ARGS),,$(MAKE) test ARGS="--ignore-default-filter broker::silence_calm::")
 

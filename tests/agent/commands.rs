@@ -29,70 +29,6 @@ fn ask(fleet: &Fleet, question: &str) -> Result<(bool, String)> {
 }
 
 #[test]
-fn rolling_restart_restarts_every_program_and_passes_over_a_worker_that_leaves() -> Result<()> {
-    let script = "echo $$ >pid$PLACEMENT_NUMBER; work";
-    let mut fleet = Fleet::with_script(
-        1,
-        &format!("{WORKER}hooks.ready = ['test', '!', '-e', 'slow']"),
-        script,
-    )?;
-    fleet.start_worker(2, WITH_FILE)?;
-    let staying = fleet.wait_for_exactly(2)?;
-    fleet.create_jobs(2, 2)?;
-    let pids = [fleet.pid("pid0")?, fleet.pid("pid1")?];
-    fleet.start_worker(3, WITH_FILE)?;
-    fleet.wait_for_exactly(3)?;
-
-    fleet.touch("slow")?;
-    fleet
-        .ctl()
-        .until_ok("broker config placement.restart_soak_ms=1000")?;
-    fleet.ctl().until_ok("restart start")?;
-    fleet.wait_for_text("node1.out", "starting over")?;
-    fleet.process(3).signal(Signal::Terminate)?;
-    let held = wait_for_restart(&fleet, |restart| {
-        !items(&restart["waiting"]).contains(&json!(staying[1] + 1))
-    })?;
-    ensure!(
-        held["node"] == 1,
-        "it went on although a shard is not ready: {held}"
-    );
-    std::fs::remove_file(fleet.path("slow"))?;
-
-    let restart = wait_for_restart(&fleet, |restart| restart["state"] != "running")?;
-    ensure!(
-        restart["state"] == "done" && restart["done"] == json!(staying),
-        "{restart}"
-    );
-    ensure!(pids.iter().all(|pid| parent(*pid).is_none()));
-    fleet.check_single_owner()
-}
-
-#[test]
-fn rolling_restart_stops_a_shared_program_unless_it_has_the_last_copy() -> Result<()> {
-    let hooks = HOOKS.replace(
-        r#"["sleep", "1800"]"#,
-        r#"["sh", "-c", "echo $$ >>runs; exec sleep 1800"]"#,
-    );
-    let fleet = Fleet::with_script(1, &hooks, "true")?;
-    fleet.ctl().until_ok("restart start")?;
-    wait_for_restart(&fleet, |restart| restart["state"] == "done")?;
-    fleet
-        .ctl()
-        .until_ok("group create cache --shards 1 --replicas 1")?;
-    fleet.wait_for_state("cache/0", "ready", "")?;
-    fleet.ctl().until_ok("restart start --force")?;
-    fleet.wait_for_text("node1.out", "has the last copy")?;
-    let running: Vec<bool> = fleet
-        .read("runs")
-        .lines()
-        .map(|pid| pid.parse().ok().and_then(parent).is_some())
-        .collect();
-    ensure!(running == [false, true], "{running:?}");
-    Ok(())
-}
-
-#[test]
 fn configuration_is_applied_only_after_its_file_and_its_hook() -> Result<()> {
     let hook =
         r#"hooks.config = ["sh", "-c", "test -e accept && cp $PLACEMENT_CONFIG_FILE applied"]"#;
@@ -160,56 +96,6 @@ esac"#;
 }
 
 #[test]
-fn rust_example_obeys_all_commands_and_is_replaced_under_a_new_id() -> Result<()> {
-    let mut fleet = Fleet::new()?;
-    let start = |fleet: &mut Fleet| {
-        let mut worker = Command::new(binary::example("assignment_worker")?);
-        worker.arg(fleet.center.endpoint());
-        fleet.start(1, worker)
-    };
-    let wait_for = |fleet: &Fleet, path: &str, holds: &dyn Fn(&Value) -> bool| {
-        let url = format!(
-            "{}/v1/clusters/example:workers/{path}",
-            fleet.center.http_url()
-        );
-        harness::wait::until(path, DEADLINE, || {
-            super::fleet::get_json(&url).filter(holds)
-        })
-    };
-    start(&mut fleet)?;
-    let first = wait_for(&fleet, "nodes", &|all| {
-        all["nodes"][0]["state"] == "serving"
-    })?["nodes"][0]["id"]
-        .take();
-    fleet.ctl().until_ok("broker config retention=7d")?;
-    wait_for(&fleet, "config", &|config| {
-        config["in_force"] == json!([first])
-    })?;
-    ensure!(
-        ask(&fleet, "setting retention --within 50")?
-            .1
-            .ends_with("applied 7d")
-    );
-    ensure!(
-        ask(&fleet, "other --within 50")?
-            .1
-            .contains("failed declined")
-    );
-
-    fleet.ctl().until_ok("restart start")?;
-    ensure!(fleet.process(1).wait(DEADLINE)?.success());
-    wait_for(&fleet, "nodes", &|all| all["nodes"] == json!([]))?;
-    wait_for(&fleet, "restarts", &|all| {
-        all["restarts"][0]["node"] == first
-    })?;
-    start(&mut fleet)?;
-    wait_for(&fleet, "restarts", &|all| {
-        all["restarts"][0]["state"] == "done"
-    })
-    .map(drop)
-}
-
-#[test]
 fn program_gets_the_settings_of_its_group_and_their_changes() -> Result<()> {
     let hook = "hooks.config = ['sh', '-c', 'cp $PLACEMENT_SETTINGS_FILE reloaded']";
     let script = "echo $PLACEMENT_SETTINGS >given; cp $PLACEMENT_SETTINGS_FILE found; work";
@@ -235,4 +121,122 @@ fn hook_gets_the_copy_rate_but_not_in_the_file_of_its_program() -> Result<()> {
         fleet.wait_for_text("given", given)?;
     }
     Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn rolling_restart_restarts_every_program_and_passes_over_a_worker_that_leaves() -> Result<()> {
+        let script = "echo $$ >pid$PLACEMENT_NUMBER; work";
+        let mut fleet = Fleet::with_script(
+            1,
+            &format!("{WORKER}hooks.ready = ['test', '!', '-e', 'slow']"),
+            script,
+        )?;
+        fleet.start_worker(2, WITH_FILE)?;
+        let staying = fleet.wait_for_exactly(2)?;
+        fleet.create_jobs(2, 2)?;
+        let pids = [fleet.pid("pid0")?, fleet.pid("pid1")?];
+        fleet.start_worker(3, WITH_FILE)?;
+        fleet.wait_for_exactly(3)?;
+
+        fleet.touch("slow")?;
+        fleet
+            .ctl()
+            .until_ok("broker config placement.restart_soak_ms=1000")?;
+        fleet.ctl().until_ok("restart start")?;
+        fleet.wait_for_text("node1.out", "starting over")?;
+        fleet.process(3).signal(Signal::Terminate)?;
+        let held = wait_for_restart(&fleet, |restart| {
+            !items(&restart["waiting"]).contains(&json!(staying[1] + 1))
+        })?;
+        ensure!(
+            held["node"] == 1,
+            "it went on although a shard is not ready: {held}"
+        );
+        std::fs::remove_file(fleet.path("slow"))?;
+
+        let restart = wait_for_restart(&fleet, |restart| restart["state"] != "running")?;
+        ensure!(
+            restart["state"] == "done" && restart["done"] == json!(staying),
+            "{restart}"
+        );
+        ensure!(pids.iter().all(|pid| parent(*pid).is_none()));
+        fleet.check_single_owner()
+    }
+
+    #[test]
+    fn rolling_restart_stops_a_shared_program_unless_it_has_the_last_copy() -> Result<()> {
+        let hooks = HOOKS.replace(
+            r#"["sleep", "1800"]"#,
+            r#"["sh", "-c", "echo $$ >>runs; exec sleep 1800"]"#,
+        );
+        let fleet = Fleet::with_script(1, &hooks, "true")?;
+        fleet.ctl().until_ok("restart start")?;
+        wait_for_restart(&fleet, |restart| restart["state"] == "done")?;
+        fleet
+            .ctl()
+            .until_ok("group create cache --shards 1 --replicas 1")?;
+        fleet.wait_for_state("cache/0", "ready", "")?;
+        fleet.ctl().until_ok("restart start --force")?;
+        fleet.wait_for_text("node1.out", "has the last copy")?;
+        let running: Vec<bool> = fleet
+            .read("runs")
+            .lines()
+            .map(|pid| pid.parse().ok().and_then(parent).is_some())
+            .collect();
+        ensure!(running == [false, true], "{running:?}");
+        Ok(())
+    }
+
+    #[test]
+    fn rust_example_obeys_all_commands_and_is_replaced_under_a_new_id() -> Result<()> {
+        let mut fleet = Fleet::new()?;
+        let start = |fleet: &mut Fleet| {
+            let mut worker = Command::new(binary::example("assignment_worker")?);
+            worker.arg(fleet.center.endpoint());
+            fleet.start(1, worker)
+        };
+        let wait_for = |fleet: &Fleet, path: &str, holds: &dyn Fn(&Value) -> bool| {
+            let url = format!(
+                "{}/v1/clusters/example:workers/{path}",
+                fleet.center.http_url()
+            );
+            harness::wait::until(path, DEADLINE, || {
+                super::super::fleet::get_json(&url).filter(holds)
+            })
+        };
+        start(&mut fleet)?;
+        let first = wait_for(&fleet, "nodes", &|all| {
+            all["nodes"][0]["state"] == "serving"
+        })?["nodes"][0]["id"]
+            .take();
+        fleet.ctl().until_ok("broker config retention=7d")?;
+        wait_for(&fleet, "config", &|config| {
+            config["in_force"] == json!([first])
+        })?;
+        ensure!(
+            ask(&fleet, "setting retention --within 50")?
+                .1
+                .ends_with("applied 7d")
+        );
+        ensure!(
+            ask(&fleet, "other --within 50")?
+                .1
+                .contains("failed declined")
+        );
+
+        fleet.ctl().until_ok("restart start")?;
+        ensure!(fleet.process(1).wait(DEADLINE)?.success());
+        wait_for(&fleet, "nodes", &|all| all["nodes"] == json!([]))?;
+        wait_for(&fleet, "restarts", &|all| {
+            all["restarts"][0]["node"] == first
+        })?;
+        start(&mut fleet)?;
+        wait_for(&fleet, "restarts", &|all| {
+            all["restarts"][0]["state"] == "done"
+        })
+        .map(drop)
+    }
 }

@@ -36,53 +36,6 @@ fn start() -> Result<(Fleet, u32)> {
 }
 
 #[test]
-fn record_in_flight_does_not_fail_a_transfer() -> Result<()> {
-    let (fleet, first) = start()?;
-    for next in [3 - first, first] {
-        let output = fleet
-            .ctl()
-            .command(&format!("shard transfer logs/0 --to {next}"))?
-            .output()?;
-        ensure!(
-            fleet.wait_for_state("logs/0", "ready", "")? == next,
-            "{output:?}"
-        );
-    }
-    let leads = fleet.read("leads");
-    let epoch = leads.split(' ').next().unwrap_or_default();
-    ensure!(
-        leads.starts_with(&format!("{epoch} true\n{epoch} false\n")),
-        "{leads}"
-    );
-    Ok(())
-}
-
-#[test]
-fn record_that_may_be_acknowledged_keeps_the_leader_and_blames_no_broker() -> Result<()> {
-    let (fleet, leader) = start()?;
-    fleet.touch("deaf")?;
-    let transfer = format!("shard transfer logs/0 --to {}", 3 - leader);
-    // On a busy machine, the request can time out before the refusal.
-    let refusal = harness::wait::until("the refusal", super::fleet::DEADLINE, || {
-        let error =
-            String::from_utf8(fleet.ctl().command(&transfer).ok()?.output().ok()?.stderr).ok()?;
-        error.contains("did not catch up").then_some(error)
-    })?;
-    ensure!(refusal.contains("add `synchronous = true`"), "{refusal}");
-    ensure!(fleet.wait_for_state("logs/0", "ready", "")? == leader);
-    let health = fleet.ctl().until_ok("cluster health")?;
-    ensure!(!health.contains("suspect"), "{health}");
-
-    // Each attempt of the center would stop the writes again.
-    let count_stops = || fleet.logs().matches("logs/0: stopped").count();
-    let before = count_stops();
-    fleet.ctl().until_ok(&format!("broker drain {leader}"))?;
-    outlast("the center's next attempts", 6);
-    ensure!(count_stops() <= before + 1, "{}", fleet.logs());
-    Ok(())
-}
-
-#[test]
 fn fence_in_the_environment_holds_until_a_transfer() -> Result<()> {
     let (fleet, first) = start()?;
     let fences = fleet.read("fences");
@@ -102,4 +55,56 @@ fn fence_in_the_environment_holds_until_a_transfer() -> Result<()> {
     let refusal = String::from_utf8(put.output()?.stderr)?;
     ensure!(refusal.contains("not applied"), "{refusal}");
     Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn record_in_flight_does_not_fail_a_transfer() -> Result<()> {
+        let (fleet, first) = start()?;
+        for next in [3 - first, first] {
+            let output = fleet
+                .ctl()
+                .command(&format!("shard transfer logs/0 --to {next}"))?
+                .output()?;
+            ensure!(
+                fleet.wait_for_state("logs/0", "ready", "")? == next,
+                "{output:?}"
+            );
+        }
+        let leads = fleet.read("leads");
+        let epoch = leads.split(' ').next().unwrap_or_default();
+        ensure!(
+            leads.starts_with(&format!("{epoch} true\n{epoch} false\n")),
+            "{leads}"
+        );
+        Ok(())
+    }
+
+    #[test]
+    fn record_that_may_be_acknowledged_keeps_the_leader_and_blames_no_broker() -> Result<()> {
+        let (fleet, leader) = start()?;
+        fleet.touch("deaf")?;
+        let transfer = format!("shard transfer logs/0 --to {}", 3 - leader);
+        // On a busy machine, the request can time out before the refusal.
+        let refusal = harness::wait::until("the refusal", super::super::fleet::DEADLINE, || {
+            let error =
+                String::from_utf8(fleet.ctl().command(&transfer).ok()?.output().ok()?.stderr)
+                    .ok()?;
+            error.contains("did not catch up").then_some(error)
+        })?;
+        ensure!(refusal.contains("add `synchronous = true`"), "{refusal}");
+        ensure!(fleet.wait_for_state("logs/0", "ready", "")? == leader);
+        let health = fleet.ctl().until_ok("cluster health")?;
+        ensure!(!health.contains("suspect"), "{health}");
+
+        // Each attempt of the center would stop the writes again.
+        let count_stops = || fleet.logs().matches("logs/0: stopped").count();
+        let before = count_stops();
+        fleet.ctl().until_ok(&format!("broker drain {leader}"))?;
+        outlast("the center's next attempts", 6);
+        ensure!(count_stops() <= before + 1, "{}", fleet.logs());
+        Ok(())
+    }
 }

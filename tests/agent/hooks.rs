@@ -52,97 +52,6 @@ fn survives(hook: &str, fault: &str, error: &str) -> Result<()> {
 }
 
 #[test]
-fn hanging_stop_hook_gets_the_program_killed() -> Result<()> {
-    survives(
-        "stop",
-        "hang",
-        "jobs/0: the stop hook did not finish within 2000 ms",
-    )
-}
-
-#[test]
-fn failing_stop_hook_gets_the_program_killed() -> Result<()> {
-    survives(
-        "stop",
-        "fail",
-        "the stop hook ended with exit status: 3: \"disk on fire\"",
-    )
-}
-
-#[test]
-fn crashing_lead_hook_gives_the_shard_up() -> Result<()> {
-    survives(
-        "lead",
-        "crash",
-        "jobs/0: the lead hook ended with signal: 11",
-    )
-}
-
-#[test]
-fn hanging_lead_hook_gives_the_shard_up() -> Result<()> {
-    survives(
-        "lead",
-        "hang",
-        "jobs/0: the lead hook did not finish within 2000 ms",
-    )
-}
-
-#[test]
-fn lead_hook_that_was_cut_off_stays_in_doubt_after_a_retry() -> Result<()> {
-    let (fleet, owner) = start(2)?;
-    let next = 3 - owner;
-    let log = format!("node{next}.out");
-    fs::write(fleet.path(format!("data{next}/fault.lead")), "hang-once")?;
-    fleet.ctl().until_ok(&format!("node drain {owner}"))?;
-    fleet.wait_for_text(&log, "jobs/0: leading in epoch")?;
-    fleet.ctl().until_ok(&format!("node undrain {owner}"))?;
-    fleet.ctl().until_ok(&format!("node drain {next}"))?;
-    fleet.wait_for_work(1, &[next])?;
-    fleet.wait_for_text(&log, "may still act on a lead hook that did not finish")?;
-    fleet.check_single_owner()
-}
-
-#[test]
-fn agent_whose_log_is_not_read_hands_over_and_exits() -> Result<()> {
-    let mut fleet = Fleet::new()?;
-    fleet.configure(SUPERVISED)?;
-    for node in 1..=2 {
-        // Standard error is a pipe that is never read.
-        let script = r#"mkfifo "log$1" && exec "$0" --node "$1" --data "data$1" 2<>"log$1""#;
-        let mut agent = Command::new("sh");
-        agent.args(["-c", script]).arg(binary::placement_agent()?);
-        agent.arg(node.to_string());
-        fleet.start(node, agent)?;
-    }
-    fleet.create_jobs(2, 1)?;
-    let owner = fleet.wait_for_work(1, &[])?[0].node;
-    fs::write(fleet.path(format!("data{owner}/fault.status")), "fill-log")?;
-    fleet.wait_for_work(1, &[owner])?;
-    fleet.process(owner).signal(Signal::Terminate)?;
-    ensure!(fleet.process(owner).wait(DEADLINE)?.success());
-    fleet.check_single_owner()
-}
-
-#[test]
-fn garbage_from_the_status_hook_costs_the_lease() -> Result<()> {
-    let quoted = "(expected a JSON object or nothing): \"\u{fffd}\\u{1b}[2J<html>\"";
-    survives("status", "garbage", quoted)
-}
-
-#[test]
-fn paused_agent_loses_its_program_before_another_leads() -> Result<()> {
-    let (mut fleet, owner) = start(2)?;
-    fleet.process(owner).signal(Signal::Pause)?;
-    fleet.wait_for_work(1, &[owner])?;
-    fleet.check_single_owner()?;
-    fleet.process(owner).signal(Signal::Resume)?;
-    let reason = "the program was killed, because it may have been leading when the lease ended";
-    fleet.wait_for_text(&format!("node{owner}.out"), reason)?;
-    fleet.wait_serving(2)?;
-    fleet.check_single_owner()
-}
-
-#[test]
 fn replica_is_dropped_before_its_name_is_reused() -> Result<()> {
     let (mut fleet, _) = start(1)?;
     fleet
@@ -170,27 +79,6 @@ fn replica_is_dropped_before_its_name_is_reused() -> Result<()> {
     fleet.wait_for_text("data1/calls", "lead logs/0")?;
     ensure!(!fleet.read("data1/calls").contains("drop jobs/0"));
     Ok(())
-}
-
-#[test]
-fn status_reports_load_and_restarts() -> Result<()> {
-    let (fleet, _) = start(1)?;
-    let set_status = |text: &str| {
-        fs::write(fleet.path("status"), text)?;
-        fs::rename(fleet.path("status"), fleet.path("data1/status"))
-    };
-    set_status(
-        r#"{"load": {"cpu_percent": 12}, "capacity": {"requests_per_second": 1000},
-            "shards": {"jobs/0": {"load": {"requests_per_second": 300}}}}"#,
-    )?;
-    wait::until("the load at the center", DEADLINE, || {
-        let hottest = &fleet.center_json("load")?["hottest"][0];
-        let cpu = &fleet.center_json("nodes/1")?["load"]["cpu_percent"];
-        (hottest["shard"] == "jobs/0" && hottest["load"]["requests"] == 300 && cpu == 12)
-            .then_some(())
-    })?;
-    set_status(r#"{"instance": "another"}"#)?;
-    fleet.wait_for_text("node1.out", "reports another instance of the program")
 }
 
 /// A program that the agent does not start, with hooks over HTTP.
@@ -221,37 +109,154 @@ fn read_request(stream: &TcpStream) -> Result<(String, Value)> {
     Ok((target.to_owned(), serde_json::from_reader(body)?))
 }
 
-#[test]
-fn http_hooks_are_retried_and_follow_the_lease() -> Result<()> {
-    let mut fleet = Fleet::new()?;
-    let service = Service(TcpListener::bind("127.0.0.1:0")?);
-    service.0.set_nonblocking(true)?;
-    let url = format!("http://{}", service.0.local_addr()?);
-    fleet.configure(&format!(
-        "timing.hook_ms = 60000\nhooks = {{ lead = \"{url}/lead\", stop = \"{url}/stop\" }}"
-    ))?;
-    fleet.start_agent(1, &[])?;
-    fleet.create_jobs(1, 1)?;
-    let values = service.expect("/lead", "503 Service Unavailable")?;
-    ensure!(
-        values["shard"] == "jobs/0" && values["node"] == 1,
-        "{values}"
-    );
-    service.expect("/lead", "200 OK")?;
-    fleet.wait_for_text(
-        "node1.out",
-        "the lead hook answered 503 Service Unavailable: \"busy\"",
-    )?;
+mod slow {
+    use super::*;
 
-    fleet.center.process().signal(Signal::Pause)?;
-    service.expect("/stop", "200 OK")?;
-    fleet.center.process().signal(Signal::Resume)?;
-    service.expect("/lead", "200 OK")?;
+    #[test]
+    fn hanging_stop_hook_gets_the_program_killed() -> Result<()> {
+        survives(
+            "stop",
+            "hang",
+            "jobs/0: the stop hook did not finish within 2000 ms",
+        )
+    }
 
-    // The program has outlived a killed agent, so the next one stops it first, even without a center.
-    fleet.process(1).kill()?;
-    fleet.center.process().signal(Signal::Pause)?;
-    fleet.start_agent(1, &[])?;
-    ensure!(service.expect("/stop", "200 OK")?["shard"] == "jobs/0");
-    Ok(())
+    #[test]
+    fn failing_stop_hook_gets_the_program_killed() -> Result<()> {
+        survives(
+            "stop",
+            "fail",
+            "the stop hook ended with exit status: 3: \"disk on fire\"",
+        )
+    }
+
+    #[test]
+    fn crashing_lead_hook_gives_the_shard_up() -> Result<()> {
+        survives(
+            "lead",
+            "crash",
+            "jobs/0: the lead hook ended with signal: 11",
+        )
+    }
+
+    #[test]
+    fn hanging_lead_hook_gives_the_shard_up() -> Result<()> {
+        survives(
+            "lead",
+            "hang",
+            "jobs/0: the lead hook did not finish within 2000 ms",
+        )
+    }
+
+    #[test]
+    fn lead_hook_that_was_cut_off_stays_in_doubt_after_a_retry() -> Result<()> {
+        let (fleet, owner) = start(2)?;
+        let next = 3 - owner;
+        let log = format!("node{next}.out");
+        fs::write(fleet.path(format!("data{next}/fault.lead")), "hang-once")?;
+        fleet.ctl().until_ok(&format!("node drain {owner}"))?;
+        fleet.wait_for_text(&log, "jobs/0: leading in epoch")?;
+        fleet.ctl().until_ok(&format!("node undrain {owner}"))?;
+        fleet.ctl().until_ok(&format!("node drain {next}"))?;
+        fleet.wait_for_work(1, &[next])?;
+        fleet.wait_for_text(&log, "may still act on a lead hook that did not finish")?;
+        fleet.check_single_owner()
+    }
+
+    #[test]
+    fn agent_whose_log_is_not_read_hands_over_and_exits() -> Result<()> {
+        let mut fleet = Fleet::new()?;
+        fleet.configure(SUPERVISED)?;
+        for node in 1..=2 {
+            // Standard error is a pipe that is never read.
+            let script = r#"mkfifo "log$1" && exec "$0" --node "$1" --data "data$1" 2<>"log$1""#;
+            let mut agent = Command::new("sh");
+            agent.args(["-c", script]).arg(binary::placement_agent()?);
+            agent.arg(node.to_string());
+            fleet.start(node, agent)?;
+        }
+        fleet.create_jobs(2, 1)?;
+        let owner = fleet.wait_for_work(1, &[])?[0].node;
+        fs::write(fleet.path(format!("data{owner}/fault.status")), "fill-log")?;
+        fleet.wait_for_work(1, &[owner])?;
+        fleet.process(owner).signal(Signal::Terminate)?;
+        ensure!(fleet.process(owner).wait(DEADLINE)?.success());
+        fleet.check_single_owner()
+    }
+
+    #[test]
+    fn garbage_from_the_status_hook_costs_the_lease() -> Result<()> {
+        let quoted = "(expected a JSON object or nothing): \"\u{fffd}\\u{1b}[2J<html>\"";
+        survives("status", "garbage", quoted)
+    }
+
+    #[test]
+    fn paused_agent_loses_its_program_before_another_leads() -> Result<()> {
+        let (mut fleet, owner) = start(2)?;
+        fleet.process(owner).signal(Signal::Pause)?;
+        fleet.wait_for_work(1, &[owner])?;
+        fleet.check_single_owner()?;
+        fleet.process(owner).signal(Signal::Resume)?;
+        let reason =
+            "the program was killed, because it may have been leading when the lease ended";
+        fleet.wait_for_text(&format!("node{owner}.out"), reason)?;
+        fleet.wait_serving(2)?;
+        fleet.check_single_owner()
+    }
+
+    #[test]
+    fn status_reports_load_and_restarts() -> Result<()> {
+        let (fleet, _) = start(1)?;
+        let set_status = |text: &str| {
+            fs::write(fleet.path("status"), text)?;
+            fs::rename(fleet.path("status"), fleet.path("data1/status"))
+        };
+        set_status(
+            r#"{"load": {"cpu_percent": 12}, "capacity": {"requests_per_second": 1000},
+            "shards": {"jobs/0": {"load": {"requests_per_second": 300}}}}"#,
+        )?;
+        wait::until("the load at the center", DEADLINE, || {
+            let hottest = &fleet.center_json("load")?["hottest"][0];
+            let cpu = &fleet.center_json("nodes/1")?["load"]["cpu_percent"];
+            (hottest["shard"] == "jobs/0" && hottest["load"]["requests"] == 300 && cpu == 12)
+                .then_some(())
+        })?;
+        set_status(r#"{"instance": "another"}"#)?;
+        fleet.wait_for_text("node1.out", "reports another instance of the program")
+    }
+
+    #[test]
+    fn http_hooks_are_retried_and_follow_the_lease() -> Result<()> {
+        let mut fleet = Fleet::new()?;
+        let service = Service(TcpListener::bind("127.0.0.1:0")?);
+        service.0.set_nonblocking(true)?;
+        let url = format!("http://{}", service.0.local_addr()?);
+        fleet.configure(&format!(
+            "timing.hook_ms = 60000\nhooks = {{ lead = \"{url}/lead\", stop = \"{url}/stop\" }}"
+        ))?;
+        fleet.start_agent(1, &[])?;
+        fleet.create_jobs(1, 1)?;
+        let values = service.expect("/lead", "503 Service Unavailable")?;
+        ensure!(
+            values["shard"] == "jobs/0" && values["node"] == 1,
+            "{values}"
+        );
+        service.expect("/lead", "200 OK")?;
+        fleet.wait_for_text(
+            "node1.out",
+            "the lead hook answered 503 Service Unavailable: \"busy\"",
+        )?;
+
+        fleet.center.process().signal(Signal::Pause)?;
+        service.expect("/stop", "200 OK")?;
+        fleet.center.process().signal(Signal::Resume)?;
+        service.expect("/lead", "200 OK")?;
+
+        // The program has outlived a killed agent, so the next one stops it first, even without a center.
+        fleet.process(1).kill()?;
+        fleet.center.process().signal(Signal::Pause)?;
+        fleet.start_agent(1, &[])?;
+        ensure!(service.expect("/stop", "200 OK")?["shard"] == "jobs/0");
+        Ok(())
+    }
 }

@@ -79,108 +79,6 @@ fn addresses<C: Center>(fleet: &Fleet<C>, except: u32) -> Result<Vec<String>> {
         .collect())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn every_lookup_has_the_port_of_the_shard_through_a_failover_and_a_restart() -> Result<()> {
-    let [dns] = ports::several()?;
-    let options = Options {
-        config: dns_settings(dns),
-        ..Options::default()
-    };
-    let mut fleet = Fleet::under(Server::start(harness::Kind::Center, options)?)?;
-    fleet.configure(LISTENER)?;
-    (1..=2).try_for_each(|node| fleet.start_agent(node, &[]))?;
-    fleet.create_jobs(2, 6)?;
-    let (client, name) = (
-        placement_client::Options::new([fleet.center.endpoint()]).client()?,
-        cluster("worker", "main"),
-    );
-    let table = client.leaders(name.clone(), "jobs").await?;
-    let (number, mut dead) = (shard_of(b"a b/+", 6).context("a shard")?, 0);
-    for is_last in [false, true] {
-        let all = addresses(&fleet, dead)?;
-        assert_eq!(all.iter().collect::<BTreeSet<_>>().len(), 6, "{all:?}");
-        let address = all[number as usize].as_str();
-        wait::until("the table", DEADLINE, || {
-            table.locate("a b/+").filter(|it| it.address == address)
-        })?;
-        let found = fleet.wait_for("groups/jobs/locate?key=a%20b/%2B", |it| {
-            it["address"] == address
-        })?;
-        assert_eq!(found["replicas"][0]["address"], address);
-        assert_eq!(
-            fleet.ctl().until_ok("locate jobs a/+")?.trim(),
-            all[shard_of(b"a/+", 6).unwrap() as usize]
-        );
-        resolves_to(
-            dns,
-            &format!("{number}.jobs.leader"),
-            RCODE::NoError,
-            &[address[10..].parse()?],
-        )?;
-        let channel = harness::client::connect(&fleet.center.url()).await?;
-        let request = LocateKeyRequest {
-            cluster: Some(name.clone()),
-            group: "jobs".to_owned(),
-            key: "a b/+".into(),
-            ..Default::default()
-        };
-        let location = ShardServiceClient::new(channel.clone())
-            .locate(request.clone())
-            .await?
-            .into_inner();
-        assert_eq!(location.leader.unwrap().address, address);
-        let located = PlacementServiceClient::new(channel)
-            .locate_key(request)
-            .await?
-            .into_inner();
-        assert_eq!(located.leader.unwrap().addresses, [address]);
-        if !is_last {
-            dead = found["leader"].as_u64().unwrap() as u32;
-            fleet.process(dead).kill()?;
-            fleet.center.kill()?;
-            fleet.center.restart()?;
-        }
-    }
-    fleet.ctl().until_ok("group delete jobs")?;
-    wait::until("an empty table", DEADLINE, || {
-        table.locate("a").is_none().then_some(())
-    })?;
-    resolves_to(dns, "0.jobs.leader", RCODE::NameError, &[])?;
-    // An address that outlived its replica would keep the data from opening.
-    fleet.center.stop()?;
-    fleet.center.restart().map(drop)
-}
-
-#[test]
-fn shards_keep_their_ports_on_another_agent_of_the_host() -> Result<()> {
-    let mut fleet = Fleet::new()?;
-    fleet.configure(&LISTENER.replace("61100-61299", "61400-61499"))?;
-    (1..=2).try_for_each(|node| fleet.start_agent(node, &[]))?;
-    fleet.create_jobs(2, 12)?;
-    let before = addresses(&fleet, 0)?;
-    (1..=2).try_for_each(|node| fleet.process(node).kill().map(drop))?;
-    fleet.start_agent(3, &[])?;
-    wait::until("all shards on broker 3", DEADLINE, || {
-        (0..12)
-            .all(|it| fleet.path(format!("at-{it}-3")).exists())
-            .then_some(())
-    })?;
-    assert_eq!(addresses(&fleet, 0)?, before);
-    Ok(())
-}
-
-#[test]
-fn drain_is_blocked_when_the_ports_run_out() -> Result<()> {
-    let mut fleet = Fleet::new()?;
-    fleet.configure(LISTENER)?;
-    fleet.start_agent(1, &["--address=127.0.0.1:61500-61509"])?;
-    fleet.start_agent(2, &["--address=127.0.0.1:61510-61512"])?;
-    fleet.create_jobs(2, 4)?;
-    fleet.ctl().until_ok("broker drain 1")?;
-    fleet.wait_for("health", |it| it.to_string().contains("replica cap"))?;
-    addresses(&fleet, 0).map(drop)
-}
-
 /// Sends a body to a path below the service `web`, and returns the response.
 fn put_web(fleet: &Fleet, path: &str, body: &Value) -> Result<String> {
     let base = fleet.center.http_url();
@@ -244,88 +142,6 @@ fn locate_names_its_limit_on_keys() -> Result<()> {
         .output(&format!("locate jobs {}", "k".repeat(70_000)))?;
     let error = String::from_utf8(output.stderr)?;
     assert!(error.contains("at most 4096"), "{error:.300}");
-    Ok(())
-}
-
-#[test]
-fn first_address_and_dns_need_only_a_quorum() -> Result<()> {
-    let [dns] = ports::several()?;
-    let config = dns_settings(dns) + "addr = \"127.0.0.{id}\"";
-    let mut fleet = Fleet::under(Cluster::start(Plan {
-        config,
-        ..Plan::default()
-    })?)?;
-    fleet.configure(&LISTENER.replace("61100-61299", "61300-61399"))?;
-    fleet.start_agent(1, &[])?;
-    fleet.wait_serving(1)?;
-    fleet.center.kill(3)?;
-    fleet.center.leader_among(&[1, 2], DEADLINE)?;
-    fleet.create_jobs(1, 1)?;
-    fleet.wait_for_state("jobs/0", "ready", "")?;
-    resolves_to(
-        dns,
-        "0.jobs.leader",
-        RCODE::NoError,
-        &[addresses(&fleet, 0)?[0][10..].parse()?],
-    )?;
-    fleet.center.kill(2)?;
-    let dropped = resolve(dns, "0.jobs.leader").unwrap_err();
-    assert_eq!(
-        dropped.downcast::<std::io::Error>()?.kind(),
-        std::io::ErrorKind::WouldBlock
-    );
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn long_poll_and_stream_follow_a_large_group_that_grows_and_fails_over() -> Result<()> {
-    let center = Server::center()?;
-    let mut brokers = harness::fleet::Fleet::new(vec![center.url()]);
-    for node in 1..=3 {
-        brokers.start(node, 1).await?;
-    }
-    let (base, name) = (center.http_url(), harness::fleet::cluster().unwrap());
-    let groups = format!("/v1/clusters/{}:{}/groups", name.kind, name.name);
-    ureq::post(format!("{base}{groups}")).send_json(json!({"name": "g", "shards": 4_500}))?;
-    let stream = ureq::get(format!("{base}{groups}/g/leaders/watch"))
-        .call()?
-        .into_body()
-        .into_reader();
-    let (mut next, mut table) = (format!("{groups}/g/leaders?wait_ms=100"), Vec::new());
-    let mut poll = || {
-        let update = get_json(&format!("{base}{next}"))?;
-        next = update["next"].as_str()?.to_owned();
-        if update["reset"] == true {
-            table = vec![None; update["shards"].as_u64()? as usize];
-        }
-        for it in update["leaders"].as_array()? {
-            table[it["number"].as_u64()? as usize] = it["leader"].as_u64();
-        }
-        (update["complete"] == true).then(|| table.clone())
-    };
-    assert_eq!(poll(), None, "it takes several responses");
-    ureq::patch(format!("{base}{groups}/g")).send_json(json!({"shards": 6_600}))?;
-    assert_eq!(
-        wait::until("the table", DEADLINE, &mut poll)?
-            .iter()
-            .flatten()
-            .count(),
-        6_600
-    );
-    brokers.kill(1);
-    wait::until("new leaders", DEADLINE, || {
-        poll().filter(|all| all.iter().all(|it| *it > Some(1)))
-    })?;
-    ureq::delete(format!("{base}{groups}/g")).call()?;
-    let events: Vec<String> = BufReader::new(stream)
-        .lines()
-        .map_while(Result::ok)
-        .filter(|it| it.starts_with("data:"))
-        .take(500)
-        .collect();
-    assert!(
-        events[0].contains(r#""reset":true"#) && events[events.len() - 1].contains("not_found")
-    );
     Ok(())
 }
 
@@ -440,4 +256,193 @@ fn center_and_client_pass_the_published_vectors() -> Result<()> {
         );
     }
     Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn every_lookup_has_the_port_of_the_shard_through_a_failover_and_a_restart() -> Result<()>
+    {
+        let [dns] = ports::several()?;
+        let options = Options {
+            config: dns_settings(dns),
+            ..Options::default()
+        };
+        let mut fleet = Fleet::under(Server::start(harness::Kind::Center, options)?)?;
+        fleet.configure(LISTENER)?;
+        (1..=2).try_for_each(|node| fleet.start_agent(node, &[]))?;
+        fleet.create_jobs(2, 6)?;
+        let (client, name) = (
+            placement_client::Options::new([fleet.center.endpoint()]).client()?,
+            cluster("worker", "main"),
+        );
+        let table = client.leaders(name.clone(), "jobs").await?;
+        let (number, mut dead) = (shard_of(b"a b/+", 6).context("a shard")?, 0);
+        for is_last in [false, true] {
+            let all = addresses(&fleet, dead)?;
+            assert_eq!(all.iter().collect::<BTreeSet<_>>().len(), 6, "{all:?}");
+            let address = all[number as usize].as_str();
+            wait::until("the table", DEADLINE, || {
+                table.locate("a b/+").filter(|it| it.address == address)
+            })?;
+            let found = fleet.wait_for("groups/jobs/locate?key=a%20b/%2B", |it| {
+                it["address"] == address
+            })?;
+            assert_eq!(found["replicas"][0]["address"], address);
+            assert_eq!(
+                fleet.ctl().until_ok("locate jobs a/+")?.trim(),
+                all[shard_of(b"a/+", 6).unwrap() as usize]
+            );
+            resolves_to(
+                dns,
+                &format!("{number}.jobs.leader"),
+                RCODE::NoError,
+                &[address[10..].parse()?],
+            )?;
+            let channel = harness::client::connect(&fleet.center.url()).await?;
+            let request = LocateKeyRequest {
+                cluster: Some(name.clone()),
+                group: "jobs".to_owned(),
+                key: "a b/+".into(),
+                ..Default::default()
+            };
+            let location = ShardServiceClient::new(channel.clone())
+                .locate(request.clone())
+                .await?
+                .into_inner();
+            assert_eq!(location.leader.unwrap().address, address);
+            let located = PlacementServiceClient::new(channel)
+                .locate_key(request)
+                .await?
+                .into_inner();
+            assert_eq!(located.leader.unwrap().addresses, [address]);
+            if !is_last {
+                dead = found["leader"].as_u64().unwrap() as u32;
+                fleet.process(dead).kill()?;
+                fleet.center.kill()?;
+                fleet.center.restart()?;
+            }
+        }
+        fleet.ctl().until_ok("group delete jobs")?;
+        wait::until("an empty table", DEADLINE, || {
+            table.locate("a").is_none().then_some(())
+        })?;
+        resolves_to(dns, "0.jobs.leader", RCODE::NameError, &[])?;
+        // An address that outlived its replica would keep the data from opening.
+        fleet.center.stop()?;
+        fleet.center.restart().map(drop)
+    }
+
+    #[test]
+    fn shards_keep_their_ports_on_another_agent_of_the_host() -> Result<()> {
+        let mut fleet = Fleet::new()?;
+        fleet.configure(&LISTENER.replace("61100-61299", "61400-61499"))?;
+        (1..=2).try_for_each(|node| fleet.start_agent(node, &[]))?;
+        fleet.create_jobs(2, 12)?;
+        let before = addresses(&fleet, 0)?;
+        (1..=2).try_for_each(|node| fleet.process(node).kill().map(drop))?;
+        fleet.start_agent(3, &[])?;
+        wait::until("all shards on broker 3", DEADLINE, || {
+            (0..12)
+                .all(|it| fleet.path(format!("at-{it}-3")).exists())
+                .then_some(())
+        })?;
+        assert_eq!(addresses(&fleet, 0)?, before);
+        Ok(())
+    }
+
+    #[test]
+    fn drain_is_blocked_when_the_ports_run_out() -> Result<()> {
+        let mut fleet = Fleet::new()?;
+        fleet.configure(LISTENER)?;
+        fleet.start_agent(1, &["--address=127.0.0.1:61500-61509"])?;
+        fleet.start_agent(2, &["--address=127.0.0.1:61510-61512"])?;
+        fleet.create_jobs(2, 4)?;
+        fleet.ctl().until_ok("broker drain 1")?;
+        fleet.wait_for("health", |it| it.to_string().contains("replica cap"))?;
+        addresses(&fleet, 0).map(drop)
+    }
+
+    #[test]
+    fn first_address_and_dns_need_only_a_quorum() -> Result<()> {
+        let [dns] = ports::several()?;
+        let config = dns_settings(dns) + "addr = \"127.0.0.{id}\"";
+        let mut fleet = Fleet::under(Cluster::start(Plan {
+            config,
+            ..Plan::default()
+        })?)?;
+        fleet.configure(&LISTENER.replace("61100-61299", "61300-61399"))?;
+        fleet.start_agent(1, &[])?;
+        fleet.wait_serving(1)?;
+        fleet.center.kill(3)?;
+        fleet.center.leader_among(&[1, 2], DEADLINE)?;
+        fleet.create_jobs(1, 1)?;
+        fleet.wait_for_state("jobs/0", "ready", "")?;
+        resolves_to(
+            dns,
+            "0.jobs.leader",
+            RCODE::NoError,
+            &[addresses(&fleet, 0)?[0][10..].parse()?],
+        )?;
+        fleet.center.kill(2)?;
+        let dropped = resolve(dns, "0.jobs.leader").unwrap_err();
+        assert_eq!(
+            dropped.downcast::<std::io::Error>()?.kind(),
+            std::io::ErrorKind::WouldBlock
+        );
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn long_poll_and_stream_follow_a_large_group_that_grows_and_fails_over() -> Result<()> {
+        let center = Server::center()?;
+        let mut brokers = harness::fleet::Fleet::new(vec![center.url()]);
+        for node in 1..=3 {
+            brokers.start(node, 1).await?;
+        }
+        let (base, name) = (center.http_url(), harness::fleet::cluster().unwrap());
+        let groups = format!("/v1/clusters/{}:{}/groups", name.kind, name.name);
+        ureq::post(format!("{base}{groups}")).send_json(json!({"name": "g", "shards": 4_500}))?;
+        let stream = ureq::get(format!("{base}{groups}/g/leaders/watch"))
+            .call()?
+            .into_body()
+            .into_reader();
+        let (mut next, mut table) = (format!("{groups}/g/leaders?wait_ms=100"), Vec::new());
+        let mut poll = || {
+            let update = get_json(&format!("{base}{next}"))?;
+            next = update["next"].as_str()?.to_owned();
+            if update["reset"] == true {
+                table = vec![None; update["shards"].as_u64()? as usize];
+            }
+            for it in update["leaders"].as_array()? {
+                table[it["number"].as_u64()? as usize] = it["leader"].as_u64();
+            }
+            (update["complete"] == true).then(|| table.clone())
+        };
+        assert_eq!(poll(), None, "it takes several responses");
+        ureq::patch(format!("{base}{groups}/g")).send_json(json!({"shards": 6_600}))?;
+        assert_eq!(
+            wait::until("the table", DEADLINE, &mut poll)?
+                .iter()
+                .flatten()
+                .count(),
+            6_600
+        );
+        brokers.kill(1);
+        wait::until("new leaders", DEADLINE, || {
+            poll().filter(|all| all.iter().all(|it| *it > Some(1)))
+        })?;
+        ureq::delete(format!("{base}{groups}/g")).call()?;
+        let events: Vec<String> = BufReader::new(stream)
+            .lines()
+            .map_while(Result::ok)
+            .filter(|it| it.starts_with("data:"))
+            .take(500)
+            .collect();
+        assert!(
+            events[0].contains(r#""reset":true"#) && events[events.len() - 1].contains("not_found")
+        );
+        Ok(())
+    }
 }

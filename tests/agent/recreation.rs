@@ -69,14 +69,18 @@ fn new_jobs_wait_until_the_old_owner_has_stopped() -> Result<()> {
     fleet.check_single_owner()
 }
 
-#[test]
-fn wait_outlasts_the_center_and_ends_with_a_fence() -> Result<()> {
-    let mut fleet = recreated()?;
-    fleet.center.kill()?;
-    fleet.center.restart()?;
-    outlast("the first passes of the new term", 1);
-    check_waiting(&fleet)?;
-    fleet.process(1).signal(Signal::Kill)?;
-    fleet.wait_for_work(SHARDS, &[1])?;
-    fleet.check_single_owner()
+mod slow {
+    use super::*;
+
+    #[test]
+    fn wait_outlasts_the_center_and_ends_with_a_fence() -> Result<()> {
+        let mut fleet = recreated()?;
+        fleet.center.kill()?;
+        fleet.center.restart()?;
+        outlast("the first passes of the new term", 1);
+        check_waiting(&fleet)?;
+        fleet.process(1).signal(Signal::Kill)?;
+        fleet.wait_for_work(SHARDS, &[1])?;
+        fleet.check_single_owner()
+    }
 }

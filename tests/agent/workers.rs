@@ -29,38 +29,6 @@ fn fail_over(fleet: &mut Fleet) -> Result<()> {
 }
 
 #[test]
-fn shards_have_one_process_while_agents_are_killed_paused_and_stopped() -> Result<()> {
-    let mut fleet = Fleet::new()?;
-    fleet.configure(PER_SHARD)?;
-    (1..=4).try_for_each(|node| fleet.start_agent(node, &[]))?;
-    fail_over(&mut fleet)
-}
-
-#[test]
-fn python_workers_own_shards_one_at_a_time() -> Result<()> {
-    let mut fleet = Fleet::new()?;
-    let (python, worker) = ("bin/python.sh", "example/python/worker.py");
-    let [python, worker] = [python, worker].map(|path| binary::workspace().join(path));
-    // Installs the packages, outside any deadline.
-    ensure!(Command::new(&python).arg("true").status()?.success());
-    for node in 1..=4 {
-        let mut command = Command::new("sh");
-        command
-            .args(["-c", "exec \"$@\" >>work", "sh"])
-            .args([python.as_os_str(), "python".as_ref(), worker.as_os_str()])
-            .args(["--center", &fleet.center.endpoint()])
-            .args(["--node", &node.to_string()]);
-        fleet.start(node, command)?;
-    }
-    fail_over(&mut fleet)?;
-    for node in 1..=4 {
-        let printed = fleet.process(node).printed();
-        ensure!(!printed.contains("Traceback"), "{printed}");
-    }
-    Ok(())
-}
-
-#[test]
 fn crashed_process_is_restarted_and_shown() -> Result<()> {
     let mut fleet = Fleet::new()?;
     fleet.configure(PER_SHARD)?;
@@ -92,22 +60,6 @@ fn crashed_process_is_restarted_and_shown() -> Result<()> {
 }
 
 #[test]
-fn unreachable_center_is_shown() -> Result<()> {
-    let mut fleet = Fleet::new()?;
-    fleet.configure(PER_SHARD)?;
-    let [port, closed] = ports::several()?;
-    let listen = format!("--listen=127.0.0.1:{port}");
-    fleet.start_agent(1, &[&listen, &format!("--center=127.0.0.1:{closed}")])?;
-    fleet.wait_for_text("node1.out", "not registered yet")?;
-    let shown = wait::until("an answer", DEADLINE, || {
-        get_json(&format!("http://127.0.0.1:{port}/v1/assignments"))
-    })?;
-    let error = shown["error"].as_str().unwrap_or_default();
-    ensure!(error.contains("the center is unavailable"), "{shown}");
-    Ok(())
-}
-
-#[test]
 fn group_with_one_replica_gets_a_warning() -> Result<()> {
     let mut fleet = Fleet::new()?;
     fleet.configure(PER_SHARD)?;
@@ -119,22 +71,6 @@ fn group_with_one_replica_gets_a_warning() -> Result<()> {
     let log = fleet.read("node1.out");
     ensure!(log.contains("create it with `--mode assignment`"), "{log}");
     Ok(())
-}
-
-#[test]
-fn removed_broker_stops_its_processes_and_exits() -> Result<()> {
-    let mut fleet = Fleet::new()?;
-    fleet.configure(PER_SHARD)?;
-    (1..=2).try_for_each(|node| fleet.start_agent(node, &[]))?;
-    fleet.create_jobs(2, 1)?;
-    let owner = fleet.wait_for_work(1, &[])?[0].node;
-    fleet
-        .ctl()
-        .until_ok(&format!("node remove {owner} --force"))?;
-    ensure!(fleet.process(owner).wait(DEADLINE)?.code() == Some(1));
-    fleet.wait_for_text(&format!("node{owner}.out"), "the registration has ended")?;
-    fleet.wait_for_work(1, &[owner])?;
-    fleet.check_single_owner()
 }
 
 /// The packaged unit restarts the agent after any other failure.
@@ -178,4 +114,72 @@ fn shards_go_straight_to_the_survivors_when_most_workers_die() -> Result<()> {
         first.map(|epoch| epoch + 1)
     );
     Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn shards_have_one_process_while_agents_are_killed_paused_and_stopped() -> Result<()> {
+        let mut fleet = Fleet::new()?;
+        fleet.configure(PER_SHARD)?;
+        (1..=4).try_for_each(|node| fleet.start_agent(node, &[]))?;
+        fail_over(&mut fleet)
+    }
+
+    #[test]
+    fn python_workers_own_shards_one_at_a_time() -> Result<()> {
+        let mut fleet = Fleet::new()?;
+        let (python, worker) = ("bin/python.sh", "example/python/worker.py");
+        let [python, worker] = [python, worker].map(|path| binary::workspace().join(path));
+        // Installs the packages, outside any deadline.
+        ensure!(Command::new(&python).arg("true").status()?.success());
+        for node in 1..=4 {
+            let mut command = Command::new("sh");
+            command
+                .args(["-c", "exec \"$@\" >>work", "sh"])
+                .args([python.as_os_str(), "python".as_ref(), worker.as_os_str()])
+                .args(["--center", &fleet.center.endpoint()])
+                .args(["--node", &node.to_string()]);
+            fleet.start(node, command)?;
+        }
+        fail_over(&mut fleet)?;
+        for node in 1..=4 {
+            let printed = fleet.process(node).printed();
+            ensure!(!printed.contains("Traceback"), "{printed}");
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn unreachable_center_is_shown() -> Result<()> {
+        let mut fleet = Fleet::new()?;
+        fleet.configure(PER_SHARD)?;
+        let [port, closed] = ports::several()?;
+        let listen = format!("--listen=127.0.0.1:{port}");
+        fleet.start_agent(1, &[&listen, &format!("--center=127.0.0.1:{closed}")])?;
+        fleet.wait_for_text("node1.out", "not registered yet")?;
+        let shown = wait::until("an answer", DEADLINE, || {
+            get_json(&format!("http://127.0.0.1:{port}/v1/assignments"))
+        })?;
+        let error = shown["error"].as_str().unwrap_or_default();
+        ensure!(error.contains("the center is unavailable"), "{shown}");
+        Ok(())
+    }
+
+    #[test]
+    fn removed_broker_stops_its_processes_and_exits() -> Result<()> {
+        let mut fleet = Fleet::new()?;
+        fleet.configure(PER_SHARD)?;
+        (1..=2).try_for_each(|node| fleet.start_agent(node, &[]))?;
+        fleet.create_jobs(2, 1)?;
+        let owner = fleet.wait_for_work(1, &[])?[0].node;
+        fleet
+            .ctl()
+            .until_ok(&format!("node remove {owner} --force"))?;
+        ensure!(fleet.process(owner).wait(DEADLINE)?.code() == Some(1));
+        fleet.wait_for_text(&format!("node{owner}.out"), "the registration has ended")?;
+        fleet.wait_for_work(1, &[owner])?;
+        fleet.check_single_owner()
+    }
 }

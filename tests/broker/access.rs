@@ -235,32 +235,6 @@ async fn broker_of_a_deleted_user_is_refused_and_keeps_its_replicas() -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fenced_broker_has_access_while_its_user_has() -> Result<()> {
-    let rig = Rig::start().await?;
-    rig.fence().await?;
-    rig.expect_access().await?;
-    let call = rig.open_call().await?;
-    rig.ctl.run("user revoke ann brokers")?;
-    rig.expect_lockout(call).await?;
-    rig.ctl.run("user grant ann brokers")?;
-    rig.expect_access().await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn forced_removal_ends_the_streams_of_a_broker_that_does_not_hear_of_it() -> Result<()> {
-    let rig = Rig::start().await?;
-    let after_password = rig.fence().await?;
-    let call = rig.open_call().await?;
-    rig.ctl.run("broker remove 3 --force --yes")?;
-    rig.expect_lockout(call).await?;
-    ensure!(
-        after_password.contains("broker remove ID --force"),
-        after_password
-    );
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn broker_with_a_revoked_certificate_is_refused_until_it_has_a_new_one() -> Result<()> {
     let mut rig = Rig::start_with(true).await?;
     let call = rig.open_call().await?;
@@ -308,4 +282,34 @@ async fn other_local_users_and_mere_readers_cannot_get_at_the_records() -> Resul
         );
     }
     Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn fenced_broker_has_access_while_its_user_has() -> Result<()> {
+        let rig = Rig::start().await?;
+        rig.fence().await?;
+        rig.expect_access().await?;
+        let call = rig.open_call().await?;
+        rig.ctl.run("user revoke ann brokers")?;
+        rig.expect_lockout(call).await?;
+        rig.ctl.run("user grant ann brokers")?;
+        rig.expect_access().await
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn forced_removal_ends_the_streams_of_a_broker_that_does_not_hear_of_it() -> Result<()> {
+        let rig = Rig::start().await?;
+        let after_password = rig.fence().await?;
+        let call = rig.open_call().await?;
+        rig.ctl.run("broker remove 3 --force --yes")?;
+        rig.expect_lockout(call).await?;
+        ensure!(
+            after_password.contains("broker remove ID --force"),
+            after_password
+        );
+        Ok(())
+    }
 }

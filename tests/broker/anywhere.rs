@@ -153,72 +153,6 @@ async fn every_broker_serves_a_shard_that_only_one_has() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn long_polls_outlast_a_failover_and_hold_up_no_write() -> Result<()> {
-    const POLLS: usize = 1_000;
-    const WRITES: u64 = 500;
-    let mut rig = Rig::start(|options| options).await?;
-    rig.transfer("orders", 1).await?;
-    let (anywhere, orders) = (rig.brokers[&3].anywhere(DEADLINE), rig.orders);
-    let end = anywhere.committed(orders).await?.end;
-    let mut polls = join_all((0..POLLS).map(|_| anywhere.wait_for(orders, end)));
-    let mut first = anywhere.wait_for(orders, end).boxed();
-    ensure!(timeout(QUIET_TIME, &mut polls).await.is_err());
-    rig.transfer("orders", 2).await?;
-    ensure!(timeout(QUIET_TIME, &mut first).await.is_err());
-
-    let writes = (0..WRITES).map(|number| anywhere.append(orders, vec![number.to_string().into()]));
-    drop(rig.running.remove(&2));
-    let offsets = BTreeSet::from_iter(try_join_all(writes).await?);
-    assert_eq!(offsets, (end..end + WRITES).collect());
-    assert_eq!(anywhere.committed(orders).await?.end, end + WRITES);
-    timeout(DEADLINE, polls).await?;
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn calls_reach_the_handler_of_any_broker() -> Result<()> {
-    let handler = async |broker: Broker, caller, request: Bytes| match &request[..] {
-        b"fail" => Err(Error::OutOfSequence(3)),
-        b"panic" => panic!("on purpose"),
-        _ => Ok(format!("{caller} to {}", broker.member().node).into()),
-    };
-    let mut rig = Rig::start(|options| options.on_call(handler)).await?;
-    let first = rig.brokers[&1].clone();
-    for node in 1..=3 {
-        assert_eq!(first.call(node, "fail").await, Err(Error::OutOfSequence(3)));
-        let panicked = first.call(node, "panic").await;
-        ensure!(
-            matches!(panicked, Err(Error::OutcomeUnknown(_))),
-            "{panicked:?}"
-        );
-        assert_eq!(first.call(node, "").await?, format!("1 to {node}"));
-    }
-    assert_eq!(
-        first.call(9, "").await,
-        Err(Error::NotFound("broker 9".to_owned()))
-    );
-
-    let known = first.live_brokers();
-    assert_eq!(
-        known,
-        Vec::from_iter(rig.brokers.values().map(Broker::member))
-    );
-    drop(rig.running.remove(&3));
-    assert_eq!(
-        timeout(DEADLINE, first.live_brokers_changed(&known)).await?,
-        known[..2]
-    );
-    // The first call may still find the old connection.
-    ensure!(first.call(3, "").await.is_err());
-    let unreachable = first.call(3, "").await;
-    ensure!(
-        matches!(unreachable, Err(Error::Unavailable(_))),
-        "{unreachable:?}"
-    );
-    Ok(())
-}
-
 /// Lists a broker for as long as its task runs.
 struct Listed(Arc<Mutex<BTreeSet<u32>>>, u32);
 
@@ -269,74 +203,6 @@ async fn task_follows_the_leadership_and_ends_with_the_lease() -> Result<()> {
     rig.server.restart()?;
     timeout(DEADLINE, held).await?;
     wait::until_async("a task", DEADLINE, || leading.lock().unwrap().len() == 1).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn deleted_records_stay_deleted_under_every_leader() -> Result<()> {
-    let mut rig = Rig::start(|options| options).await?;
-    rig.transfer("orders", 1).await?;
-    let (anywhere, orders) = (rig.brokers[&2].anywhere(DEADLINE), rig.orders);
-    let first = anywhere
-        .append_batch(orders, NewBatch::new(&["a", "b", "c"]))
-        .await?
-        .offset;
-    let kept = first + 1..first + 3;
-    assert_eq!(
-        anywhere.delete_before(orders, kept.start).await?,
-        kept.start
-    );
-    assert_eq!(rig.brokers[&1].first_offset(orders), kept.start);
-    assert_eq!(anywhere.delete_before(orders, 0).await?, kept.start);
-    let check = async || {
-        assert_eq!(
-            anywhere.read(orders, first, 100).await,
-            Err(Error::OutOfRange(kept.clone()))
-        );
-        assert_eq!(
-            anywhere.read(orders, kept.start, 100).await?.records[0].value,
-            "b"
-        );
-        assert_eq!(anywhere.offset_at(orders, 0).await?, kept.start);
-        anyhow::Ok(())
-    };
-    check().await?;
-    drop(rig.running.remove(&1));
-    check().await?;
-    for node in [2, 3] {
-        rig.transfer("orders", node).await?;
-        check().await?;
-    }
-    assert_eq!(anywhere.delete_before(orders, u64::MAX).await?, kept.end);
-    assert_eq!(anywhere.append(orders, vec!["d".into()]).await?, kept.end);
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn connection_that_panics_ends_alone() -> Result<()> {
-    let mut rig = Rig::start(|options| options).await?;
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let address = listener.local_addr()?;
-    let talk = async |broker: Broker, mut stream: TcpStream| {
-        assert_eq!(stream.read_u8().await?, 0, "on purpose");
-        stream.write_u32(broker.member().node).await
-    };
-    let running = rig
-        .running
-        .remove(&1)
-        .context("a broker")?
-        .serve(listener, talk);
-    let mut responses = Vec::new();
-    let clients = async {
-        for request in [1, 0] {
-            let mut stream = TcpStream::connect(address).await.unwrap();
-            stream.write_u8(request).await.unwrap();
-            responses.push(stream.read_u32().await.ok());
-        }
-    };
-    running.until(clients).await?.finish()?;
-    assert_eq!(responses, [None, Some(1)]);
-    ensure!(TcpStream::connect(address).await.is_err());
-    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -506,4 +372,143 @@ async fn broker_that_is_too_old_for_a_replica_is_not_ready() -> Result<()> {
     .await?;
     ensure!(!old.is_ready().await);
     Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn long_polls_outlast_a_failover_and_hold_up_no_write() -> Result<()> {
+        const POLLS: usize = 1_000;
+        const WRITES: u64 = 500;
+        let mut rig = Rig::start(|options| options).await?;
+        rig.transfer("orders", 1).await?;
+        let (anywhere, orders) = (rig.brokers[&3].anywhere(DEADLINE), rig.orders);
+        let end = anywhere.committed(orders).await?.end;
+        let mut polls = join_all((0..POLLS).map(|_| anywhere.wait_for(orders, end)));
+        let mut first = anywhere.wait_for(orders, end).boxed();
+        ensure!(timeout(QUIET_TIME, &mut polls).await.is_err());
+        rig.transfer("orders", 2).await?;
+        ensure!(timeout(QUIET_TIME, &mut first).await.is_err());
+
+        let writes =
+            (0..WRITES).map(|number| anywhere.append(orders, vec![number.to_string().into()]));
+        drop(rig.running.remove(&2));
+        let offsets = BTreeSet::from_iter(try_join_all(writes).await?);
+        assert_eq!(offsets, (end..end + WRITES).collect());
+        assert_eq!(anywhere.committed(orders).await?.end, end + WRITES);
+        timeout(DEADLINE, polls).await?;
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn calls_reach_the_handler_of_any_broker() -> Result<()> {
+        let handler = async |broker: Broker, caller, request: Bytes| match &request[..] {
+            b"fail" => Err(Error::OutOfSequence(3)),
+            b"panic" => panic!("on purpose"),
+            _ => Ok(format!("{caller} to {}", broker.member().node).into()),
+        };
+        let mut rig = Rig::start(|options| options.on_call(handler)).await?;
+        let first = rig.brokers[&1].clone();
+        for node in 1..=3 {
+            assert_eq!(first.call(node, "fail").await, Err(Error::OutOfSequence(3)));
+            let panicked = first.call(node, "panic").await;
+            ensure!(
+                matches!(panicked, Err(Error::OutcomeUnknown(_))),
+                "{panicked:?}"
+            );
+            assert_eq!(first.call(node, "").await?, format!("1 to {node}"));
+        }
+        assert_eq!(
+            first.call(9, "").await,
+            Err(Error::NotFound("broker 9".to_owned()))
+        );
+
+        let known = first.live_brokers();
+        assert_eq!(
+            known,
+            Vec::from_iter(rig.brokers.values().map(Broker::member))
+        );
+        drop(rig.running.remove(&3));
+        assert_eq!(
+            timeout(DEADLINE, first.live_brokers_changed(&known)).await?,
+            known[..2]
+        );
+        // The first call may still find the old connection.
+        ensure!(first.call(3, "").await.is_err());
+        let unreachable = first.call(3, "").await;
+        ensure!(
+            matches!(unreachable, Err(Error::Unavailable(_))),
+            "{unreachable:?}"
+        );
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn deleted_records_stay_deleted_under_every_leader() -> Result<()> {
+        let mut rig = Rig::start(|options| options).await?;
+        rig.transfer("orders", 1).await?;
+        let (anywhere, orders) = (rig.brokers[&2].anywhere(DEADLINE), rig.orders);
+        let first = anywhere
+            .append_batch(orders, NewBatch::new(&["a", "b", "c"]))
+            .await?
+            .offset;
+        let kept = first + 1..first + 3;
+        assert_eq!(
+            anywhere.delete_before(orders, kept.start).await?,
+            kept.start
+        );
+        assert_eq!(rig.brokers[&1].first_offset(orders), kept.start);
+        assert_eq!(anywhere.delete_before(orders, 0).await?, kept.start);
+        let check = async || {
+            assert_eq!(
+                anywhere.read(orders, first, 100).await,
+                Err(Error::OutOfRange(kept.clone()))
+            );
+            assert_eq!(
+                anywhere.read(orders, kept.start, 100).await?.records[0].value,
+                "b"
+            );
+            assert_eq!(anywhere.offset_at(orders, 0).await?, kept.start);
+            anyhow::Ok(())
+        };
+        check().await?;
+        drop(rig.running.remove(&1));
+        check().await?;
+        for node in [2, 3] {
+            rig.transfer("orders", node).await?;
+            check().await?;
+        }
+        assert_eq!(anywhere.delete_before(orders, u64::MAX).await?, kept.end);
+        assert_eq!(anywhere.append(orders, vec!["d".into()]).await?, kept.end);
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn connection_that_panics_ends_alone() -> Result<()> {
+        let mut rig = Rig::start(|options| options).await?;
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let address = listener.local_addr()?;
+        let talk = async |broker: Broker, mut stream: TcpStream| {
+            assert_eq!(stream.read_u8().await?, 0, "on purpose");
+            stream.write_u32(broker.member().node).await
+        };
+        let running = rig
+            .running
+            .remove(&1)
+            .context("a broker")?
+            .serve(listener, talk);
+        let mut responses = Vec::new();
+        let clients = async {
+            for request in [1, 0] {
+                let mut stream = TcpStream::connect(address).await.unwrap();
+                stream.write_u8(request).await.unwrap();
+                responses.push(stream.read_u32().await.ok());
+            }
+        };
+        running.until(clients).await?.finish()?;
+        assert_eq!(responses, [None, Some(1)]);
+        ensure!(TcpStream::connect(address).await.is_err());
+        Ok(())
+    }
 }

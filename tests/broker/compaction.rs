@@ -214,92 +214,97 @@ fn guide_has_the_tested_code() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn deleted_keys_stay_deleted_through_an_old_disk_an_empty_one_and_corruption() -> Result<()> {
-    let mut fleet = Fleet::start().await?;
-    let mut table = fleet.create("settings", "compaction=1s").await?;
-    fleet.update(&mut table, 0..KEYS).await?;
-    fleet.await_clean(&table).await?;
-    let gap = fleet.any().anywhere(DEADLINE).read(table.shard, 0, 1).await;
-    ensure!(
-        gap.unwrap_err()
-            .to_string()
-            .contains("compaction has removed")
-    );
+mod slow {
+    use super::*;
 
-    // The backup has values of the keys that are deleted next.
-    let backup = fleet.center.dir().join("backup");
-    fleet.stop(3).await?;
-    copy_tree(&fleet.data(3), &backup)?;
-    fleet.spawn(3).await?;
-    fleet.update(&mut table, 1..KEYS / 2).await?;
-    let deletions = (KEYS / 2..KEYS).map(|key| Bytes::from(format!("key{key}")));
-    let deletions = Vec::from_iter(deletions.chain(["last=".into()]));
-    table.state.retain(|key, _| !deletions.contains(key));
-    let anywhere = fleet.any().anywhere(DEADLINE);
-    anywhere.append(table.shard, deletions).await?;
-    anywhere.append(table.shard, vec!["last=".into()]).await?;
-    fleet.await_clean(&table).await?;
-    fleet.stop(3).await?;
-    fs::remove_dir_all(fleet.data(3))?;
-    fs::rename(backup, fleet.data(3))?;
-    fleet.spawn(3).await?;
-    fleet.check_each_replica("settings", &table).await?;
+    #[tokio::test(flavor = "multi_thread")]
+    async fn deleted_keys_stay_deleted_through_an_old_disk_an_empty_one_and_corruption()
+    -> Result<()> {
+        let mut fleet = Fleet::start().await?;
+        let mut table = fleet.create("settings", "compaction=1s").await?;
+        fleet.update(&mut table, 0..KEYS).await?;
+        fleet.await_clean(&table).await?;
+        let gap = fleet.any().anywhere(DEADLINE).read(table.shard, 0, 1).await;
+        ensure!(
+            gap.unwrap_err()
+                .to_string()
+                .contains("compaction has removed")
+        );
 
-    fleet.stop(2).await?;
-    fs::remove_dir_all(fleet.data(2).join("logs"))?;
-    fleet.spawn(2).await?;
-    fleet.check_each_replica("settings", &table).await?;
+        // The backup has values of the keys that are deleted next.
+        let backup = fleet.center.dir().join("backup");
+        fleet.stop(3).await?;
+        copy_tree(&fleet.data(3), &backup)?;
+        fleet.spawn(3).await?;
+        fleet.update(&mut table, 1..KEYS / 2).await?;
+        let deletions = (KEYS / 2..KEYS).map(|key| Bytes::from(format!("key{key}")));
+        let deletions = Vec::from_iter(deletions.chain(["last=".into()]));
+        table.state.retain(|key, _| !deletions.contains(key));
+        let anywhere = fleet.any().anywhere(DEADLINE);
+        anywhere.append(table.shard, deletions).await?;
+        anywhere.append(table.shard, vec!["last=".into()]).await?;
+        fleet.await_clean(&table).await?;
+        fleet.stop(3).await?;
+        fs::remove_dir_all(fleet.data(3))?;
+        fs::rename(backup, fleet.data(3))?;
+        fleet.spawn(3).await?;
+        fleet.check_each_replica("settings", &table).await?;
 
-    fleet.stop(1).await?;
-    for path in fleet.segments(1, table.shard) {
-        let mut bytes = fs::read(&path)?;
-        bytes
-            .iter_mut()
-            .skip(100)
-            .step_by(20_000)
-            .for_each(|byte| *byte ^= 1);
-        fs::write(path, bytes)?;
+        fleet.stop(2).await?;
+        fs::remove_dir_all(fleet.data(2).join("logs"))?;
+        fleet.spawn(2).await?;
+        fleet.check_each_replica("settings", &table).await?;
+
+        fleet.stop(1).await?;
+        for path in fleet.segments(1, table.shard) {
+            let mut bytes = fs::read(&path)?;
+            bytes
+                .iter_mut()
+                .skip(100)
+                .step_by(20_000)
+                .for_each(|byte| *byte ^= 1);
+            fs::write(path, bytes)?;
+        }
+        fleet.spawn(1).await?;
+        fleet.check_each_replica("settings", &table).await
     }
-    fleet.spawn(1).await?;
-    fleet.check_each_replica("settings", &table).await
-}
 
-#[tokio::test(flavor = "multi_thread")]
-async fn compactor_that_panics_stops_only_its_shard_and_shows_in_health() -> Result<()> {
-    let fleet = Fleet::start().await?;
-    fleet.compactor.0.store(true, Relaxed);
-    let mut sick = fleet.create("sick", "compaction=1s").await?;
-    let anywhere = fleet.any().anywhere(DEADLINE);
-    anywhere.append(sick.shard, vec!["poison=1".into()]).await?;
-    sick.state.insert("poison".into(), "1".into());
-    fleet.update(&mut sick, 0..KEYS).await?;
-    let mut sound = fleet.create("sound", "compaction=1s").await?;
-    fleet.update(&mut sound, 0..KEYS).await?;
-    fleet.await_clean(&sound).await?;
-    fleet
-        .await_health(|health| health.contains("in sick/0, compaction is stuck"))
-        .await?;
-    let page = fleet.any().metrics().await;
-    ensure!(
-        page.contains("\nplacement_broker_compaction_failing_replicas 1\n"),
-        page
-    );
-    assert_eq!(
-        anywhere.read(sick.shard, 0, 100_000).await?.records[1].value,
-        "key0"
-    );
+    #[tokio::test(flavor = "multi_thread")]
+    async fn compactor_that_panics_stops_only_its_shard_and_shows_in_health() -> Result<()> {
+        let fleet = Fleet::start().await?;
+        fleet.compactor.0.store(true, Relaxed);
+        let mut sick = fleet.create("sick", "compaction=1s").await?;
+        let anywhere = fleet.any().anywhere(DEADLINE);
+        anywhere.append(sick.shard, vec!["poison=1".into()]).await?;
+        sick.state.insert("poison".into(), "1".into());
+        fleet.update(&mut sick, 0..KEYS).await?;
+        let mut sound = fleet.create("sound", "compaction=1s").await?;
+        fleet.update(&mut sound, 0..KEYS).await?;
+        fleet.await_clean(&sound).await?;
+        fleet
+            .await_health(|health| health.contains("in sick/0, compaction is stuck"))
+            .await?;
+        let page = fleet.any().metrics().await;
+        ensure!(
+            page.contains("\nplacement_broker_compaction_failing_replicas 1\n"),
+            page
+        );
+        assert_eq!(
+            anywhere.read(sick.shard, 0, 100_000).await?.records[1].value,
+            "key0"
+        );
 
-    fleet.compactor.0.store(false, Relaxed);
-    fleet.await_clean(&sick).await?;
-    fleet
-        .await_health(|health| !health.is_empty() && !health.contains("compaction"))
-        .await?;
-    // The center refuses such a value, but 0.8.0 may have stored one.
-    let ctl = fleet.center.ctl();
-    ctl.run("broker config placement.own_settings=compaction")?;
-    fleet.create("misspelled", "compaction=true").await?;
-    fleet
-        .await_health(|health| health.contains("such as compaction=1d"))
-        .await
+        fleet.compactor.0.store(false, Relaxed);
+        fleet.await_clean(&sick).await?;
+        fleet
+            .await_health(|health| !health.is_empty() && !health.contains("compaction"))
+            .await?;
+        // The center refuses such a value, but 0.8.0 may have stored one.
+        let ctl = fleet.center.ctl();
+        ctl.run("broker config placement.own_settings=compaction")?;
+        fleet.create("misspelled", "compaction=true").await?;
+        fleet
+            .await_health(|health| health.contains("such as compaction=1d"))
+            .await
+    }
 }

@@ -118,34 +118,38 @@ fn consumers_read_each_record_through_the_death_of_a_member_and_of_a_broker() ->
     Ok(())
 }
 
-#[test]
-fn quiet_key_range_keeps_only_the_sealed_shards_with_its_keys() -> Result<()> {
-    let data = TempDir::new_in(binary::scratch()?)?;
-    let (fleet, producer) = Fleet::start(data.path())?;
-    let ctl = fleet.center.ctl();
-    ctl.run("load settings --report-interval-ms 500")?;
-    ctl.run("group delete orders")?;
-    ctl.run("group create orders --shards 1 --elastic --setting retention=32KiB")?;
-    let write = |bytes| {
-        wait::until("a write", DEADLINE, || {
-            producer
-                .request("?key=busy", Some(&"x".repeat(bytes)))
-                .ok()?["shard"]
-                .as_u64()
-        })
-    };
-    write(1)?;
-    ctl.retry("shard split orders/0", DEADLINE)?;
-    let busy = write(1)?;
-    // The busy shard gets a quiet descendant too, which has none of its keys.
-    ctl.retry("shard merge orders/1 orders/2", DEADLINE)?;
-    ctl.retry("shard split orders/3", DEADLINE)?;
-    write(40_000)?;
-    let left = wait::until("the deletion of the busy range's shard", DEADLINE, || {
-        ctl.run("shard list")
-            .ok()
-            .filter(|list| !list.contains(&format!("orders/{busy}")))
-    })?;
-    ensure!(left.contains("orders/0"), "{left}");
-    Ok(())
+mod slow {
+    use super::*;
+
+    #[test]
+    fn quiet_key_range_keeps_only_the_sealed_shards_with_its_keys() -> Result<()> {
+        let data = TempDir::new_in(binary::scratch()?)?;
+        let (fleet, producer) = Fleet::start(data.path())?;
+        let ctl = fleet.center.ctl();
+        ctl.run("load settings --report-interval-ms 500")?;
+        ctl.run("group delete orders")?;
+        ctl.run("group create orders --shards 1 --elastic --setting retention=32KiB")?;
+        let write = |bytes| {
+            wait::until("a write", DEADLINE, || {
+                producer
+                    .request("?key=busy", Some(&"x".repeat(bytes)))
+                    .ok()?["shard"]
+                    .as_u64()
+            })
+        };
+        write(1)?;
+        ctl.retry("shard split orders/0", DEADLINE)?;
+        let busy = write(1)?;
+        // The busy shard gets a quiet descendant too, which has none of its keys.
+        ctl.retry("shard merge orders/1 orders/2", DEADLINE)?;
+        ctl.retry("shard split orders/3", DEADLINE)?;
+        write(40_000)?;
+        let left = wait::until("the deletion of the busy range's shard", DEADLINE, || {
+            ctl.run("shard list")
+                .ok()
+                .filter(|list| !list.contains(&format!("orders/{busy}")))
+        })?;
+        ensure!(left.contains("orders/0"), "{left}");
+        Ok(())
+    }
 }

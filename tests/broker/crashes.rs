@@ -133,73 +133,6 @@ fn killed_broker_loses_its_shards_but_not_its_lease() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn restarted_broker_is_admitted_at_once_and_counts_as_flapping() -> Result<()> {
-    let mut examples = Examples::start(
-        center_with_long_leases()?,
-        binary::example("tiny_broker")?,
-        SHARDS,
-    )?;
-    let is_flapping =
-        |examples: &Examples| anyhow::Ok(events(examples)?.contains("broker 1 is suspect"));
-    // A crash before the center's first scan of the brokers does not count.
-    for _ in 0..10 {
-        writes_everywhere(&examples)?;
-        examples.process(1)?.kill()?;
-        examples.restart(1)?;
-        examples.await_replicas()?;
-        if is_flapping(&examples)? {
-            break;
-        }
-    }
-    let events = events(&examples)?;
-    ensure!(is_flapping(&examples)?, events);
-    ensure!(
-        events.contains("a new process on its machine has its directory"),
-        events
-    );
-    ensure!(!events.contains("shut"), events);
-    Ok(())
-}
-
-#[test]
-fn leaderships_of_a_broker_without_the_option_wait_for_its_lease() -> Result<()> {
-    let center = center_with_long_leases()?;
-    let mut brokers = Brokers::under(&center)?;
-    NODES
-        .into_iter()
-        .try_for_each(|node| brokers.add(node, ""))?;
-    brokers.create_group(GROUP, 3)?;
-    wait::until("writes", DEADLINE, || {
-        (brokers.probe(GROUP).ok()?.len() == 3).then_some(())
-    })?;
-    let ctl = center.ctl(&[1])?;
-    let health = || serde_json::from_str::<Value>(&ctl.run("cluster health -o json").ok()?).ok();
-    brokers.kill(1)?;
-    wait::until("two smaller ISRs", DEADLINE, || {
-        let list: Value = serde_json::from_str(&ctl.run("shard list -o json").ok()?).ok()?;
-        let shards = list["shards"].as_array()?.iter();
-        let smaller = shards.filter(|shard| shard["isr"].as_array().map(Vec::len) == Some(2));
-        (smaller.count() == 2).then_some(())
-    })?;
-    brokers.start(1)?;
-    wait::until("the registration", DEADLINE, || {
-        (brokers
-            .process(1)
-            .ok()?
-            .printed()
-            .matches("registered, epoch")
-            .count()
-            == 2)
-            .then_some(())
-    })?;
-    wait::until("the other shards", DEADLINE, || {
-        (brokers.probe(GROUP).ok()?.len() == 2).then_some(())
-    })?;
-    ensure!(health().context("the health")?["writable"] == 2);
-    Ok(())
-}
-
 /// Has each client increment a counter of its own with a sequence, and read it back, while `faults` runs. `faults` gets
 /// a function that waits for a round of each client.
 fn count_during(
@@ -254,75 +187,149 @@ fn count_during(
     Ok(())
 }
 
-#[test]
-fn counters_stay_exact_through_kills() -> Result<()> {
-    let mut examples = Examples::start(Cluster::three()?, binary::example("tiny_store")?, SHARDS)?;
-    count_during(&mut examples, |examples, progress| {
-        for kill in 0..number("KILLS", 4)? {
-            let node = examples.busiest()?;
-            examples.process(node)?.kill()?;
-            if kill.is_multiple_of(2) {
-                progress()?;
+mod slow {
+    use super::*;
+
+    #[test]
+    fn restarted_broker_is_admitted_at_once_and_counts_as_flapping() -> Result<()> {
+        let mut examples = Examples::start(
+            center_with_long_leases()?,
+            binary::example("tiny_broker")?,
+            SHARDS,
+        )?;
+        let is_flapping =
+            |examples: &Examples| anyhow::Ok(events(examples)?.contains("broker 1 is suspect"));
+        // A crash before the center's first scan of the brokers does not count.
+        for _ in 0..10 {
+            writes_everywhere(&examples)?;
+            examples.process(1)?.kill()?;
+            examples.restart(1)?;
+            examples.await_replicas()?;
+            if is_flapping(&examples)? {
+                break;
             }
-            examples.restart(node)?;
-            progress()?;
-            examples.recover(node)?;
+        }
+        let events = events(&examples)?;
+        ensure!(is_flapping(&examples)?, events);
+        ensure!(
+            events.contains("a new process on its machine has its directory"),
+            events
+        );
+        ensure!(!events.contains("shut"), events);
+        Ok(())
+    }
+
+    #[test]
+    fn leaderships_of_a_broker_without_the_option_wait_for_its_lease() -> Result<()> {
+        let center = center_with_long_leases()?;
+        let mut brokers = Brokers::under(&center)?;
+        NODES
+            .into_iter()
+            .try_for_each(|node| brokers.add(node, ""))?;
+        brokers.create_group(GROUP, 3)?;
+        wait::until("writes", DEADLINE, || {
+            (brokers.probe(GROUP).ok()?.len() == 3).then_some(())
+        })?;
+        let ctl = center.ctl(&[1])?;
+        let health =
+            || serde_json::from_str::<Value>(&ctl.run("cluster health -o json").ok()?).ok();
+        brokers.kill(1)?;
+        wait::until("two smaller ISRs", DEADLINE, || {
+            let list: Value = serde_json::from_str(&ctl.run("shard list -o json").ok()?).ok()?;
+            let shards = list["shards"].as_array()?.iter();
+            let smaller = shards.filter(|shard| shard["isr"].as_array().map(Vec::len) == Some(2));
+            (smaller.count() == 2).then_some(())
+        })?;
+        brokers.start(1)?;
+        wait::until("the registration", DEADLINE, || {
+            (brokers
+                .process(1)
+                .ok()?
+                .printed()
+                .matches("registered, epoch")
+                .count()
+                == 2)
+                .then_some(())
+        })?;
+        wait::until("the other shards", DEADLINE, || {
+            (brokers.probe(GROUP).ok()?.len() == 2).then_some(())
+        })?;
+        ensure!(health().context("the health")?["writable"] == 2);
+        Ok(())
+    }
+
+    #[test]
+    fn counters_stay_exact_through_kills() -> Result<()> {
+        let mut examples =
+            Examples::start(Cluster::three()?, binary::example("tiny_store")?, SHARDS)?;
+        count_during(&mut examples, |examples, progress| {
+            for kill in 0..number("KILLS", 4)? {
+                let node = examples.busiest()?;
+                examples.process(node)?.kill()?;
+                if kill.is_multiple_of(2) {
+                    progress()?;
+                }
+                examples.restart(node)?;
+                progress()?;
+                examples.recover(node)?;
+            }
+            Ok(())
+        })
+    }
+
+    #[test]
+    fn neither_a_restart_of_the_center_nor_overload_passes_for_a_crash() -> Result<()> {
+        let mut examples =
+            Examples::start(Cluster::three()?, binary::example("tiny_store")?, SHARDS)?;
+        let overload = Duration::from_secs(number("OVERLOAD_SECONDS", 0)?);
+        count_during(&mut examples, |examples, progress| {
+            for member in examples.center.ids() {
+                examples.center.stop(member)?;
+                progress()?;
+                examples.center.restart(member)?;
+                examples.center.leader(DEADLINE)?;
+            }
+            overload_cores(overload)?;
+            progress()
+        })?;
+        expect_no_signs(&examples)?;
+        for node in NODES {
+            let printed = examples.process(node)?.printed();
+            ensure!(!printed.contains("refuses connections"), printed);
         }
         Ok(())
-    })
-}
-
-#[test]
-fn neither_a_restart_of_the_center_nor_overload_passes_for_a_crash() -> Result<()> {
-    let mut examples = Examples::start(Cluster::three()?, binary::example("tiny_store")?, SHARDS)?;
-    let overload = Duration::from_secs(number("OVERLOAD_SECONDS", 0)?);
-    count_during(&mut examples, |examples, progress| {
-        for member in examples.center.ids() {
-            examples.center.stop(member)?;
-            progress()?;
-            examples.center.restart(member)?;
-            examples.center.leader(DEADLINE)?;
-        }
-        overload_cores(overload)?;
-        progress()
-    })?;
-    expect_no_signs(&examples)?;
-    for node in NODES {
-        let printed = examples.process(node)?.printed();
-        ensure!(!printed.contains("refuses connections"), printed);
     }
-    Ok(())
-}
 
-#[tokio::test(flavor = "multi_thread")]
-async fn forwarded_request_ends_when_its_leader_is_replaced() -> Result<()> {
-    let server = Server::center()?;
-    let center = Client::new([server.url()])?;
-    let (brokers, _running) =
-        start_with(&center, &server.dir().join("brokers"), |options| options).await?;
-    let (_, shard) = leader_of(&brokers).await?;
-    let leader = center
-        .leaders(cluster("log", "main"), GROUP)
-        .await?
-        .shard(0)
-        .context("a leader")?;
-    let (_, follower) = brokers
-        .iter()
-        .find(|(address, _)| **address != leader.address)
-        .context("a follower")?;
-    let (ctl, successor) = (&server.ctl(), leader.node % 3 + 1);
-    let attempt = |address: Option<String>| async move {
-        if address.is_none() {
-            return follower.committed(shard).await;
-        }
-        let line = format!("shard transfer {GROUP}/0 --to {successor}");
-        ctl.retry(&line, DEADLINE).expect("a transfer");
-        std::future::pending().await
-    };
-    let result = timeout(DEADLINE / 4, follower.at_leader(DEADLINE, attempt)).await;
-    ensure!(
-        matches!(result, Ok(Err(Error::OutcomeUnknown(_)))),
-        "{result:?}"
-    );
-    Ok(())
+    #[tokio::test(flavor = "multi_thread")]
+    async fn forwarded_request_ends_when_its_leader_is_replaced() -> Result<()> {
+        let server = Server::center()?;
+        let center = Client::new([server.url()])?;
+        let (brokers, _running) =
+            start_with(&center, &server.dir().join("brokers"), |options| options).await?;
+        let (_, shard) = leader_of(&brokers).await?;
+        let leader = center
+            .leaders(cluster("log", "main"), GROUP)
+            .await?
+            .shard(0)
+            .context("a leader")?;
+        let (_, follower) = brokers
+            .iter()
+            .find(|(address, _)| **address != leader.address)
+            .context("a follower")?;
+        let (ctl, successor) = (&server.ctl(), leader.node % 3 + 1);
+        let attempt = |address: Option<String>| async move {
+            if address.is_none() {
+                return follower.committed(shard).await;
+            }
+            let line = format!("shard transfer {GROUP}/0 --to {successor}");
+            ctl.retry(&line, DEADLINE).expect("a transfer");
+            std::future::pending().await
+        };
+        let result = timeout(DEADLINE / 4, follower.at_leader(DEADLINE, attempt)).await;
+        ensure!(
+            matches!(result, Ok(Err(Error::OutcomeUnknown(_)))),
+            "{result:?}"
+        );
+        Ok(())
+    }
 }

@@ -249,124 +249,132 @@ async fn producer_writes_no_duplicate_and_no_gap() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn increments_of_the_store_are_linearizable() -> Result<()> {
-    let data = TempDir::new_in(binary::scratch()?)?;
-    let program = Some(binary::example("tiny_store")?);
-    let launches = (1..=BROKERS).map(|node| {
-        (
-            node,
-            Launch {
-                program: program.clone(),
-                ..Launch::default()
-            },
-        )
-    });
-    let (mut fleet, client) = Fleet::start_with(data.path(), launches.collect())?;
-    fleet.add_topic("counters")?;
-    let center = placement_client::Client::new([fleet.center.url()])?;
-    let leaders = center.leaders(cluster("store", "main"), "counters").await?;
-    // When each value was asked for and returned, by increments and then by reads.
-    let history = Mutex::new(BTreeMap::<(u64, &str), Vec<[Instant; 2]>>::new());
-    let rounds = with_faults(&mut fleet, "counters", &leaders, |producer, round| {
-        // For frequent snapshots.
-        insist(&client, "PUT", "counters/padding", &"x".repeat(100_000))?;
-        for (kind, method, query) in [
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn increments_of_the_store_are_linearizable() -> Result<()> {
+        let data = TempDir::new_in(binary::scratch()?)?;
+        let program = Some(binary::example("tiny_store")?);
+        let launches = (1..=BROKERS).map(|node| {
             (
-                "increment",
-                "POST",
-                format!("?producer={producer}&sequence={round}"),
-            ),
-            ("read", "GET", String::new()),
-        ] {
-            let began = Instant::now();
-            let value = insist(&client, method, &format!("counters/0{query}"), "")?.parse()?;
-            history
-                .lock()
-                .unwrap()
-                .entry((value, kind))
-                .or_default()
-                .push([began, Instant::now()]);
-        }
-        Ok(())
-    })?;
-    let history = history.into_inner()?;
-    let total: u64 = rounds.iter().sum();
-    ensure!(
-        history
-            .keys()
-            .filter(|(_, kind)| *kind == "increment")
-            .map(|(value, _)| *value)
-            .eq(1..=total)
-    );
-    let mut latest_start = None;
-    for (operation, times) in history {
+                node,
+                Launch {
+                    program: program.clone(),
+                    ..Launch::default()
+                },
+            )
+        });
+        let (mut fleet, client) = Fleet::start_with(data.path(), launches.collect())?;
+        fleet.add_topic("counters")?;
+        let center = placement_client::Client::new([fleet.center.url()])?;
+        let leaders = center.leaders(cluster("store", "main"), "counters").await?;
+        // When each value was asked for and returned, by increments and then by reads.
+        let history = Mutex::new(BTreeMap::<(u64, &str), Vec<[Instant; 2]>>::new());
+        let rounds = with_faults(&mut fleet, "counters", &leaders, |producer, round| {
+            // For frequent snapshots.
+            insist(&client, "PUT", "counters/padding", &"x".repeat(100_000))?;
+            for (kind, method, query) in [
+                (
+                    "increment",
+                    "POST",
+                    format!("?producer={producer}&sequence={round}"),
+                ),
+                ("read", "GET", String::new()),
+            ] {
+                let began = Instant::now();
+                let value = insist(&client, method, &format!("counters/0{query}"), "")?.parse()?;
+                history
+                    .lock()
+                    .unwrap()
+                    .entry((value, kind))
+                    .or_default()
+                    .push([began, Instant::now()]);
+            }
+            Ok(())
+        })?;
+        let history = history.into_inner()?;
+        let total: u64 = rounds.iter().sum();
         ensure!(
-            times.iter().all(|[_, ended]| Some(*ended) >= latest_start),
-            "{operation:?} ends before an earlier one begins"
+            history
+                .keys()
+                .filter(|(_, kind)| *kind == "increment")
+                .map(|(value, _)| *value)
+                .eq(1..=total)
         );
-        latest_start = latest_start.max(times.iter().map(|[began, _]| *began).max());
+        let mut latest_start = None;
+        for (operation, times) in history {
+            ensure!(
+                times.iter().all(|[_, ended]| Some(*ended) >= latest_start),
+                "{operation:?} ends before an earlier one begins"
+            );
+            latest_start = latest_start.max(times.iter().map(|[began, _]| *began).max());
+        }
+        let ctl = fleet.center.ctl();
+        ctl.run(&format!("broker uncordon {BROKERS}"))?;
+        ctl.retry(
+            &format!("shard move counters/0 --from 1 --to {BROKERS}"),
+            DEADLINE,
+        )?;
+        fleet.transfer("counters", BROKERS)?;
+        assert_eq!(insist(&client, "GET", "counters/0", "")?, total.to_string());
+        println!("{total} increments");
+        Ok(())
     }
-    let ctl = fleet.center.ctl();
-    ctl.run(&format!("broker uncordon {BROKERS}"))?;
-    ctl.retry(
-        &format!("shard move counters/0 --from 1 --to {BROKERS}"),
-        DEADLINE,
-    )?;
-    fleet.transfer("counters", BROKERS)?;
-    assert_eq!(insist(&client, "GET", "counters/0", "")?, total.to_string());
-    println!("{total} increments");
-    Ok(())
 }
 
-#[test]
-fn copied_replica_accepts_the_new_producers_that_its_leader_would() -> Result<()> {
-    const PRODUCERS: u64 = 600;
-    let data = TempDir::new_in(binary::scratch()?)?;
-    let (fleet, client) = Fleet::start(data.path())?;
-    let ctl = fleet.center.ctl();
-    let write = |producer: u64, sequence: u64| {
-        let path = format!("orders?shard=0&producer={producer}&sequence={sequence}");
-        let is_final = |(status, _): &(u16, String)| !matches!(status, 307 | 503 | 504);
-        wait::until("a response", DEADLINE, || {
-            (1..=BROKERS)
-                .filter_map(|node| client.ask(node, &path, Some("x")).ok())
-                .find(is_final)
-        })
-    };
-    let write_all = |first: u64, sequences: std::ops::Range<u64>| {
-        std::thread::scope(|scope| {
-            let threads = Vec::from_iter((0..8).map(|thread| {
-                let sequences = sequences.clone();
-                scope.spawn(move || {
-                    let producers = (thread..PRODUCERS)
-                        .step_by(8)
-                        .map(|index| first + 10 * index);
-                    let writes = producers.flat_map(|producer| {
-                        sequences.clone().map(move |sequence| (producer, sequence))
-                    });
-                    writes
-                        .filter(|(producer, sequence)| {
-                            write(*producer, *sequence).unwrap().0 != 200
-                        })
-                        .count()
-                })
-            }));
-            threads
-                .into_iter()
-                .map(|thread| thread.join().unwrap())
-                .sum::<usize>()
-        })
-    };
-    // A copy begins with the leader's table only if the log no longer begins at 0.
-    fleet.transfer_to(1)?;
-    ensure!(write(1, 0)?.0 == 200);
-    ctl.run("group settings orders retention=1s")?;
-    client.sees_all_expire()?;
-    ctl.run("group settings orders --remove retention")?;
-    assert_eq!(write_all(10, 0..7), 0);
-    ctl.retry("shard move orders/0 --from 2 --to 4", DEADLINE)?;
-    fleet.transfer_to(4)?;
-    assert_eq!(write_all(15, 0..1), 0, "new producers are refused");
-    Ok(())
+mod stress {
+    use super::*;
+
+    #[test]
+    fn copied_replica_accepts_the_new_producers_that_its_leader_would() -> Result<()> {
+        const PRODUCERS: u64 = 600;
+        let data = TempDir::new_in(binary::scratch()?)?;
+        let (fleet, client) = Fleet::start(data.path())?;
+        let ctl = fleet.center.ctl();
+        let write = |producer: u64, sequence: u64| {
+            let path = format!("orders?shard=0&producer={producer}&sequence={sequence}");
+            let is_final = |(status, _): &(u16, String)| !matches!(status, 307 | 503 | 504);
+            wait::until("a response", DEADLINE, || {
+                (1..=BROKERS)
+                    .filter_map(|node| client.ask(node, &path, Some("x")).ok())
+                    .find(is_final)
+            })
+        };
+        let write_all = |first: u64, sequences: std::ops::Range<u64>| {
+            std::thread::scope(|scope| {
+                let threads = Vec::from_iter((0..8).map(|thread| {
+                    let sequences = sequences.clone();
+                    scope.spawn(move || {
+                        let producers = (thread..PRODUCERS)
+                            .step_by(8)
+                            .map(|index| first + 10 * index);
+                        let writes = producers.flat_map(|producer| {
+                            sequences.clone().map(move |sequence| (producer, sequence))
+                        });
+                        writes
+                            .filter(|(producer, sequence)| {
+                                write(*producer, *sequence).unwrap().0 != 200
+                            })
+                            .count()
+                    })
+                }));
+                threads
+                    .into_iter()
+                    .map(|thread| thread.join().unwrap())
+                    .sum::<usize>()
+            })
+        };
+        // A copy begins with the leader's table only if the log no longer begins at 0.
+        fleet.transfer_to(1)?;
+        ensure!(write(1, 0)?.0 == 200);
+        ctl.run("group settings orders retention=1s")?;
+        client.sees_all_expire()?;
+        ctl.run("group settings orders --remove retention")?;
+        assert_eq!(write_all(10, 0..7), 0);
+        ctl.retry("shard move orders/0 --from 2 --to 4", DEADLINE)?;
+        fleet.transfer_to(4)?;
+        assert_eq!(write_all(15, 0..1), 0, "new producers are refused");
+        Ok(())
+    }
 }

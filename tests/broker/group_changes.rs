@@ -80,72 +80,76 @@ async fn setting_without_an_effect_is_refused_unless_the_program_reads_it() -> R
     )
 }
 
-#[test]
-fn compacted_topic_grows_only_with_a_flag() -> Result<()> {
-    let data = TempDir::new_in(binary::scratch()?)?;
-    let (fleet, _) = Fleet::start(data.path())?;
-    let ctl = fleet.center.ctl();
-    ctl.run("group update orders --shards 5")?;
-    ctl.run("group settings orders compaction=1d")?;
-    is_refused(&ctl, "group update orders --shards 6 --yes", "--remap-keys")?;
-    is_refused(
-        &ctl,
-        "group update orders --shards 6",
-        "correct the request",
-    )?;
-    ctl.run("group update orders --shards 5 --priority 1")?;
-    ctl.run("group update orders --shards 6 --remap-keys")?;
-    assert_eq!(group(&ctl, "orders")?["shards"], 6);
-    Ok(())
-}
+mod slow {
+    use super::*;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn min_isr_rises_to_a_majority_once_the_added_replicas_are_in_sync() -> Result<()> {
-    let data = TempDir::new_in(binary::scratch()?)?;
-    let (mut fleet, _) = Fleet::start(data.path())?;
-    let ctl = fleet.center.ctl();
-    let min_isr = |name| anyhow::Ok(group(&ctl, name)?["policy"]["min_isr"].clone());
-    ctl.run("group create rest grpc named withdrawn pair --shards 2 --replicas 1")?;
-    ctl.run("cluster pause-moves")?;
-    for flags in [
-        "rest --replicas 3",
-        "rest --priority 1",
-        "named --replicas 3 --min-isr 1",
-        "withdrawn --replicas 3",
-        "withdrawn --min-isr 1",
-        "pair --replicas 2",
-    ] {
-        ctl.run(&format!("group update {flags}"))?;
+    #[test]
+    fn compacted_topic_grows_only_with_a_flag() -> Result<()> {
+        let data = TempDir::new_in(binary::scratch()?)?;
+        let (fleet, _) = Fleet::start(data.path())?;
+        let ctl = fleet.center.ctl();
+        ctl.run("group update orders --shards 5")?;
+        ctl.run("group settings orders compaction=1d")?;
+        is_refused(&ctl, "group update orders --shards 6 --yes", "--remap-keys")?;
+        is_refused(
+            &ctl,
+            "group update orders --shards 6",
+            "correct the request",
+        )?;
+        ctl.run("group update orders --shards 5 --priority 1")?;
+        ctl.run("group update orders --shards 6 --remap-keys")?;
+        assert_eq!(group(&ctl, "orders")?["shards"], 6);
+        Ok(())
     }
-    let policy = Policy {
-        replicas: 3,
-        ..Policy::default()
-    };
-    let client = Options::new([fleet.center.url()]).client()?;
-    let change = GroupChange::new("grpc").policy(policy);
-    client
-        .update_group(&cluster("tiny", "main"), change)
-        .await?;
-    fleet.center.kill()?;
-    fleet.center.restart()?;
-    // A higher min ISR would stop writes now.
-    assert_eq!([min_isr("rest")?, min_isr("grpc")?], [1, 1]);
 
-    ctl.until_ok("cluster resume-moves")?;
-    ctl.retry("cluster health --check", DEADLINE)?;
-    for name in ["rest", "grpc"] {
-        wait::until("the min ISR", DEADLINE, || {
-            (min_isr(name).ok()? == 2).then_some(())
-        })?;
-        assert_eq!(group(&ctl, name)?["settings"], Value::Null);
+    #[tokio::test(flavor = "multi_thread")]
+    async fn min_isr_rises_to_a_majority_once_the_added_replicas_are_in_sync() -> Result<()> {
+        let data = TempDir::new_in(binary::scratch()?)?;
+        let (mut fleet, _) = Fleet::start(data.path())?;
+        let ctl = fleet.center.ctl();
+        let min_isr = |name| anyhow::Ok(group(&ctl, name)?["policy"]["min_isr"].clone());
+        ctl.run("group create rest grpc named withdrawn pair --shards 2 --replicas 1")?;
+        ctl.run("cluster pause-moves")?;
+        for flags in [
+            "rest --replicas 3",
+            "rest --priority 1",
+            "named --replicas 3 --min-isr 1",
+            "withdrawn --replicas 3",
+            "withdrawn --min-isr 1",
+            "pair --replicas 2",
+        ] {
+            ctl.run(&format!("group update {flags}"))?;
+        }
+        let policy = Policy {
+            replicas: 3,
+            ..Policy::default()
+        };
+        let client = Options::new([fleet.center.url()]).client()?;
+        let change = GroupChange::new("grpc").policy(policy);
+        client
+            .update_group(&cluster("tiny", "main"), change)
+            .await?;
+        fleet.center.kill()?;
+        fleet.center.restart()?;
+        // A higher min ISR would stop writes now.
+        assert_eq!([min_isr("rest")?, min_isr("grpc")?], [1, 1]);
+
+        ctl.until_ok("cluster resume-moves")?;
+        ctl.retry("cluster health --check", DEADLINE)?;
+        for name in ["rest", "grpc"] {
+            wait::until("the min ISR", DEADLINE, || {
+                (min_isr(name).ok()? == 2).then_some(())
+            })?;
+            assert_eq!(group(&ctl, name)?["settings"], Value::Null);
+        }
+        assert_eq!(
+            [min_isr("named")?, min_isr("withdrawn")?, min_isr("pair")?],
+            [1, 1, 1]
+        );
+        ctl.run("group update pair --replicas 4 --wait")?;
+        assert_eq!(min_isr("pair")?, 3);
+        let (code, text) = ctl.outcome("group update rest --replicas 2")?;
+        ensure!(code == 0 && text.contains("rest --min-isr 1"), "{text}");
+        Ok(())
     }
-    assert_eq!(
-        [min_isr("named")?, min_isr("withdrawn")?, min_isr("pair")?],
-        [1, 1, 1]
-    );
-    ctl.run("group update pair --replicas 4 --wait")?;
-    assert_eq!(min_isr("pair")?, 3);
-    let (code, text) = ctl.outcome("group update rest --replicas 2")?;
-    ensure!(code == 0 && text.contains("rest --min-isr 1"), "{text}");
-    Ok(())
 }

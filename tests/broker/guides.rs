@@ -76,46 +76,6 @@ fn guide_has_the_tested_delivery() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn delivery_goes_on_without_the_center_and_deletes_afterwards() -> Result<()> {
-    let mut server = Server::center()?;
-    let center = placement_client::Client::new([server.url()])?;
-    let (brokers, _running) = start_with(&center, &server.dir().join("brokers"), |options| {
-        let options = options.fail_over_fast();
-        options.group(NewGroup::new("queues", 1))
-    })
-    .await?;
-    let broker = brokers.values().next().context("a broker")?;
-    wait::until_async("the group", DEADLINE, || broker.shard("queues", 0).is_ok()).await?;
-    let shard = broker.shard("queues", 0)?;
-    let is_deleted_before = |offset| {
-        brokers
-            .values()
-            .all(|one| one.first_offset(shard) == offset)
-    };
-    let outage = async {
-        wait::until_async("the first deletion", DEADLINE, || is_deleted_before(1)).await?;
-        server.kill()?;
-        let has_lease = || brokers.values().any(Broker::has_lease);
-        wait::until_async("the end of the leases", DEADLINE, || !has_lease()).await?;
-        for value in ["first", "second", "third"] {
-            let anywhere = broker.anywhere(DEADLINE);
-            anywhere.append(shard, vec![value.into()]).await?;
-            let is_received = || RECEIVED.lock().unwrap().contains(&value.into());
-            wait::until_async(value, DEADLINE, is_received).await?;
-        }
-        server.restart()?;
-        wait::until_async("the last deletion", DEADLINE, || is_deleted_before(4)).await
-    };
-    tokio::select! {
-        ended = deliver(broker.clone(), 0) => anyhow::bail!("the delivery has ended: {ended:?}"),
-        result = outage => result?,
-    }
-    let received = RECEIVED.lock().unwrap();
-    assert_eq!(*received, ["welcome", "first", "second", "third"]);
-    Ok(())
-}
-
 /// Kills one of three brokers that have the options with which a document or script starts its own.
 fn fails_over_within_the_lease(path: &str) -> Result<()> {
     const NODES: [u32; 3] = [1, 2, 3];
@@ -158,4 +118,48 @@ fn readmes_name_the_options() -> Result<()> {
         ensure!(text.contains("`fail_over_fast`"), "{path} lacks the option");
     }
     Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn delivery_goes_on_without_the_center_and_deletes_afterwards() -> Result<()> {
+        let mut server = Server::center()?;
+        let center = placement_client::Client::new([server.url()])?;
+        let (brokers, _running) = start_with(&center, &server.dir().join("brokers"), |options| {
+            let options = options.fail_over_fast();
+            options.group(NewGroup::new("queues", 1))
+        })
+        .await?;
+        let broker = brokers.values().next().context("a broker")?;
+        wait::until_async("the group", DEADLINE, || broker.shard("queues", 0).is_ok()).await?;
+        let shard = broker.shard("queues", 0)?;
+        let is_deleted_before = |offset| {
+            brokers
+                .values()
+                .all(|one| one.first_offset(shard) == offset)
+        };
+        let outage = async {
+            wait::until_async("the first deletion", DEADLINE, || is_deleted_before(1)).await?;
+            server.kill()?;
+            let has_lease = || brokers.values().any(Broker::has_lease);
+            wait::until_async("the end of the leases", DEADLINE, || !has_lease()).await?;
+            for value in ["first", "second", "third"] {
+                let anywhere = broker.anywhere(DEADLINE);
+                anywhere.append(shard, vec![value.into()]).await?;
+                let is_received = || RECEIVED.lock().unwrap().contains(&value.into());
+                wait::until_async(value, DEADLINE, is_received).await?;
+            }
+            server.restart()?;
+            wait::until_async("the last deletion", DEADLINE, || is_deleted_before(4)).await
+        };
+        tokio::select! {
+            ended = deliver(broker.clone(), 0) => anyhow::bail!("the delivery has ended: {ended:?}"),
+            result = outage => result?,
+        }
+        let received = RECEIVED.lock().unwrap();
+        assert_eq!(*received, ["welcome", "first", "second", "third"]);
+        Ok(())
+    }
 }

@@ -83,52 +83,6 @@ async fn producer(center: &Client, brokers: BTreeMap<String, Broker>) -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn producer_keeps_its_order_through_a_failover() -> Result<()> {
-    let server = Server::center()?;
-    let center = Client::new([server.url()])?;
-    let (brokers, mut running) = start(&center, &server.dir().join("brokers")).await?;
-    let producer = producer(&center, brokers.clone()).await?;
-    let leaders = center.leaders(cluster("log", "main"), "orders").await?;
-    let first = leaders.shard(0).unwrap();
-    drop(running.remove(first.node as usize - 1));
-    wait::until_async("its end", DEADLINE, || {
-        brokers[&first.address]
-            .writer(Default::default())
-            .is_err_and(|error| error.to_string().contains("stopped"))
-    })
-    .await?;
-
-    let written = join_all((0..3_000).map(|number| producer.send("key", number.to_string()))).await;
-    ensure!(
-        written
-            .into_iter()
-            .map(|result| result.map(|written| written.offset))
-            .eq((0..3_000).map(Ok))
-    );
-    let leader = &brokers[&leaders.shard(0).unwrap().address];
-    let shard = leader.shard("orders", 0)?;
-    let mut poll = std::pin::pin!(leader.wait_for(shard, 3_000));
-    ensure!(
-        timeout(Duration::from_millis(200), &mut poll)
-            .await
-            .is_err()
-    );
-    producer.send("key", "last").await?;
-    timeout(DEADLINE, poll).await?;
-    ensure!(
-        leader
-            .read(shard, 2_999, 100)
-            .await?
-            .records
-            .iter()
-            .map(|record| &record.value)
-            .eq(["2999", "last"])
-    );
-    leader.writer(shard)?.put("offset", "3001").await?;
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn long_poll_on_many_shards_names_only_those_to_read() -> Result<()> {
     const SHARDS: u32 = 30;
     let server = Server::center()?;
@@ -298,57 +252,6 @@ async fn may_follow(broker: &Broker) -> Result<bool> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn brokers_of_a_center_with_tls_replicate_only_over_tls() -> Result<()> {
-    let directory = TempDir::new_in(binary::scratch()?)?;
-    let file = |name| directory.path().join("certificates").join(name);
-    for line in [
-        "cert init --dir certificates",
-        "cert issue --dir certificates member 1",
-    ] {
-        Ctl::default().in_directory(&directory).run(line)?;
-    }
-    let config = format!(
-        "[tls]\ncert = {:?}\nkey = {:?}",
-        file("node-1.crt"),
-        file("node-1.key")
-    );
-    let secure = Server::start(
-        Kind::Center,
-        harness::Options {
-            config,
-            ..Default::default()
-        },
-    )?;
-    let plain = Server::center()?;
-    let tls = Tls::from_files(&file("client-ca.crt"), None)?;
-    for (server, center) in [
-        (&plain, Client::new([plain.url()])?),
-        (
-            &secure,
-            placement_client::Options::new([secure.endpoint()])
-                .tls(tls)
-                .client()?,
-        ),
-    ] {
-        let (brokers, _running) = start(&center, &server.dir().join("brokers")).await?;
-        producer(&center, brokers.clone())
-            .await?
-            .send("key", "value")
-            .await?;
-        for broker in brokers.values() {
-            let values = vec!["relayed".into()];
-            let (_, shard) = leader_of(&brokers).await?;
-            broker.anywhere(DEADLINE).append(shard, values).await?;
-        }
-        assert_eq!(
-            may_follow(brokers.values().next().unwrap()).await?,
-            !center.uses_tls()
-        );
-    }
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn signal_while_the_log_closes_turns_a_restart_into_a_stop() -> Result<()> {
     let server = Server::center()?;
     let center = Client::new([server.url()])?;
@@ -371,4 +274,106 @@ async fn signal_while_the_log_closes_turns_a_restart_into_a_stop() -> Result<()>
     let exit = timeout(DEADLINE, running.remove(0).until_each(signal)).await??;
     ensure!(exit == Exit::Stop, "{exit:?}");
     Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn producer_keeps_its_order_through_a_failover() -> Result<()> {
+        let server = Server::center()?;
+        let center = Client::new([server.url()])?;
+        let (brokers, mut running) = start(&center, &server.dir().join("brokers")).await?;
+        let producer = producer(&center, brokers.clone()).await?;
+        let leaders = center.leaders(cluster("log", "main"), "orders").await?;
+        let first = leaders.shard(0).unwrap();
+        drop(running.remove(first.node as usize - 1));
+        wait::until_async("its end", DEADLINE, || {
+            brokers[&first.address]
+                .writer(Default::default())
+                .is_err_and(|error| error.to_string().contains("stopped"))
+        })
+        .await?;
+
+        let written =
+            join_all((0..3_000).map(|number| producer.send("key", number.to_string()))).await;
+        ensure!(
+            written
+                .into_iter()
+                .map(|result| result.map(|written| written.offset))
+                .eq((0..3_000).map(Ok))
+        );
+        let leader = &brokers[&leaders.shard(0).unwrap().address];
+        let shard = leader.shard("orders", 0)?;
+        let mut poll = std::pin::pin!(leader.wait_for(shard, 3_000));
+        ensure!(
+            timeout(Duration::from_millis(200), &mut poll)
+                .await
+                .is_err()
+        );
+        producer.send("key", "last").await?;
+        timeout(DEADLINE, poll).await?;
+        ensure!(
+            leader
+                .read(shard, 2_999, 100)
+                .await?
+                .records
+                .iter()
+                .map(|record| &record.value)
+                .eq(["2999", "last"])
+        );
+        leader.writer(shard)?.put("offset", "3001").await?;
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn brokers_of_a_center_with_tls_replicate_only_over_tls() -> Result<()> {
+        let directory = TempDir::new_in(binary::scratch()?)?;
+        let file = |name| directory.path().join("certificates").join(name);
+        for line in [
+            "cert init --dir certificates",
+            "cert issue --dir certificates member 1",
+        ] {
+            Ctl::default().in_directory(&directory).run(line)?;
+        }
+        let config = format!(
+            "[tls]\ncert = {:?}\nkey = {:?}",
+            file("node-1.crt"),
+            file("node-1.key")
+        );
+        let secure = Server::start(
+            Kind::Center,
+            harness::Options {
+                config,
+                ..Default::default()
+            },
+        )?;
+        let plain = Server::center()?;
+        let tls = Tls::from_files(&file("client-ca.crt"), None)?;
+        for (server, center) in [
+            (&plain, Client::new([plain.url()])?),
+            (
+                &secure,
+                placement_client::Options::new([secure.endpoint()])
+                    .tls(tls)
+                    .client()?,
+            ),
+        ] {
+            let (brokers, _running) = start(&center, &server.dir().join("brokers")).await?;
+            producer(&center, brokers.clone())
+                .await?
+                .send("key", "value")
+                .await?;
+            for broker in brokers.values() {
+                let values = vec!["relayed".into()];
+                let (_, shard) = leader_of(&brokers).await?;
+                broker.anywhere(DEADLINE).append(shard, values).await?;
+            }
+            assert_eq!(
+                may_follow(brokers.values().next().unwrap()).await?,
+                !center.uses_tls()
+            );
+        }
+        Ok(())
+    }
 }

@@ -78,130 +78,134 @@ fn mistyped_id_is_refused_with_the_right_one() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn recovery_of_an_existing_group_says_what_it_has_added() -> Result<()> {
-    let data = TempDir::new_in(binary::scratch()?)?;
-    let (fleet, _client) = restored(&data)?;
-    for message in [
-        "2 shards of group grown recovered; it now has 4",
-        "group grown already has 4 shards",
-    ] {
-        let printed = fleet.center.ctl().retry(RECOVER_GROWN, DEADLINE)?;
-        ensure!(printed.contains(message), "{printed}");
+mod slow {
+    use super::*;
+
+    #[test]
+    fn recovery_of_an_existing_group_says_what_it_has_added() -> Result<()> {
+        let data = TempDir::new_in(binary::scratch()?)?;
+        let (fleet, _client) = restored(&data)?;
+        for message in [
+            "2 shards of group grown recovered; it now has 4",
+            "group grown already has 4 shards",
+        ] {
+            let printed = fleet.center.ctl().retry(RECOVER_GROWN, DEADLINE)?;
+            ensure!(printed.contains(message), "{printed}");
+        }
+        Ok(())
     }
-    Ok(())
-}
 
-#[test]
-fn lost_shard_is_unavailable_with_the_remedy() -> Result<()> {
-    let data = TempDir::new_in(binary::scratch()?)?;
-    let (fleet, client) = restored(&data)?;
-    let responds = |path: &str, status: u16, part: &str| {
-        wait::until(&format!("{status} for {path}"), DEADLINE, || {
-            let (found, text) = client.ask(1, path, None).ok()?;
-            (found == status && text.contains(part)).then_some(())
-        })
-    };
-    responds("fresh/0", 503, RECOVER_FRESH)?;
-    responds("grown/4", 404, "there is no shard")?;
-    let (status, text) = client.ask(1, "grown/3", None)?;
-    ensure!(
-        status == 503 && text.contains(RECOVER_GROWN),
-        "{status} {text}"
-    );
-    fleet.center.ctl().retry(RECOVER_GROWN, DEADLINE)?;
-    let is_served = |node| {
-        client
-            .ask(node, "grown/3", None)
-            .is_ok_and(|(status, _)| status == 200)
-    };
-    wait::until("the recovered shard", DEADLINE, || {
-        (1..=BROKERS).any(is_served).then_some(())
-    })
-}
-
-#[test]
-fn topic_that_has_lost_shards_takes_no_record_until_they_are_recovered() -> Result<()> {
-    let data = TempDir::new_in(binary::scratch()?)?;
-    let (fleet, client) = restored(&data)?;
-    // A client that maps keys itself names the shard, and gets its count from the center.
-    for path in ["grown?key=a", "grown?key=b", "grown?shard=0"] {
-        let (status, text) = wait::until("a decision", DEADLINE, || {
-            let mut responses =
-                (1..=BROKERS).flat_map(|node| client.ask(node, path, Some("record")));
-            responses.find(|(status, text)| *status == 200 || text.contains(RECOVER_GROWN))
-        })?;
-        ensure!(status == 503, "{path}: {status} {text}");
-    }
-    let listed = fleet.center.ctl().run("shard list --only unavailable")?;
-    ensure!(
-        listed.contains("grown/0") && listed.contains("grown/1"),
-        "{listed}"
-    );
-    fleet.center.ctl().retry(RECOVER_GROWN, DEADLINE)?;
-    wait::until("a write", DEADLINE, || {
-        let mut responses =
-            (1..=BROKERS).flat_map(|node| client.ask(node, "grown?key=a", Some("record")));
-        responses.any(|(status, _)| status == 200).then_some(())
-    })
-}
-
-#[test]
-fn empty_shard_waits_for_a_broker_that_may_have_its_records() -> Result<()> {
-    const RECOVER: &str = "group create single --shards 4 --recover-id 2";
-    // The default of `placement.unclean_wait_ms`, and time for the election.
-    const WAIT: Duration = Duration::from_secs(35);
-    let data = TempDir::new_in(binary::scratch()?)?;
-    let (mut fleet, client) = Fleet::start(data.path())?;
-    let (ctl, backup) = (fleet.center.ctl(), data.path().join("backup"));
-    ctl.run("cluster balance manual")?;
-    ctl.run("group create single --shards 1 --replicas 1")?;
-    ctl.run(&format!("snapshot save {}", backup.display()))?;
-    ctl.run("group update single --shards 4")?;
-    let holder = wait::until("a write", DEADLINE, || {
-        let is_accepted = |node: &u64| {
-            let response = client.ask(*node, "single?shard=1", Some("kept"));
-            response.is_ok_and(|(status, _)| status == 200)
+    #[test]
+    fn lost_shard_is_unavailable_with_the_remedy() -> Result<()> {
+        let data = TempDir::new_in(binary::scratch()?)?;
+        let (fleet, client) = restored(&data)?;
+        let responds = |path: &str, status: u16, part: &str| {
+            wait::until(&format!("{status} for {path}"), DEADLINE, || {
+                let (found, text) = client.ask(1, path, None).ok()?;
+                (found == status && text.contains(part)).then_some(())
+            })
         };
-        (1..=BROKERS).find(is_accepted)
-    })?;
-    fleet.restore(&backup)?;
-    fleet.shows("cluster health", RECOVER)?;
-    lose(&mut fleet, holder)?;
-    ctl.retry(RECOVER, DEADLINE)?;
-    wait::outlast("the wait for unknown replicas", WAIT);
-    let preview = ctl.run("shard recover single/1 --dry-run")?;
-    ensure!(
-        preview.contains(&format!("may have more: broker {holder}")),
-        "{preview}"
-    );
-    let (code, printed) = ctl.outcome("shard recover single/1")?;
-    ensure!(
-        code != 0 && printed.contains(&format!("may have more: {holder}")),
-        "{printed}"
-    );
-    fleet.spawn(holder)?;
-    wait::until("the record", DEADLINE, || {
-        let mut responses = (1..=BROKERS).flat_map(|node| client.ask(node, "single/1", None));
-        responses
-            .any(|(_, text)| text.contains("kept"))
-            .then_some(())
-    })
-}
+        responds("fresh/0", 503, RECOVER_FRESH)?;
+        responds("grown/4", 404, "there is no shard")?;
+        let (status, text) = client.ask(1, "grown/3", None)?;
+        ensure!(
+            status == 503 && text.contains(RECOVER_GROWN),
+            "{status} {text}"
+        );
+        fleet.center.ctl().retry(RECOVER_GROWN, DEADLINE)?;
+        let is_served = |node| {
+            client
+                .ask(node, "grown/3", None)
+                .is_ok_and(|(status, _)| status == 200)
+        };
+        wait::until("the recovered shard", DEADLINE, || {
+            (1..=BROKERS).any(is_served).then_some(())
+        })
+    }
 
-#[test]
-fn recovery_with_too_few_brokers_names_a_remedy_that_works() -> Result<()> {
-    let data = TempDir::new_in(binary::scratch()?)?;
-    let (mut fleet, _client) = restored(&data)?;
-    let ctl = fleet.center.ctl();
-    (3..=BROKERS).try_for_each(|node| lose(&mut fleet, node))?;
-    let (code, printed) = ctl.outcome(&format!("{RECOVER_GROWN} --replicas 2"))?;
-    ensure!(
-        code != 0 && printed.contains("placement-ctl group update"),
-        "{printed}"
-    );
-    let (code, printed) = ctl.outcome("group update grown --replicas 1")?;
-    ensure!(code != 0 && printed.contains("--min-isr 1"), "{printed}");
-    ctl.run("group update grown --replicas 1 --min-isr 1")?;
-    ctl.retry(RECOVER_GROWN, DEADLINE).map(drop)
+    #[test]
+    fn topic_that_has_lost_shards_takes_no_record_until_they_are_recovered() -> Result<()> {
+        let data = TempDir::new_in(binary::scratch()?)?;
+        let (fleet, client) = restored(&data)?;
+        // A client that maps keys itself names the shard, and gets its count from the center.
+        for path in ["grown?key=a", "grown?key=b", "grown?shard=0"] {
+            let (status, text) = wait::until("a decision", DEADLINE, || {
+                let mut responses =
+                    (1..=BROKERS).flat_map(|node| client.ask(node, path, Some("record")));
+                responses.find(|(status, text)| *status == 200 || text.contains(RECOVER_GROWN))
+            })?;
+            ensure!(status == 503, "{path}: {status} {text}");
+        }
+        let listed = fleet.center.ctl().run("shard list --only unavailable")?;
+        ensure!(
+            listed.contains("grown/0") && listed.contains("grown/1"),
+            "{listed}"
+        );
+        fleet.center.ctl().retry(RECOVER_GROWN, DEADLINE)?;
+        wait::until("a write", DEADLINE, || {
+            let mut responses =
+                (1..=BROKERS).flat_map(|node| client.ask(node, "grown?key=a", Some("record")));
+            responses.any(|(status, _)| status == 200).then_some(())
+        })
+    }
+
+    #[test]
+    fn empty_shard_waits_for_a_broker_that_may_have_its_records() -> Result<()> {
+        const RECOVER: &str = "group create single --shards 4 --recover-id 2";
+        // The default of `placement.unclean_wait_ms`, and time for the election.
+        const WAIT: Duration = Duration::from_secs(35);
+        let data = TempDir::new_in(binary::scratch()?)?;
+        let (mut fleet, client) = Fleet::start(data.path())?;
+        let (ctl, backup) = (fleet.center.ctl(), data.path().join("backup"));
+        ctl.run("cluster balance manual")?;
+        ctl.run("group create single --shards 1 --replicas 1")?;
+        ctl.run(&format!("snapshot save {}", backup.display()))?;
+        ctl.run("group update single --shards 4")?;
+        let holder = wait::until("a write", DEADLINE, || {
+            let is_accepted = |node: &u64| {
+                let response = client.ask(*node, "single?shard=1", Some("kept"));
+                response.is_ok_and(|(status, _)| status == 200)
+            };
+            (1..=BROKERS).find(is_accepted)
+        })?;
+        fleet.restore(&backup)?;
+        fleet.shows("cluster health", RECOVER)?;
+        lose(&mut fleet, holder)?;
+        ctl.retry(RECOVER, DEADLINE)?;
+        wait::outlast("the wait for unknown replicas", WAIT);
+        let preview = ctl.run("shard recover single/1 --dry-run")?;
+        ensure!(
+            preview.contains(&format!("may have more: broker {holder}")),
+            "{preview}"
+        );
+        let (code, printed) = ctl.outcome("shard recover single/1")?;
+        ensure!(
+            code != 0 && printed.contains(&format!("may have more: {holder}")),
+            "{printed}"
+        );
+        fleet.spawn(holder)?;
+        wait::until("the record", DEADLINE, || {
+            let mut responses = (1..=BROKERS).flat_map(|node| client.ask(node, "single/1", None));
+            responses
+                .any(|(_, text)| text.contains("kept"))
+                .then_some(())
+        })
+    }
+
+    #[test]
+    fn recovery_with_too_few_brokers_names_a_remedy_that_works() -> Result<()> {
+        let data = TempDir::new_in(binary::scratch()?)?;
+        let (mut fleet, _client) = restored(&data)?;
+        let ctl = fleet.center.ctl();
+        (3..=BROKERS).try_for_each(|node| lose(&mut fleet, node))?;
+        let (code, printed) = ctl.outcome(&format!("{RECOVER_GROWN} --replicas 2"))?;
+        ensure!(
+            code != 0 && printed.contains("placement-ctl group update"),
+            "{printed}"
+        );
+        let (code, printed) = ctl.outcome("group update grown --replicas 1")?;
+        ensure!(code != 0 && printed.contains("--min-isr 1"), "{printed}");
+        ctl.run("group update grown --replicas 1 --min-isr 1")?;
+        ctl.retry(RECOVER_GROWN, DEADLINE).map(drop)
+    }
 }

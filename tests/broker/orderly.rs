@@ -88,12 +88,20 @@ fn change_leaders(stops: u64, transfers_per_stop: u64) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn a_few_transfers_and_stops_leave_no_doubt() -> Result<()> {
-    change_leaders(2, 5)
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_few_transfers_and_stops_leave_no_doubt() -> Result<()> {
+        change_leaders(2, 5)
+    }
 }
 
-#[test]
-fn hundreds_of_transfers_and_stops_leave_no_doubt() -> Result<()> {
-    change_leaders(20, 10)
+mod stress {
+    use super::*;
+
+    #[test]
+    fn hundreds_of_transfers_and_stops_leave_no_doubt() -> Result<()> {
+        change_leaders(20, 10)
+    }
 }

@@ -66,45 +66,50 @@ fn log_without_the_optional_methods_conforms() -> Result<()> {
         .map_err(anyhow::Error::msg)
 }
 
-#[tokio::test]
-async fn log_that_blocks_in_a_layout_stops_neither_the_runtime_nor_the_heartbeats() -> Result<()> {
-    let server = Server::center()?;
-    let [port] = ports::several()?;
-    let options = harness::embedded::options(1, port, server.dir().join("broker"))?;
-    let gate = Arc::new(Gate::default());
-    let shared = Arc::clone(&gate);
-    let open = |directory: &Directory| Ok(Basic(FileLog::open(directory)?, shared));
-    let (broker, _running) = Broker::start(Client::new([server.url()])?, options, open).await?;
-    gate.is_closed.store(true, Relaxed);
-    for name in ["first", "second"] {
-        let line = format!("group create {name} --shards 1 --replicas 1 --min-isr 1");
-        wait::until_async(&line, DEADLINE, || server.ctl().run(&line).is_ok()).await?;
-        wait::until_async(name, DEADLINE, || broker.shard(name, 0).is_ok()).await?;
-        wait::rest(Duration::from_secs(2)).await;
-    }
-    let page = broker.metrics().await;
-    gate.is_closed.store(false, Relaxed);
-    ensure!(!gate.has_timed_out.load(Relaxed), "the runtime has hung");
-    ensure!(
-        page.contains("\nplacement_broker_blocked 1")
-            && page.contains("\nplacement_broker_has_lease 1"),
-        page
-    );
-    let shard = broker.shard("first", 0)?;
-    broker
-        .at_leader(DEADLINE, |_| broker.append(shard, vec!["plain".into()]))
-        .await?;
-    let refused = broker
-        .append_batch(shard, placement_broker::NewBatch::new(&["new"]))
-        .await;
-    ensure!(refused.unwrap_err().to_string().contains("keeps_batches"));
-    ensure!(
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn log_that_blocks_in_a_layout_stops_neither_the_runtime_nor_the_heartbeats() -> Result<()>
+    {
+        let server = Server::center()?;
+        let [port] = ports::several()?;
+        let options = harness::embedded::options(1, port, server.dir().join("broker"))?;
+        let gate = Arc::new(Gate::default());
+        let shared = Arc::clone(&gate);
+        let open = |directory: &Directory| Ok(Basic(FileLog::open(directory)?, shared));
+        let (broker, _running) = Broker::start(Client::new([server.url()])?, options, open).await?;
+        gate.is_closed.store(true, Relaxed);
+        for name in ["first", "second"] {
+            let line = format!("group create {name} --shards 1 --replicas 1 --min-isr 1");
+            wait::until_async(&line, DEADLINE, || server.ctl().run(&line).is_ok()).await?;
+            wait::until_async(name, DEADLINE, || broker.shard(name, 0).is_ok()).await?;
+            wait::rest(Duration::from_secs(2)).await;
+        }
+        let page = broker.metrics().await;
+        gate.is_closed.store(false, Relaxed);
+        ensure!(!gate.has_timed_out.load(Relaxed), "the runtime has hung");
+        ensure!(
+            page.contains("\nplacement_broker_blocked 1")
+                && page.contains("\nplacement_broker_has_lease 1"),
+            page
+        );
+        let shard = broker.shard("first", 0)?;
         broker
-            .offset_at(shard, 0)
-            .await
-            .unwrap_err()
-            .to_string()
-            .contains("seek")
-    );
-    Ok(())
+            .at_leader(DEADLINE, |_| broker.append(shard, vec!["plain".into()]))
+            .await?;
+        let refused = broker
+            .append_batch(shard, placement_broker::NewBatch::new(&["new"]))
+            .await;
+        ensure!(refused.unwrap_err().to_string().contains("keeps_batches"));
+        ensure!(
+            broker
+                .offset_at(shard, 0)
+                .await
+                .unwrap_err()
+                .to_string()
+                .contains("seek")
+        );
+        Ok(())
+    }
 }

@@ -213,112 +213,117 @@ fn start_brokers(center: &Cluster, network: &Network, data: &Path) -> Result<Vec
     Ok(brokers)
 }
 
-#[test]
-fn counters_stay_linearizable() -> Result<()> {
-    let number = |name, default: u64| std::env::var(name).map_or(Ok(default), |text| text.parse());
-    let (partitions, seed) = (number("PARTITIONS", 4)?, number("PARTITIONS_SEED", 1)?);
-    let center = Cluster::three_with_network()?;
-    let network = Network::new(BROKERS.into_iter().chain(MEMBERS))?;
-    let data = TempDir::new_in(binary::scratch()?)?;
-    let brokers = start_brokers(&center, &network, data.path())?;
-    let ctl = center.ctl(&center.ids())?;
-    wait::until("four brokers", DEADLINE, || {
-        (ctl.run("broker list").ok()?.matches("serving").count() >= BROKERS.len()).then_some(())
-    })?;
-    ctl.retry("group create counters --shards 4", DEADLINE)?;
+mod slow {
+    use super::*;
 
-    let has_ended = AtomicBool::new(false);
-    let client = &|port: u16, seed| {
-        let config = ureq::Agent::config_builder()
-            .max_redirects(0)
-            .http_status_as_error(false);
-        let agent = config
-            .timeout_global(Some(REQUEST_TIME))
-            .build()
-            .new_agent();
-        let (mut random, mut history) = (Random::scrambled(seed), Vec::new());
-        // An empty read of an unknown table would pass for the value 0.
-        wait::until("the table", DEADLINE, || {
-            let mut response = agent
-                .get(format!("http://127.0.0.1:{port}/counters/none"))
-                .call()
-                .ok()?;
-            (!response.body_mut().read_to_string().ok()?.contains("group")).then_some(())
+    #[test]
+    fn counters_stay_linearizable() -> Result<()> {
+        let number =
+            |name, default: u64| std::env::var(name).map_or(Ok(default), |text| text.parse());
+        let (partitions, seed) = (number("PARTITIONS", 4)?, number("PARTITIONS_SEED", 1)?);
+        let center = Cluster::three_with_network()?;
+        let network = Network::new(BROKERS.into_iter().chain(MEMBERS))?;
+        let data = TempDir::new_in(binary::scratch()?)?;
+        let brokers = start_brokers(&center, &network, data.path())?;
+        let ctl = center.ctl(&center.ids())?;
+        wait::until("four brokers", DEADLINE, || {
+            (ctl.run("broker list").ok()?.matches("serving").count() >= BROKERS.len()).then_some(())
         })?;
-        wait::until("the partitions", DEADLINE * (1 + partitions as u32), || {
-            for _ in 0..2 * KEYS {
-                let kind = *random.pick(&[Kind::Increment, Kind::Read]);
-                history.extend(operate(&agent, port, random.below(KEYS), kind));
-            }
-            has_ended.load(Relaxed).then_some(())
-        })?;
-        anyhow::Ok(history)
-    };
-    let history = std::thread::scope(|scope| {
-        let ports = brokers
-            .iter()
-            .flat_map(|(port, _)| (0..CLIENTS_PER_BROKER).map(move |_| *port));
-        let clients = Vec::from_iter(
-            ports
-                .zip(0..)
-                .map(|(port, seed)| scope.spawn(move || client(port, seed))),
-        );
-        let mut random = Random::scrambled(seed);
-        let faults = (0..partitions).try_for_each(|_| {
-            pass(random.below(2_000))?;
-            partition(&center, &network, &mut random)?;
-            pass(random.between(3_000, 8_000))?;
-            // Some partitions last into the next one, and the members' links heal apart from the brokers'.
-            if !random.one_in(4) {
-                center.network()?.heal();
-                pass(random.below(1_000))?;
-                network.heal();
-            }
-            anyhow::Ok(())
-        });
-        center.network()?.heal();
-        network.heal();
-        let is_whole = || {
-            let health: serde_json::Value =
-                serde_json::from_str(&ctl.run("cluster health -o json").ok()?).ok()?;
-            (health["writable"] == 4).then_some(())
+        ctl.retry("group create counters --shards 4", DEADLINE)?;
+
+        let has_ended = AtomicBool::new(false);
+        let client = &|port: u16, seed| {
+            let config = ureq::Agent::config_builder()
+                .max_redirects(0)
+                .http_status_as_error(false);
+            let agent = config
+                .timeout_global(Some(REQUEST_TIME))
+                .build()
+                .new_agent();
+            let (mut random, mut history) = (Random::scrambled(seed), Vec::new());
+            // An empty read of an unknown table would pass for the value 0.
+            wait::until("the table", DEADLINE, || {
+                let mut response = agent
+                    .get(format!("http://127.0.0.1:{port}/counters/none"))
+                    .call()
+                    .ok()?;
+                (!response.body_mut().read_to_string().ok()?.contains("group")).then_some(())
+            })?;
+            wait::until("the partitions", DEADLINE * (1 + partitions as u32), || {
+                for _ in 0..2 * KEYS {
+                    let kind = *random.pick(&[Kind::Increment, Kind::Read]);
+                    history.extend(operate(&agent, port, random.below(KEYS), kind));
+                }
+                has_ended.load(Relaxed).then_some(())
+            })?;
+            anyhow::Ok(history)
         };
-        let recovery = wait::until("the recovery", DEADLINE, is_whole);
-        has_ended.store(true, Relaxed);
-        let histories: Result<Vec<_>> = clients
-            .into_iter()
-            .map(|client| client.join().unwrap())
-            .collect();
-        faults.and(recovery).and(histories)
-    })?
-    .concat();
-
-    for key in 0..KEYS {
-        let own = Vec::from_iter(
-            history
+        let history = std::thread::scope(|scope| {
+            let ports = brokers
                 .iter()
-                .filter(|operation| operation.key == key)
-                .copied(),
+                .flat_map(|(port, _)| (0..CLIENTS_PER_BROKER).map(move |_| *port));
+            let clients = Vec::from_iter(
+                ports
+                    .zip(0..)
+                    .map(|(port, seed)| scope.spawn(move || client(port, seed))),
+            );
+            let mut random = Random::scrambled(seed);
+            let faults = (0..partitions).try_for_each(|_| {
+                pass(random.below(2_000))?;
+                partition(&center, &network, &mut random)?;
+                pass(random.between(3_000, 8_000))?;
+                // Some partitions last into the next one, and the members' links heal apart from the brokers'.
+                if !random.one_in(4) {
+                    center.network()?.heal();
+                    pass(random.below(1_000))?;
+                    network.heal();
+                }
+                anyhow::Ok(())
+            });
+            center.network()?.heal();
+            network.heal();
+            let is_whole = || {
+                let health: serde_json::Value =
+                    serde_json::from_str(&ctl.run("cluster health -o json").ok()?).ok()?;
+                (health["writable"] == 4).then_some(())
+            };
+            let recovery = wait::until("the recovery", DEADLINE, is_whole);
+            has_ended.store(true, Relaxed);
+            let histories: Result<Vec<_>> = clients
+                .into_iter()
+                .map(|client| client.join().unwrap())
+                .collect();
+            faults.and(recovery).and(histories)
+        })?
+        .concat();
+
+        for key in 0..KEYS {
+            let own = Vec::from_iter(
+                history
+                    .iter()
+                    .filter(|operation| operation.key == key)
+                    .copied(),
+            );
+            ensure!(
+                own.iter().any(|operation| operation.response.is_some()),
+                "key {key} has had no response"
+            );
+            check_counter(&own)?;
+        }
+        let outages: usize = brokers
+            .iter()
+            .map(|(_, process)| {
+                process
+                    .printed()
+                    .matches("serving without the center")
+                    .count()
+            })
+            .sum();
+        println!(
+            "{} requests are linearizable, through {outages} times without the center",
+            history.len()
         );
-        ensure!(
-            own.iter().any(|operation| operation.response.is_some()),
-            "key {key} has had no response"
-        );
-        check_counter(&own)?;
+        ensure!(outages > 0, "no broker has served without the center");
+        Ok(())
     }
-    let outages: usize = brokers
-        .iter()
-        .map(|(_, process)| {
-            process
-                .printed()
-                .matches("serving without the center")
-                .count()
-        })
-        .sum();
-    println!(
-        "{} requests are linearizable, through {outages} times without the center",
-        history.len()
-    );
-    ensure!(outages > 0, "no broker has served without the center");
-    Ok(())
 }

@@ -74,31 +74,35 @@ fn return_whole_and_then_old(fleet: &mut Fleet, data: &Path) -> Result<()> {
     reboot(fleet, RESTORED)
 }
 
-#[test]
-fn first_broker_to_return_stays_eligible_while_the_others_are_dark() -> Result<()> {
-    let data = TempDir::new_in(binary::scratch()?)?;
-    let (mut fleet, client) = start(data.path())?;
-    go_dark(&fleet)?;
-    return_whole_and_then_old(&mut fleet, data.path())?;
-    client.check()?;
-    client.writes_everywhere()
-}
+mod slow {
+    use super::*;
 
-#[test]
-fn old_disk_is_not_elected_beside_a_newer_log_that_has_left_the_isr() -> Result<()> {
-    let data = TempDir::new_in(binary::scratch()?)?;
-    let (mut fleet, client) = start(data.path())?;
-    fleet.kill(1)?;
-    fleet.shows("broker show 1", "fenced")?;
-    fleet.has_in_sync("orders", 2)?;
-    go_dark(&fleet)?;
-    return_whole_and_then_old(&mut fleet, data.path())?;
-    // The time for the reports of logs is the subject: once it is over, an election would be due.
-    let elected = wait::until("an election", 2 * POSITION_WAIT, || {
-        fleet.leader().ok().filter(|leader| *leader != 0)
-    });
-    ensure!(elected.is_err(), "{elected:?} leads from an old disk");
-    fleet.shows("shard explain orders/0", "waits for broker 3")?;
-    reboot(&mut fleet, 3)?;
-    client.check()
+    #[test]
+    fn first_broker_to_return_stays_eligible_while_the_others_are_dark() -> Result<()> {
+        let data = TempDir::new_in(binary::scratch()?)?;
+        let (mut fleet, client) = start(data.path())?;
+        go_dark(&fleet)?;
+        return_whole_and_then_old(&mut fleet, data.path())?;
+        client.check()?;
+        client.writes_everywhere()
+    }
+
+    #[test]
+    fn old_disk_is_not_elected_beside_a_newer_log_that_has_left_the_isr() -> Result<()> {
+        let data = TempDir::new_in(binary::scratch()?)?;
+        let (mut fleet, client) = start(data.path())?;
+        fleet.kill(1)?;
+        fleet.shows("broker show 1", "fenced")?;
+        fleet.has_in_sync("orders", 2)?;
+        go_dark(&fleet)?;
+        return_whole_and_then_old(&mut fleet, data.path())?;
+        // The time for the reports of logs is the subject: once it is over, an election would be due.
+        let elected = wait::until("an election", 2 * POSITION_WAIT, || {
+            fleet.leader().ok().filter(|leader| *leader != 0)
+        });
+        ensure!(elected.is_err(), "{elected:?} leads from an old disk");
+        fleet.shows("shard explain orders/0", "waits for broker 3")?;
+        reboot(&mut fleet, 3)?;
+        client.check()
+    }
 }

@@ -86,58 +86,6 @@ fn write(client: &Client, topic: &str, bytes: usize) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn overload_is_refused_while_other_topics_go_on() -> Result<()> {
-    let slow = Slow::start()?;
-    let Slow { fleet, client, .. } = &slow;
-    (1..=3).try_for_each(|node| slow.set(node, Disk::BytesPerSecond(8 * MIB)))?;
-    let epoch = fleet.shard("busy")?["shard_epoch"].clone();
-    let value = "x".repeat(MIB);
-    let statuses = Mutex::new(BTreeMap::<u16, u64>::new());
-    let produce = || {
-        let status = client.ask(1, "busy", Some(&value)).unwrap_or_default().0;
-        *statuses.lock().unwrap().entry(status).or_default() += 1;
-    };
-    beside(100, produce, || {
-        let began = Instant::now();
-        while began.elapsed() < Duration::from_secs(25) {
-            write(client, "quiet", 1)?;
-        }
-        Ok(())
-    })?;
-    let statuses = statuses.into_inner()?;
-    ensure!(statuses.keys().eq(&[200, 503]), "{statuses:?}");
-    ensure!(fleet.shard("busy")?["shard_epoch"] == epoch);
-    fleet.shows("cluster health", "it refuses appends")?;
-    let peak = Usage::of(fleet.processes[&1].pid())?.peak_bytes >> 20;
-    ensure!(peak < 350, "{peak} MiB");
-    Ok(())
-}
-
-#[test]
-fn follower_with_slow_syncs_catches_up() -> Result<()> {
-    const RECORD_BYTES: usize = 128 << 10;
-    const INTERVAL: Duration = Duration::from_micros(15_625);
-    let mut slow = Slow::start()?;
-    slow.set(3, Disk::SyncMs(80))?;
-    let Slow { fleet, client, .. } = &mut slow;
-    fleet.stop(3)?;
-    (0..40).try_for_each(|_| write(client, "busy", MIB))?;
-    let began = Instant::now();
-    let sent = AtomicU64::new(0);
-    let produce = || {
-        let due = began + INTERVAL * sent.fetch_add(1, Relaxed) as u32;
-        let _ = wait::until("its turn", DEADLINE, || {
-            (Instant::now() >= due).then_some(())
-        });
-        let _ = write(client, "busy", RECORD_BYTES);
-    };
-    beside(16, produce, || {
-        fleet.spawn(3)?;
-        fleet.has_in_sync("busy", 3)
-    })
-}
-
 /// Many appends to `quiet` must end before the first `request` does.
 fn is_overtaken(
     client: &Client,
@@ -163,54 +111,6 @@ fn is_overtaken(
     })
 }
 
-#[test]
-fn cold_reads_delay_no_append() -> Result<()> {
-    let slow = Slow::start()?;
-    let client = &slow.client;
-    // By the end of the second checkpoint, the records of the first have left the memory.
-    (0..45).try_for_each(|_| write(client, "busy", MIB))?;
-    slow.set(1, Disk::ReadMs(8_000))?;
-    let read = || assert_eq!(client.ask(1, "busy/0", None).unwrap().0, 200);
-    is_overtaken(client, 16, read, || slow.set(1, Disk::ReadMs(0)))
-}
-
-#[test]
-fn large_record_on_a_slow_link_delays_no_other_topic() -> Result<()> {
-    let Slow { fleet, client, .. } = &Slow::start()?;
-    // `tiny_broker` takes up to 2 MiB. This record needs as long here as 16 MiB at 20 Mbit/s.
-    for follower in [2, 3] {
-        fleet.network.throttle(1, follower, 200_000);
-    }
-    let epoch = fleet.shard("busy")?["shard_epoch"].clone();
-    is_overtaken(
-        client,
-        1,
-        || write(client, "busy", 3 * MIB / 2).unwrap(),
-        || Ok(()),
-    )?;
-    ensure!(fleet.shard("busy")?["shard_epoch"] == epoch);
-    Ok(())
-}
-
-#[test]
-fn slow_follower_is_reported_and_leaves_the_isr_if_min_isr_allows() -> Result<()> {
-    let slow = Slow::start()?;
-    let Slow { fleet, client, .. } = &slow;
-    fleet.center.ctl().run("group update quiet --min-isr 3")?;
-    slow.set(3, Disk::SyncMs(3_000))?;
-    beside(
-        1,
-        || write(client, "busy", 1).unwrap(),
-        || {
-            fleet.shows("cluster health", "broker 3, is much slower")?;
-            fleet.has_in_sync("busy", 2)?;
-            write(client, "quiet", 1)
-        },
-    )?;
-    slow.set(3, Disk::SyncMs(0))?;
-    fleet.has_in_sync("busy", 3)
-}
-
 /// Returns the clients, once the broker has had time to accept them.
 async fn use_up_descriptors(pid: u32, address: &str) -> Result<Vec<TcpStream>> {
     let limit = Rlimit {
@@ -223,15 +123,6 @@ async fn use_up_descriptors(pid: u32, address: &str) -> Result<Vec<TcpStream>> {
         .collect::<Result<_, _>>()?;
     wait::rest(Duration::from_secs(1)).await;
     Ok(idle)
-}
-
-#[tokio::test]
-async fn idle_clients_leave_descriptors_for_the_log() -> Result<()> {
-    let Slow { fleet, client, .. } = &Slow::start()?;
-    fleet.center.ctl().run("group update busy --min-isr 3")?;
-    let _idle = use_up_descriptors(fleet.processes[&2].pid(), &client.address(2)).await?;
-    (0..45).try_for_each(|_| write(client, "busy", MIB))?;
-    fleet.has_printed(2, "for lack of file descriptors")
 }
 
 #[tokio::test]
@@ -260,21 +151,138 @@ async fn idle_clients_keep_no_follower_out_of_a_shared_port() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn hung_name_lookup_does_not_spoil_a_shutdown() -> Result<()> {
-    let Slow { fleet, data, .. } = &mut Slow::start()?;
-    let library = data.path().join("resolver.so");
-    binary::compile_preload("tests/center/network/slow_resolver.c", &library)?;
-    for (node, lookup_ms) in [(1, 0), (3, 600_000), (2, 0)] {
-        fleet.stop(node)?;
-        let name = fleet.network.addresses()[&node].replace("127.0.0.1", "broker.slow.test");
-        let mut launch = preloading(&library, "LOOKUP_MS", lookup_ms);
-        launch.replication = (node == 2).then_some(name);
-        fleet.launches.insert(node, launch);
-        fleet.spawn(node)?;
-        fleet.has_in_sync("busy", 3)?;
+mod slow {
+    use super::*;
+
+    #[test]
+    fn cold_reads_delay_no_append() -> Result<()> {
+        let slow = Slow::start()?;
+        let client = &slow.client;
+        // By the end of the second checkpoint, the records of the first have left the memory.
+        (0..45).try_for_each(|_| write(client, "busy", MIB))?;
+        slow.set(1, Disk::ReadMs(8_000))?;
+        let read = || assert_eq!(client.ask(1, "busy/0", None).unwrap().0, 200);
+        is_overtaken(client, 16, read, || slow.set(1, Disk::ReadMs(0)))
     }
-    fleet.transfer("busy", 2)?;
-    fleet.has_in_sync("busy", 2)?;
-    fleet.stop(3)
+
+    #[test]
+    fn large_record_on_a_slow_link_delays_no_other_topic() -> Result<()> {
+        let Slow { fleet, client, .. } = &Slow::start()?;
+        // `tiny_broker` takes up to 2 MiB. This record needs as long here as 16 MiB at 20 Mbit/s.
+        for follower in [2, 3] {
+            fleet.network.throttle(1, follower, 200_000);
+        }
+        let epoch = fleet.shard("busy")?["shard_epoch"].clone();
+        is_overtaken(
+            client,
+            1,
+            || write(client, "busy", 3 * MIB / 2).unwrap(),
+            || Ok(()),
+        )?;
+        ensure!(fleet.shard("busy")?["shard_epoch"] == epoch);
+        Ok(())
+    }
+
+    #[test]
+    fn slow_follower_is_reported_and_leaves_the_isr_if_min_isr_allows() -> Result<()> {
+        let slow = Slow::start()?;
+        let Slow { fleet, client, .. } = &slow;
+        fleet.center.ctl().run("group update quiet --min-isr 3")?;
+        slow.set(3, Disk::SyncMs(3_000))?;
+        beside(
+            1,
+            || write(client, "busy", 1).unwrap(),
+            || {
+                fleet.shows("cluster health", "broker 3, is much slower")?;
+                fleet.has_in_sync("busy", 2)?;
+                write(client, "quiet", 1)
+            },
+        )?;
+        slow.set(3, Disk::SyncMs(0))?;
+        fleet.has_in_sync("busy", 3)
+    }
+
+    #[tokio::test]
+    async fn idle_clients_leave_descriptors_for_the_log() -> Result<()> {
+        let Slow { fleet, client, .. } = &Slow::start()?;
+        fleet.center.ctl().run("group update busy --min-isr 3")?;
+        let _idle = use_up_descriptors(fleet.processes[&2].pid(), &client.address(2)).await?;
+        (0..45).try_for_each(|_| write(client, "busy", MIB))?;
+        fleet.has_printed(2, "for lack of file descriptors")
+    }
+
+    #[test]
+    fn hung_name_lookup_does_not_spoil_a_shutdown() -> Result<()> {
+        let Slow { fleet, data, .. } = &mut Slow::start()?;
+        let library = data.path().join("resolver.so");
+        binary::compile_preload("tests/center/network/slow_resolver.c", &library)?;
+        for (node, lookup_ms) in [(1, 0), (3, 600_000), (2, 0)] {
+            fleet.stop(node)?;
+            let name = fleet.network.addresses()[&node].replace("127.0.0.1", "broker.slow.test");
+            let mut launch = preloading(&library, "LOOKUP_MS", lookup_ms);
+            launch.replication = (node == 2).then_some(name);
+            fleet.launches.insert(node, launch);
+            fleet.spawn(node)?;
+            fleet.has_in_sync("busy", 3)?;
+        }
+        fleet.transfer("busy", 2)?;
+        fleet.has_in_sync("busy", 2)?;
+        fleet.stop(3)
+    }
+}
+
+mod stress {
+    use super::*;
+
+    #[test]
+    fn overload_is_refused_while_other_topics_go_on() -> Result<()> {
+        let slow = Slow::start()?;
+        let Slow { fleet, client, .. } = &slow;
+        (1..=3).try_for_each(|node| slow.set(node, Disk::BytesPerSecond(8 * MIB)))?;
+        let epoch = fleet.shard("busy")?["shard_epoch"].clone();
+        let value = "x".repeat(MIB);
+        let statuses = Mutex::new(BTreeMap::<u16, u64>::new());
+        let produce = || {
+            let status = client.ask(1, "busy", Some(&value)).unwrap_or_default().0;
+            *statuses.lock().unwrap().entry(status).or_default() += 1;
+        };
+        beside(100, produce, || {
+            let began = Instant::now();
+            while began.elapsed() < Duration::from_secs(25) {
+                write(client, "quiet", 1)?;
+            }
+            Ok(())
+        })?;
+        let statuses = statuses.into_inner()?;
+        ensure!(statuses.keys().eq(&[200, 503]), "{statuses:?}");
+        ensure!(fleet.shard("busy")?["shard_epoch"] == epoch);
+        fleet.shows("cluster health", "it refuses appends")?;
+        let peak = Usage::of(fleet.processes[&1].pid())?.peak_bytes >> 20;
+        ensure!(peak < 350, "{peak} MiB");
+        Ok(())
+    }
+
+    #[test]
+    fn follower_with_slow_syncs_catches_up() -> Result<()> {
+        const RECORD_BYTES: usize = 128 << 10;
+        const INTERVAL: Duration = Duration::from_micros(15_625);
+        let mut slow = Slow::start()?;
+        slow.set(3, Disk::SyncMs(80))?;
+        let Slow { fleet, client, .. } = &mut slow;
+        fleet.stop(3)?;
+        (0..40).try_for_each(|_| write(client, "busy", MIB))?;
+        let began = Instant::now();
+        let sent = AtomicU64::new(0);
+        let produce = || {
+            let due = began + INTERVAL * sent.fetch_add(1, Relaxed) as u32;
+            let _ = wait::until("its turn", DEADLINE, || {
+                (Instant::now() >= due).then_some(())
+            });
+            let _ = write(client, "busy", RECORD_BYTES);
+        };
+        beside(16, produce, || {
+            fleet.spawn(3)?;
+            fleet.has_in_sync("busy", 3)
+        })
+    }
 }

@@ -97,63 +97,67 @@ fn cause_fault(fleet: &mut Fleet, index: u64) -> Result<()> {
     }
 }
 
-#[test]
-fn relayed_increments_count_once() -> Result<()> {
-    let faults = std::env::var("FAULTS").map_or(Ok(6), |text| text.parse())?;
-    let data = TempDir::new_in(binary::scratch()?)?;
-    let program = binary::example("tiny_store")?;
-    let launches = (1..=BROKERS).map(|node| {
-        let program = Some(program.clone());
-        (
-            node,
-            Launch {
-                program,
-                ..Launch::default()
-            },
-        )
-    });
-    let (mut fleet, client) = Fleet::start_with(data.path(), launches.collect())?;
-    fleet.add_topic(TABLE)?;
-    let counters: [Counter; BROKERS as usize] = Default::default();
-    let progress = || {
-        let before = counters
-            .each_ref()
-            .map(|counter| counter.value.load(Relaxed));
-        let mut pairs = counters.iter().zip(before);
-        pairs.try_for_each(|(counter, then)| {
-            wait::until("progress", DEADLINE, || {
-                (counter.value.load(Relaxed) > then + 1).then_some(())
+mod slow {
+    use super::*;
+
+    #[test]
+    fn relayed_increments_count_once() -> Result<()> {
+        let faults = std::env::var("FAULTS").map_or(Ok(6), |text| text.parse())?;
+        let data = TempDir::new_in(binary::scratch()?)?;
+        let program = binary::example("tiny_store")?;
+        let launches = (1..=BROKERS).map(|node| {
+            let program = Some(program.clone());
+            (
+                node,
+                Launch {
+                    program,
+                    ..Launch::default()
+                },
+            )
+        });
+        let (mut fleet, client) = Fleet::start_with(data.path(), launches.collect())?;
+        fleet.add_topic(TABLE)?;
+        let counters: [Counter; BROKERS as usize] = Default::default();
+        let progress = || {
+            let before = counters
+                .each_ref()
+                .map(|counter| counter.value.load(Relaxed));
+            let mut pairs = counters.iter().zip(before);
+            pairs.try_for_each(|(counter, then)| {
+                wait::until("progress", DEADLINE, || {
+                    (counter.value.load(Relaxed) > then + 1).then_some(())
+                })
             })
-        })
-    };
-    let (threads, violation) = (AtomicU64::new(0), std::sync::OnceLock::new());
-    thread_local!(static NODE: std::cell::OnceCell<u64> = const { std::cell::OnceCell::new() });
-    let increment = || {
-        let node = NODE.with(|own| *own.get_or_init(|| threads.fetch_add(1, Relaxed) + 1));
-        if let Err(error) = counters[node as usize - 1].increment(&client, node) {
-            let _ = violation.set(error);
+        };
+        let (threads, violation) = (AtomicU64::new(0), std::sync::OnceLock::new());
+        thread_local!(static NODE: std::cell::OnceCell<u64> = const { std::cell::OnceCell::new() });
+        let increment = || {
+            let node = NODE.with(|own| *own.get_or_init(|| threads.fetch_add(1, Relaxed) + 1));
+            if let Err(error) = counters[node as usize - 1].increment(&client, node) {
+                let _ = violation.set(error);
+            }
+        };
+        for index in 0..faults {
+            threads.store(0, Relaxed);
+            beside(counters.len(), increment, || {
+                progress()?;
+                cause_fault(&mut fleet, index)?;
+                progress()?;
+                fleet.has_in_sync(TABLE, 3)
+            })?;
+            ensure!(violation.get().is_none(), "fault {index}: {violation:?}");
         }
-    };
-    for index in 0..faults {
-        threads.store(0, Relaxed);
-        beside(counters.len(), increment, || {
-            progress()?;
-            cause_fault(&mut fleet, index)?;
-            progress()?;
-            fleet.has_in_sync(TABLE, 3)
-        })?;
-        ensure!(violation.get().is_none(), "fault {index}: {violation:?}");
+        let sum = |field: fn(&Counter) -> &AtomicU64| -> u64 {
+            counters
+                .iter()
+                .map(|counter| field(counter).load(Relaxed))
+                .sum()
+        };
+        println!(
+            "{} increments through {faults} faults; {} responses with an unknown outcome",
+            sum(|counter| &counter.value),
+            sum(|counter| &counter.unknown_outcomes)
+        );
+        Ok(())
     }
-    let sum = |field: fn(&Counter) -> &AtomicU64| -> u64 {
-        counters
-            .iter()
-            .map(|counter| field(counter).load(Relaxed))
-            .sum()
-    };
-    println!(
-        "{} increments through {faults} faults; {} responses with an unknown outcome",
-        sum(|counter| &counter.value),
-        sum(|counter| &counter.unknown_outcomes)
-    );
-    Ok(())
 }

@@ -92,106 +92,110 @@ fn broker_serves_until_a_stopped_one_has_returned() -> Result<()> {
     client.check()
 }
 
-#[test]
-fn brokers_that_are_signalled_together_stop_in_turn() -> Result<()> {
-    let (mut fleet, client, _data) = start(LONG_LIMIT)?;
-    without_refusals(&client, || {
-        terminate(&fleet, 1)?;
-        terminate(&fleet, 2)?;
-        let stops = |node: &u64| fleet.processes[node].printed().contains(STOPPING);
-        let first = wait::until("a stop", DEADLINE, || (1..=2).find(stops))?;
-        let second = 3 - first;
-        await_stop(&mut fleet, first)?;
-        await_waiting(&fleet, second, &format!("(broker {first} is "))?;
-        client.writes_everywhere()?;
-        fleet.spawn(first)?;
-        await_stop(&mut fleet, second)?;
-        client.writes_everywhere()
-    })
-}
+mod slow {
+    use super::*;
 
-#[test]
-fn brokers_do_not_wait_when_all_are_stopped() -> Result<()> {
-    let (mut fleet, _client, _data) = start(LONG_LIMIT)?;
-    fleet.stop(1)?;
-    terminate(&fleet, 2)?;
-    await_waiting(&fleet, 2, "(broker 1 is ")?;
-    (3..=BROKERS).try_for_each(|node| terminate(&fleet, node))?;
-    (2..=BROKERS).try_for_each(|node| await_stop(&mut fleet, node).map(drop))
-}
-
-#[test]
-fn limit_ends_the_wait() -> Result<()> {
-    let (mut fleet, _client, _data) = start("3s")?;
-    fleet.stop(3)?;
-    terminate(&fleet, 2)?;
-    let printed = await_stop(&mut fleet, 2)?;
-    let warning =
-        "stopping after 3s, although shards still need this broker: orders/0 (broker 3 is ";
-    ensure!(printed.contains(warning), printed);
-    Ok(())
-}
-
-#[test]
-fn second_signal_ends_the_wait_for_a_killed_broker() -> Result<()> {
-    let (mut fleet, _client, _data) = start(LONG_LIMIT)?;
-    fleet.kill(3)?;
-    fleet.shows("broker show 3", "fenced")?;
-    terminate(&fleet, 2)?;
-    await_waiting(&fleet, 2, "(broker 3 is down)")?;
-    terminate(&fleet, 2)?;
-    let (status, printed) = await_exit(&mut fleet, 2)?;
-    ensure!(status.code() == Some(1), printed);
-    ensure!(printed.contains("stopped by a second signal"), printed);
-    Ok(())
-}
-
-#[test]
-fn shards_that_need_every_replica_hold_up_no_stop() -> Result<()> {
-    let (mut fleet, _client, _data) = start(LONG_LIMIT)?;
-    let ctl = fleet.center.ctl();
-    ctl.run("group create single --shards 8 --replicas 1")?;
-    ctl.run("group create strict --shards 8 --replicas 3 --min-isr 3")?;
-    fleet.stop(3)?;
-    terminate(&fleet, BROKERS)?;
-    let printed = await_stop(&mut fleet, BROKERS)?;
-    ensure!(!printed.contains(WAITING), printed);
-    Ok(())
-}
-
-#[test]
-fn broker_that_serves_without_the_center_waits_for_it() -> Result<()> {
-    let (mut fleet, client, _data) = start(LONG_LIMIT)?;
-    client.writes_everywhere()?;
-    fleet.center.kill()?;
-    terminate(&fleet, 2)?;
-    await_waiting(&fleet, 2, "(the center does not respond)")?;
-    fleet.has_printed(2, "serving without the center")?;
-    client.writes_everywhere()?;
-    fleet.center.restart()?;
-    await_stop(&mut fleet, 2)?;
-    client.writes_everywhere()
-}
-
-#[test]
-fn last_broker_with_the_state_waits_for_one_that_rebuilds() -> Result<()> {
-    const MIB: usize = 1 << 20;
-    let mut store = Store::start_with_flags(&[&format!("--safe-stop={LONG_LIMIT}")])?;
-    store.put(0..8, MIB)?;
-    for node in [2, 3] {
-        store.fleet.stop(node)?;
-        store.set_disk(node, "0 0 3000")?;
-        store.fleet.spawn(node)?;
-        store.fleet.has_registered(node)?;
-        store.fleet.has_in_sync("table", 3)?;
+    #[test]
+    fn brokers_that_are_signalled_together_stop_in_turn() -> Result<()> {
+        let (mut fleet, client, _data) = start(LONG_LIMIT)?;
+        without_refusals(&client, || {
+            terminate(&fleet, 1)?;
+            terminate(&fleet, 2)?;
+            let stops = |node: &u64| fleet.processes[node].printed().contains(STOPPING);
+            let first = wait::until("a stop", DEADLINE, || (1..=2).find(stops))?;
+            let second = 3 - first;
+            await_stop(&mut fleet, first)?;
+            await_waiting(&fleet, second, &format!("(broker {first} is "))?;
+            client.writes_everywhere()?;
+            fleet.spawn(first)?;
+            await_stop(&mut fleet, second)?;
+            client.writes_everywhere()
+        })
     }
-    terminate(&store.fleet, 1)?;
-    await_waiting(&store.fleet, 1, "is rebuilding or failing)")?;
-    let printed = || store.fleet.processes[&1].printed();
-    let stops = || printed().contains(STOPPING).then_some(());
-    let has_waited = wait::until("a stop", Duration::from_secs(4), stops).is_err();
-    ensure!(has_waited, printed());
-    store.set_disk(3, "0 0 0")?;
-    await_stop(&mut store.fleet, 1)?;
-    store.expect("POST", "table/counter", "1")
+
+    #[test]
+    fn brokers_do_not_wait_when_all_are_stopped() -> Result<()> {
+        let (mut fleet, _client, _data) = start(LONG_LIMIT)?;
+        fleet.stop(1)?;
+        terminate(&fleet, 2)?;
+        await_waiting(&fleet, 2, "(broker 1 is ")?;
+        (3..=BROKERS).try_for_each(|node| terminate(&fleet, node))?;
+        (2..=BROKERS).try_for_each(|node| await_stop(&mut fleet, node).map(drop))
+    }
+
+    #[test]
+    fn limit_ends_the_wait() -> Result<()> {
+        let (mut fleet, _client, _data) = start("3s")?;
+        fleet.stop(3)?;
+        terminate(&fleet, 2)?;
+        let printed = await_stop(&mut fleet, 2)?;
+        let warning =
+            "stopping after 3s, although shards still need this broker: orders/0 (broker 3 is ";
+        ensure!(printed.contains(warning), printed);
+        Ok(())
+    }
+
+    #[test]
+    fn second_signal_ends_the_wait_for_a_killed_broker() -> Result<()> {
+        let (mut fleet, _client, _data) = start(LONG_LIMIT)?;
+        fleet.kill(3)?;
+        fleet.shows("broker show 3", "fenced")?;
+        terminate(&fleet, 2)?;
+        await_waiting(&fleet, 2, "(broker 3 is down)")?;
+        terminate(&fleet, 2)?;
+        let (status, printed) = await_exit(&mut fleet, 2)?;
+        ensure!(status.code() == Some(1), printed);
+        ensure!(printed.contains("stopped by a second signal"), printed);
+        Ok(())
+    }
+
+    #[test]
+    fn shards_that_need_every_replica_hold_up_no_stop() -> Result<()> {
+        let (mut fleet, _client, _data) = start(LONG_LIMIT)?;
+        let ctl = fleet.center.ctl();
+        ctl.run("group create single --shards 8 --replicas 1")?;
+        ctl.run("group create strict --shards 8 --replicas 3 --min-isr 3")?;
+        fleet.stop(3)?;
+        terminate(&fleet, BROKERS)?;
+        let printed = await_stop(&mut fleet, BROKERS)?;
+        ensure!(!printed.contains(WAITING), printed);
+        Ok(())
+    }
+
+    #[test]
+    fn broker_that_serves_without_the_center_waits_for_it() -> Result<()> {
+        let (mut fleet, client, _data) = start(LONG_LIMIT)?;
+        client.writes_everywhere()?;
+        fleet.center.kill()?;
+        terminate(&fleet, 2)?;
+        await_waiting(&fleet, 2, "(the center does not respond)")?;
+        fleet.has_printed(2, "serving without the center")?;
+        client.writes_everywhere()?;
+        fleet.center.restart()?;
+        await_stop(&mut fleet, 2)?;
+        client.writes_everywhere()
+    }
+
+    #[test]
+    fn last_broker_with_the_state_waits_for_one_that_rebuilds() -> Result<()> {
+        const MIB: usize = 1 << 20;
+        let mut store = Store::start_with_flags(&[&format!("--safe-stop={LONG_LIMIT}")])?;
+        store.put(0..8, MIB)?;
+        for node in [2, 3] {
+            store.fleet.stop(node)?;
+            store.set_disk(node, "0 0 3000")?;
+            store.fleet.spawn(node)?;
+            store.fleet.has_registered(node)?;
+            store.fleet.has_in_sync("table", 3)?;
+        }
+        terminate(&store.fleet, 1)?;
+        await_waiting(&store.fleet, 1, "is rebuilding or failing)")?;
+        let printed = || store.fleet.processes[&1].printed();
+        let stops = || printed().contains(STOPPING).then_some(());
+        let has_waited = wait::until("a stop", Duration::from_secs(4), stops).is_err();
+        ensure!(has_waited, printed());
+        store.set_disk(3, "0 0 0")?;
+        await_stop(&mut store.fleet, 1)?;
+        store.expect("POST", "table/counter", "1")
+    }
 }

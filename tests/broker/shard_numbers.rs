@@ -216,19 +216,6 @@ async fn deletion_that_would_empty_a_log_with_16_bits_is_refused() -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deletion_is_refused_on_a_log_with_16_bits_that_retention_has_emptied() -> Result<()> {
-    let server = Server::center()?;
-    let (broker, _running) = start_node(&server, 1, Width::U16).await?;
-    let shard = only_shard(&broker, "orders", 1).await?;
-    broker.append(shard, vec!["record".into(); 3]).await?;
-    server.ctl().run("group settings orders retention=1s")?;
-    wait::until_async("the expiry", DEADLINE, || broker.first_offset(shard) == 3).await?;
-    let refused = broker.delete_before(shard, 3).await;
-    ensure!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn follower_that_cannot_store_a_deletion_names_the_cause() -> Result<()> {
     let server = Server::center()?;
     let (leader, _leader_running) = start_node(&server, 1, Width::U32).await?;
@@ -250,68 +237,85 @@ async fn follower_that_cannot_store_a_deletion_names_the_cause() -> Result<()> {
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn deletion_outlasts_a_restart_in_a_log_that_has_not_opted_in() -> Result<()> {
-    let delete = async |broker: &Broker, shard| {
-        assert_eq!(broker.delete_before(shard, 2).await?, 2);
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn deletion_is_refused_on_a_log_with_16_bits_that_retention_has_emptied() -> Result<()> {
+        let server = Server::center()?;
+        let (broker, _running) = start_node(&server, 1, Width::U16).await?;
+        let shard = only_shard(&broker, "orders", 1).await?;
+        broker.append(shard, vec!["record".into(); 3]).await?;
+        server.ctl().run("group settings orders retention=1s")?;
+        wait::until_async("the expiry", DEADLINE, || broker.first_offset(shard) == 3).await?;
+        let refused = broker.delete_before(shard, 3).await;
+        ensure!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
         Ok(())
-    };
-    assert_eq!(offsets_after_restart(Width::U32, delete).await?, 2..3);
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn state_machine_on_a_log_with_16_bits_starts_over_from_a_snapshot() -> Result<()> {
-    /// Commands of a MiB, which cause several snapshots.
-    const COMMANDS: u64 = 8;
-    let server = Server::center()?;
-    let (first, _first_running) = start_node(&server, 1, Width::U16).await?;
-    let (second, _second_running) = start_node(&server, 2, Width::U16).await?;
-    let (_, third_running) = start_node(&server, 3, Width::U16).await?;
-    let shard = only_shard(&first, "counter", 3).await?;
-    let anywhere = first.anywhere(DEADLINE);
-    // The second command tells the followers that the first one is committed.
-    anywhere.propose(shard, "first", None).await?;
-    anywhere.propose(shard, "second", None).await?;
-    third_running.until(async {}).await?.finish()?;
-    // A leader keeps the records that a live follower needs.
-    let is_fenced = || {
-        [&first, &second]
-            .iter()
-            .all(|broker| broker.live_brokers().len() == 2)
-    };
-    wait::until_async("the fence", DEADLINE, is_fenced).await?;
-    for _ in 0..COMMANDS {
-        anywhere.propose(shard, vec![0; 1 << 20], None).await?;
     }
-    let is_cut = || {
-        [&first, &second]
-            .iter()
-            .all(|broker| broker.first_offset(shard) > 2)
-    };
-    wait::until_async("the deletion of the first commands", DEADLINE, is_cut).await?;
 
-    let (third, _third_running) = start_node(&server, 3, Width::U16).await?;
-    wait::until_async("the transfer", DEADLINE, || {
-        let _ = server.ctl().output("shard transfer counter/0 --to 3");
-        third.writer(shard).is_ok()
-    })
-    .await?;
-    let count = anywhere.propose(shard, "last", None).await?;
-    assert_eq!(count, (COMMANDS + 3).to_string());
-    Ok(())
-}
+    #[tokio::test(flavor = "multi_thread")]
+    async fn deletion_outlasts_a_restart_in_a_log_that_has_not_opted_in() -> Result<()> {
+        let delete = async |broker: &Broker, shard| {
+            assert_eq!(broker.delete_before(shard, 2).await?, 2);
+            Ok(())
+        };
+        assert_eq!(offsets_after_restart(Width::U32, delete).await?, 2..3);
+        Ok(())
+    }
 
-#[test]
-fn conformance_tests_the_highest_bit_only_in_a_log_that_has_opted_in() -> Result<()> {
-    let check = |width, claim| {
-        let directory = TempDir::new_in(binary::scratch()?)?;
-        let open = Numbered::opener(width, claim);
-        anyhow::Ok(conformance::check(&directory, open, |_| "x".into()))
-    };
-    assert_eq!(check(Width::I32, Claim::Nothing)?, Ok(()));
-    assert_eq!(check(Width::U32, Claim::KeepsAuxiliaryLogs)?, Ok(()));
-    let aliased = check(Width::U16, Claim::KeepsAuxiliaryLogs)?;
-    ensure!(aliased.is_err(), "a log with 16 bits has passed");
-    Ok(())
+    #[tokio::test(flavor = "multi_thread")]
+    async fn state_machine_on_a_log_with_16_bits_starts_over_from_a_snapshot() -> Result<()> {
+        /// Commands of a MiB, which cause several snapshots.
+        const COMMANDS: u64 = 8;
+        let server = Server::center()?;
+        let (first, _first_running) = start_node(&server, 1, Width::U16).await?;
+        let (second, _second_running) = start_node(&server, 2, Width::U16).await?;
+        let (_, third_running) = start_node(&server, 3, Width::U16).await?;
+        let shard = only_shard(&first, "counter", 3).await?;
+        let anywhere = first.anywhere(DEADLINE);
+        // The second command tells the followers that the first one is committed.
+        anywhere.propose(shard, "first", None).await?;
+        anywhere.propose(shard, "second", None).await?;
+        third_running.until(async {}).await?.finish()?;
+        // A leader keeps the records that a live follower needs.
+        let is_fenced = || {
+            [&first, &second]
+                .iter()
+                .all(|broker| broker.live_brokers().len() == 2)
+        };
+        wait::until_async("the fence", DEADLINE, is_fenced).await?;
+        for _ in 0..COMMANDS {
+            anywhere.propose(shard, vec![0; 1 << 20], None).await?;
+        }
+        let is_cut = || {
+            [&first, &second]
+                .iter()
+                .all(|broker| broker.first_offset(shard) > 2)
+        };
+        wait::until_async("the deletion of the first commands", DEADLINE, is_cut).await?;
+
+        let (third, _third_running) = start_node(&server, 3, Width::U16).await?;
+        wait::until_async("the transfer", DEADLINE, || {
+            let _ = server.ctl().output("shard transfer counter/0 --to 3");
+            third.writer(shard).is_ok()
+        })
+        .await?;
+        let count = anywhere.propose(shard, "last", None).await?;
+        assert_eq!(count, (COMMANDS + 3).to_string());
+        Ok(())
+    }
+
+    #[test]
+    fn conformance_tests_the_highest_bit_only_in_a_log_that_has_opted_in() -> Result<()> {
+        let check = |width, claim| {
+            let directory = TempDir::new_in(binary::scratch()?)?;
+            let open = Numbered::opener(width, claim);
+            anyhow::Ok(conformance::check(&directory, open, |_| "x".into()))
+        };
+        assert_eq!(check(Width::I32, Claim::Nothing)?, Ok(()));
+        assert_eq!(check(Width::U32, Claim::KeepsAuxiliaryLogs)?, Ok(()));
+        let aliased = check(Width::U16, Claim::KeepsAuxiliaryLogs)?;
+        ensure!(aliased.is_err(), "a log with 16 bits has passed");
+        Ok(())
+    }
 }

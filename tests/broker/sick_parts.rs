@@ -69,79 +69,83 @@ impl Sick {
     }
 }
 
-#[test]
-fn bad_block_is_located_off_the_drivers_thread() -> Result<()> {
-    let sick = Sick::start()?;
-    sick.set(3, Duration::from_secs(2), Errno::IO.raw_os_error())?;
-    sick.fleet.has_printed(3, "the replica is corrupt")?;
-    sick.client.writes_everywhere()?;
-    sick.has_kept_the_drivers_from_the_disks()
-}
+mod slow {
+    use super::*;
 
-#[test]
-fn patches_are_read_and_written_off_the_drivers_threads() -> Result<()> {
-    let mut sick = Sick::start()?;
-    sick.fleet.kill(3)?;
-    let segment = sick
-        .fleet
-        .segments(3, SEGMENTS)?
-        .pop()
-        .context("a segment")?;
-    let intact = fs::read(&segment)?;
-    fs::remove_file(&segment)?;
-    sick.fleet.spawn(3)?;
-    sick.fleet.has_printed(3, "are repaired")?;
-    ensure!(fs::read(segment)? == intact);
-    sick.has_kept_the_drivers_from_the_disks()
-}
-
-#[test]
-fn reads_that_hang_stop_no_other_shard_and_are_reported() -> Result<()> {
-    let sick = Sick::start()?;
-    let Sick { fleet, client, .. } = &sick;
-    sick.set(1, 10 * DEADLINE, 0)?;
-    let ask = |path: &str| {
-        let config = ureq::Agent::config_builder().timeout_global(Some(Duration::from_secs(3)));
-        config
-            .build()
-            .new_agent()
-            .get(format!("http://{}/orders/{path}", client.address(1)))
-            .call()
-    };
-    for offset in 0..3 {
-        ensure!(ask(&format!("0?offset={offset}")).is_err());
+    #[test]
+    fn bad_block_is_located_off_the_drivers_thread() -> Result<()> {
+        let sick = Sick::start()?;
+        sick.set(3, Duration::from_secs(2), Errno::IO.raw_os_error())?;
+        sick.fleet.has_printed(3, "the replica is corrupt")?;
+        sick.client.writes_everywhere()?;
+        sick.has_kept_the_drivers_from_the_disks()
     }
-    wait::until("a read of another shard", DEADLINE / 4, || {
-        ask("1?offset=0").ok()
-    })?;
-    fleet.shows("cluster health", "a read from its disk hangs")?;
-    // Another broker takes over, and has the records.
-    client.check()
-}
 
-#[test]
-fn disk_that_stalls_again_and_again_is_reported_and_leaves_the_isr() -> Result<()> {
-    const STALL: Duration = Duration::from_secs(3);
-    const PERIOD: Duration = Duration::from_millis(3_300);
-    let slow = Slow::start()?;
-    let began = Instant::now();
-    // The disk follows the clock: each sync lasts until the current stall ends.
-    let stall = || {
-        let phase =
-            Duration::from_millis((began.elapsed().as_millis() % PERIOD.as_millis()) as u64);
-        slow.set(
-            3,
-            Disk::SyncMs(STALL.saturating_sub(phase).as_millis() as u64),
-        )
-        .unwrap();
-        wait::pace(Duration::from_millis(10));
-    };
-    let write = || drop(slow.client.ask(1, "busy", Some("x")));
-    beside(1, stall, || {
-        beside(1, write, || {
-            slow.fleet
-                .shows("cluster health", "broker 3, is much slower")?;
-            slow.fleet.has_in_sync("busy", 2)
+    #[test]
+    fn patches_are_read_and_written_off_the_drivers_threads() -> Result<()> {
+        let mut sick = Sick::start()?;
+        sick.fleet.kill(3)?;
+        let segment = sick
+            .fleet
+            .segments(3, SEGMENTS)?
+            .pop()
+            .context("a segment")?;
+        let intact = fs::read(&segment)?;
+        fs::remove_file(&segment)?;
+        sick.fleet.spawn(3)?;
+        sick.fleet.has_printed(3, "are repaired")?;
+        ensure!(fs::read(segment)? == intact);
+        sick.has_kept_the_drivers_from_the_disks()
+    }
+
+    #[test]
+    fn reads_that_hang_stop_no_other_shard_and_are_reported() -> Result<()> {
+        let sick = Sick::start()?;
+        let Sick { fleet, client, .. } = &sick;
+        sick.set(1, 10 * DEADLINE, 0)?;
+        let ask = |path: &str| {
+            let config = ureq::Agent::config_builder().timeout_global(Some(Duration::from_secs(3)));
+            config
+                .build()
+                .new_agent()
+                .get(format!("http://{}/orders/{path}", client.address(1)))
+                .call()
+        };
+        for offset in 0..3 {
+            ensure!(ask(&format!("0?offset={offset}")).is_err());
+        }
+        wait::until("a read of another shard", DEADLINE / 4, || {
+            ask("1?offset=0").ok()
+        })?;
+        fleet.shows("cluster health", "a read from its disk hangs")?;
+        // Another broker takes over, and has the records.
+        client.check()
+    }
+
+    #[test]
+    fn disk_that_stalls_again_and_again_is_reported_and_leaves_the_isr() -> Result<()> {
+        const STALL: Duration = Duration::from_secs(3);
+        const PERIOD: Duration = Duration::from_millis(3_300);
+        let slow = Slow::start()?;
+        let began = Instant::now();
+        // The disk follows the clock: each sync lasts until the current stall ends.
+        let stall = || {
+            let phase =
+                Duration::from_millis((began.elapsed().as_millis() % PERIOD.as_millis()) as u64);
+            slow.set(
+                3,
+                Disk::SyncMs(STALL.saturating_sub(phase).as_millis() as u64),
+            )
+            .unwrap();
+            wait::pace(Duration::from_millis(10));
+        };
+        let write = || drop(slow.client.ask(1, "busy", Some("x")));
+        beside(1, stall, || {
+            beside(1, write, || {
+                slow.fleet
+                    .shows("cluster health", "broker 3, is much slower")?;
+                slow.fleet.has_in_sync("busy", 2)
+            })
         })
-    })
+    }
 }

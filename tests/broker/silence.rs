@@ -73,93 +73,6 @@ fn hung_leader_loses_its_shards_but_not_its_lease() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn hung_follower_leaves_the_isrs_and_returns() -> Result<()> {
-    let mut examples = start_led_by(OTHERS[0], 0..SHARDS)?;
-    examples.process(VICTIM)?.signal(Signal::Pause)?;
-    writes_without_the_victim(&examples)?;
-    let printed = examples.process(OTHERS[0])?.printed();
-    ensure!(printed.contains("broker 1 is silent"), printed);
-    let metrics = format!("http://{}/metrics", examples.address(OTHERS[0]));
-    await_count(&metrics, "placement_broker_silent_peers")?;
-    examples.process(VICTIM)?.signal(Signal::Resume)?;
-    examples.await_replicas()?;
-    let events = events(&examples)?;
-    ensure!(!events.contains("fenced"), events);
-    Ok(())
-}
-
-#[test]
-fn short_pauses_make_no_broker_suspect_and_count_as_false_signs() -> Result<()> {
-    /// With the first pause, as many as would count as flapping if they were crashes.
-    const REPEATS: usize = 2;
-    const PAUSE: Duration = Duration::from_millis(1_200);
-    let mut examples = start_led_by(VICTIM, 0..1)?;
-    examples.process(VICTIM)?.signal(Signal::Pause)?;
-    await_event(&examples, "broker 1 is silent: ")?;
-    examples.process(VICTIM)?.signal(Signal::Resume)?;
-    await_event(&examples, "broker 1 is heard again")?;
-    let center = format!("{}/metrics", examples.center.member(1)?.http_url());
-    await_count(&center, "placement_false_signs_total")?;
-    let peer = format!("http://{}/metrics", examples.address(OTHERS[0]));
-    await_count(&peer, "placement_broker_false_silences_total")?;
-    for _ in 0..REPEATS {
-        examples.await_replicas()?;
-        examples.process(VICTIM)?.signal(Signal::Pause)?;
-        wait::outlast("the limit of silence", PAUSE);
-        examples.process(VICTIM)?.signal(Signal::Resume)?;
-        writes_everywhere(&examples)?;
-    }
-    examples.await_replicas()?;
-    let events = events(&examples)?;
-    ensure!(!events.contains("suspect"), events);
-    Ok(())
-}
-
-#[test]
-fn leader_that_is_cut_off_from_its_followers_hands_over() -> Result<()> {
-    let data = TempDir::new_in(binary::scratch()?)?;
-    let (fleet, client) = Fleet::start(data.path())?;
-    fleet.transfer_to(VICTIM.into())?;
-    client.during(|| {
-        wait::outlast("the first beats", FIRST_BEATS);
-        for follower in OTHERS {
-            fleet.network.hold(VICTIM.into(), follower.into());
-            fleet.network.hold(follower.into(), VICTIM.into());
-        }
-        fleet.shows("events", "broker 1 is cut off: ")?;
-        client.writes_everywhere()?;
-        ensure!(fleet.leader()? != u64::from(VICTIM));
-        fleet.network.heal();
-        fleet.healthy()
-    })
-}
-
-#[test]
-fn one_broken_link_changes_no_leader() -> Result<()> {
-    let data = TempDir::new_in(binary::scratch()?)?;
-    let (fleet, client) = Fleet::start(data.path())?;
-    fleet.transfer_to(VICTIM.into())?;
-    client.during(|| {
-        wait::outlast("the first beats", FIRST_BEATS);
-        let before = fleet.shard(GROUP)?;
-        fleet.network.hold(VICTIM.into(), OTHERS[0].into());
-        fleet.network.hold(OTHERS[0].into(), VICTIM.into());
-        fleet.has_printed(VICTIM.into(), "broker 2 is silent")?;
-        fleet.has_in_sync(GROUP, 2)?;
-        wait::outlast("several limits of silence", SEVERAL_LIMITS);
-        let after = fleet.shard(GROUP)?;
-        ensure!(after["leader_epoch"] == before["leader_epoch"], after);
-        let events = fleet.center.ctl().run("events")?;
-        ensure!(
-            !events.contains("is silent") && !events.contains("is cut off"),
-            events
-        );
-        fleet.network.heal();
-        fleet.healthy()
-    })
-}
-
 /// The first shard, for brokers under one member.
 fn first_shard(center: &Cluster) -> Option<Value> {
     let line = format!("shard show {GROUP}/0 -o json");
@@ -180,79 +93,170 @@ fn create_led_by_the_victim(center: &Cluster, brokers: &Brokers) -> Result<()> {
     })
 }
 
-#[test]
-fn broker_without_the_option_keeps_its_shards_while_it_hangs() -> Result<()> {
-    let center = center_with_long_leases()?;
-    let mut brokers = Brokers::under(&center)?;
-    brokers.flags = vec!["--serve-without-center".into(), "--always-confirm".into()];
-    brokers.add(VICTIM, "")?;
-    brokers.flags = vec!["--fail-over-fast".into()];
-    OTHERS
-        .into_iter()
-        .try_for_each(|node| brokers.add(node, ""))?;
-    create_led_by_the_victim(&center, &brokers)?;
-    wait::outlast("the first beats", FIRST_BEATS);
-    brokers.process(VICTIM)?.signal(Signal::Pause)?;
-    wait::outlast("several limits of silence", SEVERAL_LIMITS);
-    let shard = first_shard(&center).context("the shard")?;
-    ensure!(shard["leader"] == VICTIM, shard);
-    for node in OTHERS {
-        let printed = brokers.process(node)?.printed();
-        ensure!(!printed.contains("broker 1 is silent"), printed);
-    }
-    Ok(())
-}
+mod slow {
+    use super::*;
 
-#[test]
-fn replaced_leader_that_returns_without_the_center_follows_its_successor() -> Result<()> {
-    let mut center = Cluster::start(Plan {
-        size: 1,
-        ..Plan::default()
-    })?;
-    // The victim reaches the center through a proxy. Its own socket would keep the news of the election for it.
-    let (network, member) = (Network::new([CENTER])?, center.member(1)?);
-    let endpoint: std::net::SocketAddr = member.endpoint().parse()?;
-    network.register(CENTER, member.pid(), endpoint.port());
-    let mut brokers = Brokers::under(&center)?;
-    brokers.flags = vec!["--serve-without-center".into()];
-    let direct = std::mem::replace(&mut brokers.center, network.addresses()[&CENTER].clone());
-    brokers.add(VICTIM, "")?;
-    network.register(VICTIM.into(), brokers.process(VICTIM)?.pid(), 0);
-    brokers.center = direct;
-    OTHERS
-        .into_iter()
-        .try_for_each(|node| brokers.add(node, ""))?;
-    create_led_by_the_victim(&center, &brokers)?;
-
-    let mut load = brokers.load(GROUP, 4)?;
-    let acknowledged = brokers.acknowledged(GROUP);
-    let await_appends = |what: &str| {
-        let length = || std::fs::metadata(&acknowledged).map_or(0, |file| file.len());
-        let before = length();
-        wait::until(what, DEADLINE, || (length() > before).then_some(()))
-    };
-    await_appends("appends under the first leader")?;
-    network.hold(CENTER, VICTIM.into());
-    brokers.process(VICTIM)?.signal(Signal::Pause)?;
-    let successor = wait::until("a successor", DEADLINE, || {
-        let leader = first_shard(&center)?["leader"].as_u64()?;
-        OTHERS.into_iter().find(|node| u64::from(*node) == leader)
-    })?;
-    await_appends("appends under the successor")?;
-    center.kill(1)?;
-    let successor = brokers.process(successor)?;
-    let lease_ends = || successor.printed().matches("without the center").count();
-    let before = lease_ends();
-    wait::until("the end of the lease", DEADLINE, || {
-        (lease_ends() > before).then_some(())
-    })?;
-    brokers.process(VICTIM)?.signal(Signal::Resume)?;
-    // The first may stem from the time of the lease.
-    for _ in 0..2 {
-        await_appends("appends without the center")?;
+    #[test]
+    fn hung_follower_leaves_the_isrs_and_returns() -> Result<()> {
+        let mut examples = start_led_by(OTHERS[0], 0..SHARDS)?;
+        examples.process(VICTIM)?.signal(Signal::Pause)?;
+        writes_without_the_victim(&examples)?;
+        let printed = examples.process(OTHERS[0])?.printed();
+        ensure!(printed.contains("broker 1 is silent"), printed);
+        let metrics = format!("http://{}/metrics", examples.address(OTHERS[0]));
+        await_count(&metrics, "placement_broker_silent_peers")?;
+        examples.process(VICTIM)?.signal(Signal::Resume)?;
+        examples.await_replicas()?;
+        let events = events(&examples)?;
+        ensure!(!events.contains("fenced"), events);
+        Ok(())
     }
-    load.stop()?;
-    network.heal();
-    center.restart(1)?;
-    brokers.check(GROUP).map(drop)
+
+    #[test]
+    fn short_pauses_make_no_broker_suspect_and_count_as_false_signs() -> Result<()> {
+        /// With the first pause, as many as would count as flapping if they were crashes.
+        const REPEATS: usize = 2;
+        const PAUSE: Duration = Duration::from_millis(1_200);
+        let mut examples = start_led_by(VICTIM, 0..1)?;
+        examples.process(VICTIM)?.signal(Signal::Pause)?;
+        await_event(&examples, "broker 1 is silent: ")?;
+        examples.process(VICTIM)?.signal(Signal::Resume)?;
+        await_event(&examples, "broker 1 is heard again")?;
+        let center = format!("{}/metrics", examples.center.member(1)?.http_url());
+        await_count(&center, "placement_false_signs_total")?;
+        let peer = format!("http://{}/metrics", examples.address(OTHERS[0]));
+        await_count(&peer, "placement_broker_false_silences_total")?;
+        for _ in 0..REPEATS {
+            examples.await_replicas()?;
+            examples.process(VICTIM)?.signal(Signal::Pause)?;
+            wait::outlast("the limit of silence", PAUSE);
+            examples.process(VICTIM)?.signal(Signal::Resume)?;
+            writes_everywhere(&examples)?;
+        }
+        examples.await_replicas()?;
+        let events = events(&examples)?;
+        ensure!(!events.contains("suspect"), events);
+        Ok(())
+    }
+
+    #[test]
+    fn leader_that_is_cut_off_from_its_followers_hands_over() -> Result<()> {
+        let data = TempDir::new_in(binary::scratch()?)?;
+        let (fleet, client) = Fleet::start(data.path())?;
+        fleet.transfer_to(VICTIM.into())?;
+        client.during(|| {
+            wait::outlast("the first beats", FIRST_BEATS);
+            for follower in OTHERS {
+                fleet.network.hold(VICTIM.into(), follower.into());
+                fleet.network.hold(follower.into(), VICTIM.into());
+            }
+            fleet.shows("events", "broker 1 is cut off: ")?;
+            client.writes_everywhere()?;
+            ensure!(fleet.leader()? != u64::from(VICTIM));
+            fleet.network.heal();
+            fleet.healthy()
+        })
+    }
+
+    #[test]
+    fn one_broken_link_changes_no_leader() -> Result<()> {
+        let data = TempDir::new_in(binary::scratch()?)?;
+        let (fleet, client) = Fleet::start(data.path())?;
+        fleet.transfer_to(VICTIM.into())?;
+        client.during(|| {
+            wait::outlast("the first beats", FIRST_BEATS);
+            let before = fleet.shard(GROUP)?;
+            fleet.network.hold(VICTIM.into(), OTHERS[0].into());
+            fleet.network.hold(OTHERS[0].into(), VICTIM.into());
+            fleet.has_printed(VICTIM.into(), "broker 2 is silent")?;
+            fleet.has_in_sync(GROUP, 2)?;
+            wait::outlast("several limits of silence", SEVERAL_LIMITS);
+            let after = fleet.shard(GROUP)?;
+            ensure!(after["leader_epoch"] == before["leader_epoch"], after);
+            let events = fleet.center.ctl().run("events")?;
+            ensure!(
+                !events.contains("is silent") && !events.contains("is cut off"),
+                events
+            );
+            fleet.network.heal();
+            fleet.healthy()
+        })
+    }
+
+    #[test]
+    fn broker_without_the_option_keeps_its_shards_while_it_hangs() -> Result<()> {
+        let center = center_with_long_leases()?;
+        let mut brokers = Brokers::under(&center)?;
+        brokers.flags = vec!["--serve-without-center".into(), "--always-confirm".into()];
+        brokers.add(VICTIM, "")?;
+        brokers.flags = vec!["--fail-over-fast".into()];
+        OTHERS
+            .into_iter()
+            .try_for_each(|node| brokers.add(node, ""))?;
+        create_led_by_the_victim(&center, &brokers)?;
+        wait::outlast("the first beats", FIRST_BEATS);
+        brokers.process(VICTIM)?.signal(Signal::Pause)?;
+        wait::outlast("several limits of silence", SEVERAL_LIMITS);
+        let shard = first_shard(&center).context("the shard")?;
+        ensure!(shard["leader"] == VICTIM, shard);
+        for node in OTHERS {
+            let printed = brokers.process(node)?.printed();
+            ensure!(!printed.contains("broker 1 is silent"), printed);
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn replaced_leader_that_returns_without_the_center_follows_its_successor() -> Result<()> {
+        let mut center = Cluster::start(Plan {
+            size: 1,
+            ..Plan::default()
+        })?;
+        // The victim reaches the center through a proxy. Its own socket would keep the news of the election for it.
+        let (network, member) = (Network::new([CENTER])?, center.member(1)?);
+        let endpoint: std::net::SocketAddr = member.endpoint().parse()?;
+        network.register(CENTER, member.pid(), endpoint.port());
+        let mut brokers = Brokers::under(&center)?;
+        brokers.flags = vec!["--serve-without-center".into()];
+        let direct = std::mem::replace(&mut brokers.center, network.addresses()[&CENTER].clone());
+        brokers.add(VICTIM, "")?;
+        network.register(VICTIM.into(), brokers.process(VICTIM)?.pid(), 0);
+        brokers.center = direct;
+        OTHERS
+            .into_iter()
+            .try_for_each(|node| brokers.add(node, ""))?;
+        create_led_by_the_victim(&center, &brokers)?;
+
+        let mut load = brokers.load(GROUP, 4)?;
+        let acknowledged = brokers.acknowledged(GROUP);
+        let await_appends = |what: &str| {
+            let length = || std::fs::metadata(&acknowledged).map_or(0, |file| file.len());
+            let before = length();
+            wait::until(what, DEADLINE, || (length() > before).then_some(()))
+        };
+        await_appends("appends under the first leader")?;
+        network.hold(CENTER, VICTIM.into());
+        brokers.process(VICTIM)?.signal(Signal::Pause)?;
+        let successor = wait::until("a successor", DEADLINE, || {
+            let leader = first_shard(&center)?["leader"].as_u64()?;
+            OTHERS.into_iter().find(|node| u64::from(*node) == leader)
+        })?;
+        await_appends("appends under the successor")?;
+        center.kill(1)?;
+        let successor = brokers.process(successor)?;
+        let lease_ends = || successor.printed().matches("without the center").count();
+        let before = lease_ends();
+        wait::until("the end of the lease", DEADLINE, || {
+            (lease_ends() > before).then_some(())
+        })?;
+        brokers.process(VICTIM)?.signal(Signal::Resume)?;
+        // The first may stem from the time of the lease.
+        for _ in 0..2 {
+            await_appends("appends without the center")?;
+        }
+        load.stop()?;
+        network.heal();
+        center.restart(1)?;
+        brokers.check(GROUP).map(drop)
+    }
 }

@@ -110,37 +110,41 @@ fn cause(fault: Fault, examples: &mut Examples, packets: &Packets, node: u32) ->
     }
 }
 
-#[test]
-#[ignore = "needs root, namespaces and nftables"]
-fn records_are_kept_once_and_read_fresh_through_pauses_and_dark_hosts() -> Result<()> {
-    let count = number("SILENCES", 2)? as usize;
-    let mut random = Random::scrambled(number("SILENCES_SEED", 1)?);
-    let directory = TempDir::new_in(binary::scratch()?)?;
-    Packets::isolate(|packets| {
-        let mut examples = start_secured(directory.path(), packets)?;
-        append_during(&mut examples, |examples, progress| {
-            for fault in FAULTS.into_iter().cycle().take(count) {
-                let node = *random.pick(&NODES);
-                examples.transfer(random.below(SHARDS.into()) as u32, node)?;
-                progress()?;
-                let time = Duration::from_millis(random.between(SHORTEST_MS, LONGEST_MS));
-                cause(fault, examples, packets, node)?;
-                wait::outlast(&format!("{fault:?} of broker {node}"), time);
-                examples.process(node)?.signal(Signal::Resume)?;
-                packets.heal()?;
-                progress()?;
-                examples.recover(node)?;
-                if !random.one_in(SPARED) {
-                    examples.process(node)?.kill()?;
-                    examples.restart(node)?;
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs root, namespaces and nftables"]
+    fn records_are_kept_once_and_read_fresh_through_pauses_and_dark_hosts() -> Result<()> {
+        let count = number("SILENCES", 2)? as usize;
+        let mut random = Random::scrambled(number("SILENCES_SEED", 1)?);
+        let directory = TempDir::new_in(binary::scratch()?)?;
+        Packets::isolate(|packets| {
+            let mut examples = start_secured(directory.path(), packets)?;
+            append_during(&mut examples, |examples, progress| {
+                for fault in FAULTS.into_iter().cycle().take(count) {
+                    let node = *random.pick(&NODES);
+                    examples.transfer(random.below(SHARDS.into()) as u32, node)?;
+                    progress()?;
+                    let time = Duration::from_millis(random.between(SHORTEST_MS, LONGEST_MS));
+                    cause(fault, examples, packets, node)?;
+                    wait::outlast(&format!("{fault:?} of broker {node}"), time);
+                    examples.process(node)?.signal(Signal::Resume)?;
+                    packets.heal()?;
                     progress()?;
                     examples.recover(node)?;
+                    if !random.one_in(SPARED) {
+                        examples.process(node)?.kill()?;
+                        examples.restart(node)?;
+                        progress()?;
+                        examples.recover(node)?;
+                    }
                 }
-            }
+                Ok(())
+            })?;
+            let silences = events(&examples)?.matches("is silent:").count();
+            println!("the center has acted on silence in {silences} of {count} faults");
             Ok(())
-        })?;
-        let silences = events(&examples)?.matches("is silent:").count();
-        println!("the center has acted on silence in {silences} of {count} faults");
-        Ok(())
-    })
+        })
+    }
 }

@@ -95,61 +95,65 @@ async fn only_a_silent_leader_gets_no_grace() -> Result<()> {
     Ok(())
 }
 
-/// A client begins with any member and moves on, so the members are paused in turn until a report has met that one.
-#[tokio::test(flavor = "multi_thread")]
-async fn clients_leave_a_paused_member() -> Result<()> {
-    let mut center = block_in_place(Cluster::three)?;
-    let name = cluster("log", "main");
-    let (own, plain) = (Client::new(center.urls())?, Client::new(center.urls())?);
-    let registration = Registration::new(name.clone(), 1)?;
-    let broker = own.register(&registration, |_| {}).await?;
-    broker.hurry_reports();
-    let view = broker.follow();
-    wait::until_async("it serves", DEADLINE, || {
-        broker.acted_on(view.layout().revision, 0);
-        broker.state() == NodeState::Serving
-    })
-    .await?;
-    let policy = Policy {
-        replicas: 1,
-        ..Policy::default()
-    };
-    own.create_group(&name, "first", policy, 1).await?;
-    let leaders = plain.leaders(name.clone(), "first").await?;
-    let mut is_given_up = false;
-    let members = center.ids();
-    for (round, &member) in members.iter().cycle().take(ROUNDS_MAX).enumerate() {
-        if is_given_up && round >= members.len() {
-            break;
+mod slow {
+    use super::*;
+
+    /// A client begins with any member and moves on, so the members are paused in turn until a report has met that one.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn clients_leave_a_paused_member() -> Result<()> {
+        let mut center = block_in_place(Cluster::three)?;
+        let name = cluster("log", "main");
+        let (own, plain) = (Client::new(center.urls())?, Client::new(center.urls())?);
+        let registration = Registration::new(name.clone(), 1)?;
+        let broker = own.register(&registration, |_| {}).await?;
+        broker.hurry_reports();
+        let view = broker.follow();
+        wait::until_async("it serves", DEADLINE, || {
+            broker.acted_on(view.layout().revision, 0);
+            broker.state() == NodeState::Serving
+        })
+        .await?;
+        let policy = Policy {
+            replicas: 1,
+            ..Policy::default()
+        };
+        own.create_group(&name, "first", policy, 1).await?;
+        let leaders = plain.leaders(name.clone(), "first").await?;
+        let mut is_given_up = false;
+        let members = center.ids();
+        for (round, &member) in members.iter().cycle().take(ROUNDS_MAX).enumerate() {
+            if is_given_up && round >= members.len() {
+                break;
+            }
+            let others = center.others(member);
+            let urls = others.iter().map(|other| center.url(*other));
+            let admin = Client::new(urls.collect::<Result<Vec<_>>>()?)?;
+            center.pause(member)?;
+            let paused = Instant::now();
+            let report = async {
+                let result = broker.report_recovered(ShardId::default(), 0).await;
+                println!("member {member}: {result:?} after {:?}", paused.elapsed());
+                // The connection's keep-alive gives another reason.
+                result.is_err_and(|error| error.to_string().contains("hangs"))
+            };
+            let table = async {
+                block_in_place(|| center.leader_among(&others, DEADLINE))?;
+                let shards = round as u32 + 2;
+                admin
+                    .update_group(&name, GroupChange::new("first").shards(shards))
+                    .await?;
+                let has_grown = || leaders.shard(shards - 1).is_some();
+                wait::until_async("the new shard", DEADLINE, has_grown).await?;
+                println!("member {member}: a table after {:?}", paused.elapsed());
+                anyhow::Ok(())
+            };
+            let (has_hung, table) = tokio::join!(biased; report, table);
+            table?;
+            is_given_up |= has_hung;
+            center.resume(member)?;
+            block_in_place(|| center.leader(DEADLINE))?;
         }
-        let others = center.others(member);
-        let urls = others.iter().map(|other| center.url(*other));
-        let admin = Client::new(urls.collect::<Result<Vec<_>>>()?)?;
-        center.pause(member)?;
-        let paused = Instant::now();
-        let report = async {
-            let result = broker.report_recovered(ShardId::default(), 0).await;
-            println!("member {member}: {result:?} after {:?}", paused.elapsed());
-            // The connection's keep-alive gives another reason.
-            result.is_err_and(|error| error.to_string().contains("hangs"))
-        };
-        let table = async {
-            block_in_place(|| center.leader_among(&others, DEADLINE))?;
-            let shards = round as u32 + 2;
-            admin
-                .update_group(&name, GroupChange::new("first").shards(shards))
-                .await?;
-            let has_grown = || leaders.shard(shards - 1).is_some();
-            wait::until_async("the new shard", DEADLINE, has_grown).await?;
-            println!("member {member}: a table after {:?}", paused.elapsed());
-            anyhow::Ok(())
-        };
-        let (has_hung, table) = tokio::join!(biased; report, table);
-        table?;
-        is_given_up |= has_hung;
-        center.resume(member)?;
-        block_in_place(|| center.leader(DEADLINE))?;
+        ensure!(is_given_up, "no report has left its member");
+        Ok(())
     }
-    ensure!(is_given_up, "no report has left its member");
-    Ok(())
 }

@@ -68,22 +68,6 @@ fn cut_off_broker_is_unavailable(
     has_status(&client, CUT_OFF, "absent/0", None, 404)
 }
 
-#[test]
-fn cut_off_store_does_not_deny_an_acknowledged_key() -> Result<()> {
-    let write = |_: &Fleet, client: &Client| has_status(client, 1, "new/key", Some(""), 200);
-    cut_off_broker_is_unavailable("tiny_store", write, &["new/key"])
-}
-
-#[test]
-fn cut_off_broker_does_not_deny_a_new_topic_or_partition() -> Result<()> {
-    let create = |fleet: &Fleet, _: &Client| {
-        let ctl = fleet.center.ctl();
-        ctl.run("group create new --shards 1")?;
-        ctl.run("group update orders --shards 6 --yes").map(drop)
-    };
-    cut_off_broker_is_unavailable("tiny_broker", create, &["orders/5", "new/0"])
-}
-
 /// The errors of the calls that name a group, a shard or a broker that does not exist.
 async fn errors_for_missing(broker: &Broker, producer: &Producer, known: ShardId) -> Vec<Error> {
     let anywhere = broker.anywhere(Duration::ZERO);
@@ -119,4 +103,24 @@ async fn calls_find_nothing_missing_without_the_center() -> Result<()> {
     }
     assert_eq!(broker.shard("orders", 0), Ok(shard));
     Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn cut_off_store_does_not_deny_an_acknowledged_key() -> Result<()> {
+        let write = |_: &Fleet, client: &Client| has_status(client, 1, "new/key", Some(""), 200);
+        cut_off_broker_is_unavailable("tiny_store", write, &["new/key"])
+    }
+
+    #[test]
+    fn cut_off_broker_does_not_deny_a_new_topic_or_partition() -> Result<()> {
+        let create = |fleet: &Fleet, _: &Client| {
+            let ctl = fleet.center.ctl();
+            ctl.run("group create new --shards 1")?;
+            ctl.run("group update orders --shards 6 --yes").map(drop)
+        };
+        cut_off_broker_is_unavailable("tiny_broker", create, &["orders/5", "new/0"])
+    }
 }

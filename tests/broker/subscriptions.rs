@@ -73,67 +73,6 @@ pub(super) fn subscription(name: &str) -> Subscription {
     Subscription::new(cluster("tiny", "main"), ["orders"], name)
 }
 
-#[test]
-fn slow_consumer_commits_although_another_has_joined() -> Result<()> {
-    Rig::run("--shards 2", async |rig| {
-        let mut first = rig.join().await?;
-        let shards = first.poll_changes().await?.gained;
-        let mut second = rig.join().await?;
-        wait::rest(Duration::from_secs(16)).await;
-        shards[0].commit(1).await?;
-        let changes = first.poll_changes().await?;
-        ensure!(
-            timeout(Duration::from_secs(2), second.poll())
-                .await
-                .is_err()
-        );
-        first
-            .commit(&[(&changes.shards[0], 2), (&changes.lost[0], 3)])
-            .await?;
-        ensure!(first.poll_changes().await?.lost.is_empty());
-        assert_eq!(second.poll().await?[0].offset(), Some(3));
-        Ok(())
-    })
-}
-
-#[test]
-fn slow_consumer_keeps_its_shards_through_a_roll_and_a_visit() -> Result<()> {
-    Rig::run("--shards 3 --elastic", async |rig| {
-        let mut consumer = rig.join().await?;
-        let shards = consumer.poll().await?;
-        rig.fleet
-            .center
-            .ctl()
-            .retry("shard roll orders/0", DEADLINE)?;
-        wait::rest(Duration::from_secs(18)).await;
-        shards[1].commit(1).await?;
-        for visitor in [rig.join().await?, rig.join().await?] {
-            visitor.leave().await?;
-        }
-        Ok(shards[2].commit(1).await?)
-    })
-}
-
-#[test]
-fn hung_consumer_is_evicted_by_command_or_after_the_poll_limit() -> Result<()> {
-    Rig::run("--shards 1", async |rig| {
-        let mut first = rig.join().await?;
-        first.poll().await?;
-        let mut second = rig.join().await?;
-        rig.ctl(&format!(
-            "consumer evict orders billing {}",
-            rig.show("orders")?["members"][0]["id"]
-        ))?;
-        second.poll().await?;
-        rig.ctl("consumer update orders billing --poll-limit 2s")?;
-        rig.write(1)?;
-        rig.fleet.shows("consumer list", "stalled")?;
-        first.poll().await?;
-        rig.fleet.shows("events", "by an administrator")?;
-        rig.fleet.shows("events", "exceeded the poll limit")
-    })
-}
-
 /// With one call for each topic, as `consume` makes them.
 #[test]
 fn three_programs_share_six_topics() -> Result<()> {
@@ -176,106 +115,171 @@ fn three_programs_share_six_topics() -> Result<()> {
     })
 }
 
-#[test]
-fn offset_far_beyond_the_end_has_no_lag() -> Result<()> {
-    Rig::run("--shards 1", async |rig| {
-        rig.write(10)?;
-        let mut consumer = rig.join().await?;
-        rig.fleet.shows("consumer list", "10")?;
-        consumer.poll().await?[0].commit(500).await?;
-        assert_eq!(rig.show("orders")?["lag"], Value::Null);
-        consumer.poll().await?[0].seek(Seek::Offset(11)).await?;
-        rig.fleet.shows("consumer list", "beyond_end")
-    })
-}
+mod slow {
+    use super::*;
 
-#[test]
-fn consumers_start_seek_and_reset_by_time() -> Result<()> {
-    Rig::run("--shards 1", async |rig| {
-        rig.write(3)?;
-        let mut consumer = rig
-            .client
-            .subscribe(subscription("billing").start(StartAt::Latest))
-            .await?;
-        assert_eq!(consumer.poll().await?[0].offset(), Some(3));
-        let middle = SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as u64;
-        rig.write(2)?;
-        for (target, offset) in [
-            (Seek::Earliest, 0),
-            (Seek::Latest, 5),
-            (Seek::TimeMs(middle), 3),
-        ] {
-            consumer.poll().await?[0].seek(target).await?;
-            let changes = consumer.poll_changes().await?;
-            ensure!(changes.gained.is_empty() && changes.lost.is_empty());
-            assert_eq!(changes.shards[0].offset(), Some(offset));
-        }
-        consumer.leave().await?;
-        rig.ctl("consumer reset orders billing --to -2h")?;
-        assert_eq!(rig.show("orders")?["lag"], 5);
-        let findings = format!("{:?}", rig.ctl("doctor"));
-        ensure!(findings.contains("lag and no member"), "{findings}");
-
-        // A member that has to join again skips nothing.
-        let mut consumer = rig
-            .client
-            .subscribe(subscription("billing").start(StartAt::Latest))
-            .await?;
-        let epoch = consumer.poll().await?[0].epoch();
-        rig.ctl("group delete orders")?;
-        rig.ctl("group create orders --shards 1")?;
-        wait::until("a write", DEADLINE, || {
-            rig.producer.request("?key=1", Some("new")).ok()
-        })?;
-        while !consumer
-            .poll()
-            .await
-            .is_ok_and(|shards| shards[0].epoch() != epoch)
-        {
-            wait::back_off().await;
-        }
-        assert_eq!(consumer.poll().await?[0].offset(), None);
-        Ok(())
-    })
-}
-
-#[test]
-fn offset_that_retention_has_passed_moves_as_the_subscription_says() -> Result<()> {
-    Rig::run("--shards 1 --setting retention=1s", async |rig| {
-        rig.write(3)?;
-        wait::until("the expiry", DEADLINE, || {
-            rig.producer.request("/0", None).ok()?["records"][0]
-                .is_null()
-                .then_some(())
-        })?;
-        rig.ctl("group settings orders retention=1h")?;
-        rig.write(2)?;
-        rig.client
-            .subscribe(subscription("fresh").start(StartAt::Latest))
-            .await?;
-        for (position, expected) in [
-            (StartAt::Earliest, Ok(3)),
-            (StartAt::Latest, Ok(5)),
-            (StartAt::Error, Err(Some(Code::OutOfRange))),
-        ] {
-            let options = subscription(&format!("{position:?}")).on_expired(position);
-            let mut earlier = rig.client.subscribe(options.clone()).await?;
-            earlier
-                .poll()
-                .await?
-                .first()
-                .context("a shard")?
-                .commit(1)
-                .await?;
-            earlier.leave().await?;
-            let polled = rig.client.subscribe(options).await?.poll().await;
-            assert_eq!(
-                polled
-                    .map(|shards| shards[0].offset())
-                    .map_err(|error| error.code()),
-                expected.map(Some)
+    #[test]
+    fn slow_consumer_commits_although_another_has_joined() -> Result<()> {
+        Rig::run("--shards 2", async |rig| {
+            let mut first = rig.join().await?;
+            let shards = first.poll_changes().await?.gained;
+            let mut second = rig.join().await?;
+            wait::rest(Duration::from_secs(16)).await;
+            shards[0].commit(1).await?;
+            let changes = first.poll_changes().await?;
+            ensure!(
+                timeout(Duration::from_secs(2), second.poll())
+                    .await
+                    .is_err()
             );
-        }
-        Ok(())
-    })
+            first
+                .commit(&[(&changes.shards[0], 2), (&changes.lost[0], 3)])
+                .await?;
+            ensure!(first.poll_changes().await?.lost.is_empty());
+            assert_eq!(second.poll().await?[0].offset(), Some(3));
+            Ok(())
+        })
+    }
+
+    #[test]
+    fn slow_consumer_keeps_its_shards_through_a_roll_and_a_visit() -> Result<()> {
+        Rig::run("--shards 3 --elastic", async |rig| {
+            let mut consumer = rig.join().await?;
+            let shards = consumer.poll().await?;
+            rig.fleet
+                .center
+                .ctl()
+                .retry("shard roll orders/0", DEADLINE)?;
+            wait::rest(Duration::from_secs(18)).await;
+            shards[1].commit(1).await?;
+            for visitor in [rig.join().await?, rig.join().await?] {
+                visitor.leave().await?;
+            }
+            Ok(shards[2].commit(1).await?)
+        })
+    }
+
+    #[test]
+    fn hung_consumer_is_evicted_by_command_or_after_the_poll_limit() -> Result<()> {
+        Rig::run("--shards 1", async |rig| {
+            let mut first = rig.join().await?;
+            first.poll().await?;
+            let mut second = rig.join().await?;
+            rig.ctl(&format!(
+                "consumer evict orders billing {}",
+                rig.show("orders")?["members"][0]["id"]
+            ))?;
+            second.poll().await?;
+            rig.ctl("consumer update orders billing --poll-limit 2s")?;
+            rig.write(1)?;
+            rig.fleet.shows("consumer list", "stalled")?;
+            first.poll().await?;
+            rig.fleet.shows("events", "by an administrator")?;
+            rig.fleet.shows("events", "exceeded the poll limit")
+        })
+    }
+
+    #[test]
+    fn offset_far_beyond_the_end_has_no_lag() -> Result<()> {
+        Rig::run("--shards 1", async |rig| {
+            rig.write(10)?;
+            let mut consumer = rig.join().await?;
+            rig.fleet.shows("consumer list", "10")?;
+            consumer.poll().await?[0].commit(500).await?;
+            assert_eq!(rig.show("orders")?["lag"], Value::Null);
+            consumer.poll().await?[0].seek(Seek::Offset(11)).await?;
+            rig.fleet.shows("consumer list", "beyond_end")
+        })
+    }
+
+    #[test]
+    fn consumers_start_seek_and_reset_by_time() -> Result<()> {
+        Rig::run("--shards 1", async |rig| {
+            rig.write(3)?;
+            let mut consumer = rig
+                .client
+                .subscribe(subscription("billing").start(StartAt::Latest))
+                .await?;
+            assert_eq!(consumer.poll().await?[0].offset(), Some(3));
+            let middle = SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as u64;
+            rig.write(2)?;
+            for (target, offset) in [
+                (Seek::Earliest, 0),
+                (Seek::Latest, 5),
+                (Seek::TimeMs(middle), 3),
+            ] {
+                consumer.poll().await?[0].seek(target).await?;
+                let changes = consumer.poll_changes().await?;
+                ensure!(changes.gained.is_empty() && changes.lost.is_empty());
+                assert_eq!(changes.shards[0].offset(), Some(offset));
+            }
+            consumer.leave().await?;
+            rig.ctl("consumer reset orders billing --to -2h")?;
+            assert_eq!(rig.show("orders")?["lag"], 5);
+            let findings = format!("{:?}", rig.ctl("doctor"));
+            ensure!(findings.contains("lag and no member"), "{findings}");
+
+            // A member that has to join again skips nothing.
+            let mut consumer = rig
+                .client
+                .subscribe(subscription("billing").start(StartAt::Latest))
+                .await?;
+            let epoch = consumer.poll().await?[0].epoch();
+            rig.ctl("group delete orders")?;
+            rig.ctl("group create orders --shards 1")?;
+            wait::until("a write", DEADLINE, || {
+                rig.producer.request("?key=1", Some("new")).ok()
+            })?;
+            while !consumer
+                .poll()
+                .await
+                .is_ok_and(|shards| shards[0].epoch() != epoch)
+            {
+                wait::back_off().await;
+            }
+            assert_eq!(consumer.poll().await?[0].offset(), None);
+            Ok(())
+        })
+    }
+
+    #[test]
+    fn offset_that_retention_has_passed_moves_as_the_subscription_says() -> Result<()> {
+        Rig::run("--shards 1 --setting retention=1s", async |rig| {
+            rig.write(3)?;
+            wait::until("the expiry", DEADLINE, || {
+                rig.producer.request("/0", None).ok()?["records"][0]
+                    .is_null()
+                    .then_some(())
+            })?;
+            rig.ctl("group settings orders retention=1h")?;
+            rig.write(2)?;
+            rig.client
+                .subscribe(subscription("fresh").start(StartAt::Latest))
+                .await?;
+            for (position, expected) in [
+                (StartAt::Earliest, Ok(3)),
+                (StartAt::Latest, Ok(5)),
+                (StartAt::Error, Err(Some(Code::OutOfRange))),
+            ] {
+                let options = subscription(&format!("{position:?}")).on_expired(position);
+                let mut earlier = rig.client.subscribe(options.clone()).await?;
+                earlier
+                    .poll()
+                    .await?
+                    .first()
+                    .context("a shard")?
+                    .commit(1)
+                    .await?;
+                earlier.leave().await?;
+                let polled = rig.client.subscribe(options).await?.poll().await;
+                assert_eq!(
+                    polled
+                        .map(|shards| shards[0].offset())
+                        .map_err(|error| error.code()),
+                    expected.map(Some)
+                );
+            }
+            Ok(())
+        })
+    }
 }

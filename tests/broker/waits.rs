@@ -99,88 +99,94 @@ fn play_round(rig: &mut JobFleet, round: u64) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn no_wake_is_missed_through_faults() -> Result<()> {
-    job_fleet::run(
-        module_path!(),
-        "no_wake_is_missed_through_faults",
-        1,
-        |rig| (0..fault_count()?).try_for_each(|round| play_round(rig, round)),
-    )
-}
+mod slow {
+    use super::*;
 
-#[test]
-fn appender_on_any_broker_keeps_its_order_through_faults() -> Result<()> {
-    const TOPIC: &str = "orders";
-    const IN_FLIGHT: usize = 200;
-    job_fleet::run(
-        module_path!(),
-        "appender_on_any_broker_keeps_its_order_through_faults",
-        1,
-        |rig| {
-            let (anywhere, shard) = (rig.anywhere(), rig.shard(TOPIC));
-            let mut appender = anywhere.appender(shard);
-            let (stop, mut stopped) = oneshot::channel::<()>();
-            let (results, mut pending) = mpsc::channel(IN_FLIGHT);
-            let publishing = rig.runtime.spawn(async move {
-                for number in 0_u64.. {
-                    let batch = NewBatch::new(&[number.to_string()]);
-                    // A batch with a timestamp is not joined with others.
-                    let batch = if number % 50 == 7 {
-                        batch.timestamp(number)
-                    } else {
-                        batch
-                    };
-                    if stopped.try_recv().is_ok()
-                        || results.send(appender.append(batch).await).await.is_err()
-                    {
-                        break;
-                    }
-                }
-            });
-            let acknowledging = rig.runtime.spawn(async move {
-                let mut count = 0;
-                while let Some(result) = pending.recv().await {
-                    assert_eq!(result.await?.offset, count);
-                    count += 1;
-                }
-                anyhow::Ok(count)
-            });
-            (0..fault_count()?).try_for_each(|index| cause_fault(rig, TOPIC, index))?;
-            let _ = stop.send(());
-            rig.runtime.block_on(async {
-                publishing.await?;
-                let (count, mut offset, mut batches) = (acknowledging.await??, 0, 0);
-                assert_eq!(anywhere.committed(shard).await?, 0..count);
-                while offset < count {
-                    for batch in anywhere.read_batches(shard, offset, 1 << 20).await?.records {
-                        ensure!(
-                            batch
-                                .entries()
-                                .all(|(offset, value)| *value == offset.to_string()),
-                            "{batch:?}"
-                        );
-                        (offset, batches) = (batch.offsets.end, batches + 1);
-                    }
-                }
-                ensure!(
-                    batches < count / 2,
-                    "{count} appends took {batches} batches"
-                );
+    #[test]
+    fn no_wake_is_missed_through_faults() -> Result<()> {
+        job_fleet::run(
+            module_path!(),
+            "no_wake_is_missed_through_faults",
+            1,
+            |rig| (0..fault_count()?).try_for_each(|round| play_round(rig, round)),
+        )
+    }
 
-                // Nothing is committed behind a batch that has failed.
+    #[test]
+    fn appender_on_any_broker_keeps_its_order_through_faults() -> Result<()> {
+        const TOPIC: &str = "orders";
+        const IN_FLIGHT: usize = 200;
+        job_fleet::run(
+            module_path!(),
+            "appender_on_any_broker_keeps_its_order_through_faults",
+            1,
+            |rig| {
+                let (anywhere, shard) = (rig.anywhere(), rig.shard(TOPIC));
                 let mut appender = anywhere.appender(shard);
-                let mut results = Vec::new();
-                for values in [&["first"][..], &[], &["third"]] {
-                    results.push(appender.append(NewBatch::new(values)).await);
-                }
-                let last = results.pop().context("a result")?.await;
-                ensure!(
-                    last.is_err() && try_join_all(results).await.is_err() && appender.has_failed()
-                );
-                assert_eq!(anywhere.committed(shard).await?, 0..count + 1);
-                Ok(())
-            })
-        },
-    )
+                let (stop, mut stopped) = oneshot::channel::<()>();
+                let (results, mut pending) = mpsc::channel(IN_FLIGHT);
+                let publishing = rig.runtime.spawn(async move {
+                    for number in 0_u64.. {
+                        let batch = NewBatch::new(&[number.to_string()]);
+                        // A batch with a timestamp is not joined with others.
+                        let batch = if number % 50 == 7 {
+                            batch.timestamp(number)
+                        } else {
+                            batch
+                        };
+                        if stopped.try_recv().is_ok()
+                            || results.send(appender.append(batch).await).await.is_err()
+                        {
+                            break;
+                        }
+                    }
+                });
+                let acknowledging = rig.runtime.spawn(async move {
+                    let mut count = 0;
+                    while let Some(result) = pending.recv().await {
+                        assert_eq!(result.await?.offset, count);
+                        count += 1;
+                    }
+                    anyhow::Ok(count)
+                });
+                (0..fault_count()?).try_for_each(|index| cause_fault(rig, TOPIC, index))?;
+                let _ = stop.send(());
+                rig.runtime.block_on(async {
+                    publishing.await?;
+                    let (count, mut offset, mut batches) = (acknowledging.await??, 0, 0);
+                    assert_eq!(anywhere.committed(shard).await?, 0..count);
+                    while offset < count {
+                        for batch in anywhere.read_batches(shard, offset, 1 << 20).await?.records {
+                            ensure!(
+                                batch
+                                    .entries()
+                                    .all(|(offset, value)| *value == offset.to_string()),
+                                "{batch:?}"
+                            );
+                            (offset, batches) = (batch.offsets.end, batches + 1);
+                        }
+                    }
+                    ensure!(
+                        batches < count / 2,
+                        "{count} appends took {batches} batches"
+                    );
+
+                    // Nothing is committed behind a batch that has failed.
+                    let mut appender = anywhere.appender(shard);
+                    let mut results = Vec::new();
+                    for values in [&["first"][..], &[], &["third"]] {
+                        results.push(appender.append(NewBatch::new(values)).await);
+                    }
+                    let last = results.pop().context("a result")?.await;
+                    ensure!(
+                        last.is_err()
+                            && try_join_all(results).await.is_err()
+                            && appender.has_failed()
+                    );
+                    assert_eq!(anywhere.committed(shard).await?, 0..count + 1);
+                    Ok(())
+                })
+            },
+        )
+    }
 }

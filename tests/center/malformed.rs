@@ -32,46 +32,6 @@ const GROWTH_BYTES_MAX: u64 = 64 << 20;
 /// Connections that send their request one byte at a time.
 const SLOW_CONNECTIONS: usize = 20;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn malformed_requests_do_no_harm() -> Result<()> {
-    let mut server = Server::subject()?;
-    let seed = seed_from("MALFORMED_SEED");
-    let count = count_from("MALFORMED_REQUESTS", REQUESTS_DEFAULT);
-    let normal = NormalClient::start(&server.url()).await?;
-    let slow = SlowClients::start(&server).await?;
-
-    // The first tenth warms up caches and pools; memory growth is measured after it.
-    attack(&server, seed, count / 10).await?;
-    let before = Usage::of(server.pid())?.resident_bytes;
-    attack(&server, seed ^ 1, count - count / 10).await?;
-    let after = Usage::of(server.pid())?.resident_bytes;
-
-    let latencies = normal.finish().await?;
-    slow.finish();
-    let p99 = latencies[latencies.len() * 99 / 100];
-    let worst = latencies[latencies.len() - 1];
-    println!(
-        "{count} malformed requests; memory {} -> {} KiB; {} honest requests: p99 {p99:?}, worst {worst:?}",
-        before >> 10,
-        after >> 10,
-        latencies.len()
-    );
-    ensure!(
-        after < before + GROWTH_BYTES_MAX,
-        "grew from {before} to {after} bytes"
-    );
-    ensure!(server.process().ended()?.is_none(), "the server has ended");
-    let logged = server.everything_logged();
-    let panic = logged.lines().find(|line| line.contains("panicked"));
-    ensure!(panic.is_none(), "{panic:?}");
-    let mut kv = client::kv(&server.url()).await?;
-    kv.put(client::put("after", "all this"))
-        .await
-        .context("an honest put afterwards")?;
-    ensure!(kv.range(client::get("after")).await?.into_inner().count == 1);
-    Ok(())
-}
-
 /// Sends `count` malformed requests from several clients, a third of each kind.
 async fn attack(server: &Server, seed: u64, count: u64) -> Result<()> {
     let mut attackers = JoinSet::new();
@@ -202,49 +162,6 @@ impl SlowClients {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn refused_streams_stay_within_half_of_the_budget() -> Result<()> {
-    const BUDGET_MIB: u64 = 96;
-    const STREAMS: u32 = 25_000;
-    const BATCH: u32 = 100;
-    let options = harness::Options {
-        config: format!("[limits]\nclient_memory_mib = {BUDGET_MIB}"),
-        ..Default::default()
-    };
-    let server = Server::start(harness::Kind::Center, options)?;
-    let mut kv = client::kv(&server.url()).await?;
-    kv.put(client::put("color", "blue")).await?;
-    let before = Usage::of(server.pid())?.resident_bytes;
-    let (mut connections, mut growth) = (Vec::new(), 0);
-    for _ in 0..10 {
-        let mut connection = TcpStream::connect(server.endpoint()).await?;
-        connection.set_nodelay(true)?;
-        connection.write_all(&frames::preface()).await?;
-        for first in (0..STREAMS).step_by(BATCH as usize) {
-            let requests = frames::unfinished_requests(first..first + BATCH);
-            // The server may close the connection.
-            if connection.write_all(&requests).await.is_err()
-                || skip_resets(&mut connection, BATCH).await.is_err()
-            {
-                break;
-            }
-        }
-        connections.push(connection);
-        growth = growth.max(
-            Usage::of(server.pid())?
-                .resident_bytes
-                .saturating_sub(before),
-        );
-    }
-    ensure!(
-        growth >> 20 <= BUDGET_MIB / 2,
-        "the member has grown by {} MiB",
-        growth >> 20
-    );
-    kv.put(client::put("color", "green")).await?;
-    Ok(())
-}
-
 /// Reads frames until `count` streams have been reset.
 async fn skip_resets(connection: &mut TcpStream, mut count: u32) -> Result<()> {
     let mut reader = tokio::io::BufReader::new(connection);
@@ -256,4 +173,91 @@ async fn skip_resets(connection: &mut TcpStream, mut count: u32) -> Result<()> {
         count -= u32::from(header[3] == frames::RST_STREAM);
     }
     Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn malformed_requests_do_no_harm() -> Result<()> {
+        let mut server = Server::subject()?;
+        let seed = seed_from("MALFORMED_SEED");
+        let count = count_from("MALFORMED_REQUESTS", REQUESTS_DEFAULT);
+        let normal = NormalClient::start(&server.url()).await?;
+        let slow = SlowClients::start(&server).await?;
+
+        // The first tenth warms up caches and pools; memory growth is measured after it.
+        attack(&server, seed, count / 10).await?;
+        let before = Usage::of(server.pid())?.resident_bytes;
+        attack(&server, seed ^ 1, count - count / 10).await?;
+        let after = Usage::of(server.pid())?.resident_bytes;
+
+        let latencies = normal.finish().await?;
+        slow.finish();
+        let p99 = latencies[latencies.len() * 99 / 100];
+        let worst = latencies[latencies.len() - 1];
+        println!(
+            "{count} malformed requests; memory {} -> {} KiB; {} honest requests: p99 {p99:?}, worst {worst:?}",
+            before >> 10,
+            after >> 10,
+            latencies.len()
+        );
+        ensure!(
+            after < before + GROWTH_BYTES_MAX,
+            "grew from {before} to {after} bytes"
+        );
+        ensure!(server.process().ended()?.is_none(), "the server has ended");
+        let logged = server.everything_logged();
+        let panic = logged.lines().find(|line| line.contains("panicked"));
+        ensure!(panic.is_none(), "{panic:?}");
+        let mut kv = client::kv(&server.url()).await?;
+        kv.put(client::put("after", "all this"))
+            .await
+            .context("an honest put afterwards")?;
+        ensure!(kv.range(client::get("after")).await?.into_inner().count == 1);
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn refused_streams_stay_within_half_of_the_budget() -> Result<()> {
+        const BUDGET_MIB: u64 = 96;
+        const STREAMS: u32 = 25_000;
+        const BATCH: u32 = 100;
+        let options = harness::Options {
+            config: format!("[limits]\nclient_memory_mib = {BUDGET_MIB}"),
+            ..Default::default()
+        };
+        let server = Server::start(harness::Kind::Center, options)?;
+        let mut kv = client::kv(&server.url()).await?;
+        kv.put(client::put("color", "blue")).await?;
+        let before = Usage::of(server.pid())?.resident_bytes;
+        let (mut connections, mut growth) = (Vec::new(), 0);
+        for _ in 0..10 {
+            let mut connection = TcpStream::connect(server.endpoint()).await?;
+            connection.set_nodelay(true)?;
+            connection.write_all(&frames::preface()).await?;
+            for first in (0..STREAMS).step_by(BATCH as usize) {
+                let requests = frames::unfinished_requests(first..first + BATCH);
+                // The server may close the connection.
+                if connection.write_all(&requests).await.is_err()
+                    || skip_resets(&mut connection, BATCH).await.is_err()
+                {
+                    break;
+                }
+            }
+            connections.push(connection);
+            growth = growth.max(
+                Usage::of(server.pid())?
+                    .resident_bytes
+                    .saturating_sub(before),
+            );
+        }
+        ensure!(
+            growth >> 20 <= BUDGET_MIB / 2,
+            "the member has grown by {} MiB",
+            growth >> 20
+        );
+        kv.put(client::put("color", "green")).await?;
+        Ok(())
+    }
 }

@@ -226,159 +226,163 @@ async fn receive(watch: &mut Streaming<WatchResponse>, mut count: usize) -> Resu
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a memory cgroup: make test"]
-async fn lists_and_unread_watches_stay_within_the_limit() -> Result<()> {
-    let member = Member::filled(LARGE_KEYS).await?;
-    let mut brokers = Fleet::new(vec![member.server.url()]);
-    brokers.start(1, 1).await?;
-    let lists = async || {
-        member
-            .read(CLIENTS, list("data/small/", 0), SMALL_KEYS)
-            .await
-    };
-    let pages = async || member.read(CLIENTS, list("data/small/", 500), 500).await;
-    let everything = async || member.read(1, list("data/", 0), 0).await;
-    ensure!(lists().await? > 0, "no list of 20 MB was served");
-    member.ensure_alive("50 lists of 20 MB")?;
-    ensure!(everything().await? == 0);
-    member.ensure_alive("one list of 150 MB")?;
-    ensure!(pages().await? > 0, "no page of 5 MB was served");
-    member.ensure_alive("50 pages of 5 MB")?;
+mod stress {
+    use super::*;
 
-    let _unread = member.watch(400, 1000).await?;
-    let end = Instant::now() + Duration::from_secs(count_from("MEMORY_SECONDS", 3));
-    let kv = client::kv(&member.server.url()).await?;
-    let write = async || {
-        kv.clone().put(client::put("writer", "value")).await?;
-        wait::rest(Duration::from_millis(20)).await;
-        Ok(1)
-    };
-    let others = async || {
-        everything().await?;
-        receive(&mut member.watch(1, 1000).await?[0], 1000).await?;
-        Ok(1)
-    };
-    let served = tokio::try_join!(
-        repeat(end, &lists),
-        repeat(end, &pages),
-        repeat(end, &write),
-        repeat(end, &others),
-    )?;
-    println!("lists, pages, writes and watches that were served: {served:?}");
-    member.ensure_alive("all together")?;
-    ensure!(brokers.all_fenced().is_empty(), "the broker was fenced");
-    Ok(())
-}
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs a memory cgroup: make test"]
+    async fn lists_and_unread_watches_stay_within_the_limit() -> Result<()> {
+        let member = Member::filled(LARGE_KEYS).await?;
+        let mut brokers = Fleet::new(vec![member.server.url()]);
+        brokers.start(1, 1).await?;
+        let lists = async || {
+            member
+                .read(CLIENTS, list("data/small/", 0), SMALL_KEYS)
+                .await
+        };
+        let pages = async || member.read(CLIENTS, list("data/small/", 500), 500).await;
+        let everything = async || member.read(1, list("data/", 0), 0).await;
+        ensure!(lists().await? > 0, "no list of 20 MB was served");
+        member.ensure_alive("50 lists of 20 MB")?;
+        ensure!(everything().await? == 0);
+        member.ensure_alive("one list of 150 MB")?;
+        ensure!(pages().await? > 0, "no page of 5 MB was served");
+        member.ensure_alive("50 pages of 5 MB")?;
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a memory cgroup: make test"]
-async fn slow_clients_of_any_api_stay_within_the_limit_and_starve_no_other() -> Result<()> {
-    let member = Member::filled(10).await?;
-    let (grpc, http) = (member.server.endpoint(), member.server.http_endpoint());
-    let served = async |load| {
-        for _ in 0..10 {
-            if member.read(1, list("data/small/", 0), SMALL_KEYS).await? == 1 {
-                return member.ensure_alive(load);
-            }
-        }
-        bail!("{load}: another client is starved")
-    };
-    // Values of 1 MB, of which each stream makes a copy.
-    let mut watches = member.watch(400, SMALL_KEYS + 10).await?;
-    served("unread watches").await?;
-    let ended = receive(&mut watches[0], SMALL_KEYS + 10).await.err();
-    let code = ended
-        .as_ref()
-        .and_then(|error| error.downcast_ref())
-        .map(Status::code);
-    ensure!(
-        code != Some(Code::ResourceExhausted),
-        "a client would not resume: {ended:?}"
-    );
-    drop(watches);
-
-    let kv = client::over(member.narrow_connection().await?);
-    let streams = (0..300).map(async |_| kv.clone().range_stream(list("data/", 0)).await);
-    let unread = futures::future::join_all(streams).await;
-    served("unread range streams").await?;
-    drop(unread);
-
-    // 500 keys from `data/small/` on.
-    let page = r#"{"key":"ZGF0YS9zbWFsbC8=","range_end":"AA==","limit":500}"#;
-    for (address, line, body) in [
-        (&grpc, "POST /v3/kv/range", page),
-        (&http, "GET /v1/kv?prefix=data/&limit=1000", ""),
-        (&http, "GET /v1/watch?prefix=data/&from=2", ""),
-    ] {
-        let _unread = member.unread(address, line, body).await?;
-        served(line).await?;
+        let _unread = member.watch(400, 1000).await?;
+        let end = Instant::now() + Duration::from_secs(count_from("MEMORY_SECONDS", 3));
+        let kv = client::kv(&member.server.url()).await?;
+        let write = async || {
+            kv.clone().put(client::put("writer", "value")).await?;
+            wait::rest(Duration::from_millis(20)).await;
+            Ok(1)
+        };
+        let others = async || {
+            everything().await?;
+            receive(&mut member.watch(1, 1000).await?[0], 1000).await?;
+            Ok(1)
+        };
+        let served = tokio::try_join!(
+            repeat(end, &lists),
+            repeat(end, &pages),
+            repeat(end, &write),
+            repeat(end, &others),
+        )?;
+        println!("lists, pages, writes and watches that were served: {served:?}");
+        member.ensure_alive("all together")?;
+        ensure!(brokers.all_fenced().is_empty(), "the broker was fenced");
+        Ok(())
     }
-    Ok(())
-}
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a memory cgroup: make test"]
-async fn large_writes_and_their_responses_stay_within_the_limit() -> Result<()> {
-    let member = Member::filled(0).await?;
-    let kv = client::over(
-        Endpoint::from_shared(member.server.url())?
-            .connect()
-            .await?,
-    )
-    .max_decoding_message_size(usize::MAX);
-    let operation = |request| RequestOp {
-        request: Some(request),
-    };
-    let txn = TxnRequest {
-        success: vec![
-            operation(Request::RequestPut(client::put("key", "value"))),
-            operation(Request::RequestRange(list("data/", 700))),
-        ],
-        ..TxnRequest::default()
-    };
-    let txns = (0..CLIENTS).map(async |_| match kv.clone().txn(txn.clone()).await {
-        Ok(_) => Ok(1),
-        Err(status) => refused(&status).map(|()| 0),
-    });
-    ensure!(
-        try_join_all(txns).await?.contains(&1),
-        "no transaction succeeded"
-    );
-    member.ensure_alive("50 transactions that return 7 MB")?;
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs a memory cgroup: make test"]
+    async fn slow_clients_of_any_api_stay_within_the_limit_and_starve_no_other() -> Result<()> {
+        let member = Member::filled(10).await?;
+        let (grpc, http) = (member.server.endpoint(), member.server.http_endpoint());
+        let served = async |load| {
+            for _ in 0..10 {
+                if member.read(1, list("data/small/", 0), SMALL_KEYS).await? == 1 {
+                    return member.ensure_alive(load);
+                }
+            }
+            bail!("{load}: another client is starved")
+        };
+        // Values of 1 MB, of which each stream makes a copy.
+        let mut watches = member.watch(400, SMALL_KEYS + 10).await?;
+        served("unread watches").await?;
+        let ended = receive(&mut watches[0], SMALL_KEYS + 10).await.err();
+        let code = ended
+            .as_ref()
+            .and_then(|error| error.downcast_ref())
+            .map(Status::code);
+        ensure!(
+            code != Some(Code::ResourceExhausted),
+            "a client would not resume: {ended:?}"
+        );
+        drop(watches);
 
-    let value = Bytes::from(vec![b'v'; 1_500_000]);
-    let get = operation(Request::RequestRange(client::get("key")));
-    kv.clone().put(client::put("key", value.clone())).await?;
-    let mut txn = TxnRequest {
-        success: vec![get; 4],
-        ..TxnRequest::default()
-    };
-    txn.success.push(operation(Request::RequestPut(client::put(
-        "other", "value",
-    ))));
-    let txns = (0..4 * CLIENTS).map(async |_| match kv.clone().txn(txn.clone()).await {
-        Ok(_) => Ok(1),
-        Err(status) => refused(&status).map(|()| 0),
-    });
-    ensure!(
-        try_join_all(txns).await?.contains(&1),
-        "no transaction with single keys succeeded"
-    );
-    member.ensure_alive("200 transactions that return four keys of 1.5 MB")?;
+        let kv = client::over(member.narrow_connection().await?);
+        let streams = (0..300).map(async |_| kv.clone().range_stream(list("data/", 0)).await);
+        let unread = futures::future::join_all(streams).await;
+        served("unread range streams").await?;
+        drop(unread);
 
-    let puts = (0..300).map(async |_| {
-        let mut kv = client::over(member.narrow_connection().await?);
-        match kv.put(client::put("key", value.clone())).await {
-            Ok(_) => Ok(1),
-            Err(status) if status.message() == "etcdserver: too many requests" => Ok(0),
-            // How fast 450 MB are written is up to the disk.
-            Err(status) if status.message() == "etcdserver: request timed out" => Ok(0),
-            // The member closes the connection of a client that stalls, as one of 300 can on a busy machine.
-            Err(status) if status.message() == "transport error" => Ok(0),
-            Err(status) => refused(&status).map(|()| 0),
+        // 500 keys from `data/small/` on.
+        let page = r#"{"key":"ZGF0YS9zbWFsbC8=","range_end":"AA==","limit":500}"#;
+        for (address, line, body) in [
+            (&grpc, "POST /v3/kv/range", page),
+            (&http, "GET /v1/kv?prefix=data/&limit=1000", ""),
+            (&http, "GET /v1/watch?prefix=data/&from=2", ""),
+        ] {
+            let _unread = member.unread(address, line, body).await?;
+            served(line).await?;
         }
-    });
-    ensure!(try_join_all(puts).await?.contains(&1), "no put succeeded");
-    member.ensure_alive("300 puts of 1.5 MB")
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs a memory cgroup: make test"]
+    async fn large_writes_and_their_responses_stay_within_the_limit() -> Result<()> {
+        let member = Member::filled(0).await?;
+        let kv = client::over(
+            Endpoint::from_shared(member.server.url())?
+                .connect()
+                .await?,
+        )
+        .max_decoding_message_size(usize::MAX);
+        let operation = |request| RequestOp {
+            request: Some(request),
+        };
+        let txn = TxnRequest {
+            success: vec![
+                operation(Request::RequestPut(client::put("key", "value"))),
+                operation(Request::RequestRange(list("data/", 700))),
+            ],
+            ..TxnRequest::default()
+        };
+        let txns = (0..CLIENTS).map(async |_| match kv.clone().txn(txn.clone()).await {
+            Ok(_) => Ok(1),
+            Err(status) => refused(&status).map(|()| 0),
+        });
+        ensure!(
+            try_join_all(txns).await?.contains(&1),
+            "no transaction succeeded"
+        );
+        member.ensure_alive("50 transactions that return 7 MB")?;
+
+        let value = Bytes::from(vec![b'v'; 1_500_000]);
+        let get = operation(Request::RequestRange(client::get("key")));
+        kv.clone().put(client::put("key", value.clone())).await?;
+        let mut txn = TxnRequest {
+            success: vec![get; 4],
+            ..TxnRequest::default()
+        };
+        txn.success.push(operation(Request::RequestPut(client::put(
+            "other", "value",
+        ))));
+        let txns = (0..4 * CLIENTS).map(async |_| match kv.clone().txn(txn.clone()).await {
+            Ok(_) => Ok(1),
+            Err(status) => refused(&status).map(|()| 0),
+        });
+        ensure!(
+            try_join_all(txns).await?.contains(&1),
+            "no transaction with single keys succeeded"
+        );
+        member.ensure_alive("200 transactions that return four keys of 1.5 MB")?;
+
+        let puts = (0..300).map(async |_| {
+            let mut kv = client::over(member.narrow_connection().await?);
+            match kv.put(client::put("key", value.clone())).await {
+                Ok(_) => Ok(1),
+                Err(status) if status.message() == "etcdserver: too many requests" => Ok(0),
+                // How fast 450 MB are written is up to the disk.
+                Err(status) if status.message() == "etcdserver: request timed out" => Ok(0),
+                // The member closes the connection of a client that stalls, as one of 300 can on a busy machine.
+                Err(status) if status.message() == "transport error" => Ok(0),
+                Err(status) => refused(&status).map(|()| 0),
+            }
+        });
+        ensure!(try_join_all(puts).await?.contains(&1), "no put succeeded");
+        member.ensure_alive("300 puts of 1.5 MB")
+    }
 }

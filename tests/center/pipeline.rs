@@ -334,54 +334,6 @@ async fn operation_error_does_not_end_stream() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn stalled_reader_gets_backpressure_and_loses_nothing() -> Result<()> {
-    use operation::Operation::Get;
-    let config = "[limits]\npipeline_window = 100".to_owned();
-    let server = Server::start(
-        harness::Kind::Center,
-        Options {
-            config,
-            ..Options::default()
-        },
-    )?;
-    let mut kv = native(&server).await?;
-    // Large responses, so that flow control and the pipeline window take effect.
-    kv.set(set("big", &"x".repeat(100_000))).await?;
-    let before = harness::usage::Usage::of(server.pid())?.resident_bytes;
-    const OPERATIONS: usize = 4000;
-    let mut stream = Stream::open(&mut kv).await?;
-    let sender = stream.requests.take().context("just opened")?;
-    let sending = tokio::task::spawn(async move {
-        for _ in 0..OPERATIONS {
-            let operations = vec![Operation {
-                operation: Some(Get(get("big"))),
-            }];
-            if sender.send(PipelineRequest { operations }).await.is_err() {
-                break;
-            }
-        }
-    });
-    // Read nothing until the server is idle. Without backpressure it would now hold 400 MB of responses.
-    let quiet = quiet_bytes(&server).await?;
-    ensure!(
-        quiet < before + (96 << 20),
-        "grew from {before} to {quiet} bytes"
-    );
-    for number in 0..OPERATIONS {
-        let result = stream
-            .next()
-            .await?
-            .with_context(|| format!("result {number} is missing"))?;
-        ensure!(
-            matches!(result, operation_result::Result::Get(_)),
-            "{number}: {result:?}"
-        );
-    }
-    sending.await.context("the sender panicked")?;
-    Ok(())
-}
-
 /// Resident bytes once the process has used no CPU for a while.
 async fn quiet_bytes(server: &Server) -> Result<u64> {
     let mut last = harness::usage::Usage::of(server.pid())?;
@@ -419,4 +371,56 @@ async fn native_and_etcd_services_share_one_store() -> Result<()> {
         .context("shared is there")?;
     ensure!(item.value == "etcd" && item.mod_revision == put, "{item:?}");
     Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn stalled_reader_gets_backpressure_and_loses_nothing() -> Result<()> {
+        use operation::Operation::Get;
+        let config = "[limits]\npipeline_window = 100".to_owned();
+        let server = Server::start(
+            harness::Kind::Center,
+            Options {
+                config,
+                ..Options::default()
+            },
+        )?;
+        let mut kv = native(&server).await?;
+        // Large responses, so that flow control and the pipeline window take effect.
+        kv.set(set("big", &"x".repeat(100_000))).await?;
+        let before = harness::usage::Usage::of(server.pid())?.resident_bytes;
+        const OPERATIONS: usize = 4000;
+        let mut stream = Stream::open(&mut kv).await?;
+        let sender = stream.requests.take().context("just opened")?;
+        let sending = tokio::task::spawn(async move {
+            for _ in 0..OPERATIONS {
+                let operations = vec![Operation {
+                    operation: Some(Get(get("big"))),
+                }];
+                if sender.send(PipelineRequest { operations }).await.is_err() {
+                    break;
+                }
+            }
+        });
+        // Read nothing until the server is idle. Without backpressure it would now hold 400 MB of responses.
+        let quiet = quiet_bytes(&server).await?;
+        ensure!(
+            quiet < before + (96 << 20),
+            "grew from {before} to {quiet} bytes"
+        );
+        for number in 0..OPERATIONS {
+            let result = stream
+                .next()
+                .await?
+                .with_context(|| format!("result {number} is missing"))?;
+            ensure!(
+                matches!(result, operation_result::Result::Get(_)),
+                "{number}: {result:?}"
+            );
+        }
+        sending.await.context("the sender panicked")?;
+        Ok(())
+    }
 }

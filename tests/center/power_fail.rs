@@ -28,30 +28,6 @@ struct Image {
     acknowledged: Vec<Acknowledged>,
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs root and loop devices: make test"]
-async fn disk_images_contain_all_acknowledged_writes() -> Result<()> {
-    let mut random = Random::new(seed_from("POWER_FAIL_SEED"));
-    let wanted = count_from("POWER_FAIL_IMAGES", IMAGES_DEFAULT);
-    let (mut done, mut acknowledged) = (0, 0);
-    while done < wanted {
-        let dir = TempDir::new_in(binary::scratch()?)?;
-        let count = IMAGES_PER_RUN.min(wanted - done);
-        let (images, base, sent) = take_images(dir.path(), count, &mut random).await?;
-        for image in images {
-            let disk = Disk::mount(image.file.clone(), dir.path().join("copy"))?;
-            let found = recover_and_verify(&disk, base, &image.acknowledged, &sent).await;
-            disk.unmount()?;
-            println!("image {done}: {:?}", found?);
-            acknowledged += image.acknowledged.len();
-            std::fs::remove_file(&image.file)?;
-            done += 1;
-        }
-    }
-    println!("{done} images, {acknowledged} acknowledged writes, none lost");
-    Ok(())
-}
-
 /// Runs a server under load on a dedicated disk and copies the disk at random moments.
 async fn take_images(
     dir: &std::path::Path,
@@ -174,4 +150,32 @@ async fn recover_and_verify(
     let summary = history::verify(&server.url(), "power", base, acknowledged, sent).await;
     server.kill()?;
     summary
+}
+
+mod stress {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs root and loop devices: make test"]
+    async fn disk_images_contain_all_acknowledged_writes() -> Result<()> {
+        let mut random = Random::new(seed_from("POWER_FAIL_SEED"));
+        let wanted = count_from("POWER_FAIL_IMAGES", IMAGES_DEFAULT);
+        let (mut done, mut acknowledged) = (0, 0);
+        while done < wanted {
+            let dir = TempDir::new_in(binary::scratch()?)?;
+            let count = IMAGES_PER_RUN.min(wanted - done);
+            let (images, base, sent) = take_images(dir.path(), count, &mut random).await?;
+            for image in images {
+                let disk = Disk::mount(image.file.clone(), dir.path().join("copy"))?;
+                let found = recover_and_verify(&disk, base, &image.acknowledged, &sent).await;
+                disk.unmount()?;
+                println!("image {done}: {:?}", found?);
+                acknowledged += image.acknowledged.len();
+                std::fs::remove_file(&image.file)?;
+                done += 1;
+            }
+        }
+        println!("{done} images, {acknowledged} acknowledged writes, none lost");
+        Ok(())
+    }
 }

@@ -20,35 +20,6 @@ const KILL_ROUNDS_DEFAULT: u64 = 3;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
-#[tokio::test(flavor = "multi_thread")]
-async fn sigterm_under_load_exits_cleanly_and_loses_nothing() -> Result<()> {
-    let mut server = Server::subject()?;
-    let base = client::revision(&mut client::kv(&server.url()).await?).await?;
-    let load = Load::start(&Plan::standard(&server.url(), "term")).await?;
-    load.reached(3000, DEADLINE).await?;
-
-    let start = Instant::now();
-    server.process().signal(Signal::Terminate)?;
-    let status = server.process().wait(DEADLINE)?;
-    let took = start.elapsed();
-    let record = load.ended(DEADLINE).await?;
-
-    ensure!(
-        status.code() == Some(0),
-        "{status}:\n{}",
-        server.process().printed()
-    );
-    ensure_clear_errors(&record)?;
-    server.restart()?;
-    let summary = check(&server, "term", base, &record).await?;
-    ensure!(
-        summary.applied_unanswered == 0,
-        "a response was lost: {summary:?}"
-    );
-    println!("stopped in {took:?}; {summary:?}");
-    Ok(())
-}
-
 /// Checks that every write interrupted by the shutdown failed with `Unavailable` or a transport error.
 fn ensure_clear_errors(record: &Record) -> Result<()> {
     ensure!(
@@ -210,33 +181,6 @@ fn refused(dir: &Path, config: &str) -> Result<String> {
     Ok(printed)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn kill_under_load_loses_nothing_acknowledged() -> Result<()> {
-    let mut server = Server::subject()?;
-    let mut random = Random::new(seed_from("KILL_SEED"));
-    let mut acknowledged = 0;
-    for round in 0..count_from("KILL_ROUNDS", KILL_ROUNDS_DEFAULT) {
-        let prefix = format!("kill{round}");
-        let base = client::revision(&mut client::kv(&server.url()).await?).await?;
-        let plan = Plan {
-            large_every: 7,
-            ..Plan::standard(&server.url(), &prefix)
-        };
-        let load = Load::start(&plan).await?;
-        // A random acknowledgement count puts the kill at an arbitrary point in a batch.
-        load.reached(500 + random.below(4000), DEADLINE).await?;
-        server.kill()?;
-        let record = load.ended(DEADLINE).await?;
-        let restart = server.restart()?;
-        let summary = check(&server, &prefix, base, &record).await?;
-        ensure_clean_log(&server)?;
-        println!("round {round}: serving again after {restart:?}, {summary:?}");
-        acknowledged += summary.acknowledged;
-    }
-    println!("{acknowledged} acknowledged writes, none lost");
-    Ok(())
-}
-
 /// Checks that recovery after a kill logged no errors.
 fn ensure_clean_log(server: &Server) -> Result<()> {
     if server.kind() == Kind::Center {
@@ -258,18 +202,78 @@ async fn check(
     history::verify(&server.url(), prefix, base, &record.acknowledged, record).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn port_is_closed_after_stop_and_open_after_restart() -> Result<()> {
-    let mut server = Server::subject()?;
-    let start = Instant::now();
-    let status = server.stop()?;
-    ensure!(status.success(), "{status}");
-    println!("an idle server stops in {:?}", start.elapsed());
-    ensure!(
-        client::connect(&server.url()).await.is_err(),
-        "the port is still open"
-    );
-    server.restart()?;
-    client::revision(&mut client::kv(&server.url()).await?).await?;
-    Ok(())
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn sigterm_under_load_exits_cleanly_and_loses_nothing() -> Result<()> {
+        let mut server = Server::subject()?;
+        let base = client::revision(&mut client::kv(&server.url()).await?).await?;
+        let load = Load::start(&Plan::standard(&server.url(), "term")).await?;
+        load.reached(3000, DEADLINE).await?;
+
+        let start = Instant::now();
+        server.process().signal(Signal::Terminate)?;
+        let status = server.process().wait(DEADLINE)?;
+        let took = start.elapsed();
+        let record = load.ended(DEADLINE).await?;
+
+        ensure!(
+            status.code() == Some(0),
+            "{status}:\n{}",
+            server.process().printed()
+        );
+        ensure_clear_errors(&record)?;
+        server.restart()?;
+        let summary = check(&server, "term", base, &record).await?;
+        ensure!(
+            summary.applied_unanswered == 0,
+            "a response was lost: {summary:?}"
+        );
+        println!("stopped in {took:?}; {summary:?}");
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn kill_under_load_loses_nothing_acknowledged() -> Result<()> {
+        let mut server = Server::subject()?;
+        let mut random = Random::new(seed_from("KILL_SEED"));
+        let mut acknowledged = 0;
+        for round in 0..count_from("KILL_ROUNDS", KILL_ROUNDS_DEFAULT) {
+            let prefix = format!("kill{round}");
+            let base = client::revision(&mut client::kv(&server.url()).await?).await?;
+            let plan = Plan {
+                large_every: 7,
+                ..Plan::standard(&server.url(), &prefix)
+            };
+            let load = Load::start(&plan).await?;
+            // A random acknowledgement count puts the kill at an arbitrary point in a batch.
+            load.reached(500 + random.below(4000), DEADLINE).await?;
+            server.kill()?;
+            let record = load.ended(DEADLINE).await?;
+            let restart = server.restart()?;
+            let summary = check(&server, &prefix, base, &record).await?;
+            ensure_clean_log(&server)?;
+            println!("round {round}: serving again after {restart:?}, {summary:?}");
+            acknowledged += summary.acknowledged;
+        }
+        println!("{acknowledged} acknowledged writes, none lost");
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn port_is_closed_after_stop_and_open_after_restart() -> Result<()> {
+        let mut server = Server::subject()?;
+        let start = Instant::now();
+        let status = server.stop()?;
+        ensure!(status.success(), "{status}");
+        println!("an idle server stops in {:?}", start.elapsed());
+        ensure!(
+            client::connect(&server.url()).await.is_err(),
+            "the port is still open"
+        );
+        server.restart()?;
+        client::revision(&mut client::kv(&server.url()).await?).await?;
+        Ok(())
+    }
 }

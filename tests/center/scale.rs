@@ -149,58 +149,6 @@ async fn leased_keys(kv: &mut Kv) -> Result<i64> {
     Ok(kv.range(count).await?.into_inner().count)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn writes_continue_during_mass_lease_expiry() -> Result<()> {
-    let count = count_from("SUITE_LEASES", 2000) as i64;
-    // Long enough to set up all leases at 1,000 per second, also on a busy machine.
-    let ttl = 12 + count / 1000;
-    let server = Server::center()?;
-    let mut kv = client::kv(&server.url()).await?;
-    let channel = Endpoint::from_shared(server.url())?.connect().await?;
-    let mut leases = LeaseClient::new(channel);
-    write(200, &kv).await?;
-    let baseline = write(400, &kv).await?;
-    let before = Usage::of(server.pid())?.resident_bytes;
-    let start = Instant::now();
-    grant(&leases, count, ttl).await?;
-    let granted = start.elapsed();
-    let held = Usage::of(server.pid())?
-        .resident_bytes
-        .saturating_sub(before);
-    attach(&mut kv, count).await?;
-    let start = Instant::now();
-    renew(&mut leases, count).await?;
-    let renewed = start.elapsed();
-    ensure!(leased_keys(&mut kv).await? == count, "some ended early");
-    let stop = CancellationToken::new();
-    let writing = tokio::spawn(write_until(stop.clone(), usize::MAX, kv.clone()));
-    let mut first = None;
-    let ended = async {
-        loop {
-            let left = leased_keys(&mut kv).await?;
-            if left < count {
-                first.get_or_insert_with(Instant::now);
-            }
-            if left == 0 {
-                return anyhow::Ok(());
-            }
-            wait::back_off().await;
-        }
-    };
-    let deadline = Duration::from_secs(ttl.unsigned_abs()) + DEADLINE;
-    tokio::time::timeout(deadline, ended).await??;
-    let took = first.context("they have ended")?.elapsed();
-    stop.cancel();
-    let during_expiry = writing.await??;
-    println!(
-        "{count} leases: granted in {granted:?}, {} KiB; renewed in {renewed:?}; ended in {took:?}\n\
-         writes before: {baseline}\nwrites meanwhile: {during_expiry}",
-        held / 1024
-    );
-    ensure!(held <= LEASES_BYTES_MAX, "{held} bytes");
-    Ok(())
-}
-
 /// Watchers per connection.
 const WATCHERS_PER_STREAM: u64 = 100;
 /// Large enough for a slow reader's backlog to fill every buffer quickly.
@@ -315,34 +263,90 @@ async fn write_and_watch(
     Ok(Latencies::of(all))
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn slow_reader_does_not_block_other_watchers() -> Result<()> {
-    let count = count_from("SUITE_WATCHERS", 1000);
-    let server = Arc::new(Server::center()?);
-    let mut kv = client::kv(&server.url()).await?;
-    let mut streams = Vec::new();
-    for _ in 0..(count / WATCHERS_PER_STREAM).max(2) {
-        streams.push(WatchStream::open(server.url(), WATCHERS_PER_STREAM).await?);
+mod stress {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn writes_continue_during_mass_lease_expiry() -> Result<()> {
+        let count = count_from("SUITE_LEASES", 2000) as i64;
+        // Long enough to set up all leases at 1,000 per second, also on a busy machine.
+        let ttl = 12 + count / 1000;
+        let server = Server::center()?;
+        let mut kv = client::kv(&server.url()).await?;
+        let channel = Endpoint::from_shared(server.url())?.connect().await?;
+        let mut leases = LeaseClient::new(channel);
+        write(200, &kv).await?;
+        let baseline = write(400, &kv).await?;
+        let before = Usage::of(server.pid())?.resident_bytes;
+        let start = Instant::now();
+        grant(&leases, count, ttl).await?;
+        let granted = start.elapsed();
+        let held = Usage::of(server.pid())?
+            .resident_bytes
+            .saturating_sub(before);
+        attach(&mut kv, count).await?;
+        let start = Instant::now();
+        renew(&mut leases, count).await?;
+        let renewed = start.elapsed();
+        ensure!(leased_keys(&mut kv).await? == count, "some ended early");
+        let stop = CancellationToken::new();
+        let writing = tokio::spawn(write_until(stop.clone(), usize::MAX, kv.clone()));
+        let mut first = None;
+        let ended = async {
+            loop {
+                let left = leased_keys(&mut kv).await?;
+                if left < count {
+                    first.get_or_insert_with(Instant::now);
+                }
+                if left == 0 {
+                    return anyhow::Ok(());
+                }
+                wait::back_off().await;
+            }
+        };
+        let deadline = Duration::from_secs(ttl.unsigned_abs()) + DEADLINE;
+        tokio::time::timeout(deadline, ended).await??;
+        let took = first.context("they have ended")?.elapsed();
+        stop.cancel();
+        let during_expiry = writing.await??;
+        println!(
+            "{count} leases: granted in {granted:?}, {} KiB; renewed in {renewed:?}; ended in {took:?}\n\
+         writes before: {baseline}\nwrites meanwhile: {during_expiry}",
+            held / 1024
+        );
+        ensure!(held <= LEASES_BYTES_MAX, "{held} bytes");
+        Ok(())
     }
-    let before = Usage::of(server.pid())?.resident_bytes;
-    let started = Instant::now();
-    let baseline = write_and_watch(&mut kv, 0..CHANGES, started, &mut streams).await?;
-    let mut slow = streams.pop().context("an audience")?;
-    let others = write_and_watch(&mut kv, CHANGES..2 * CHANGES, started, &mut streams).await?;
-    let kept = Usage::of(server.pid())?
-        .resident_bytes
-        .saturating_sub(before);
-    println!(
-        "{count} watchers\nall read: {baseline}\none does not: {others}; {} KiB more",
-        kept / 1024
-    );
-    let late = slow.read_to(2 * CHANGES - 1, started);
-    let seen = tokio::time::timeout(DEADLINE, late).await??;
-    let expected = CHANGES * WATCHERS_PER_STREAM;
-    ensure!(
-        seen.len() as u64 == expected,
-        "{} of {expected}",
-        seen.len()
-    );
-    Ok(())
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn slow_reader_does_not_block_other_watchers() -> Result<()> {
+        let count = count_from("SUITE_WATCHERS", 1000);
+        let server = Arc::new(Server::center()?);
+        let mut kv = client::kv(&server.url()).await?;
+        let mut streams = Vec::new();
+        for _ in 0..(count / WATCHERS_PER_STREAM).max(2) {
+            streams.push(WatchStream::open(server.url(), WATCHERS_PER_STREAM).await?);
+        }
+        let before = Usage::of(server.pid())?.resident_bytes;
+        let started = Instant::now();
+        let baseline = write_and_watch(&mut kv, 0..CHANGES, started, &mut streams).await?;
+        let mut slow = streams.pop().context("an audience")?;
+        let others = write_and_watch(&mut kv, CHANGES..2 * CHANGES, started, &mut streams).await?;
+        let kept = Usage::of(server.pid())?
+            .resident_bytes
+            .saturating_sub(before);
+        println!(
+            "{count} watchers\nall read: {baseline}\none does not: {others}; {} KiB more",
+            kept / 1024
+        );
+        let late = slow.read_to(2 * CHANGES - 1, started);
+        let seen = tokio::time::timeout(DEADLINE, late).await??;
+        let expected = CHANGES * WATCHERS_PER_STREAM;
+        ensure!(
+            seen.len() as u64 == expected,
+            "{} of {expected}",
+            seen.len()
+        );
+        Ok(())
+    }
 }

@@ -55,32 +55,6 @@ fn doctor(server: &Server) -> Result<String> {
     )?)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn member_serves_and_stops_while_its_output_is_not_read() -> Result<()> {
-    // The short period is logged as a warning, to standard error.
-    let mut server = with_config("[storage]\nauto_compaction_period_ms = 5000\nquota_mib = 1")?;
-    server.stop()?;
-    let (mut full, _unread) = UnixStream::pair()?;
-    full.set_nonblocking(true)?;
-    ensure!(full.write_all(&vec![0; 16 << 20]).is_err());
-    full.set_nonblocking(false)?;
-    let mut command = center_command(&server.config_file())?;
-    command.stdout(std::os::fd::OwnedFd::from(full.try_clone()?));
-    let mut member = Running(command.stderr(std::os::fd::OwnedFd::from(full)).spawn()?);
-    wait::until("readiness", DEADLINE, || page(&server, "/readyz").ok())?;
-    client::kv(&server.url())
-        .await?
-        .put(client::put("key", "value"))
-        .await?;
-    ensure!(page(&server, "/metrics")?.contains("placement_log_lines_lost_total"));
-    Command::new("kill")
-        .arg(member.0.id().to_string())
-        .status()?;
-    let status = wait::until("the exit", DEADLINE, || member.0.try_wait().ok()?)?;
-    ensure!(status.success(), "{status}");
-    Ok(())
-}
-
 #[test]
 fn systemd_is_notified_once_the_member_serves() -> Result<()> {
     let mut server = Server::center()?;
@@ -106,30 +80,6 @@ fn systemd_is_notified_once_the_member_serves() -> Result<()> {
         page(&server, "/readyz")?;
     }
     Ok(())
-}
-
-#[test]
-fn systemd_can_start_stopped_members_in_turn() -> Result<()> {
-    let mut cluster = Cluster::three()?;
-    for id in cluster.ids() {
-        cluster.kill(id)?;
-    }
-    let directory = tempfile::tempdir()?;
-    let start = |id: u64| {
-        let path = directory.path().join(id.to_string());
-        let socket = UnixDatagram::bind(&path)?;
-        socket.set_nonblocking(true)?;
-        let mut command = center_command(&cluster.member(id)?.config_file())?;
-        let member = Running(command.env("NOTIFY_SOCKET", path).spawn()?);
-        wait::until(&format!("READY=1 from member {id}"), DEADLINE, || {
-            let mut message = [0; 256];
-            socket.recv(&mut message).ok()?;
-            message.starts_with(b"READY=1").then_some(())
-        })?;
-        anyhow::Ok(member)
-    };
-    let _members = [start(1)?, start(2)?, start(3)?];
-    cluster.leader_among(&[1, 2, 3], DEADLINE).map(drop)
 }
 
 #[test]
@@ -216,25 +166,6 @@ fn settings_of_etcd_are_named_with_their_equivalents() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn history_that_nothing_compacts_is_reported_early() -> Result<()> {
-    let server = with_config("[storage]\nquota_mib = 10")?;
-    let mut kv = client::kv(&server.url()).await?;
-    for _ in 0..3 {
-        kv.put(client::put("key", vec![0; 500_000])).await?;
-    }
-    logs(
-        &server,
-        "not being compacted; storage.auto_compaction_period_ms",
-    )?;
-    let report = doctor(&server)?;
-    ensure!(
-        report.contains("history has never been compacted"),
-        "{report}"
-    );
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn leases_are_listed_by_expiry() -> Result<()> {
     let server = Server::center()?;
     let mut leases = LeaseClient::new(client::connect(&server.url()).await?);
@@ -261,25 +192,98 @@ async fn leases_are_listed_by_expiry() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn history_is_compacted_although_no_run_lasts_as_long_as_its_period() -> Result<()> {
-    const RUN_TIME: Duration = Duration::from_millis(2_500);
-    const RUNS_MAX: usize = 10;
-    let mut server = with_config("[storage]\nauto_compaction_period_ms = 8000")?;
-    let mut first = client::get("key");
-    first.revision = 2;
-    for _ in 0..RUNS_MAX {
-        let mut kv = client::kv(&server.url()).await?;
-        for _ in 0..2 {
-            kv.put(client::put("key", "value")).await?;
-        }
-        wait::rest(RUN_TIME).await;
-        if let Err(refusal) = kv.range(first.clone()).await {
-            ensure!(refusal.message().contains("compacted"), refusal);
-            return Ok(());
-        }
-        server.kill()?;
-        server.restart()?;
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn member_serves_and_stops_while_its_output_is_not_read() -> Result<()> {
+        // The short period is logged as a warning, to standard error.
+        let mut server = with_config("[storage]\nauto_compaction_period_ms = 5000\nquota_mib = 1")?;
+        server.stop()?;
+        let (mut full, _unread) = UnixStream::pair()?;
+        full.set_nonblocking(true)?;
+        ensure!(full.write_all(&vec![0; 16 << 20]).is_err());
+        full.set_nonblocking(false)?;
+        let mut command = center_command(&server.config_file())?;
+        command.stdout(std::os::fd::OwnedFd::from(full.try_clone()?));
+        let mut member = Running(command.stderr(std::os::fd::OwnedFd::from(full)).spawn()?);
+        wait::until("readiness", DEADLINE, || page(&server, "/readyz").ok())?;
+        client::kv(&server.url())
+            .await?
+            .put(client::put("key", "value"))
+            .await?;
+        ensure!(page(&server, "/metrics")?.contains("placement_log_lines_lost_total"));
+        Command::new("kill")
+            .arg(member.0.id().to_string())
+            .status()?;
+        let status = wait::until("the exit", DEADLINE, || member.0.try_wait().ok()?)?;
+        ensure!(status.success(), "{status}");
+        Ok(())
     }
-    anyhow::bail!("the history is not compacted after {RUNS_MAX} runs")
+
+    #[test]
+    fn systemd_can_start_stopped_members_in_turn() -> Result<()> {
+        let mut cluster = Cluster::three()?;
+        for id in cluster.ids() {
+            cluster.kill(id)?;
+        }
+        let directory = tempfile::tempdir()?;
+        let start = |id: u64| {
+            let path = directory.path().join(id.to_string());
+            let socket = UnixDatagram::bind(&path)?;
+            socket.set_nonblocking(true)?;
+            let mut command = center_command(&cluster.member(id)?.config_file())?;
+            let member = Running(command.env("NOTIFY_SOCKET", path).spawn()?);
+            wait::until(&format!("READY=1 from member {id}"), DEADLINE, || {
+                let mut message = [0; 256];
+                socket.recv(&mut message).ok()?;
+                message.starts_with(b"READY=1").then_some(())
+            })?;
+            anyhow::Ok(member)
+        };
+        let _members = [start(1)?, start(2)?, start(3)?];
+        cluster.leader_among(&[1, 2, 3], DEADLINE).map(drop)
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn history_that_nothing_compacts_is_reported_early() -> Result<()> {
+        let server = with_config("[storage]\nquota_mib = 10")?;
+        let mut kv = client::kv(&server.url()).await?;
+        for _ in 0..3 {
+            kv.put(client::put("key", vec![0; 500_000])).await?;
+        }
+        logs(
+            &server,
+            "not being compacted; storage.auto_compaction_period_ms",
+        )?;
+        let report = doctor(&server)?;
+        ensure!(
+            report.contains("history has never been compacted"),
+            "{report}"
+        );
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn history_is_compacted_although_no_run_lasts_as_long_as_its_period() -> Result<()> {
+        const RUN_TIME: Duration = Duration::from_millis(2_500);
+        const RUNS_MAX: usize = 10;
+        let mut server = with_config("[storage]\nauto_compaction_period_ms = 8000")?;
+        let mut first = client::get("key");
+        first.revision = 2;
+        for _ in 0..RUNS_MAX {
+            let mut kv = client::kv(&server.url()).await?;
+            for _ in 0..2 {
+                kv.put(client::put("key", "value")).await?;
+            }
+            wait::rest(RUN_TIME).await;
+            if let Err(refusal) = kv.range(first.clone()).await {
+                ensure!(refusal.message().contains("compacted"), refusal);
+                return Ok(());
+            }
+            server.kill()?;
+            server.restart()?;
+        }
+        anyhow::bail!("the history is not compacted after {RUNS_MAX} runs")
+    }
 }

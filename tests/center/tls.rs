@@ -114,71 +114,6 @@ fn start(config: String) -> Result<Server> {
 }
 
 #[test]
-fn invalid_certificates_are_rejected_on_both_ports() -> Result<()> {
-    let certificates = Certificates::new()?;
-    certificates.cert(&["issue", "client", "mallory"])?;
-    let other = Certificates::new()?;
-    let mut server = start(certificates.client_ports())?;
-    let put = ["kv", "put", "color", "blue"];
-    let members = ["member", "list"];
-    let is_served = |client: Option<&str>| -> Result<[bool; 2]> {
-        let answered = |arguments: &[&str]| {
-            server
-                .ctl()
-                .flags(certificates.flags(client))
-                .with_args(arguments)
-                .output()
-        };
-        Ok([
-            answered(&put)?.status.success(),
-            answered(&members)?.status.success(),
-        ])
-    };
-    ensure!(is_served(Some("client-alice"))? == [true, true], "alice");
-    ensure!(
-        is_served(Some("client-mallory"))? == [true, true],
-        "mallory, so far"
-    );
-    ensure!(is_served(None)? == [false, false], "no certificate");
-    // The right name, signed by another CA.
-    for kind in ["crt", "key"] {
-        let stolen = certificates.path(&format!("stranger.{kind}"));
-        fs::copy(other.path(&format!("client-alice.{kind}")), stolen)?;
-    }
-    ensure!(
-        is_served(Some("stranger"))? == [false, false],
-        "a foreign CA"
-    );
-    certificates.cert(&["revoke", &certificates.text("client-mallory.crt")])?;
-    server.process().signal(Signal::Hangup)?;
-    let taken = || {
-        server
-            .everything_logged()
-            .contains("certificates: reloaded")
-    };
-    wait::until("the new list", DEADLINE, || taken().then_some(()))?;
-    let is_served = |client: &str| -> Result<[bool; 2]> {
-        let answered = |arguments: &[&str]| {
-            server
-                .ctl()
-                .flags(certificates.flags(Some(client)))
-                .with_args(arguments)
-                .output()
-        };
-        Ok([
-            answered(&put)?.status.success(),
-            answered(&members)?.status.success(),
-        ])
-    };
-    ensure!(
-        is_served("client-mallory")? == [false, false],
-        "mallory was revoked"
-    );
-    ensure!(is_served("client-alice")? == [true, true], "alice was not");
-    Ok(())
-}
-
-#[test]
 fn list_that_is_appended_to_an_older_one_counts() -> Result<()> {
     let certificates = Certificates::new()?;
     certificates.cert(&["issue", "client", "mallory"])?;
@@ -287,35 +222,6 @@ fn certificate_authenticates_user_by_common_name() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn etcdctl_connects_with_client_certificate() -> Result<()> {
-    let certificates = Certificates::new()?;
-    let server = start(certificates.client_ports())?;
-    let endpoint = format!("https://{}", server.endpoint());
-    let etcdctl = Etcdctl::new(&endpoint)?;
-    let cacert = format!("--cacert={}", certificates.text("client-ca.crt"));
-    let cert = format!("--cert={}", certificates.text("client-alice.crt"));
-    let key = format!("--key={}", certificates.text("client-alice.key"));
-    let trusted = |arguments: &[&str]| {
-        let all = [&[cacert.as_str(), &cert, &key], arguments].concat();
-        etcdctl.run(&all, "")
-    };
-    for (arguments, expected) in [
-        (&["put", "color", "blue"][..], "OK"),
-        (&["get", "color"], "blue"),
-        (&["lease", "grant", "60"], "granted"),
-        (&["member", "list"], "https://"),
-        (&["endpoint", "status"], "https://"),
-    ] {
-        let output = trusted(arguments)?;
-        let text = String::from_utf8_lossy(&output.stdout);
-        ensure!(text.contains(expected), "{arguments:?}: {output:?}");
-    }
-    let anonymous = etcdctl.run(&[&cacert, "get", "color"], "")?;
-    ensure!(!anonymous.status.success(), "{anonymous:?}");
-    Ok(())
-}
-
 /// Number of certificate reloads.
 const CHANGES: usize = 100;
 
@@ -337,47 +243,6 @@ async fn put_until(
         count += 1;
     }
     Ok(count)
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn certificate_reload_under_load_fails_no_request() -> Result<()> {
-    let certificates = Arc::new(Certificates::new()?);
-    // Alternate between two server certificates.
-    let other = TempDir::new_in(binary::scratch()?)?;
-    for file in [
-        "node-1.crt",
-        "node-1.key",
-        "node-1-peer.crt",
-        "node-1-peer.key",
-    ] {
-        fs::rename(certificates.path(file), other.path().join(file))?;
-    }
-    certificates.cert(&["issue", "member", "1"])?;
-    let mut server = start(certificates.client_ports())?;
-    let stop = CancellationToken::new();
-    let [staying, coming] = [true, false].map(|reuse_connection| {
-        let (stop, certificates) = (stop.clone(), Arc::clone(&certificates));
-        tokio::spawn(put_until(
-            stop,
-            certificates,
-            server.endpoint(),
-            reuse_connection,
-        ))
-    });
-    for change in 1..=CHANGES {
-        for file in ["node-1.crt", "node-1.key"] {
-            swap(&certificates.path(file), &other.path().join(file))?;
-        }
-        server.process().signal(Signal::Hangup)?;
-        let taken = || renewals(&server) >= change;
-        wait::until_async("the new certificate", DEADLINE, taken).await?;
-    }
-    stop.cancel();
-    let (stayed, came) = (staying.await??, coming.await??);
-    println!("{CHANGES} changes, {stayed} requests on one connection, {came} on one each");
-    ensure!(stayed > 0 && came > 0, "{stayed} and {came}");
-    ensure!(server.stop()?.success(), "it stops well");
-    Ok(())
 }
 
 fn swap(one: &Path, other: &Path) -> Result<()> {
@@ -404,52 +269,6 @@ const HALF_OPEN_BYTES_MAX: u64 = 100 << 20;
 /// The start of a 512-byte ClientHello.
 const HALF_A_HELLO: [u8; 9] = [22, 3, 1, 2, 0, 1, 0, 1, 252];
 
-#[tokio::test(flavor = "multi_thread")]
-async fn half_open_handshakes_are_cheap_and_block_no_client() -> Result<()> {
-    let number = std::env::var("SUITE_HALF_OPEN").ok();
-    let number = number.map_or(Ok(HALF_OPEN), |number| number.parse())?;
-    let certificates = Certificates::new()?;
-    let server = start(certificates.client_ports())?;
-    let endpoint = server.endpoint();
-    let mut kv = client::over(certificates.connect(&endpoint).await?);
-    let baseline = slowest(&mut kv, 500).await?;
-    let before = Usage::of(server.pid())?.resident_bytes;
-    let address = endpoint.clone();
-    let opening = tokio::task::spawn_blocking(move || -> Result<Vec<TcpStream>> {
-        let open = |index: usize| {
-            let mut stream = TcpStream::connect(&address)?;
-            // Half of them send nothing. The server may drop some during the write.
-            if index.is_multiple_of(2) {
-                let _ = stream.write_all(&HALF_A_HELLO);
-            }
-            Ok(stream)
-        };
-        (0..number).map(open).collect()
-    });
-    let (mut disturbed, mut connected, mut peak) = (baseline, Duration::ZERO, before);
-    while !opening.is_finished() {
-        disturbed = disturbed.max(slowest(&mut kv, 20).await?);
-        let begin = Instant::now();
-        let mut newcomer = client::over(certificates.connect(&endpoint).await?);
-        newcomer.put(client::put("newcomer", "x")).await?;
-        connected = connected.max(begin.elapsed());
-        peak = peak.max(Usage::of(server.pid())?.resident_bytes);
-    }
-    let half_open = opening.await??;
-    peak = peak.max(Usage::of(server.pid())?.resident_bytes);
-    println!(
-        "{} half-open handshakes: {} KiB more, slowest write {disturbed:?} (before: {baseline:?}), slowest new \
-         client {connected:?}",
-        half_open.len(),
-        (peak - before) / 1024
-    );
-    ensure!(
-        peak - before < HALF_OPEN_BYTES_MAX,
-        "{before} became {peak}"
-    );
-    Ok(())
-}
-
 /// The highest latency of `writes` puts.
 async fn slowest(kv: &mut client::Kv, writes: usize) -> Result<Duration> {
     let mut slowest = Duration::ZERO;
@@ -464,95 +283,284 @@ async fn slowest(kv: &mut client::Kv, writes: usize) -> Result<Duration> {
 /// Retains so little log that a joining member needs a snapshot.
 const SHORT_LOG: &str = "[raft]\nlog_retention_entries = 1\n[storage]\nwrite_buffer_mib = 1";
 
-#[tokio::test(flavor = "multi_thread")]
-async fn peer_tls_supports_elections_replication_and_joins() -> Result<()> {
-    let certificates = Certificates::new()?;
-    for id in ["2", "3", "4"] {
-        certificates.cert(&["issue", "member", id])?;
+mod slow {
+    use super::*;
+
+    #[test]
+    fn invalid_certificates_are_rejected_on_both_ports() -> Result<()> {
+        let certificates = Certificates::new()?;
+        certificates.cert(&["issue", "client", "mallory"])?;
+        let other = Certificates::new()?;
+        let mut server = start(certificates.client_ports())?;
+        let put = ["kv", "put", "color", "blue"];
+        let members = ["member", "list"];
+        let is_served = |client: Option<&str>| -> Result<[bool; 2]> {
+            let answered = |arguments: &[&str]| {
+                server
+                    .ctl()
+                    .flags(certificates.flags(client))
+                    .with_args(arguments)
+                    .output()
+            };
+            Ok([
+                answered(&put)?.status.success(),
+                answered(&members)?.status.success(),
+            ])
+        };
+        ensure!(is_served(Some("client-alice"))? == [true, true], "alice");
+        ensure!(
+            is_served(Some("client-mallory"))? == [true, true],
+            "mallory, so far"
+        );
+        ensure!(is_served(None)? == [false, false], "no certificate");
+        // The right name, signed by another CA.
+        for kind in ["crt", "key"] {
+            let stolen = certificates.path(&format!("stranger.{kind}"));
+            fs::copy(other.path(&format!("client-alice.{kind}")), stolen)?;
+        }
+        ensure!(
+            is_served(Some("stranger"))? == [false, false],
+            "a foreign CA"
+        );
+        certificates.cert(&["revoke", &certificates.text("client-mallory.crt")])?;
+        server.process().signal(Signal::Hangup)?;
+        let taken = || {
+            server
+                .everything_logged()
+                .contains("certificates: reloaded")
+        };
+        wait::until("the new list", DEADLINE, || taken().then_some(()))?;
+        let is_served = |client: &str| -> Result<[bool; 2]> {
+            let answered = |arguments: &[&str]| {
+                server
+                    .ctl()
+                    .flags(certificates.flags(Some(client)))
+                    .with_args(arguments)
+                    .output()
+            };
+            Ok([
+                answered(&put)?.status.success(),
+                answered(&members)?.status.success(),
+            ])
+        };
+        ensure!(
+            is_served("client-mallory")? == [false, false],
+            "mallory was revoked"
+        );
+        ensure!(is_served("client-alice")? == [true, true], "alice was not");
+        Ok(())
     }
-    let config = format!("{}{SHORT_LOG}", certificates.peer_ports());
-    let mut cluster = Cluster::start(Plan {
-        config,
-        ..Plan::default()
-    })?;
-    let first = cluster.leader(DEADLINE)?;
-    let mut kv = client::kv(&cluster.url(first)?).await?;
-    let value = vec![b'x'; 64 * 1024];
-    let mut written = 0;
-    while cluster.raft_status(first)?.first < 100 {
-        ensure!(written < 20_000, "the log is never cut");
-        kv.put(client::put(format!("key/{written}"), value.clone()))
-            .await?;
-        written += 1;
+
+    #[test]
+    fn etcdctl_connects_with_client_certificate() -> Result<()> {
+        let certificates = Certificates::new()?;
+        let server = start(certificates.client_ports())?;
+        let endpoint = format!("https://{}", server.endpoint());
+        let etcdctl = Etcdctl::new(&endpoint)?;
+        let cacert = format!("--cacert={}", certificates.text("client-ca.crt"));
+        let cert = format!("--cert={}", certificates.text("client-alice.crt"));
+        let key = format!("--key={}", certificates.text("client-alice.key"));
+        let trusted = |arguments: &[&str]| {
+            let all = [&[cacert.as_str(), &cert, &key], arguments].concat();
+            etcdctl.run(&all, "")
+        };
+        for (arguments, expected) in [
+            (&["put", "color", "blue"][..], "OK"),
+            (&["get", "color"], "blue"),
+            (&["lease", "grant", "60"], "granted"),
+            (&["member", "list"], "https://"),
+            (&["endpoint", "status"], "https://"),
+        ] {
+            let output = trusted(arguments)?;
+            let text = String::from_utf8_lossy(&output.stdout);
+            ensure!(text.contains(expected), "{arguments:?}: {output:?}");
+        }
+        let anonymous = etcdctl.run(&[&cacert, "get", "color"], "")?;
+        ensure!(!anonymous.status.success(), "{anonymous:?}");
+        Ok(())
     }
-    cluster.join(4, cluster.others(first)[0])?;
-    ensure!(
-        cluster.raft_status(4)?.first > 1,
-        "it came without a snapshot"
-    );
-    cluster.kill(first)?;
-    let second = cluster.leader_among(&cluster.others(first), DEADLINE)?;
-    let mut kv = client::kv(&cluster.url(second)?).await?;
-    kv.put(client::put("after", "x")).await?;
-    cluster.restart(first)?;
-    cluster.converged(&cluster.ids(), DEADLINE)?;
-    // The peer port reveals nothing to a client without a member certificate.
-    let plain = TcpStream::connect(("127.0.0.1", cluster.member(second)?.peer_port()))?;
-    plain.set_read_timeout(Some(DEADLINE))?;
-    (&plain).write_all(&[0; 64])?;
-    let mut received = Vec::new();
-    // A close and a reset are both fine.
-    let _ = (&plain).take(1024).read_to_end(&mut received);
-    ensure!(
-        received.len() < 16,
-        "an unauthenticated peer received {received:?}"
-    );
-    Ok(())
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn certificate_reload_under_load_fails_no_request() -> Result<()> {
+        let certificates = Arc::new(Certificates::new()?);
+        // Alternate between two server certificates.
+        let other = TempDir::new_in(binary::scratch()?)?;
+        for file in [
+            "node-1.crt",
+            "node-1.key",
+            "node-1-peer.crt",
+            "node-1-peer.key",
+        ] {
+            fs::rename(certificates.path(file), other.path().join(file))?;
+        }
+        certificates.cert(&["issue", "member", "1"])?;
+        let mut server = start(certificates.client_ports())?;
+        let stop = CancellationToken::new();
+        let [staying, coming] = [true, false].map(|reuse_connection| {
+            let (stop, certificates) = (stop.clone(), Arc::clone(&certificates));
+            tokio::spawn(put_until(
+                stop,
+                certificates,
+                server.endpoint(),
+                reuse_connection,
+            ))
+        });
+        for change in 1..=CHANGES {
+            for file in ["node-1.crt", "node-1.key"] {
+                swap(&certificates.path(file), &other.path().join(file))?;
+            }
+            server.process().signal(Signal::Hangup)?;
+            let taken = || renewals(&server) >= change;
+            wait::until_async("the new certificate", DEADLINE, taken).await?;
+        }
+        stop.cancel();
+        let (stayed, came) = (staying.await??, coming.await??);
+        println!("{CHANGES} changes, {stayed} requests on one connection, {came} on one each");
+        ensure!(stayed > 0 && came > 0, "{stayed} and {came}");
+        ensure!(server.stop()?.success(), "it stops well");
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn peer_tls_supports_elections_replication_and_joins() -> Result<()> {
+        let certificates = Certificates::new()?;
+        for id in ["2", "3", "4"] {
+            certificates.cert(&["issue", "member", id])?;
+        }
+        let config = format!("{}{SHORT_LOG}", certificates.peer_ports());
+        let mut cluster = Cluster::start(Plan {
+            config,
+            ..Plan::default()
+        })?;
+        let first = cluster.leader(DEADLINE)?;
+        let mut kv = client::kv(&cluster.url(first)?).await?;
+        let value = vec![b'x'; 64 * 1024];
+        let mut written = 0;
+        while cluster.raft_status(first)?.first < 100 {
+            ensure!(written < 20_000, "the log is never cut");
+            kv.put(client::put(format!("key/{written}"), value.clone()))
+                .await?;
+            written += 1;
+        }
+        cluster.join(4, cluster.others(first)[0])?;
+        ensure!(
+            cluster.raft_status(4)?.first > 1,
+            "it came without a snapshot"
+        );
+        cluster.kill(first)?;
+        let second = cluster.leader_among(&cluster.others(first), DEADLINE)?;
+        let mut kv = client::kv(&cluster.url(second)?).await?;
+        kv.put(client::put("after", "x")).await?;
+        cluster.restart(first)?;
+        cluster.converged(&cluster.ids(), DEADLINE)?;
+        // The peer port reveals nothing to a client without a member certificate.
+        let plain = TcpStream::connect(("127.0.0.1", cluster.member(second)?.peer_port()))?;
+        plain.set_read_timeout(Some(DEADLINE))?;
+        (&plain).write_all(&[0; 64])?;
+        let mut received = Vec::new();
+        // A close and a reset are both fine.
+        let _ = (&plain).take(1024).read_to_end(&mut received);
+        ensure!(
+            received.len() < 16,
+            "an unauthenticated peer received {received:?}"
+        );
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn peer_tls_works_through_slow_tunnels() -> Result<()> {
+        let certificates = Certificates::new()?;
+        for id in ["2", "3"] {
+            certificates.cert(&["issue", "member", id])?;
+        }
+        crate::center::cluster::links::serves_through_slow_tunnels(certificates.peer_ports()).await
+    }
+
+    #[test]
+    fn doctor_finds_a_revocation_list_that_reached_only_one_member() -> Result<()> {
+        const WARNING: &str = "the peer lists differ between";
+        let certificates = Certificates::new()?;
+        let listed = Instant::now();
+        let distribute = |id: u64| {
+            let own = certificates.path(&format!("peer-ca-{id}.crl"));
+            fs::copy(certificates.path("peer-ca.crl"), own).map(drop)
+        };
+        for id in ["2", "3", "4"] {
+            certificates.cert(&["issue", "member", id])?;
+        }
+        (1..=3).try_for_each(distribute)?;
+        let cluster = Cluster::start(Plan {
+            config: certificates.peer_ports().replace(".crl", "-{id}.crl"),
+            ..Plan::default()
+        })?;
+        let doctor = || {
+            let output = cluster.ctl(&[1])?.output("--timeout 30 doctor")?;
+            anyhow::Ok(String::from_utf8(output.stdout)?)
+        };
+        let report = doctor()?;
+        ensure!(!report.contains(WARNING), "{report}");
+        // The times in a list are whole seconds.
+        wait::until("the next second", DEADLINE, || {
+            (listed.elapsed().as_secs() > 0).then_some(())
+        })?;
+        certificates.cert(&["revoke", &certificates.text("node-4-peer.crt")])?;
+        distribute(1)?;
+        wait::until("a warning", DEADLINE, || {
+            doctor().ok()?.contains(WARNING).then_some(())
+        })?;
+        (2..=3).try_for_each(distribute)?;
+        wait::until("the end of the warning", DEADLINE, || {
+            (!doctor().ok()?.contains(WARNING)).then_some(())
+        })
+    }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn peer_tls_works_through_slow_tunnels() -> Result<()> {
-    let certificates = Certificates::new()?;
-    for id in ["2", "3"] {
-        certificates.cert(&["issue", "member", id])?;
-    }
-    crate::center::cluster::links::serves_through_slow_tunnels(certificates.peer_ports()).await
-}
+mod stress {
+    use super::*;
 
-#[test]
-fn doctor_finds_a_revocation_list_that_reached_only_one_member() -> Result<()> {
-    const WARNING: &str = "the peer lists differ between";
-    let certificates = Certificates::new()?;
-    let listed = Instant::now();
-    let distribute = |id: u64| {
-        let own = certificates.path(&format!("peer-ca-{id}.crl"));
-        fs::copy(certificates.path("peer-ca.crl"), own).map(drop)
-    };
-    for id in ["2", "3", "4"] {
-        certificates.cert(&["issue", "member", id])?;
+    #[tokio::test(flavor = "multi_thread")]
+    async fn half_open_handshakes_are_cheap_and_block_no_client() -> Result<()> {
+        let number = std::env::var("SUITE_HALF_OPEN").ok();
+        let number = number.map_or(Ok(HALF_OPEN), |number| number.parse())?;
+        let certificates = Certificates::new()?;
+        let server = start(certificates.client_ports())?;
+        let endpoint = server.endpoint();
+        let mut kv = client::over(certificates.connect(&endpoint).await?);
+        let baseline = slowest(&mut kv, 500).await?;
+        let before = Usage::of(server.pid())?.resident_bytes;
+        let address = endpoint.clone();
+        let opening = tokio::task::spawn_blocking(move || -> Result<Vec<TcpStream>> {
+            let open = |index: usize| {
+                let mut stream = TcpStream::connect(&address)?;
+                // Half of them send nothing. The server may drop some during the write.
+                if index.is_multiple_of(2) {
+                    let _ = stream.write_all(&HALF_A_HELLO);
+                }
+                Ok(stream)
+            };
+            (0..number).map(open).collect()
+        });
+        let (mut disturbed, mut connected, mut peak) = (baseline, Duration::ZERO, before);
+        while !opening.is_finished() {
+            disturbed = disturbed.max(slowest(&mut kv, 20).await?);
+            let begin = Instant::now();
+            let mut newcomer = client::over(certificates.connect(&endpoint).await?);
+            newcomer.put(client::put("newcomer", "x")).await?;
+            connected = connected.max(begin.elapsed());
+            peak = peak.max(Usage::of(server.pid())?.resident_bytes);
+        }
+        let half_open = opening.await??;
+        peak = peak.max(Usage::of(server.pid())?.resident_bytes);
+        println!(
+            "{} half-open handshakes: {} KiB more, slowest write {disturbed:?} (before: {baseline:?}), slowest new \
+         client {connected:?}",
+            half_open.len(),
+            (peak - before) / 1024
+        );
+        ensure!(
+            peak - before < HALF_OPEN_BYTES_MAX,
+            "{before} became {peak}"
+        );
+        Ok(())
     }
-    (1..=3).try_for_each(distribute)?;
-    let cluster = Cluster::start(Plan {
-        config: certificates.peer_ports().replace(".crl", "-{id}.crl"),
-        ..Plan::default()
-    })?;
-    let doctor = || {
-        let output = cluster.ctl(&[1])?.output("--timeout 30 doctor")?;
-        anyhow::Ok(String::from_utf8(output.stdout)?)
-    };
-    let report = doctor()?;
-    ensure!(!report.contains(WARNING), "{report}");
-    // The times in a list are whole seconds.
-    wait::until("the next second", DEADLINE, || {
-        (listed.elapsed().as_secs() > 0).then_some(())
-    })?;
-    certificates.cert(&["revoke", &certificates.text("node-4-peer.crt")])?;
-    distribute(1)?;
-    wait::until("a warning", DEADLINE, || {
-        doctor().ok()?.contains(WARNING).then_some(())
-    })?;
-    (2..=3).try_for_each(distribute)?;
-    wait::until("the end of the warning", DEADLINE, || {
-        (!doctor().ok()?.contains(WARNING)).then_some(())
-    })
 }

@@ -38,63 +38,6 @@ impl Fixture {
     }
 }
 
-#[test]
-fn documented_auth_setup_works() -> Result<()> {
-    let fixture = Fixture {
-        server: Server::center()?,
-    };
-    let file = |name: &str, text: &str| {
-        let path: &Path = fixture.server.dir();
-        std::fs::write(path.join(name), text).context("write a password")
-    };
-    file("root.txt", "the root's\n")?;
-    file("ann.txt", "ann's\n")?;
-    const ROOT: &str = "--user root --password-file root.txt";
-    const ANN: &str = "--user ann --password-file ann.txt";
-    let steps = [
-        (0, "user add root --new-password-file root.txt".to_owned()),
-        (1, "access restrict".to_owned()),
-        (0, "user grant root root".to_owned()),
-        (0, "role add app".to_owned()),
-        (0, "role grant app readwrite --prefix app/".to_owned()),
-        (0, "user add ann --new-password-file ann.txt".to_owned()),
-        (0, "user grant ann app".to_owned()),
-        (0, "access restrict".to_owned()),
-        (0, format!("{ANN} kv put app/color blue")),
-        (1, format!("{ANN} kv put color blue")),
-        (1, "kv get app/color".to_owned()),
-        (1, "--user ann:wrong kv get app/color".to_owned()),
-        (0, format!("{ANN} status")),
-        (0, format!("{ANN} member list")),
-        (1, format!("{ANN} user list")),
-        (0, format!("{ROOT} user list")),
-        (0, format!("{ROOT} role list")),
-        (1, format!("{ANN} snapshot save ann.snap")),
-        (0, format!("{ROOT} snapshot save root.snap")),
-        (1, format!("{ROOT} user delete root")),
-        (0, format!("{ROOT} role revoke app --prefix app/")),
-        (1, format!("{ANN} kv get app/color")),
-        (0, format!("{ROOT} role grant app read --key app/color")),
-        (0, format!("{ANN} kv get app/color")),
-        (2, "--user ann kv get app/color".to_owned()),
-        (2, format!("{ROOT} role grant app fly --key a")),
-        (2, format!("{ROOT} role grant app read")),
-        (0, format!("{ROOT} access open")),
-        (0, format!("{ANN} kv get app/color")),
-    ];
-    for (code, line) in steps {
-        fixture.expect(code, &line, "")?;
-    }
-    // A password from standard input is not echoed.
-    let output = fixture.expect(0, "user add bob --new-password-file -", "bob's secret\n")?;
-    ensure!(!output.contains("secret"), "{output}");
-    let users = fixture.expect(0, "user list", "")?;
-    ensure!(users.contains("ann   app    yes"), "{users}");
-    fixture.expect(2, "user add eve --new-password-file -", "\n")?;
-    fixture.expect(0, "user add eve --no-password", "")?;
-    Ok(())
-}
-
 async fn auth(url: &str) -> Result<AuthClient<Channel>> {
     Ok(AuthClient::new(client::connect(url).await?))
 }
@@ -192,48 +135,109 @@ const FLOOD: usize = 64;
 /// Valid requests sent during the flood.
 const REQUESTS: usize = 300;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn login_flood_does_not_block_other_clients() -> Result<()> {
-    let server = Server::center()?;
-    let mut client = auth(&server.url()).await?;
-    enable_auth(&mut client).await?;
-    let token = log_in(&mut client, "ann", "ann").await?;
-    let (refused, stop) = (
-        Arc::new(AtomicU64::new(0)),
-        Arc::new(AtomicBool::new(false)),
-    );
-    let mut flood = JoinSet::new();
-    for _ in 0..FLOOD {
-        let (refused, stop) = (Arc::clone(&refused), Arc::clone(&stop));
+mod slow {
+    use super::*;
+
+    #[test]
+    fn documented_auth_setup_works() -> Result<()> {
+        let fixture = Fixture {
+            server: Server::center()?,
+        };
+        let file = |name: &str, text: &str| {
+            let path: &Path = fixture.server.dir();
+            std::fs::write(path.join(name), text).context("write a password")
+        };
+        file("root.txt", "the root's\n")?;
+        file("ann.txt", "ann's\n")?;
+        const ROOT: &str = "--user root --password-file root.txt";
+        const ANN: &str = "--user ann --password-file ann.txt";
+        let steps = [
+            (0, "user add root --new-password-file root.txt".to_owned()),
+            (1, "access restrict".to_owned()),
+            (0, "user grant root root".to_owned()),
+            (0, "role add app".to_owned()),
+            (0, "role grant app readwrite --prefix app/".to_owned()),
+            (0, "user add ann --new-password-file ann.txt".to_owned()),
+            (0, "user grant ann app".to_owned()),
+            (0, "access restrict".to_owned()),
+            (0, format!("{ANN} kv put app/color blue")),
+            (1, format!("{ANN} kv put color blue")),
+            (1, "kv get app/color".to_owned()),
+            (1, "--user ann:wrong kv get app/color".to_owned()),
+            (0, format!("{ANN} status")),
+            (0, format!("{ANN} member list")),
+            (1, format!("{ANN} user list")),
+            (0, format!("{ROOT} user list")),
+            (0, format!("{ROOT} role list")),
+            (1, format!("{ANN} snapshot save ann.snap")),
+            (0, format!("{ROOT} snapshot save root.snap")),
+            (1, format!("{ROOT} user delete root")),
+            (0, format!("{ROOT} role revoke app --prefix app/")),
+            (1, format!("{ANN} kv get app/color")),
+            (0, format!("{ROOT} role grant app read --key app/color")),
+            (0, format!("{ANN} kv get app/color")),
+            (2, "--user ann kv get app/color".to_owned()),
+            (2, format!("{ROOT} role grant app fly --key a")),
+            (2, format!("{ROOT} role grant app read")),
+            (0, format!("{ROOT} access open")),
+            (0, format!("{ANN} kv get app/color")),
+        ];
+        for (code, line) in steps {
+            fixture.expect(code, &line, "")?;
+        }
+        // A password from standard input is not echoed.
+        let output = fixture.expect(0, "user add bob --new-password-file -", "bob's secret\n")?;
+        ensure!(!output.contains("secret"), "{output}");
+        let users = fixture.expect(0, "user list", "")?;
+        ensure!(users.contains("ann   app    yes"), "{users}");
+        fixture.expect(2, "user add eve --new-password-file -", "\n")?;
+        fixture.expect(0, "user add eve --no-password", "")?;
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn login_flood_does_not_block_other_clients() -> Result<()> {
+        let server = Server::center()?;
         let mut client = auth(&server.url()).await?;
-        flood.spawn(async move {
-            while !stop.load(Relaxed) {
-                let right = log_in(&mut client, "ann", "wrong").await.is_ok();
-                assert!(!right, "a wrong password was let in");
-                refused.fetch_add(1, Relaxed);
-            }
-        });
+        enable_auth(&mut client).await?;
+        let token = log_in(&mut client, "ann", "ann").await?;
+        let (refused, stop) = (
+            Arc::new(AtomicU64::new(0)),
+            Arc::new(AtomicBool::new(false)),
+        );
+        let mut flood = JoinSet::new();
+        for _ in 0..FLOOD {
+            let (refused, stop) = (Arc::clone(&refused), Arc::clone(&stop));
+            let mut client = auth(&server.url()).await?;
+            flood.spawn(async move {
+                while !stop.load(Relaxed) {
+                    let right = log_in(&mut client, "ann", "wrong").await.is_ok();
+                    assert!(!right, "a wrong password was let in");
+                    refused.fetch_add(1, Relaxed);
+                }
+            });
+        }
+        wait::until("the flood to arrive", DEADLINE, || {
+            (refused.load(Relaxed) > 10).then_some(())
+        })?;
+        let mut kv = client::kv(&server.url()).await?;
+        let mut times = Vec::with_capacity(REQUESTS);
+        for _ in 0..REQUESTS {
+            let start = Instant::now();
+            kv.put(with_token(&token, client::put("ann/k", "v"))?)
+                .await?;
+            times.push(start.elapsed());
+        }
+        stop.store(true, Relaxed);
+        while let Some(ended) = flood.join_next().await {
+            ended?;
+        }
+        times.sort_unstable();
+        let p99 = times[REQUESTS * 99 / 100];
+        println!(
+            "{} logins refused; p99 of others {p99:?}",
+            refused.load(Relaxed)
+        );
+        Ok(())
     }
-    wait::until("the flood to arrive", DEADLINE, || {
-        (refused.load(Relaxed) > 10).then_some(())
-    })?;
-    let mut kv = client::kv(&server.url()).await?;
-    let mut times = Vec::with_capacity(REQUESTS);
-    for _ in 0..REQUESTS {
-        let start = Instant::now();
-        kv.put(with_token(&token, client::put("ann/k", "v"))?)
-            .await?;
-        times.push(start.elapsed());
-    }
-    stop.store(true, Relaxed);
-    while let Some(ended) = flood.join_next().await {
-        ended?;
-    }
-    times.sort_unstable();
-    let p99 = times[REQUESTS * 99 / 100];
-    println!(
-        "{} logins refused; p99 of others {p99:?}",
-        refused.load(Relaxed)
-    );
-    Ok(())
 }

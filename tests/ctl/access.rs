@@ -80,28 +80,6 @@ fn script_is_warned_about_brokers_at_risk_and_continues() {
 }
 
 #[test]
-fn terminal_prompts_only_when_brokers_are_at_risk() {
-    let broker = |user: Value| json!([{ "id": 1, "state": "serving", "user": user }]);
-    for (nodes, flag, reply, asks, restricts) in [
-        (broker(Value::Null), "", "\n", true, false),
-        (broker(Value::Null), "", "no\n", true, false),
-        (broker(Value::Null), "", "Y\n", true, true),
-        (broker(Value::Null), "--yes", "", false, true),
-        (broker(Value::Null), "-o json", "n\n", false, true),
-        (broker(Value::Null), ">/dev/null", "n\n", false, true),
-        (broker(json!("fleet")), "", "", false, true),
-        (Value::Null, "", "n\n", true, false),
-    ] {
-        let server = center(nodes);
-        let output = server.ctl_on_terminal(&format!("access restrict {flag}"), reply);
-        let screen = text(&output.stdout);
-        assert_eq!(screen.contains("[y/N]"), asks, "{screen}");
-        assert_eq!(was_restricted(&server), restricts, "{screen}");
-        assert_eq!(output.status.code(), Some(if restricts { 0 } else { 2 }));
-    }
-}
-
-#[test]
 fn team_cannot_take_the_name_of_a_role_with_rights_in_other_clusters() {
     let server = center(json!([]));
     for name in ["root", "broker", "create-groups"] {
@@ -121,4 +99,30 @@ fn team_cannot_take_the_name_of_a_role_with_rights_in_other_clusters() {
             .iter()
             .all(|request| request.starts_with("GET"))
     );
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn terminal_prompts_only_when_brokers_are_at_risk() {
+        let broker = |user: Value| json!([{ "id": 1, "state": "serving", "user": user }]);
+        for (nodes, flag, reply, asks, restricts) in [
+            (broker(Value::Null), "", "\n", true, false),
+            (broker(Value::Null), "", "no\n", true, false),
+            (broker(Value::Null), "", "Y\n", true, true),
+            (broker(Value::Null), "--yes", "", false, true),
+            (broker(Value::Null), "-o json", "n\n", false, true),
+            (broker(Value::Null), ">/dev/null", "n\n", false, true),
+            (broker(json!("fleet")), "", "", false, true),
+            (Value::Null, "", "n\n", true, false),
+        ] {
+            let server = center(nodes);
+            let output = server.ctl_on_terminal(&format!("access restrict {flag}"), reply);
+            let screen = text(&output.stdout);
+            assert_eq!(screen.contains("[y/N]"), asks, "{screen}");
+            assert_eq!(was_restricted(&server), restricts, "{screen}");
+            assert_eq!(output.status.code(), Some(if restricts { 0 } else { 2 }));
+        }
+    }
 }

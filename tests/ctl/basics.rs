@@ -125,47 +125,6 @@ fn watched_values_are_bytes_too() {
 }
 
 #[test]
-fn long_lists_come_in_pages_of_one_revision() {
-    let sandbox = Sandbox::new();
-    let _server = serving(&sandbox, &[]);
-    let agent = ureq::agent();
-    for number in 0..250 {
-        let url = format!("http://{}:8971/v1/kv/page%2F{number:03}", sandbox.address);
-        agent.put(&url).send("v").expect("the key is written");
-    }
-    let json = run(&mut sandbox.ctl().with_args(&[
-        "kv",
-        "list",
-        "--prefix=page/",
-        "--limit=0",
-        "--output=json",
-    ]))
-    .stdout;
-    let json: serde_json::Value = serde_json::from_slice(&json).expect("JSON");
-    let items = json["items"].as_array().expect("a list");
-    let keys: Vec<&str> = items
-        .iter()
-        .filter_map(|item| item["key"].as_str())
-        .collect();
-    let expected: Vec<String> = (0..250).map(|number| format!("page/{number:03}")).collect();
-    assert_eq!(keys, expected);
-    assert_eq!(json["more"], false);
-    let some = run(&mut sandbox.ctl().with_args(&[
-        "kv",
-        "list",
-        "--limit=120",
-        "--keys-only",
-        "--output=json",
-    ]))
-    .stdout;
-    let some: serde_json::Value = serde_json::from_slice(&some).expect("JSON");
-    assert_eq!(
-        (some["items"].as_array().map(Vec::len), &some["more"]),
-        (Some(120), &true.into())
-    );
-}
-
-#[test]
 fn status_shows_the_member_and_its_cluster() {
     let sandbox = Sandbox::new();
     let _server = serving(&sandbox, &["--node-alias=alpha"]);
@@ -283,4 +242,49 @@ fn grpc_fails_over_to_next_endpoint() {
         "blue",
     ]));
     assert_eq!(put.status.code(), Some(0), "{}", text(&put.stderr));
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn long_lists_come_in_pages_of_one_revision() {
+        let sandbox = Sandbox::new();
+        let _server = serving(&sandbox, &[]);
+        let agent = ureq::agent();
+        for number in 0..250 {
+            let url = format!("http://{}:8971/v1/kv/page%2F{number:03}", sandbox.address);
+            agent.put(&url).send("v").expect("the key is written");
+        }
+        let json = run(&mut sandbox.ctl().with_args(&[
+            "kv",
+            "list",
+            "--prefix=page/",
+            "--limit=0",
+            "--output=json",
+        ]))
+        .stdout;
+        let json: serde_json::Value = serde_json::from_slice(&json).expect("JSON");
+        let items = json["items"].as_array().expect("a list");
+        let keys: Vec<&str> = items
+            .iter()
+            .filter_map(|item| item["key"].as_str())
+            .collect();
+        let expected: Vec<String> = (0..250).map(|number| format!("page/{number:03}")).collect();
+        assert_eq!(keys, expected);
+        assert_eq!(json["more"], false);
+        let some = run(&mut sandbox.ctl().with_args(&[
+            "kv",
+            "list",
+            "--limit=120",
+            "--keys-only",
+            "--output=json",
+        ]))
+        .stdout;
+        let some: serde_json::Value = serde_json::from_slice(&some).expect("JSON");
+        assert_eq!(
+            (some["items"].as_array().map(Vec::len), &some["more"]),
+            (Some(120), &true.into())
+        );
+    }
 }

@@ -256,24 +256,28 @@ fn invalid_usage_gives_a_hint_before_any_request() {
     }
 }
 
-#[test]
-fn recover_asks_an_operator_and_refuses_a_script() {
-    let server = Server::start(api);
-    for (ending, code) in [
-        ("", 0),
-        ("| cat", 0),
-        ("2>&1 | cat", 0),
-        (">/dev/null 2>&1", 0),
-        ("-o json", 0),
-        ("</dev/null", 2),
-    ] {
-        let line = format!("shard recover lost/0 --copy 3 --cluster log:main {ending}");
-        let output = server.ctl_on_terminal(&line, "lost/0\n");
-        assert_eq!(
-            text(&output.stdout).contains("to continue:"),
-            code == 0,
-            "{ending}: {output:?}"
-        );
-        assert_eq!(output.status.code(), Some(code), "{output:?}");
+mod slow {
+    use super::*;
+
+    #[test]
+    fn recover_asks_an_operator_and_refuses_a_script() {
+        let server = Server::start(api);
+        for (ending, code) in [
+            ("", 0),
+            ("| cat", 0),
+            ("2>&1 | cat", 0),
+            (">/dev/null 2>&1", 0),
+            ("-o json", 0),
+            ("</dev/null", 2),
+        ] {
+            let line = format!("shard recover lost/0 --copy 3 --cluster log:main {ending}");
+            let output = server.ctl_on_terminal(&line, "lost/0\n");
+            assert_eq!(
+                text(&output.stdout).contains("to continue:"),
+                code == 0,
+                "{ending}: {output:?}"
+            );
+            assert_eq!(output.status.code(), Some(code), "{output:?}");
+        }
     }
 }

@@ -21,41 +21,6 @@ fn keys(sandbox: &Sandbox) -> Vec<String> {
 }
 
 #[test]
-fn key_is_deleted_with_its_lease() {
-    let sandbox = Sandbox::new();
-    let _server = serving(&sandbox, &[]);
-    let lease = json(&sandbox, "lease grant 5m");
-    assert_eq!(lease["ttl"], 300);
-    let id = lease["id"].as_str().expect("an id");
-    assert_eq!(json(&sandbox, &format!("lease renew {id}")), lease);
-    json(&sandbox, &format!("kv put held 1 --lease {id}"));
-    json(&sandbox, &format!("lease rm {id}"));
-    assert_eq!(keys(&sandbox), [""; 0]);
-    for arguments in [
-        &["lease", "renew", id][..],
-        &["kv", "put", "a", "1", "--lease", id],
-    ] {
-        let output = run(&mut sandbox.ctl().with_args(arguments));
-        assert_eq!(output.status.code(), Some(3));
-        assert!(
-            text(&output.stderr).contains("lease not found"),
-            "{output:?}"
-        );
-    }
-
-    json(&sandbox, "kv put brief/other 1");
-    let put = json(&sandbox, "kv put brief 1 --ttl 1");
-    assert!(put["lease"].is_string(), "{put}");
-    let mut watch = Running::start(
-        &mut sandbox
-            .ctl()
-            .with_args(&["kv", "watch", "brief", "--from", "1"]),
-    );
-    assert_eq!(watch.line(), format!("{} put brief 1", put["revision"]));
-    assert!(watch.line().ends_with(" delete brief"));
-}
-
-#[test]
 fn del_takes_a_prefix_and_needs_all_for_everything() {
     let sandbox = Sandbox::new();
     let _server = serving(&sandbox, &[]);
@@ -81,4 +46,43 @@ fn del_takes_a_prefix_and_needs_all_for_everything() {
     json(&sandbox, "kv rm a");
     assert_eq!(keys(&sandbox), ["a0", "b"]);
     assert_eq!(json(&sandbox, "kv del --all")["deleted"], 2);
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn key_is_deleted_with_its_lease() {
+        let sandbox = Sandbox::new();
+        let _server = serving(&sandbox, &[]);
+        let lease = json(&sandbox, "lease grant 5m");
+        assert_eq!(lease["ttl"], 300);
+        let id = lease["id"].as_str().expect("an id");
+        assert_eq!(json(&sandbox, &format!("lease renew {id}")), lease);
+        json(&sandbox, &format!("kv put held 1 --lease {id}"));
+        json(&sandbox, &format!("lease rm {id}"));
+        assert_eq!(keys(&sandbox), [""; 0]);
+        for arguments in [
+            &["lease", "renew", id][..],
+            &["kv", "put", "a", "1", "--lease", id],
+        ] {
+            let output = run(&mut sandbox.ctl().with_args(arguments));
+            assert_eq!(output.status.code(), Some(3));
+            assert!(
+                text(&output.stderr).contains("lease not found"),
+                "{output:?}"
+            );
+        }
+
+        json(&sandbox, "kv put brief/other 1");
+        let put = json(&sandbox, "kv put brief 1 --ttl 1");
+        assert!(put["lease"].is_string(), "{put}");
+        let mut watch = Running::start(
+            &mut sandbox
+                .ctl()
+                .with_args(&["kv", "watch", "brief", "--from", "1"]),
+        );
+        assert_eq!(watch.line(), format!("{} put brief 1", put["revision"]));
+        assert!(watch.line().ends_with(" delete brief"));
+    }
 }

@@ -76,51 +76,55 @@ fn printed(server: &Server, line: &str) -> String {
     text(&output.stdout).to_owned()
 }
 
-#[test]
-fn newer_responses_are_read_and_wrong_ones_refused() -> Result<()> {
-    let center = Cluster::three()?;
-    let mut brokers = Brokers::under(&center)?;
-    for (broker, rack) in (1..).zip(["a", "b", "c"]) {
-        brokers.add(broker, rack)?;
-    }
-    brokers.create_group("orders", 3)?;
-    // The drain stays blocked, which is an intent and a problem.
-    for line in [
-        "load settings --report-interval-ms 400",
-        "group rules orders --forbid a=b",
-        "broker drain 1",
-    ] {
-        center.ctl(&[1])?.run(line)?;
-    }
-    let same = proxy(&center, |_| {})?;
-    wait::until("the load in the list of brokers", TIMEOUT, || {
-        let list = printed(&same, "broker list");
-        (list.contains("LOAD\n") && list.contains("% ")).then_some(())
-    })?;
+mod slow {
+    use super::*;
 
-    let newer = proxy(&center, |fields| {
-        for name in ENUMS.split(' ') {
-            if let Some(Value::String(value)) = fields.get_mut(name) {
-                "novel".clone_into(value);
-            }
+    #[test]
+    fn newer_responses_are_read_and_wrong_ones_refused() -> Result<()> {
+        let center = Cluster::three()?;
+        let mut brokers = Brokers::under(&center)?;
+        for (broker, rack) in (1..).zip(["a", "b", "c"]) {
+            brokers.add(broker, rack)?;
         }
-        fields.insert("added".to_owned(), json!("later"));
-    })?;
-    for line in READS {
-        printed(&newer, line);
-        let json: Value = serde_json::from_str(&printed(&newer, &format!("{line} -o json")))?;
-        assert_eq!(json["added"], "later", "{line}");
-    }
-    for line in ["broker list", "group list", "member list", "cluster health"] {
-        assert!(printed(&newer, line).contains("novel"), "{line}");
-    }
+        brokers.create_group("orders", 3)?;
+        // The drain stays blocked, which is an intent and a problem.
+        for line in [
+            "load settings --report-interval-ms 400",
+            "group rules orders --forbid a=b",
+            "broker drain 1",
+        ] {
+            center.ctl(&[1])?.run(line)?;
+        }
+        let same = proxy(&center, |_| {})?;
+        wait::until("the load in the list of brokers", TIMEOUT, || {
+            let list = printed(&same, "broker list");
+            (list.contains("LOAD\n") && list.contains("% ")).then_some(())
+        })?;
 
-    let wrong = proxy(&center, |fields| _ = fields.remove("cordoned"))?;
-    let output = run(&mut wrong.ctl().with_args(&["broker", "list"]));
-    assert!(!output.status.success());
-    assert!(
-        text(&output.stderr).contains("nodes[0]: missing field `cordoned`"),
-        "{output:?}"
-    );
-    Ok(())
+        let newer = proxy(&center, |fields| {
+            for name in ENUMS.split(' ') {
+                if let Some(Value::String(value)) = fields.get_mut(name) {
+                    "novel".clone_into(value);
+                }
+            }
+            fields.insert("added".to_owned(), json!("later"));
+        })?;
+        for line in READS {
+            printed(&newer, line);
+            let json: Value = serde_json::from_str(&printed(&newer, &format!("{line} -o json")))?;
+            assert_eq!(json["added"], "later", "{line}");
+        }
+        for line in ["broker list", "group list", "member list", "cluster health"] {
+            assert!(printed(&newer, line).contains("novel"), "{line}");
+        }
+
+        let wrong = proxy(&center, |fields| _ = fields.remove("cordoned"))?;
+        let output = run(&mut wrong.ctl().with_args(&["broker", "list"]));
+        assert!(!output.status.success());
+        assert!(
+            text(&output.stderr).contains("nodes[0]: missing field `cordoned`"),
+            "{output:?}"
+        );
+        Ok(())
+    }
 }

@@ -34,65 +34,6 @@ fn parts(txn: &TxnRequest) -> usize {
     txn.compare.len() + within.sum::<usize>()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn responses_and_errors_match_etcd() -> Result<()> {
-    let etcd = Server::etcd()?;
-    let center = Server::subject()?;
-    let mut reference = Clients::open(&etcd.url()).await?;
-    let mut subject = Clients::open(&center.url()).await?;
-    let random = Random::new(seed_from("WATCH_SEED"));
-    let mut watches = Watches::open([etcd.url(), center.url()], random).await?;
-
-    let mut hashes = HashComparer {
-        reference: MaintenanceClient::new(client::connect(&etcd.url()).await?),
-        subject: MaintenanceClient::new(client::connect(&center.url()).await?),
-        random: Random::new(seed_from("HASH_SEED")),
-        compactions: Vec::new(),
-    };
-
-    let mut generator = Generator::new(Random::new(seed_from("DIFFERENTIAL_SEED")));
-    let count = count_from("DIFFERENTIAL_OPS", OPS_DEFAULT);
-    let (mut errors, mut newest) = (0, 1);
-    for number in 0..count {
-        let operation = generator.next(newest);
-        if matches!(&operation, Operation::Txn(txn) if parts(txn) > TXN_PARTS_MAX) {
-            continue;
-        }
-        let expected = perform(&mut reference, &operation).await;
-        let found = perform(&mut subject, &operation).await;
-        ensure!(
-            expected == found,
-            "operation {number} {operation:#?}\netcd returned {expected:#?}\nwe returned {found:#?}"
-        );
-        match expected {
-            Outcome::Failed { .. } => errors += 1,
-            // The header holds the current revision, not the compacted one.
-            Outcome::Compact(_) => {
-                if let Operation::Compact(request) = &operation {
-                    watches.compacted = request.revision;
-                    hashes.compactions.push(request.revision);
-                }
-            }
-            other => {
-                newest = other
-                    .revision()
-                    .context("etcd always reports the revision")?
-            }
-        }
-        if number % OPS_PER_HASH == 0 {
-            hashes.compare(newest).await?;
-            watches.compare(newest).await?;
-            let (key, range_end) = generator.keys();
-            let compared = watches.compare_one(newest, key, range_end).await;
-            compared.with_context(|| format!("before operation {number}"))?;
-        }
-    }
-    println!("{count} operations compared, {errors} of them errors, last revision {newest}");
-    // Guard against a generator that no longer produces errors or writes.
-    ensure!(errors > count / 50 && newest > count as i64 / 10);
-    Ok(())
-}
-
 /// Compares `HashKV` on both servers.
 struct HashComparer {
     reference: MaintenanceClient<Channel>,
@@ -139,4 +80,67 @@ async fn hash_kv(client: &mut MaintenanceClient<Channel>, revision: i64) -> Hash
     let hash = hash.into_inner();
     let revision = hash.header.map_or(0, |header| header.revision);
     Ok((hash.hash, hash.compact_revision, revision))
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn responses_and_errors_match_etcd() -> Result<()> {
+        let etcd = Server::etcd()?;
+        let center = Server::subject()?;
+        let mut reference = Clients::open(&etcd.url()).await?;
+        let mut subject = Clients::open(&center.url()).await?;
+        let random = Random::new(seed_from("WATCH_SEED"));
+        let mut watches = Watches::open([etcd.url(), center.url()], random).await?;
+
+        let mut hashes = HashComparer {
+            reference: MaintenanceClient::new(client::connect(&etcd.url()).await?),
+            subject: MaintenanceClient::new(client::connect(&center.url()).await?),
+            random: Random::new(seed_from("HASH_SEED")),
+            compactions: Vec::new(),
+        };
+
+        let mut generator = Generator::new(Random::new(seed_from("DIFFERENTIAL_SEED")));
+        let count = count_from("DIFFERENTIAL_OPS", OPS_DEFAULT);
+        let (mut errors, mut newest) = (0, 1);
+        for number in 0..count {
+            let operation = generator.next(newest);
+            if matches!(&operation, Operation::Txn(txn) if parts(txn) > TXN_PARTS_MAX) {
+                continue;
+            }
+            let expected = perform(&mut reference, &operation).await;
+            let found = perform(&mut subject, &operation).await;
+            ensure!(
+                expected == found,
+                "operation {number} {operation:#?}\netcd returned {expected:#?}\nwe returned {found:#?}"
+            );
+            match expected {
+                Outcome::Failed { .. } => errors += 1,
+                // The header holds the current revision, not the compacted one.
+                Outcome::Compact(_) => {
+                    if let Operation::Compact(request) = &operation {
+                        watches.compacted = request.revision;
+                        hashes.compactions.push(request.revision);
+                    }
+                }
+                other => {
+                    newest = other
+                        .revision()
+                        .context("etcd always reports the revision")?
+                }
+            }
+            if number % OPS_PER_HASH == 0 {
+                hashes.compare(newest).await?;
+                watches.compare(newest).await?;
+                let (key, range_end) = generator.keys();
+                let compared = watches.compare_one(newest, key, range_end).await;
+                compared.with_context(|| format!("before operation {number}"))?;
+            }
+        }
+        println!("{count} operations compared, {errors} of them errors, last revision {newest}");
+        // Guard against a generator that no longer produces errors or writes.
+        ensure!(errors > count / 50 && newest > count as i64 / 10);
+        Ok(())
+    }
 }

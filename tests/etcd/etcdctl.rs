@@ -243,47 +243,6 @@ get secret
 user get ann
 ";
 
-#[test]
-fn auth_commands_match_etcd() -> Result<()> {
-    let etcd = Server::etcd()?;
-    let subject = Server::subject()?;
-    let reference = Etcdctl::new(&etcd.endpoint())?;
-    let ours = Etcdctl::new(&subject.endpoint())?;
-    let mut compared = 0;
-    for line in USERS.lines().filter(|line| !line.is_empty()) {
-        let expected = normalize(&reference.run_line(line)?, &etcd.endpoint(), line)?;
-        let found = normalize(&ours.run_line(line)?, &subject.endpoint(), line)?;
-        ensure!(
-            expected == found,
-            "etcdctl {line}\netcd shows\n{expected}\nwe show\n{found}"
-        );
-        compared += 1;
-    }
-    println!("{compared} commands show the same");
-    ensure!(compared > 70);
-    Ok(())
-}
-
-#[test]
-fn lease_commands_match_etcd() -> Result<()> {
-    let etcd = Server::etcd()?;
-    let subject = Server::subject()?;
-    let mut reference = LeaseSession::new(&etcd.endpoint())?;
-    let mut ours = LeaseSession::new(&subject.endpoint())?;
-    let mut compared = 0;
-    for line in LEASES.lines().filter(|line| !line.is_empty()) {
-        let (expected, found) = (reference.run(line)?, ours.run(line)?);
-        ensure!(
-            expected == found,
-            "etcdctl {line}\netcd shows\n{expected}\nwe show\n{found}"
-        );
-        compared += 1;
-    }
-    println!("{compared} commands show the same");
-    ensure!(compared > 30);
-    Ok(())
-}
-
 /// An etcdctl session that remembers the last granted lease.
 struct LeaseSession {
     etcdctl: Etcdctl,
@@ -341,28 +300,6 @@ fn without_remaining(text: &str) -> String {
         }
         None => text.to_owned(),
     }
-}
-
-#[test]
-fn kv_commands_match_etcd() -> Result<()> {
-    let etcd = Server::etcd()?;
-    let subject = Server::subject()?;
-    let reference = Etcdctl::new(&etcd.endpoint())?;
-    let ours = Etcdctl::new(&subject.endpoint())?;
-
-    let mut compared = 0;
-    for line in SCRIPT.lines().filter(|line| !line.is_empty()) {
-        let expected = normalize(&reference.run_line(line)?, &etcd.endpoint(), line)?;
-        let found = normalize(&ours.run_line(line)?, &subject.endpoint(), line)?;
-        ensure!(
-            expected == found,
-            "etcdctl {line}\netcd shows\n{expected}\nwe show\n{found}"
-        );
-        compared += 1;
-    }
-    println!("{compared} commands show the same");
-    ensure!(compared > 60);
-    Ok(())
 }
 
 /// Member IDs differ in length, which shifts the layout, so words are compared rather than columns.
@@ -559,5 +496,72 @@ fn strip(value: &mut Value) {
         }
         Value::Array(items) => items.iter_mut().for_each(strip),
         _ => {}
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn auth_commands_match_etcd() -> Result<()> {
+        let etcd = Server::etcd()?;
+        let subject = Server::subject()?;
+        let reference = Etcdctl::new(&etcd.endpoint())?;
+        let ours = Etcdctl::new(&subject.endpoint())?;
+        let mut compared = 0;
+        for line in USERS.lines().filter(|line| !line.is_empty()) {
+            let expected = normalize(&reference.run_line(line)?, &etcd.endpoint(), line)?;
+            let found = normalize(&ours.run_line(line)?, &subject.endpoint(), line)?;
+            ensure!(
+                expected == found,
+                "etcdctl {line}\netcd shows\n{expected}\nwe show\n{found}"
+            );
+            compared += 1;
+        }
+        println!("{compared} commands show the same");
+        ensure!(compared > 70);
+        Ok(())
+    }
+
+    #[test]
+    fn lease_commands_match_etcd() -> Result<()> {
+        let etcd = Server::etcd()?;
+        let subject = Server::subject()?;
+        let mut reference = LeaseSession::new(&etcd.endpoint())?;
+        let mut ours = LeaseSession::new(&subject.endpoint())?;
+        let mut compared = 0;
+        for line in LEASES.lines().filter(|line| !line.is_empty()) {
+            let (expected, found) = (reference.run(line)?, ours.run(line)?);
+            ensure!(
+                expected == found,
+                "etcdctl {line}\netcd shows\n{expected}\nwe show\n{found}"
+            );
+            compared += 1;
+        }
+        println!("{compared} commands show the same");
+        ensure!(compared > 30);
+        Ok(())
+    }
+
+    #[test]
+    fn kv_commands_match_etcd() -> Result<()> {
+        let etcd = Server::etcd()?;
+        let subject = Server::subject()?;
+        let reference = Etcdctl::new(&etcd.endpoint())?;
+        let ours = Etcdctl::new(&subject.endpoint())?;
+
+        let mut compared = 0;
+        for line in SCRIPT.lines().filter(|line| !line.is_empty()) {
+            let expected = normalize(&reference.run_line(line)?, &etcd.endpoint(), line)?;
+            let found = normalize(&ours.run_line(line)?, &subject.endpoint(), line)?;
+            ensure!(
+                expected == found,
+                "etcdctl {line}\netcd shows\n{expected}\nwe show\n{found}"
+            );
+            compared += 1;
+        }
+        println!("{compared} commands show the same");
+        ensure!(compared > 60);
+        Ok(())
     }
 }

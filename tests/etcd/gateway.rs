@@ -197,27 +197,6 @@ const STRICT_FORMS: [(&str, &str); 2] = [
 ];
 
 #[test]
-fn responses_match_etcd() -> Result<()> {
-    let (etcd, center) = pair()?;
-    let (etcd, center) = (Gateway::of(&etcd), Gateway::of(&center));
-    for (path, body) in BODIES {
-        let mut expected = etcd.post_normalized(path, body)?;
-        let message = expected.1["message"].as_str().unwrap_or_default();
-        if message.starts_with("proto:")
-            && let Some((_, strict)) = STRICT_FORMS.iter().find(|(lenient, _)| *lenient == body)
-        {
-            expected = etcd.post_normalized(path, strict)?;
-        }
-        let found = center.post_normalized(path, body)?;
-        ensure!(
-            expected == found,
-            "POST {path} {body}\netcd returned {expected:#?}\nwe returned {found:#?}"
-        );
-    }
-    Ok(())
-}
-
-#[test]
 fn invalid_bodies_and_paths_get_same_status_as_etcd() -> Result<()> {
     let (etcd, center) = pair()?;
     let (etcd, center) = (Gateway::of(&etcd), Gateway::of(&center));
@@ -292,59 +271,6 @@ fn memory_for(server: &Server, send: impl FnOnce() -> Result<()>) -> Result<u64>
     let before = Usage::of(server.pid())?.resident_bytes;
     send()?;
     Ok(Usage::of(server.pid())?.peak_bytes.saturating_sub(before))
-}
-
-#[test]
-fn large_json_uses_bounded_memory() -> Result<()> {
-    let server = Server::center()?;
-    let gateway = Gateway::of(&server);
-    let item = r#"{"a":0},"#;
-    let body = format!(
-        r#"{{"unknown":[{}0]}}"#,
-        item.repeat(JSON_BYTES / item.len())
-    );
-    let taken = memory_for(&server, || gateway.post("/v3/kv/range", &body).map(drop))?;
-    ensure!(
-        taken < 16 * JSON_BYTES as u64,
-        "a long body took {taken} bytes"
-    );
-    for first in (0..KEYS).step_by(PUTS) {
-        let put = |key| json!({ "requestPut": { "key": BASE64.encode(format!("{key:05}")) } });
-        let puts: Vec<Value> = (first..first + PUTS).map(put).collect();
-        let (status, _) = gateway.post("/v3/kv/txn", &json!({ "success": puts }).to_string())?;
-        ensure!(status == 200, "puts: {status}");
-    }
-    let all = format!(r#"{{"key":"{0}","range_end":"{0}"}}"#, BASE64.encode([0]));
-    let taken = memory_for(&server, || {
-        let (status, response) = gateway.post("/v3/kv/range", &all)?;
-        ensure!(status == 200 && response.ends_with(&format!(r#""count":"{KEYS}"}}"#)));
-        Ok(())
-    })?;
-    ensure!(taken < 48 << 20, "a large response took {taken} bytes");
-    Ok(())
-}
-
-#[test]
-fn random_requests_match_etcd() -> Result<()> {
-    let (etcd, center) = pair()?;
-    let (etcd, center) = (Gateway::of(&etcd), Gateway::of(&center));
-    let mut random = Random::new(seed_from("GATEWAY_SEED"));
-    let count = count_from("GATEWAY_REQUESTS", REQUESTS_DEFAULT);
-    let mut refused = 0;
-    for number in 0..count {
-        let (path, body) = request(&mut random);
-        let body = body.to_string();
-        let expected = etcd.post_normalized(path, &body)?;
-        let found = center.post_normalized(path, &body)?;
-        ensure!(
-            expected == found,
-            "request {number}: POST {path} {body}\netcd returned {expected:#?}\nwe returned {found:#?}"
-        );
-        refused += u64::from(expected.0 != 200);
-    }
-    println!("{count} requests compared, {refused} of them refused");
-    ensure!(refused > count / 50 && refused < count / 2);
-    Ok(())
 }
 
 /// A random number, as a JSON string or number; both are accepted.
@@ -427,4 +353,87 @@ fn txn(random: &mut Random, depth: u64) -> Value {
         Value::from(operations.collect::<Vec<_>>())
     };
     json!({"compare": [compare], "success": branch(random), "failure": branch(random)})
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn responses_match_etcd() -> Result<()> {
+        let (etcd, center) = pair()?;
+        let (etcd, center) = (Gateway::of(&etcd), Gateway::of(&center));
+        for (path, body) in BODIES {
+            let mut expected = etcd.post_normalized(path, body)?;
+            let message = expected.1["message"].as_str().unwrap_or_default();
+            if message.starts_with("proto:")
+                && let Some((_, strict)) = STRICT_FORMS.iter().find(|(lenient, _)| *lenient == body)
+            {
+                expected = etcd.post_normalized(path, strict)?;
+            }
+            let found = center.post_normalized(path, body)?;
+            ensure!(
+                expected == found,
+                "POST {path} {body}\netcd returned {expected:#?}\nwe returned {found:#?}"
+            );
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn large_json_uses_bounded_memory() -> Result<()> {
+        let server = Server::center()?;
+        let gateway = Gateway::of(&server);
+        let item = r#"{"a":0},"#;
+        let body = format!(
+            r#"{{"unknown":[{}0]}}"#,
+            item.repeat(JSON_BYTES / item.len())
+        );
+        let taken = memory_for(&server, || gateway.post("/v3/kv/range", &body).map(drop))?;
+        ensure!(
+            taken < 16 * JSON_BYTES as u64,
+            "a long body took {taken} bytes"
+        );
+        for first in (0..KEYS).step_by(PUTS) {
+            let put = |key| json!({ "requestPut": { "key": BASE64.encode(format!("{key:05}")) } });
+            let puts: Vec<Value> = (first..first + PUTS).map(put).collect();
+            let (status, _) =
+                gateway.post("/v3/kv/txn", &json!({ "success": puts }).to_string())?;
+            ensure!(status == 200, "puts: {status}");
+        }
+        let all = format!(r#"{{"key":"{0}","range_end":"{0}"}}"#, BASE64.encode([0]));
+        let taken = memory_for(&server, || {
+            let (status, response) = gateway.post("/v3/kv/range", &all)?;
+            ensure!(status == 200 && response.ends_with(&format!(r#""count":"{KEYS}"}}"#)));
+            Ok(())
+        })?;
+        ensure!(taken < 48 << 20, "a large response took {taken} bytes");
+        Ok(())
+    }
+}
+
+mod stress {
+    use super::*;
+
+    #[test]
+    fn random_requests_match_etcd() -> Result<()> {
+        let (etcd, center) = pair()?;
+        let (etcd, center) = (Gateway::of(&etcd), Gateway::of(&center));
+        let mut random = Random::new(seed_from("GATEWAY_SEED"));
+        let count = count_from("GATEWAY_REQUESTS", REQUESTS_DEFAULT);
+        let mut refused = 0;
+        for number in 0..count {
+            let (path, body) = request(&mut random);
+            let body = body.to_string();
+            let expected = etcd.post_normalized(path, &body)?;
+            let found = center.post_normalized(path, &body)?;
+            ensure!(
+                expected == found,
+                "request {number}: POST {path} {body}\netcd returned {expected:#?}\nwe returned {found:#?}"
+            );
+            refused += u64::from(expected.0 != 200);
+        }
+        println!("{count} requests compared, {refused} of them refused");
+        ensure!(refused > count / 50 && refused < count / 2);
+        Ok(())
+    }
 }

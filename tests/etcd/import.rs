@@ -91,112 +91,6 @@ fn leased(key: &str, lease: i64) -> PutRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn import_copies_and_follows_running_etcd() -> Result<()> {
-    let etcd = Server::etcd()?;
-    let center = Server::center()?;
-    let (mut theirs, mut ours) = (
-        client::kv(&etcd.url()).await?,
-        client::kv(&center.url()).await?,
-    );
-    let mut leases = LeaseClient::new(client::connect(&etcd.url()).await?);
-    for id in [5, 6] {
-        leases
-            .lease_grant(LeaseGrantRequest { ttl: 600, id })
-            .await?;
-    }
-    for number in 0..KEYS {
-        theirs
-            .put(client::put(format!("k{number:05}"), number.to_string()))
-            .await?;
-    }
-    // A lock queue whose creation order differs from its key order.
-    for (key, lease) in [("lock/b", 5), ("lock/a", 6)] {
-        theirs.put(leased(key, lease)).await?;
-    }
-
-    imported(&etcd, &center)?;
-    ensure!(contents(&mut theirs).await? == contents(&mut ours).await?);
-    let mut created = Vec::new();
-    for key in ["lock/b", "lock/a"] {
-        let reply = ours.range(client::get(key)).await?.into_inner();
-        created.push(reply.kvs.first().context("the key")?.create_revision);
-    }
-    ensure!(created[0] < created[1], "the queue has another order");
-    let mut copied = LeaseClient::new(client::connect(&center.url()).await?);
-    let ttl_request = LeaseTimeToLiveRequest { id: 5, keys: true };
-    let lease = copied.lease_time_to_live(ttl_request).await?.into_inner();
-    ensure!(
-        lease.granted_ttl == 600 && lease.keys == ["lock/b"],
-        "{lease:?}"
-    );
-
-    // A killed import resumes where it stopped.
-    let mut follower = BackgroundImport(
-        import(&etcd, &center, false)?
-            .stderr(Stdio::null())
-            .spawn()?,
-    );
-    for number in 0..200 {
-        let put = client::put(format!("k{number:05}"), format!("new {number}"));
-        let delete = DeleteRangeRequest {
-            key: format!("k{:05}", number + 1000).into(),
-            ..DeleteRangeRequest::default()
-        };
-        let requests = [
-            Request::RequestPut(put),
-            Request::RequestDeleteRange(delete),
-        ];
-        let operation = |request| RequestOp {
-            request: Some(request),
-        };
-        let success = requests.into_iter().map(operation).collect();
-        theirs
-            .txn(TxnRequest {
-                success,
-                ..TxnRequest::default()
-            })
-            .await?;
-        if number == 100 {
-            follower = BackgroundImport(
-                import(&etcd, &center, false)?
-                    .stderr(Stdio::null())
-                    .spawn()?,
-            );
-        }
-    }
-    let expected = contents(&mut theirs).await?;
-    let same = async {
-        while contents(&mut ours).await? != expected {
-            wait::back_off().await;
-        }
-        anyhow::Ok(())
-    };
-    tokio::time::timeout(DEADLINE, same)
-        .await
-        .context("it does not catch up")??;
-    drop(follower);
-
-    // The history that the next import needs is compacted, so it does a full comparison.
-    let last = theirs.put(client::put("last", "1")).await?.into_inner();
-    theirs
-        .delete_range(DeleteRangeRequest {
-            key: "k00001".into(),
-            ..DeleteRangeRequest::default()
-        })
-        .await?;
-    let revision = last.header.context("a header")?.revision + 1;
-    theirs
-        .compact(protocol::etcdserverpb::CompactionRequest {
-            revision,
-            physical: true,
-        })
-        .await?;
-    imported(&etcd, &center)?;
-    ensure!(contents(&mut theirs).await? == contents(&mut ours).await?);
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn prefix_import_copies_only_matching_keys() -> Result<()> {
     let etcd = Server::etcd()?;
     let center = Server::center()?;
@@ -231,69 +125,6 @@ async fn prefix_import_copies_only_matching_keys() -> Result<()> {
         let found = contents(&mut ours).await?;
         ensure!(found == expected, "{found:?}");
     }
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn short_leases_are_renewed_while_alive_in_etcd() -> Result<()> {
-    let etcd = Server::etcd()?;
-    let center = Server::center()?;
-    // With authentication enabled, the import's renewals must carry credentials.
-    let password = center.dir().join("password");
-    std::fs::write(&password, "root\n")?;
-    let password = password.display().to_string();
-    let ctl =
-        |words: &[&str]| -> Result<Output> { Ok(center.ctl().command("")?.args(words).output()?) };
-    for words in [
-        &["user", "add", "root", "--new-password-file", &password][..],
-        &["user", "grant", "root", "root"],
-        &["access", "restrict"],
-    ] {
-        let output = ctl(words)?;
-        ensure!(output.status.success(), "{output:?}");
-    }
-    let _owner = renewed(&etcd, 7, "lock/a").await?;
-    let mut follower = import(&etcd, &center, false)?;
-    let _follower = BackgroundImport(follower.arg("--user=root:root").spawn()?);
-
-    let is_here = || {
-        let found = ctl(&["--user=root:root", "kv", "get", "lock/a"]);
-        found.is_ok_and(|output| output.status.success())
-    };
-    wait::until("the key", DEADLINE, || is_here().then_some(()))?;
-    let start = Instant::now();
-    while start.elapsed() < LONGER_THAN_SHORT {
-        ensure!(is_here(), "gone after {:?}", start.elapsed());
-        wait::rest(Duration::from_millis(200)).await;
-    }
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn keys_expired_between_imports_are_restored() -> Result<()> {
-    let etcd = Server::etcd()?;
-    let center = Server::center()?;
-    let (mut theirs, mut ours) = (
-        client::kv(&etcd.url()).await?,
-        client::kv(&center.url()).await?,
-    );
-    let _owner = renewed(&etcd, 7, "lock/a").await?;
-    theirs.put(client::put("plain", "1")).await?;
-    imported(&etcd, &center)?;
-    let expected = contents(&mut theirs).await?;
-    ensure!(contents(&mut ours).await? == expected);
-    let lost = async {
-        while contents(&mut ours).await?.len() == expected.len() {
-            wait::back_off().await;
-        }
-        anyhow::Ok(())
-    };
-    tokio::time::timeout(DEADLINE, lost)
-        .await
-        .context("the imported lease did not expire")??;
-    imported(&etcd, &center)?;
-    let found = contents(&mut ours).await?;
-    ensure!(found == expected, "{found:?}");
     Ok(())
 }
 
@@ -383,38 +214,6 @@ async fn import_that_follows_ends_at_a_write_within_its_prefix() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn write_during_the_full_comparison_ends_the_import() -> Result<()> {
-    let etcd = Server::etcd()?;
-    let mut theirs = client::kv(&etcd.url()).await?;
-    let mut leases = LeaseClient::new(client::connect(&etcd.url()).await?);
-    leases
-        .lease_grant(LeaseGrantRequest { ttl: 600, id: 1 })
-        .await?;
-    // Keys with a lease are copied one by one, in the order of their creation.
-    for number in 0..1_000 {
-        theirs.put(leased(&format!("key/{number}"), 1)).await?;
-    }
-    for changed in ["key/999", "key/0"] {
-        let center = Server::center()?;
-        let mut ours = client::kv(&center.url()).await?;
-        let mut copy = BackgroundImport(import(&etcd, &center, true)?.spawn()?);
-        let deadline = Instant::now() + DEADLINE;
-        while ours.range(client::get("key/0")).await?.into_inner().count == 0 {
-            ensure!(Instant::now() < deadline, "the import has not begun");
-        }
-        ours.put(client::put(changed, "mine")).await?;
-        let status = wait::until("the end of the import", DEADLINE, || {
-            copy.0.try_wait().ok()?
-        })?;
-        ensure!(status.code() == Some(1), "{changed}: {status}");
-        ensure!(!import(&etcd, &center, true)?.output()?.status.success());
-        let stored = ours.range(client::get(changed)).await?.into_inner().kvs;
-        ensure!(stored[0].value == "mine", "{stored:?}");
-    }
-    Ok(())
-}
-
 #[test]
 fn keys_behind_a_login_reach_an_open_center_only_with_a_flag() -> Result<()> {
     let (etcd, center) = (Server::etcd()?, Server::center()?);
@@ -444,4 +243,210 @@ fn keys_behind_a_login_reach_an_open_center_only_with_a_flag() -> Result<()> {
     ensure!(center.ctl().run("kv get color").is_err());
     ensure!(run(&["--allow-open"])?.status.success());
     center.ctl().run("kv get color").map(drop)
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn import_copies_and_follows_running_etcd() -> Result<()> {
+        let etcd = Server::etcd()?;
+        let center = Server::center()?;
+        let (mut theirs, mut ours) = (
+            client::kv(&etcd.url()).await?,
+            client::kv(&center.url()).await?,
+        );
+        let mut leases = LeaseClient::new(client::connect(&etcd.url()).await?);
+        for id in [5, 6] {
+            leases
+                .lease_grant(LeaseGrantRequest { ttl: 600, id })
+                .await?;
+        }
+        for number in 0..KEYS {
+            theirs
+                .put(client::put(format!("k{number:05}"), number.to_string()))
+                .await?;
+        }
+        // A lock queue whose creation order differs from its key order.
+        for (key, lease) in [("lock/b", 5), ("lock/a", 6)] {
+            theirs.put(leased(key, lease)).await?;
+        }
+
+        imported(&etcd, &center)?;
+        ensure!(contents(&mut theirs).await? == contents(&mut ours).await?);
+        let mut created = Vec::new();
+        for key in ["lock/b", "lock/a"] {
+            let reply = ours.range(client::get(key)).await?.into_inner();
+            created.push(reply.kvs.first().context("the key")?.create_revision);
+        }
+        ensure!(created[0] < created[1], "the queue has another order");
+        let mut copied = LeaseClient::new(client::connect(&center.url()).await?);
+        let ttl_request = LeaseTimeToLiveRequest { id: 5, keys: true };
+        let lease = copied.lease_time_to_live(ttl_request).await?.into_inner();
+        ensure!(
+            lease.granted_ttl == 600 && lease.keys == ["lock/b"],
+            "{lease:?}"
+        );
+
+        // A killed import resumes where it stopped.
+        let mut follower = BackgroundImport(
+            import(&etcd, &center, false)?
+                .stderr(Stdio::null())
+                .spawn()?,
+        );
+        for number in 0..200 {
+            let put = client::put(format!("k{number:05}"), format!("new {number}"));
+            let delete = DeleteRangeRequest {
+                key: format!("k{:05}", number + 1000).into(),
+                ..DeleteRangeRequest::default()
+            };
+            let requests = [
+                Request::RequestPut(put),
+                Request::RequestDeleteRange(delete),
+            ];
+            let operation = |request| RequestOp {
+                request: Some(request),
+            };
+            let success = requests.into_iter().map(operation).collect();
+            theirs
+                .txn(TxnRequest {
+                    success,
+                    ..TxnRequest::default()
+                })
+                .await?;
+            if number == 100 {
+                follower = BackgroundImport(
+                    import(&etcd, &center, false)?
+                        .stderr(Stdio::null())
+                        .spawn()?,
+                );
+            }
+        }
+        let expected = contents(&mut theirs).await?;
+        let same = async {
+            while contents(&mut ours).await? != expected {
+                wait::back_off().await;
+            }
+            anyhow::Ok(())
+        };
+        tokio::time::timeout(DEADLINE, same)
+            .await
+            .context("it does not catch up")??;
+        drop(follower);
+
+        // The history that the next import needs is compacted, so it does a full comparison.
+        let last = theirs.put(client::put("last", "1")).await?.into_inner();
+        theirs
+            .delete_range(DeleteRangeRequest {
+                key: "k00001".into(),
+                ..DeleteRangeRequest::default()
+            })
+            .await?;
+        let revision = last.header.context("a header")?.revision + 1;
+        theirs
+            .compact(protocol::etcdserverpb::CompactionRequest {
+                revision,
+                physical: true,
+            })
+            .await?;
+        imported(&etcd, &center)?;
+        ensure!(contents(&mut theirs).await? == contents(&mut ours).await?);
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn short_leases_are_renewed_while_alive_in_etcd() -> Result<()> {
+        let etcd = Server::etcd()?;
+        let center = Server::center()?;
+        // With authentication enabled, the import's renewals must carry credentials.
+        let password = center.dir().join("password");
+        std::fs::write(&password, "root\n")?;
+        let password = password.display().to_string();
+        let ctl = |words: &[&str]| -> Result<Output> {
+            Ok(center.ctl().command("")?.args(words).output()?)
+        };
+        for words in [
+            &["user", "add", "root", "--new-password-file", &password][..],
+            &["user", "grant", "root", "root"],
+            &["access", "restrict"],
+        ] {
+            let output = ctl(words)?;
+            ensure!(output.status.success(), "{output:?}");
+        }
+        let _owner = renewed(&etcd, 7, "lock/a").await?;
+        let mut follower = import(&etcd, &center, false)?;
+        let _follower = BackgroundImport(follower.arg("--user=root:root").spawn()?);
+
+        let is_here = || {
+            let found = ctl(&["--user=root:root", "kv", "get", "lock/a"]);
+            found.is_ok_and(|output| output.status.success())
+        };
+        wait::until("the key", DEADLINE, || is_here().then_some(()))?;
+        let start = Instant::now();
+        while start.elapsed() < LONGER_THAN_SHORT {
+            ensure!(is_here(), "gone after {:?}", start.elapsed());
+            wait::rest(Duration::from_millis(200)).await;
+        }
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn keys_expired_between_imports_are_restored() -> Result<()> {
+        let etcd = Server::etcd()?;
+        let center = Server::center()?;
+        let (mut theirs, mut ours) = (
+            client::kv(&etcd.url()).await?,
+            client::kv(&center.url()).await?,
+        );
+        let _owner = renewed(&etcd, 7, "lock/a").await?;
+        theirs.put(client::put("plain", "1")).await?;
+        imported(&etcd, &center)?;
+        let expected = contents(&mut theirs).await?;
+        ensure!(contents(&mut ours).await? == expected);
+        let lost = async {
+            while contents(&mut ours).await?.len() == expected.len() {
+                wait::back_off().await;
+            }
+            anyhow::Ok(())
+        };
+        tokio::time::timeout(DEADLINE, lost)
+            .await
+            .context("the imported lease did not expire")??;
+        imported(&etcd, &center)?;
+        let found = contents(&mut ours).await?;
+        ensure!(found == expected, "{found:?}");
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn write_during_the_full_comparison_ends_the_import() -> Result<()> {
+        let etcd = Server::etcd()?;
+        let mut theirs = client::kv(&etcd.url()).await?;
+        let mut leases = LeaseClient::new(client::connect(&etcd.url()).await?);
+        leases
+            .lease_grant(LeaseGrantRequest { ttl: 600, id: 1 })
+            .await?;
+        // Keys with a lease are copied one by one, in the order of their creation.
+        for number in 0..1_000 {
+            theirs.put(leased(&format!("key/{number}"), 1)).await?;
+        }
+        for changed in ["key/999", "key/0"] {
+            let center = Server::center()?;
+            let mut ours = client::kv(&center.url()).await?;
+            let mut copy = BackgroundImport(import(&etcd, &center, true)?.spawn()?);
+            let deadline = Instant::now() + DEADLINE;
+            while ours.range(client::get("key/0")).await?.into_inner().count == 0 {
+                ensure!(Instant::now() < deadline, "the import has not begun");
+            }
+            ours.put(client::put(changed, "mine")).await?;
+            let status = wait::until("the end of the import", DEADLINE, || {
+                copy.0.try_wait().ok()?
+            })?;
+            ensure!(status.code() == Some(1), "{changed}: {status}");
+            ensure!(!import(&etcd, &center, true)?.output()?.status.success());
+            let stored = ours.range(client::get(changed)).await?.into_inner().kvs;
+            ensure!(stored[0].value == "mine", "{stored:?}");
+        }
+        Ok(())
+    }
 }

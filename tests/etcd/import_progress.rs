@@ -174,30 +174,34 @@ impl Lease for MockEtcd {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn import_waits_for_last_event_despite_early_progress() -> Result<()> {
-    let mock = MockEtcd::default();
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let etcd = listener.local_addr()?.to_string();
-    let serving = tonic::transport::Server::builder()
-        .add_service(KvServer::new(mock.clone()))
-        .add_service(WatchServer::new(mock.clone()))
-        .add_service(LeaseServer::new(mock.clone()))
-        .serve_with_incoming(TcpListenerStream::new(listener));
-    let mut server = JoinSet::new();
-    server.spawn(serving);
+mod slow {
+    use super::*;
 
-    let center = Server::center()?;
-    let mut kv = client::kv(&center.url()).await?;
-    for (revision, deliver_at) in [(2, NEVER), (3, 4), (4, NEVER)] {
-        mock.revision.store(revision, SeqCst);
-        mock.deliver_at.store(deliver_at, SeqCst);
-        center
-            .ctl()
-            .run(&format!("import etcd --once --endpoints {etcd}"))?;
-        let found = kv.range(client::get(KEY)).await?.into_inner();
-        let found = &found.kvs.first().context("the key")?.value;
-        ensure!(*found == revision.to_string(), "{found:?}, not {revision}");
+    #[tokio::test(flavor = "multi_thread")]
+    async fn import_waits_for_last_event_despite_early_progress() -> Result<()> {
+        let mock = MockEtcd::default();
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let etcd = listener.local_addr()?.to_string();
+        let serving = tonic::transport::Server::builder()
+            .add_service(KvServer::new(mock.clone()))
+            .add_service(WatchServer::new(mock.clone()))
+            .add_service(LeaseServer::new(mock.clone()))
+            .serve_with_incoming(TcpListenerStream::new(listener));
+        let mut server = JoinSet::new();
+        server.spawn(serving);
+
+        let center = Server::center()?;
+        let mut kv = client::kv(&center.url()).await?;
+        for (revision, deliver_at) in [(2, NEVER), (3, 4), (4, NEVER)] {
+            mock.revision.store(revision, SeqCst);
+            mock.deliver_at.store(deliver_at, SeqCst);
+            center
+                .ctl()
+                .run(&format!("import etcd --once --endpoints {etcd}"))?;
+            let found = kv.range(client::get(KEY)).await?.into_inner();
+            let found = &found.kvs.first().context("the key")?.value;
+            ensure!(*found == revision.to_string(), "{found:?}, not {revision}");
+        }
+        Ok(())
     }
-    Ok(())
 }

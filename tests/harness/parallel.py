@@ -1,12 +1,11 @@
 """Runs the unittest modules of a directory in parallel, and prints the output of each in one piece.
 
-Usage: parallel.py DIRECTORY [--only REGEX | --without REGEX] [NAME ...]. With names, it runs the tests whose name
-contains one. The regular expressions are searched for in MODULE.METHOD.
+Usage: parallel.py DIRECTORY [--speed {quick,slow}] [NAME ...]. With names, it runs the tests whose name contains one.
+A test is slow if it has the attribute `is_slow`.
 """
 
 import argparse
 import os
-import re
 import subprocess
 import sys
 import unittest
@@ -21,27 +20,25 @@ NO_TESTS = 5
 
 
 class Loader(unittest.TestLoader):
-    """Loads the tests that the regular expressions select."""
+    """Loads the tests of one speed, or all."""
 
-    def __init__(self, only: str, without: str | None) -> None:
+    def __init__(self, speed: str | None) -> None:
         super().__init__()
-        self.only = only
-        self.without = without
+        self.speed = speed
 
-    def selects(self, name: str) -> bool:
-        return bool(re.search(self.only, name)) and not (self.without and re.search(self.without, name))
+    def selects(self, test: object) -> bool:
+        return self.speed in (None, "slow" if hasattr(test, "is_slow") else "quick")
 
     def getTestCaseNames(self, testCaseClass: type[unittest.TestCase]) -> Sequence[str]:  # noqa: N802, N803
         methods = super().getTestCaseNames(testCaseClass)
-        return [method for method in methods if self.selects(f"{testCaseClass.__module__}.{method}")]
+        return [method for method in methods if self.selects(getattr(testCaseClass, method))]
 
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("directory", type=Path)
     parser.add_argument("names", nargs="*")
-    parser.add_argument("--only", default="")
-    parser.add_argument("--without")
+    parser.add_argument("--speed", choices=["quick", "slow"])
     parser.add_argument("--module", help="run this module alone, in this process")
     return parser.parse_intermixed_args()
 
@@ -49,7 +46,7 @@ def parse_arguments() -> argparse.Namespace:
 def run_here(arguments: argparse.Namespace) -> None:
     command = ["unittest", "discover", "--verbose", str(arguments.directory), arguments.module]
     command += [f"-k{name}" for name in arguments.names]
-    unittest.main(module=None, argv=command, testLoader=Loader(arguments.only, arguments.without))
+    unittest.main(module=None, argv=command, testLoader=Loader(arguments.speed))
 
 
 def run_in_child(module: Path) -> subprocess.CompletedProcess[str]:
@@ -61,7 +58,7 @@ def run_all(arguments: argparse.Namespace) -> None:
     modules = sorted(arguments.directory.glob("test*.py"))
     if not modules:
         sys.exit(f"{arguments.directory} has no test modules")
-    is_selection = arguments.names or arguments.only
+    is_selection = arguments.names or arguments.speed == "slow"
     has_failed = False
     with ThreadPoolExecutor(MODULES_PER_CPU * len(os.sched_getaffinity(0))) as pool:
         for module, result in zip(modules, pool.map(run_in_child, modules), strict=True):

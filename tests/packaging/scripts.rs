@@ -10,25 +10,6 @@ use harness::server::START_DEADLINE;
 use harness::{Ctl, Server, binary, history, wait};
 use tempfile::TempDir;
 
-#[test]
-fn integration_script_passes() -> Result<()> {
-    for program in ["curl", "etcdctl"] {
-        binary::require(program)?;
-    }
-    let output = Command::new("bash")
-        .arg(binary::workspace().join("tests/integration.sh"))
-        .env("PLACEMENT_SERVER_BIN", binary::placement_center()?)
-        .env("PLACEMENT_CTL_BIN", binary::placement_ctl()?)
-        .env("INTEGRATION_SCRATCH", binary::scratch()?)
-        .output()
-        .context("run tests/integration.sh")?;
-    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
-    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-    println!("{printed}");
-    ensure!(output.status.success(), "{printed}\n{stderr}");
-    Ok(())
-}
-
 /// Runs bin/cluster.sh with all its files under the given directory.
 fn cluster_script(dir: &Path, arguments: &[&str]) -> Result<Output> {
     let mut script = cluster_command(dir, arguments)?;
@@ -88,98 +69,6 @@ impl Drop for StopAtEnd<'_> {
     }
 }
 
-#[test]
-fn cluster_script_starts_shows_and_stops_members() -> Result<()> {
-    let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
-    let dir = dir.path();
-    let ports = write_configs(dir)?;
-    let _stop = StopAtEnd(dir);
-    let started = cluster_script(dir, &["start"])?;
-    let printed = String::from_utf8_lossy(&started.stdout).into_owned();
-    let stderr = String::from_utf8_lossy(&started.stderr).into_owned();
-    ensure!(started.status.success(), "{printed}\n{stderr}");
-    let endpoints = format!(
-        "127.0.0.1:{},127.0.0.1:{},127.0.0.1:{}",
-        ports[0], ports[3], ports[6]
-    );
-    ensure!(
-        printed.contains(&format!("Clients: {endpoints}\n")),
-        "{printed}"
-    );
-    for id in 1..=3 {
-        ensure!(printed.contains(&format!("run/node{id}  ")), "{printed}");
-        for written in [
-            format!("data/node{id}/identity"),
-            format!("logs/node{id}/server.log"),
-        ] {
-            ensure!(dir.join(&written).is_file(), "no {written}");
-        }
-    }
-    let shown = String::from_utf8(cluster_script(dir, &["status"])?.stdout)?;
-    for expected in ["node-1  ", "node-2  ", "node-3  ", "  leader  "] {
-        ensure!(shown.contains(expected), "one cluster: {shown}");
-    }
-    let stopped = cluster_script(dir, &["stop", "2"])?;
-    ensure!(stopped.status.success(), "{stopped:?}");
-    let shown = String::from_utf8(cluster_script(dir, &["status"])?.stdout)?;
-    let stopped: Vec<bool> = shown
-        .lines()
-        .skip(1)
-        .take(3)
-        .map(|it| it.ends_with('-'))
-        .collect();
-    ensure!(stopped == [false, true, false], "{shown}");
-    ensure!(cluster_script(dir, &["start", "2"])?.status.success());
-    let again = cluster_script(dir, &["start", "2"])?;
-    ensure!(!again.status.success(), "it runs already");
-    ensure!(cluster_script(dir, &["stop"])?.status.success());
-    ensure!(!cluster_script(dir, &["status"])?.status.success());
-    for wrong in [&["begin"][..], &["start", "5"], &["start", "../x"], &[]] {
-        let refused = cluster_script(dir, wrong)?;
-        ensure!(refused.status.code() == Some(2), "{wrong:?}: {refused:?}");
-    }
-    Ok(())
-}
-
-#[test]
-fn cluster_script_enables_tls_on_every_port() -> Result<()> {
-    let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
-    let dir = dir.path();
-    let ports = write_configs(dir)?;
-    let _stop = StopAtEnd(dir);
-    let encrypted = |arguments: &[&str]| -> Result<String> {
-        let mut script = cluster_command(dir, arguments)?;
-        printed(script.env("TLS", "1").output()?)
-    };
-    let started = encrypted(&["start"])?;
-    ensure!(started.contains("Clients: https://127.0.0.1"), "{started}");
-    let shown = encrypted(&["status"])?;
-    ensure!(shown.contains("  leader  "), "{shown}");
-    let plaintext = members_at(&ports[..3]).output("kv get color")?;
-    ensure!(plaintext.status.code() == Some(1), "{plaintext:?}");
-    let certs = |file: &str| dir.join("run/certs").join(file).display().to_string();
-    let admin = [
-        "--cert",
-        &certs("client-admin.crt"),
-        "--key",
-        &certs("client-admin.key"),
-    ];
-    let put = [
-        "--cacert",
-        &certs("client-ca.crt"),
-        "kv",
-        "put",
-        "color",
-        "blue",
-    ];
-    printed(
-        members_at(&ports[..3])
-            .with_args(&[&admin[..], &put].concat())
-            .output()?,
-    )?;
-    Ok(())
-}
-
 /// Connects to the members with these ports.
 fn members_at(ports: &[u16]) -> Ctl {
     let endpoints = |at: usize| -> String {
@@ -197,50 +86,6 @@ fn printed(output: Output) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
-#[test]
-fn documented_member_add_and_remove_works() -> Result<()> {
-    let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
-    let dir = dir.path();
-    let ports = write_configs(dir)?;
-    let _stop = StopAtEnd(dir);
-    printed(cluster_script(dir, &["start"])?)?;
-    printed(members_at(&ports).output("kv put color blue")?)?;
-
-    printed(cluster_script(dir, &["start", "4"])?)?;
-    // Returns when all members have caught up and are voters.
-    printed(members_at(&ports).output("status --all --watch")?)?;
-    let list = printed(members_at(&ports).output("member list")?)?;
-    ensure!(list.contains("node-4  voter"), "{list}");
-    printed(members_at(&ports[9..]).output("leader transfer --to node-4")?)?;
-    // A newly elected leader must first hear from the followers.
-    let checked = || {
-        let check = members_at(&ports).output("member check node-1").ok()?;
-        check.status.success().then_some(())
-    };
-    wait::until("node-1 may be restarted", START_DEADLINE, checked)?;
-    // It is the leader, so it transfers leadership before it is removed.
-    printed(members_at(&ports).output("member remove node-4")?)?;
-    let list = printed(members_at(&ports).output("member list")?)?;
-    ensure!(
-        !list.contains("node-4") && list.contains("leader"),
-        "{list}"
-    );
-    // Its process exits on its own.
-    let ended = || {
-        let status = cluster_script(dir, &["status", "4"]).ok()?;
-        (!status.status.success()).then_some(())
-    };
-    wait::until("the end of the removed node", START_DEADLINE, ended)?;
-    let again = members_at(&ports).output("member remove node-4")?;
-    ensure!(again.status.code() == Some(3), "{again:?}");
-    let reused = members_at(&ports).output("member add 4 127.0.0.1:1")?;
-    ensure!(
-        reused.status.code() == Some(1),
-        "a number is used once: {reused:?}"
-    );
-    Ok(())
-}
-
 /// Simulates the loss of a member's machine.
 fn lose(dir: &Path, id: u64) -> Result<()> {
     let pid = fs::read_to_string(dir.join(format!("run/node{id}/placement-center.pid")))?;
@@ -249,128 +94,6 @@ fn lose(dir: &Path, id: u64) -> Result<()> {
         .status()?;
     ensure!(killed.success(), "{killed}");
     fs::remove_dir_all(dir.join(format!("data/node{id}"))).context("wipe a disk")
-}
-
-#[test]
-fn documented_quorum_loss_recovery_works() -> Result<()> {
-    let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
-    let dir = dir.path();
-    let ports = write_configs(dir)?;
-    let _stop = StopAtEnd(dir);
-    printed(cluster_script(dir, &["start"])?)?;
-    printed(members_at(&ports[..9]).output("kv put color blue")?)?;
-    let survivor = &ports[6..9];
-    let before = printed(members_at(survivor).output("kv get color")?)?;
-    lose(dir, 1)?;
-    lose(dir, 2)?;
-    // Status works without a quorum.
-    let status = printed(members_at(survivor).output("status --all")?)?;
-    ensure!(status.contains("node-3"), "{status}");
-    printed(cluster_script(dir, &["stop", "3"])?)?;
-
-    let recovered = Command::new("bash")
-        .arg(binary::workspace().join("bin/start.sh"))
-        .args(["--force-new-cluster", "--conf"])
-        .arg(dir.join("conf/node3.toml"))
-        .arg("--data-path")
-        .arg(dir.join("data/node3"))
-        .arg("--log-path")
-        .arg(dir.join("logs/node3"))
-        .env("BIN", binary::placement_center()?)
-        .env("RUN_DIR", dir.join("run/node3"))
-        .output()?;
-    printed(recovered)?;
-    ensure!(printed(members_at(survivor).output("kv get color")?)? == before);
-    printed(cluster_script(dir, &["stop", "3"])?)?;
-    printed(cluster_script(dir, &["start", "3"])?)?;
-    let list = printed(members_at(survivor).output("member list")?)?;
-    ensure!(
-        list.lines().count() == 2 && list.contains("node-3  leader"),
-        "{list}"
-    );
-
-    printed(cluster_script(dir, &["start", "4"])?)?;
-    printed(members_at(&ports[6..]).output("status --all --watch")?)?;
-    let list = printed(members_at(&ports[9..]).output("member list")?)?;
-    ensure!(list.contains("node-4  voter"), "{list}");
-    ensure!(printed(members_at(&ports[9..]).output("kv get color")?)? == before);
-    Ok(())
-}
-
-#[test]
-fn documented_member_replacement_works() -> Result<()> {
-    let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
-    let dir = dir.path();
-    let ports = write_configs(dir)?;
-    let _stop = StopAtEnd(dir);
-    printed(cluster_script(dir, &["start"])?)?;
-    printed(members_at(&ports[..9]).output("kv put color blue")?)?;
-    lose(dir, 2)?;
-
-    printed(members_at(&ports[..9]).output("member remove node-2")?)?;
-    printed(cluster_script(dir, &["start", "4"])?)?;
-    printed(members_at(&ports).output("status --all --watch")?)?;
-    let list = printed(members_at(&ports).output("member list")?)?;
-    ensure!(
-        list.contains("node-4  voter") && !list.contains("node-2"),
-        "{list}"
-    );
-    // The new member votes: the cluster survives stopping another one.
-    printed(cluster_script(dir, &["stop", "1"])?)?;
-    printed(members_at(&ports[6..]).output("kv put color green")?)?;
-    let color = printed(members_at(&ports[9..]).output("kv get color")?)?;
-    ensure!(color.contains("green"), "{color}");
-    printed(cluster_script(dir, &["start", "1"])?)?;
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn documented_rolling_restart_works_under_load() -> Result<()> {
-    let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
-    let dir = dir.path();
-    let ports = write_configs(dir)?;
-    let ports = &ports[..9];
-    let _stop = StopAtEnd(dir);
-    printed(cluster_script(dir, &["start"])?)?;
-    let urls: Vec<String> = ports
-        .chunks(3)
-        .map(|ports| format!("http://127.0.0.1:{}", ports[0]))
-        .collect();
-    let load = Load::start(&Plan::of_cluster(&urls, "manual")).await?;
-    load.reached(500, START_DEADLINE).await?;
-    printed(members_at(ports).output("status --all --watch")?)?;
-    // Followers first.
-    let list = printed(members_at(ports).output("member list")?)?;
-    let mut names = ["node-1", "node-2", "node-3"];
-    names.sort_by_key(|name| list.contains(&format!("{name}  leader")));
-    for name in names {
-        printed(
-            members_at(ports)
-                .with_args(&["member", "check", name])
-                .output()?,
-        )?;
-        let id = &name["node-".len()..];
-        printed(cluster_script(dir, &["stop", id])?)?;
-        printed(cluster_script(dir, &["start", id])?)?;
-        printed(members_at(ports).output("status --all --watch")?)?;
-    }
-    let acknowledged = load.acknowledged();
-    load.reached(acknowledged + 500, START_DEADLINE).await?;
-    let record = load.finish(START_DEADLINE).await?;
-    ensure!(
-        record.refused.is_empty(),
-        "refused: {:?}",
-        record.refused.first()
-    );
-    for url in &urls {
-        history::verify(url, "manual", 1, &record.acknowledged, &record).await?;
-    }
-    println!(
-        "{} writes acknowledged, {} of unknown outcome",
-        record.acknowledged.len(),
-        record.unanswered.len()
-    );
-    Ok(())
 }
 
 #[test]
@@ -436,4 +159,289 @@ fn start_script_rejects_unexpected_program_name() -> Result<()> {
     ensure!(!refused.status.success(), "{stderr}");
     ensure!(stderr.contains("must begin with"), "{stderr}");
     Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn integration_script_passes() -> Result<()> {
+        for program in ["curl", "etcdctl"] {
+            binary::require(program)?;
+        }
+        let output = Command::new("bash")
+            .arg(binary::workspace().join("tests/integration.sh"))
+            .env("PLACEMENT_SERVER_BIN", binary::placement_center()?)
+            .env("PLACEMENT_CTL_BIN", binary::placement_ctl()?)
+            .env("INTEGRATION_SCRATCH", binary::scratch()?)
+            .output()
+            .context("run tests/integration.sh")?;
+        let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        println!("{printed}");
+        ensure!(output.status.success(), "{printed}\n{stderr}");
+        Ok(())
+    }
+
+    #[test]
+    fn cluster_script_starts_shows_and_stops_members() -> Result<()> {
+        let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
+        let dir = dir.path();
+        let ports = write_configs(dir)?;
+        let _stop = StopAtEnd(dir);
+        let started = cluster_script(dir, &["start"])?;
+        let printed = String::from_utf8_lossy(&started.stdout).into_owned();
+        let stderr = String::from_utf8_lossy(&started.stderr).into_owned();
+        ensure!(started.status.success(), "{printed}\n{stderr}");
+        let endpoints = format!(
+            "127.0.0.1:{},127.0.0.1:{},127.0.0.1:{}",
+            ports[0], ports[3], ports[6]
+        );
+        ensure!(
+            printed.contains(&format!("Clients: {endpoints}\n")),
+            "{printed}"
+        );
+        for id in 1..=3 {
+            ensure!(printed.contains(&format!("run/node{id}  ")), "{printed}");
+            for written in [
+                format!("data/node{id}/identity"),
+                format!("logs/node{id}/server.log"),
+            ] {
+                ensure!(dir.join(&written).is_file(), "no {written}");
+            }
+        }
+        let shown = String::from_utf8(cluster_script(dir, &["status"])?.stdout)?;
+        for expected in ["node-1  ", "node-2  ", "node-3  ", "  leader  "] {
+            ensure!(shown.contains(expected), "one cluster: {shown}");
+        }
+        let stopped = cluster_script(dir, &["stop", "2"])?;
+        ensure!(stopped.status.success(), "{stopped:?}");
+        let shown = String::from_utf8(cluster_script(dir, &["status"])?.stdout)?;
+        let stopped: Vec<bool> = shown
+            .lines()
+            .skip(1)
+            .take(3)
+            .map(|it| it.ends_with('-'))
+            .collect();
+        ensure!(stopped == [false, true, false], "{shown}");
+        ensure!(cluster_script(dir, &["start", "2"])?.status.success());
+        let again = cluster_script(dir, &["start", "2"])?;
+        ensure!(!again.status.success(), "it runs already");
+        ensure!(cluster_script(dir, &["stop"])?.status.success());
+        ensure!(!cluster_script(dir, &["status"])?.status.success());
+        for wrong in [&["begin"][..], &["start", "5"], &["start", "../x"], &[]] {
+            let refused = cluster_script(dir, wrong)?;
+            ensure!(refused.status.code() == Some(2), "{wrong:?}: {refused:?}");
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn cluster_script_enables_tls_on_every_port() -> Result<()> {
+        let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
+        let dir = dir.path();
+        let ports = write_configs(dir)?;
+        let _stop = StopAtEnd(dir);
+        let encrypted = |arguments: &[&str]| -> Result<String> {
+            let mut script = cluster_command(dir, arguments)?;
+            printed(script.env("TLS", "1").output()?)
+        };
+        let started = encrypted(&["start"])?;
+        ensure!(started.contains("Clients: https://127.0.0.1"), "{started}");
+        let shown = encrypted(&["status"])?;
+        ensure!(shown.contains("  leader  "), "{shown}");
+        let plaintext = members_at(&ports[..3]).output("kv get color")?;
+        ensure!(plaintext.status.code() == Some(1), "{plaintext:?}");
+        let certs = |file: &str| dir.join("run/certs").join(file).display().to_string();
+        let admin = [
+            "--cert",
+            &certs("client-admin.crt"),
+            "--key",
+            &certs("client-admin.key"),
+        ];
+        let put = [
+            "--cacert",
+            &certs("client-ca.crt"),
+            "kv",
+            "put",
+            "color",
+            "blue",
+        ];
+        printed(
+            members_at(&ports[..3])
+                .with_args(&[&admin[..], &put].concat())
+                .output()?,
+        )?;
+        Ok(())
+    }
+
+    #[test]
+    fn documented_member_add_and_remove_works() -> Result<()> {
+        let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
+        let dir = dir.path();
+        let ports = write_configs(dir)?;
+        let _stop = StopAtEnd(dir);
+        printed(cluster_script(dir, &["start"])?)?;
+        printed(members_at(&ports).output("kv put color blue")?)?;
+
+        printed(cluster_script(dir, &["start", "4"])?)?;
+        // Returns when all members have caught up and are voters.
+        printed(members_at(&ports).output("status --all --watch")?)?;
+        let list = printed(members_at(&ports).output("member list")?)?;
+        ensure!(list.contains("node-4  voter"), "{list}");
+        printed(members_at(&ports[9..]).output("leader transfer --to node-4")?)?;
+        // A newly elected leader must first hear from the followers.
+        let checked = || {
+            let check = members_at(&ports).output("member check node-1").ok()?;
+            check.status.success().then_some(())
+        };
+        wait::until("node-1 may be restarted", START_DEADLINE, checked)?;
+        // It is the leader, so it transfers leadership before it is removed.
+        printed(members_at(&ports).output("member remove node-4")?)?;
+        let list = printed(members_at(&ports).output("member list")?)?;
+        ensure!(
+            !list.contains("node-4") && list.contains("leader"),
+            "{list}"
+        );
+        // Its process exits on its own.
+        let ended = || {
+            let status = cluster_script(dir, &["status", "4"]).ok()?;
+            (!status.status.success()).then_some(())
+        };
+        wait::until("the end of the removed node", START_DEADLINE, ended)?;
+        let again = members_at(&ports).output("member remove node-4")?;
+        ensure!(again.status.code() == Some(3), "{again:?}");
+        let reused = members_at(&ports).output("member add 4 127.0.0.1:1")?;
+        ensure!(
+            reused.status.code() == Some(1),
+            "a number is used once: {reused:?}"
+        );
+        Ok(())
+    }
+
+    #[test]
+    fn documented_quorum_loss_recovery_works() -> Result<()> {
+        let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
+        let dir = dir.path();
+        let ports = write_configs(dir)?;
+        let _stop = StopAtEnd(dir);
+        printed(cluster_script(dir, &["start"])?)?;
+        printed(members_at(&ports[..9]).output("kv put color blue")?)?;
+        let survivor = &ports[6..9];
+        let before = printed(members_at(survivor).output("kv get color")?)?;
+        lose(dir, 1)?;
+        lose(dir, 2)?;
+        // Status works without a quorum.
+        let status = printed(members_at(survivor).output("status --all")?)?;
+        ensure!(status.contains("node-3"), "{status}");
+        printed(cluster_script(dir, &["stop", "3"])?)?;
+
+        let recovered = Command::new("bash")
+            .arg(binary::workspace().join("bin/start.sh"))
+            .args(["--force-new-cluster", "--conf"])
+            .arg(dir.join("conf/node3.toml"))
+            .arg("--data-path")
+            .arg(dir.join("data/node3"))
+            .arg("--log-path")
+            .arg(dir.join("logs/node3"))
+            .env("BIN", binary::placement_center()?)
+            .env("RUN_DIR", dir.join("run/node3"))
+            .output()?;
+        printed(recovered)?;
+        ensure!(printed(members_at(survivor).output("kv get color")?)? == before);
+        printed(cluster_script(dir, &["stop", "3"])?)?;
+        printed(cluster_script(dir, &["start", "3"])?)?;
+        let list = printed(members_at(survivor).output("member list")?)?;
+        ensure!(
+            list.lines().count() == 2 && list.contains("node-3  leader"),
+            "{list}"
+        );
+
+        printed(cluster_script(dir, &["start", "4"])?)?;
+        printed(members_at(&ports[6..]).output("status --all --watch")?)?;
+        let list = printed(members_at(&ports[9..]).output("member list")?)?;
+        ensure!(list.contains("node-4  voter"), "{list}");
+        ensure!(printed(members_at(&ports[9..]).output("kv get color")?)? == before);
+        Ok(())
+    }
+
+    #[test]
+    fn documented_member_replacement_works() -> Result<()> {
+        let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
+        let dir = dir.path();
+        let ports = write_configs(dir)?;
+        let _stop = StopAtEnd(dir);
+        printed(cluster_script(dir, &["start"])?)?;
+        printed(members_at(&ports[..9]).output("kv put color blue")?)?;
+        lose(dir, 2)?;
+
+        printed(members_at(&ports[..9]).output("member remove node-2")?)?;
+        printed(cluster_script(dir, &["start", "4"])?)?;
+        printed(members_at(&ports).output("status --all --watch")?)?;
+        let list = printed(members_at(&ports).output("member list")?)?;
+        ensure!(
+            list.contains("node-4  voter") && !list.contains("node-2"),
+            "{list}"
+        );
+        // The new member votes: the cluster survives stopping another one.
+        printed(cluster_script(dir, &["stop", "1"])?)?;
+        printed(members_at(&ports[6..]).output("kv put color green")?)?;
+        let color = printed(members_at(&ports[9..]).output("kv get color")?)?;
+        ensure!(color.contains("green"), "{color}");
+        printed(cluster_script(dir, &["start", "1"])?)?;
+        Ok(())
+    }
+}
+
+mod stress {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+    async fn documented_rolling_restart_works_under_load() -> Result<()> {
+        let dir = TempDir::new_in(binary::scratch()?).context("make a directory")?;
+        let dir = dir.path();
+        let ports = write_configs(dir)?;
+        let ports = &ports[..9];
+        let _stop = StopAtEnd(dir);
+        printed(cluster_script(dir, &["start"])?)?;
+        let urls: Vec<String> = ports
+            .chunks(3)
+            .map(|ports| format!("http://127.0.0.1:{}", ports[0]))
+            .collect();
+        let load = Load::start(&Plan::of_cluster(&urls, "manual")).await?;
+        load.reached(500, START_DEADLINE).await?;
+        printed(members_at(ports).output("status --all --watch")?)?;
+        // Followers first.
+        let list = printed(members_at(ports).output("member list")?)?;
+        let mut names = ["node-1", "node-2", "node-3"];
+        names.sort_by_key(|name| list.contains(&format!("{name}  leader")));
+        for name in names {
+            printed(
+                members_at(ports)
+                    .with_args(&["member", "check", name])
+                    .output()?,
+            )?;
+            let id = &name["node-".len()..];
+            printed(cluster_script(dir, &["stop", id])?)?;
+            printed(cluster_script(dir, &["start", id])?)?;
+            printed(members_at(ports).output("status --all --watch")?)?;
+        }
+        let acknowledged = load.acknowledged();
+        load.reached(acknowledged + 500, START_DEADLINE).await?;
+        let record = load.finish(START_DEADLINE).await?;
+        ensure!(
+            record.refused.is_empty(),
+            "refused: {:?}",
+            record.refused.first()
+        );
+        for url in &urls {
+            history::verify(url, "manual", 1, &record.acknowledged, &record).await?;
+        }
+        println!(
+            "{} writes acknowledged, {} of unknown outcome",
+            record.acknowledged.len(),
+            record.unanswered.len()
+        );
+        Ok(())
+    }
 }

@@ -94,150 +94,155 @@ async fn newest_plan(view: &mut View) -> Result<Option<Plan>> {
     Ok(listed.into_inner().plans.into_iter().next())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn new_brokers_are_balanced_with_minimal_moves() -> Result<()> {
-    let mut center = Cluster::three()?;
-    let (mut brokers, mut view) = start(&center).await?;
-    let load = brokers.load(GROUP, CLIENTS)?;
-    for (node, rack) in [(7, "a"), (8, "b")] {
-        brokers.add(node, rack)?;
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn new_brokers_are_balanced_with_minimal_moves() -> Result<()> {
+        let mut center = Cluster::three()?;
+        let (mut brokers, mut view) = start(&center).await?;
+        let load = brokers.load(GROUP, CLIENTS)?;
+        for (node, rack) in [(7, "a"), (8, "b")] {
+            brokers.add(node, rack)?;
+        }
+        // The controller rebalances onto the empty brokers automatically.
+        let started = |view: &View| (view.replicas_on(7) + view.replicas_on(8) > 0).then_some(());
+        view.until("the first move", DEADLINE, started).await?;
+        let plan = newest_plan(&mut view).await?.context("a plan")?;
+        println!(
+            "plan {}: {} replicas have to move",
+            plan.id, plan.lower_bound
+        );
+        let wanted = usize::try_from(plan.lower_bound)?;
+        let half =
+            |view: &View| (view.replicas_on(7) + view.replicas_on(8) >= wanted / 2).then_some(());
+        view.until("half of the moves", DEADLINE, half).await?;
+        bounce_leader(&mut center)?;
+        let all = |view: &View| (view.replicas_on(7) + view.replicas_on(8) >= wanted).then_some(());
+        view.until("the last move", DEADLINE, all).await?;
+        wait_fully_replicated(&mut view).await?;
+
+        let request = ListOperatorsRequest {
+            cluster: placement::cluster(),
+            limit: 10_000,
+            ..ListOperatorsRequest::default()
+        };
+        let operators = view.client().await?.list_operators(request).await?;
+        let operators = operators.into_inner().operators;
+        let unplanned = operators
+            .iter()
+            .find(|it| it.plan != plan.id || it.state == "cancelled");
+        ensure!(unplanned.is_none(), "{unplanned:?}");
+        ensure!(
+            operators.len() == wanted,
+            "{} replicas moved, {wanted} would have sufficed",
+            operators.len()
+        );
+        let request = MakePlanRequest {
+            cluster: placement::cluster(),
+            ..MakePlanRequest::default()
+        };
+        let again = view.client().await?.make_plan(request).await?.into_inner();
+        let copies = again.outcome.context("an outcome")?.copies;
+        ensure!(copies == 0, "{copies} replicas are still misplaced");
+        println!("{}", load.finish()?);
+        Ok(())
     }
-    // The controller rebalances onto the empty brokers automatically.
-    let started = |view: &View| (view.replicas_on(7) + view.replicas_on(8) > 0).then_some(());
-    view.until("the first move", DEADLINE, started).await?;
-    let plan = newest_plan(&mut view).await?.context("a plan")?;
-    println!(
-        "plan {}: {} replicas have to move",
-        plan.id, plan.lower_bound
-    );
-    let wanted = usize::try_from(plan.lower_bound)?;
-    let half =
-        |view: &View| (view.replicas_on(7) + view.replicas_on(8) >= wanted / 2).then_some(());
-    view.until("half of the moves", DEADLINE, half).await?;
-    bounce_leader(&mut center)?;
-    let all = |view: &View| (view.replicas_on(7) + view.replicas_on(8) >= wanted).then_some(());
-    view.until("the last move", DEADLINE, all).await?;
-    wait_fully_replicated(&mut view).await?;
 
-    let request = ListOperatorsRequest {
-        cluster: placement::cluster(),
-        limit: 10_000,
-        ..ListOperatorsRequest::default()
-    };
-    let operators = view.client().await?.list_operators(request).await?;
-    let operators = operators.into_inner().operators;
-    let unplanned = operators
-        .iter()
-        .find(|it| it.plan != plan.id || it.state == "cancelled");
-    ensure!(unplanned.is_none(), "{unplanned:?}");
-    ensure!(
-        operators.len() == wanted,
-        "{} replicas moved, {wanted} would have sufficed",
-        operators.len()
-    );
-    let request = MakePlanRequest {
-        cluster: placement::cluster(),
-        ..MakePlanRequest::default()
-    };
-    let again = view.client().await?.make_plan(request).await?.into_inner();
-    let copies = again.outcome.context("an outcome")?.copies;
-    ensure!(copies == 0, "{copies} replicas are still misplaced");
-    println!("{}", load.finish()?);
-    Ok(())
-}
+    #[tokio::test(flavor = "multi_thread")]
+    async fn drain_empties_broker_and_controlled_shutdown_loses_nothing() -> Result<()> {
+        let mut center = Cluster::three()?;
+        let (mut brokers, mut view) = start(&center).await?;
+        let load = brokers.load(GROUP, CLIENTS)?;
+        for (node, rack) in [(7, "a"), (8, "b")] {
+            brokers.add(node, rack)?;
+        }
+        let serving = |view: &View| {
+            let nodes = view.nodes.values();
+            let serving = nodes.filter(|node| node.state() == NodeState::Serving);
+            (serving.count() == 8).then_some(())
+        };
+        view.until("eight brokers", DEADLINE, serving).await?;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn drain_empties_broker_and_controlled_shutdown_loses_nothing() -> Result<()> {
-    let mut center = Cluster::three()?;
-    let (mut brokers, mut view) = start(&center).await?;
-    let load = brokers.load(GROUP, CLIENTS)?;
-    for (node, rack) in [(7, "a"), (8, "b")] {
-        brokers.add(node, rack)?;
-    }
-    let serving = |view: &View| {
-        let nodes = view.nodes.values();
-        let serving = nodes.filter(|node| node.state() == NodeState::Serving);
-        (serving.count() == 8).then_some(())
-    };
-    view.until("eight brokers", DEADLINE, serving).await?;
+        let drained = 1;
+        let copies = view.replicas_on(drained);
+        let request = UpdateNodeRequest {
+            cluster: placement::cluster(),
+            node: drained,
+            draining: Some(true),
+            ..UpdateNodeRequest::default()
+        };
+        view.client()
+            .await?
+            .update_node(request)
+            .await
+            .context("drain")?;
+        let begin = Instant::now();
+        let half = |view: &View| (view.replicas_on(drained) <= copies / 2).then_some(());
+        view.until("half of the replicas moved", DEADLINE, half)
+            .await?;
+        bounce_leader(&mut center)?;
+        let empty = |view: &View| (view.replicas_on(drained) == 0).then_some(());
+        let ((), end) = view.until("an empty broker", DEADLINE, empty).await?;
+        println!("{copies} replicas moved away in {:?}", end - begin);
+        wait_fully_replicated(&mut view).await?;
 
-    let drained = 1;
-    let copies = view.replicas_on(drained);
-    let request = UpdateNodeRequest {
-        cluster: placement::cluster(),
-        node: drained,
-        draining: Some(true),
-        ..UpdateNodeRequest::default()
-    };
-    view.client()
-        .await?
-        .update_node(request)
-        .await
-        .context("drain")?;
-    let begin = Instant::now();
-    let half = |view: &View| (view.replicas_on(drained) <= copies / 2).then_some(());
-    view.until("half of the replicas moved", DEADLINE, half)
+        let status = brokers.stop(2, DEADLINE)?;
+        ensure!(status.success(), "broker 2: {status}");
+        view.until("the end of broker 2", DEADLINE, |view| {
+            (view.led_by(2) == 0).then_some(())
+        })
         .await?;
-    bounce_leader(&mut center)?;
-    let empty = |view: &View| (view.replicas_on(drained) == 0).then_some(());
-    let ((), end) = view.until("an empty broker", DEADLINE, empty).await?;
-    println!("{copies} replicas moved away in {:?}", end - begin);
-    wait_fully_replicated(&mut view).await?;
-
-    let status = brokers.stop(2, DEADLINE)?;
-    ensure!(status.success(), "broker 2: {status}");
-    view.until("the end of broker 2", DEADLINE, |view| {
-        (view.led_by(2) == 0).then_some(())
-    })
-    .await?;
-    brokers.start(2)?;
-    wait_fully_replicated(&mut view).await?;
-    println!("{}", load.finish()?);
-    Ok(())
-}
-
-/// All three replicas are killed and one never returns. The group's policy allows unclean election, so the shards
-/// recover without an operator, giving up what only that replica held.
-#[tokio::test(flavor = "multi_thread")]
-async fn unclean_election_recovers_shards_when_policy_allows() -> Result<()> {
-    let center = Cluster::start(Founding {
-        config: "[placement]\nunclean_wait_ms = 1000".to_owned(),
-        ..Founding::default()
-    })?;
-    let mut brokers = Brokers::under(&center)?;
-    brokers.flags = vec!["--not-durable".to_owned()];
-    for (node, rack) in (1..).zip(["a", "b", "c"]) {
-        brokers.add(node, rack)?;
+        brokers.start(2)?;
+        wait_fully_replicated(&mut view).await?;
+        println!("{}", load.finish()?);
+        Ok(())
     }
-    brokers.create_group(GROUP, shards())?;
-    let mut view = View::new(center.urls());
-    wait_fully_replicated(&mut view).await?;
-    let all = shards() as usize;
-    let policy = Policy {
-        replicas: 3,
-        min_isr: 2,
-        unclean: Unclean::Allow.into(),
-        ..Policy::default()
-    };
-    let request = UpdateGroupRequest {
-        cluster: placement::cluster(),
-        name: GROUP.to_owned(),
-        policy: Some(policy),
-        ..UpdateGroupRequest::default()
-    };
-    view.client().await?.update_group(request).await?;
 
-    (1..=3).try_for_each(|node| brokers.kill(node))?;
-    view.until("the loss of all shards", DEADLINE, |view| {
-        (view.led_by(0) == all).then_some(())
-    })
-    .await?;
-    (1..=2).try_for_each(|node| brokers.start(node))?;
-    let serve = |view: &View| {
-        let mut shards = view.shards.values();
-        let serves = |shard: &Shard| shard.leader != 0 && !shard.recovering && shard.isr.len() == 2;
-        shards.all(serves).then_some(())
-    };
-    view.until("two replicas in sync", DEADLINE, serve).await?;
-    Ok(())
+    /// All three replicas are killed and one never returns. The group's policy allows unclean election, so the shards
+    /// recover without an operator, giving up what only that replica held.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn unclean_election_recovers_shards_when_policy_allows() -> Result<()> {
+        let center = Cluster::start(Founding {
+            config: "[placement]\nunclean_wait_ms = 1000".to_owned(),
+            ..Founding::default()
+        })?;
+        let mut brokers = Brokers::under(&center)?;
+        brokers.flags = vec!["--not-durable".to_owned()];
+        for (node, rack) in (1..).zip(["a", "b", "c"]) {
+            brokers.add(node, rack)?;
+        }
+        brokers.create_group(GROUP, shards())?;
+        let mut view = View::new(center.urls());
+        wait_fully_replicated(&mut view).await?;
+        let all = shards() as usize;
+        let policy = Policy {
+            replicas: 3,
+            min_isr: 2,
+            unclean: Unclean::Allow.into(),
+            ..Policy::default()
+        };
+        let request = UpdateGroupRequest {
+            cluster: placement::cluster(),
+            name: GROUP.to_owned(),
+            policy: Some(policy),
+            ..UpdateGroupRequest::default()
+        };
+        view.client().await?.update_group(request).await?;
+
+        (1..=3).try_for_each(|node| brokers.kill(node))?;
+        view.until("the loss of all shards", DEADLINE, |view| {
+            (view.led_by(0) == all).then_some(())
+        })
+        .await?;
+        (1..=2).try_for_each(|node| brokers.start(node))?;
+        let serve = |view: &View| {
+            let mut shards = view.shards.values();
+            let serves =
+                |shard: &Shard| shard.leader != 0 && !shard.recovering && shard.isr.len() == 2;
+            shards.all(serves).then_some(())
+        };
+        view.until("two replicas in sync", DEADLINE, serve).await?;
+        Ok(())
+    }
 }

@@ -81,47 +81,6 @@ fn check_skipped(server: &Server, last: i64, next: i64) -> Result<()> {
 }
 
 #[test]
-fn a_running_watcher_is_told_of_a_restore() -> Result<()> {
-    let mut server = Server::center()?;
-    ensure!(put(&server, "k", "saved")? == 2);
-    let file = save(&server)?;
-    let mut command = Command::new(binary::require("etcdctl")?);
-    command.args(["--endpoints", &server.endpoint(), "watch", "k", "--rev=2"]);
-    let mut watcher = Process::spawn("etcdctl", command, &server.dir().join("watched"))?;
-    for number in 3..=7 {
-        put(&server, "k", &format!("lost-{number}"))?;
-    }
-    let has_all = || watcher.printed().contains("lost-7").then_some(());
-    wait::until("the last event", DEADLINE, has_all)?;
-
-    let restored = replace_data(&mut server, &file, "")?;
-    let next = restored["new_revision"].as_i64().context("a revision")?;
-    server.restart()?;
-    ensure!(next > DEFAULT_BUMP && put(&server, "k", "new")? == next + 1);
-    let status = watcher.wait(DEADLINE)?;
-    let printed = watcher.printed();
-    ensure!(
-        !status.success() && printed.contains(COMPACTED),
-        "{printed}"
-    );
-    check_skipped(&server, 2, next)?;
-    let first_new = format!("event at {}", next + 1);
-    ensure!(watch_from(&server, next)? == first_new);
-
-    // A transaction fails only if the branch that it takes reads a skipped revision, and then changes nothing.
-    let read =
-        json!({"request_txn": {"success": [{"request_range": {"key": "aw==", "revision": 7}}]}});
-    let write = json!({"request_put": {"key": "aw==", "value": ""}});
-    for success in [json!([read]), json!([write, read])] {
-        let refused = http(&server, "POST", "/v3/kv/txn", json!({ "success": success }));
-        ensure!(refused.is_err_and(|error| error.to_string().contains(COMPACTED)));
-    }
-    ensure!(read_at(&server, 0)? == "new");
-    let untaken = json!({"success": [write], "failure": [read]});
-    http(&server, "POST", "/v3/kv/txn", untaken).map(drop)
-}
-
-#[test]
 fn tokens_and_ids_grow_across_repeated_restores() -> Result<()> {
     let mut server = Server::center()?;
     let file = save(&server)?;
@@ -133,95 +92,6 @@ fn tokens_and_ids_grow_across_repeated_restores() -> Result<()> {
         all_grew(&before, &after)?;
         before = after;
     }
-    Ok(())
-}
-
-#[test]
-fn the_flags_choose_the_revision_and_the_history() -> Result<()> {
-    let mut server = Server::center()?;
-    put(&server, "k", "saved")?;
-    put(&server, "other", "")?;
-    let file = save(&server)?;
-    let mut cluster_ids = BTreeSet::new();
-    for (flags, expected, at_2) in [
-        ("--bump-revision 0", 3, "saved"),
-        ("--bump-revision 0 --mark-compacted", 3, COMPACTED),
-        ("--bump-revision 1000", 1003, "saved"),
-        ("--bump-revision 1000 --mark-compacted", 1003, COMPACTED),
-    ] {
-        let restored = replace_data(&mut server, &file, flags)?;
-        ensure!(restored["revision"] == 3 && restored["new_revision"] == expected);
-        // Founders that were given different flags must not form one cluster.
-        ensure!(cluster_ids.insert(restored["cluster_id"].to_string()));
-        server.restart()?;
-        ensure!(revision(&server)? == expected, "{flags}");
-        ensure!(read_at(&server, 2)? == at_2, "{flags}");
-        ensure!(read_at(&server, expected)? == "saved", "{flags}");
-    }
-    for wrong in ["-1", "many", "9223372036854775807"] {
-        let restore = ["snapshot", "restore", &file, "--data-path", "unused"];
-        let flag = format!("--bump-revision={wrong}");
-        let output = server.ctl().command("")?.args(restore).arg(flag).output()?;
-        let errors = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.code() == Some(2) && errors.contains("--bump-revision"));
-    }
-    let mut alone = center_command(&server.config_file())?;
-    let output = alone
-        .args(["--check-config", "--bump-revision=5"])
-        .output()?;
-    ensure!(String::from_utf8_lossy(&output.stderr).contains("--force-new-cluster"));
-    Ok(())
-}
-
-#[test]
-fn founders_and_a_member_that_joins_by_snapshot_agree() -> Result<()> {
-    let mut cluster = Cluster::three()?;
-    put(cluster.member(1)?, "k", "saved")?;
-    let file = save(cluster.member(1)?)?;
-    let mut nodes = Vec::new();
-    for id in cluster.ids() {
-        nodes.push(format!(
-            "{id}=127.0.0.1:{}",
-            cluster.member(id)?.peer_port()
-        ));
-    }
-    for id in cluster.ids() {
-        let flags = format!("--node-id {id} --attempt 1 --nodes {}", nodes.join(","));
-        replace_data(cluster.member_mut(id)?, &file, &flags)?;
-    }
-    cluster
-        .ids()
-        .into_iter()
-        .try_for_each(|id| cluster.respawn(id))?;
-    cluster
-        .ids()
-        .into_iter()
-        .try_for_each(|id| cluster.ready(id))?;
-    cluster.join(4, 1)?;
-    for id in cluster.ids() {
-        check_skipped(cluster.member(id)?, 2, 2 + DEFAULT_BUMP)?;
-    }
-    cluster.converged(&cluster.ids(), DEADLINE).map(drop)
-}
-
-#[test]
-fn automatic_compaction_does_not_count_skipped_revisions() -> Result<()> {
-    let mut cluster = Cluster::start(Plan {
-        size: 1,
-        config: "[storage]\nauto_compaction_revisions = 3".to_owned(),
-        ..Plan::default()
-    })?;
-    let server = cluster.member_mut(1)?;
-    put(server, "k", "old")?;
-    put(server, "k", "saved")?;
-    put(server, "other", "")?;
-    let file = save(server)?;
-    replace_data(server, &file, "")?;
-    server.restart()?;
-    put(server, "other", "")?;
-    let compacted = || (read_at(server, 2).ok()? == COMPACTED).then_some(());
-    wait::until("the compaction", DEADLINE, compacted)?;
-    ensure!(read_at(server, 3)? == "saved");
     Ok(())
 }
 
@@ -238,58 +108,191 @@ fn force(server: &mut Server, flags: &str) -> Result<()> {
     server.restart().map(drop)
 }
 
-#[test]
-fn a_forced_recovery_skips_what_the_lost_members_gave_out() -> Result<()> {
-    let mut cluster = Cluster::three()?;
-    put(cluster.member(1)?, "k", "saved")?;
-    cluster.converged(&cluster.ids(), DEADLINE)?;
-    cluster.stop(1)?;
-    let leader = cluster.leader_among(&[2, 3], DEADLINE)?;
-    let before = draw_counters(cluster.member(leader)?, "lost")?;
-    let term = cluster.raft_status(leader)?.term;
-    cluster.kill(2)?;
-    cluster.kill(3)?;
+mod slow {
+    use super::*;
 
-    force(cluster.member_mut(1)?, "")?;
-    let next = revision(cluster.member(1)?)?;
-    ensure!(next > DEFAULT_BUMP);
-    ensure!(
-        cluster.raft_status(1)?.term > term + 10,
-        "the term did not skip"
-    );
-    all_grew(&before, &draw_counters(cluster.member(1)?, "new")?)?;
-    // The new member replays the log, including the forced change.
-    cluster.join(4, 1)?;
-    let mut clusters = BTreeSet::new();
-    for id in [1, 4] {
-        check_skipped(cluster.member(id)?, 2, next)?;
-        let status = cluster.get_json(id, "/v1/status")?;
-        let voters = status["voters"].as_array().context("voters")?;
-        ensure!(voters.iter().all(|it| it == 1 || it == 4), "{status}");
-        clusters.insert(
-            cluster
-                .get_json(id, "/v1/clusters/t:new/locks")?
-                .to_string(),
+    #[test]
+    fn a_running_watcher_is_told_of_a_restore() -> Result<()> {
+        let mut server = Server::center()?;
+        ensure!(put(&server, "k", "saved")? == 2);
+        let file = save(&server)?;
+        let mut command = Command::new(binary::require("etcdctl")?);
+        command.args(["--endpoints", &server.endpoint(), "watch", "k", "--rev=2"]);
+        let mut watcher = Process::spawn("etcdctl", command, &server.dir().join("watched"))?;
+        for number in 3..=7 {
+            put(&server, "k", &format!("lost-{number}"))?;
+        }
+        let has_all = || watcher.printed().contains("lost-7").then_some(());
+        wait::until("the last event", DEADLINE, has_all)?;
+
+        let restored = replace_data(&mut server, &file, "")?;
+        let next = restored["new_revision"].as_i64().context("a revision")?;
+        server.restart()?;
+        ensure!(next > DEFAULT_BUMP && put(&server, "k", "new")? == next + 1);
+        let status = watcher.wait(DEADLINE)?;
+        let printed = watcher.printed();
+        ensure!(
+            !status.success() && printed.contains(COMPACTED),
+            "{printed}"
         );
-    }
-    ensure!(clusters.len() == 1, "{clusters:?}");
-    cluster.converged(&[1, 4], DEADLINE).map(drop)
-}
+        check_skipped(&server, 2, next)?;
+        let first_new = format!("event at {}", next + 1);
+        ensure!(watch_from(&server, next)? == first_new);
 
-#[test]
-fn a_forced_recovery_takes_the_same_flags() -> Result<()> {
-    let mut server = Server::center()?;
-    put(&server, "k", "saved")?;
-    // Each recovery finds the previous one in the log and not yet in the flushed state.
-    for (flags, expected, at_2) in [
-        ("--bump-revision 0", 2, "saved"),
-        ("--bump-revision 100", 102, "saved"),
-        ("--bump-revision 100 --mark-compacted", 202, COMPACTED),
-    ] {
-        server.kill()?;
-        force(&mut server, flags)?;
-        ensure!(revision(&server)? == expected, "{flags}");
-        ensure!(read_at(&server, 2)? == at_2, "{flags}");
+        // A transaction fails only if the branch that it takes reads a skipped revision, and then changes nothing.
+        let read = json!({"request_txn": {"success": [{"request_range": {"key": "aw==", "revision": 7}}]}});
+        let write = json!({"request_put": {"key": "aw==", "value": ""}});
+        for success in [json!([read]), json!([write, read])] {
+            let refused = http(&server, "POST", "/v3/kv/txn", json!({ "success": success }));
+            ensure!(refused.is_err_and(|error| error.to_string().contains(COMPACTED)));
+        }
+        ensure!(read_at(&server, 0)? == "new");
+        let untaken = json!({"success": [write], "failure": [read]});
+        http(&server, "POST", "/v3/kv/txn", untaken).map(drop)
     }
-    Ok(())
+
+    #[test]
+    fn the_flags_choose_the_revision_and_the_history() -> Result<()> {
+        let mut server = Server::center()?;
+        put(&server, "k", "saved")?;
+        put(&server, "other", "")?;
+        let file = save(&server)?;
+        let mut cluster_ids = BTreeSet::new();
+        for (flags, expected, at_2) in [
+            ("--bump-revision 0", 3, "saved"),
+            ("--bump-revision 0 --mark-compacted", 3, COMPACTED),
+            ("--bump-revision 1000", 1003, "saved"),
+            ("--bump-revision 1000 --mark-compacted", 1003, COMPACTED),
+        ] {
+            let restored = replace_data(&mut server, &file, flags)?;
+            ensure!(restored["revision"] == 3 && restored["new_revision"] == expected);
+            // Founders that were given different flags must not form one cluster.
+            ensure!(cluster_ids.insert(restored["cluster_id"].to_string()));
+            server.restart()?;
+            ensure!(revision(&server)? == expected, "{flags}");
+            ensure!(read_at(&server, 2)? == at_2, "{flags}");
+            ensure!(read_at(&server, expected)? == "saved", "{flags}");
+        }
+        for wrong in ["-1", "many", "9223372036854775807"] {
+            let restore = ["snapshot", "restore", &file, "--data-path", "unused"];
+            let flag = format!("--bump-revision={wrong}");
+            let output = server.ctl().command("")?.args(restore).arg(flag).output()?;
+            let errors = String::from_utf8_lossy(&output.stderr);
+            ensure!(output.status.code() == Some(2) && errors.contains("--bump-revision"));
+        }
+        let mut alone = center_command(&server.config_file())?;
+        let output = alone
+            .args(["--check-config", "--bump-revision=5"])
+            .output()?;
+        ensure!(String::from_utf8_lossy(&output.stderr).contains("--force-new-cluster"));
+        Ok(())
+    }
+
+    #[test]
+    fn founders_and_a_member_that_joins_by_snapshot_agree() -> Result<()> {
+        let mut cluster = Cluster::three()?;
+        put(cluster.member(1)?, "k", "saved")?;
+        let file = save(cluster.member(1)?)?;
+        let mut nodes = Vec::new();
+        for id in cluster.ids() {
+            nodes.push(format!(
+                "{id}=127.0.0.1:{}",
+                cluster.member(id)?.peer_port()
+            ));
+        }
+        for id in cluster.ids() {
+            let flags = format!("--node-id {id} --attempt 1 --nodes {}", nodes.join(","));
+            replace_data(cluster.member_mut(id)?, &file, &flags)?;
+        }
+        cluster
+            .ids()
+            .into_iter()
+            .try_for_each(|id| cluster.respawn(id))?;
+        cluster
+            .ids()
+            .into_iter()
+            .try_for_each(|id| cluster.ready(id))?;
+        cluster.join(4, 1)?;
+        for id in cluster.ids() {
+            check_skipped(cluster.member(id)?, 2, 2 + DEFAULT_BUMP)?;
+        }
+        cluster.converged(&cluster.ids(), DEADLINE).map(drop)
+    }
+
+    #[test]
+    fn automatic_compaction_does_not_count_skipped_revisions() -> Result<()> {
+        let mut cluster = Cluster::start(Plan {
+            size: 1,
+            config: "[storage]\nauto_compaction_revisions = 3".to_owned(),
+            ..Plan::default()
+        })?;
+        let server = cluster.member_mut(1)?;
+        put(server, "k", "old")?;
+        put(server, "k", "saved")?;
+        put(server, "other", "")?;
+        let file = save(server)?;
+        replace_data(server, &file, "")?;
+        server.restart()?;
+        put(server, "other", "")?;
+        let compacted = || (read_at(server, 2).ok()? == COMPACTED).then_some(());
+        wait::until("the compaction", DEADLINE, compacted)?;
+        ensure!(read_at(server, 3)? == "saved");
+        Ok(())
+    }
+
+    #[test]
+    fn a_forced_recovery_skips_what_the_lost_members_gave_out() -> Result<()> {
+        let mut cluster = Cluster::three()?;
+        put(cluster.member(1)?, "k", "saved")?;
+        cluster.converged(&cluster.ids(), DEADLINE)?;
+        cluster.stop(1)?;
+        let leader = cluster.leader_among(&[2, 3], DEADLINE)?;
+        let before = draw_counters(cluster.member(leader)?, "lost")?;
+        let term = cluster.raft_status(leader)?.term;
+        cluster.kill(2)?;
+        cluster.kill(3)?;
+
+        force(cluster.member_mut(1)?, "")?;
+        let next = revision(cluster.member(1)?)?;
+        ensure!(next > DEFAULT_BUMP);
+        ensure!(
+            cluster.raft_status(1)?.term > term + 10,
+            "the term did not skip"
+        );
+        all_grew(&before, &draw_counters(cluster.member(1)?, "new")?)?;
+        // The new member replays the log, including the forced change.
+        cluster.join(4, 1)?;
+        let mut clusters = BTreeSet::new();
+        for id in [1, 4] {
+            check_skipped(cluster.member(id)?, 2, next)?;
+            let status = cluster.get_json(id, "/v1/status")?;
+            let voters = status["voters"].as_array().context("voters")?;
+            ensure!(voters.iter().all(|it| it == 1 || it == 4), "{status}");
+            clusters.insert(
+                cluster
+                    .get_json(id, "/v1/clusters/t:new/locks")?
+                    .to_string(),
+            );
+        }
+        ensure!(clusters.len() == 1, "{clusters:?}");
+        cluster.converged(&[1, 4], DEADLINE).map(drop)
+    }
+
+    #[test]
+    fn a_forced_recovery_takes_the_same_flags() -> Result<()> {
+        let mut server = Server::center()?;
+        put(&server, "k", "saved")?;
+        // Each recovery finds the previous one in the log and not yet in the flushed state.
+        for (flags, expected, at_2) in [
+            ("--bump-revision 0", 2, "saved"),
+            ("--bump-revision 100", 102, "saved"),
+            ("--bump-revision 100 --mark-compacted", 202, COMPACTED),
+        ] {
+            server.kill()?;
+            force(&mut server, flags)?;
+            ensure!(revision(&server)? == expected, "{flags}");
+            ensure!(read_at(&server, 2)? == at_2, "{flags}");
+        }
+        Ok(())
+    }
 }

@@ -54,57 +54,6 @@ fn released_server_flags_and_variables_still_exist() -> Result<()> {
 }
 
 #[test]
-fn released_agent_flags_and_keys_still_exist() -> Result<()> {
-    let current = declared(&mut Command::new(binary::placement_agent()?))?;
-    let released = NEWEST.lines("agent-flags.txt")?.into_iter().collect();
-    pinned::all_kept(&released, &current)?;
-    let directory = tempfile::TempDir::new_in(binary::scratch()?)?;
-    let in_directory = |program| {
-        let mut command = Command::new(program);
-        command.current_dir(&directory);
-        command
-    };
-    for line in ["cert init", "cert issue client worker"] {
-        Ctl::default().in_directory(&directory).run(line)?;
-    }
-    let file = |name| directory.path().join(name);
-    fs::write(file("password"), "secret")?;
-    // Only root may name another user.
-    let user = directory.path().metadata()?.uid().to_string();
-    let keys = fs::read_to_string(NEWEST.path("agent.toml"))?;
-    fs::write(file("placement-agent.toml"), keys.replace("root", &user))?;
-    run(in_directory(binary::placement_agent()?).arg("--check-config")).map(drop)
-}
-
-#[test]
-fn released_commands_keep_their_arguments_and_flags() -> Result<()> {
-    let (mut released, mut current) = (BTreeSet::new(), BTreeSet::new());
-    for line in NEWEST.lines("commands.txt")? {
-        let (name, arguments) = line.split_once(" => ").unwrap_or((&line, ""));
-        let mut command = Ctl::default().command("")?;
-        // Fails when the command does not exist.
-        let found = declared(command.args(name.split(' ').skip(1)))?;
-        let qualified = |argument: String| format!("{name} {argument}");
-        for argument in names(arguments) {
-            // A flag that was renamed is a hidden alias.
-            let is_alias = argument.starts_with("--")
-                && !found.contains(&argument)
-                && run(Ctl::default()
-                    .command("")?
-                    .args(name.split(' ').skip(1))
-                    .args([&argument, "1", "--help"]))
-                .is_ok();
-            released.extend((!is_alias).then(|| qualified(argument)));
-        }
-        // An optional argument can still be given where it was required.
-        let optional = found.iter().filter(|it| it.starts_with('['));
-        let as_required = optional.map(|it| it.replace('[', "<").replace(']', ">"));
-        current.extend(as_required.chain(found.iter().cloned()).map(qualified));
-    }
-    pinned::all_kept(&released, &current)
-}
-
-#[test]
 fn released_configuration_keys_are_accepted() -> Result<()> {
     let directory = tempfile::TempDir::new_in(binary::scratch()?)?;
     let check = |text: &str| {
@@ -120,4 +69,59 @@ fn released_configuration_keys_are_accepted() -> Result<()> {
     let unknown = check(&format!("{released}unknown_key = 1\n"));
     ensure!(unknown.is_err(), "a removed key would go unnoticed");
     Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn released_agent_flags_and_keys_still_exist() -> Result<()> {
+        let current = declared(&mut Command::new(binary::placement_agent()?))?;
+        let released = NEWEST.lines("agent-flags.txt")?.into_iter().collect();
+        pinned::all_kept(&released, &current)?;
+        let directory = tempfile::TempDir::new_in(binary::scratch()?)?;
+        let in_directory = |program| {
+            let mut command = Command::new(program);
+            command.current_dir(&directory);
+            command
+        };
+        for line in ["cert init", "cert issue client worker"] {
+            Ctl::default().in_directory(&directory).run(line)?;
+        }
+        let file = |name| directory.path().join(name);
+        fs::write(file("password"), "secret")?;
+        // Only root may name another user.
+        let user = directory.path().metadata()?.uid().to_string();
+        let keys = fs::read_to_string(NEWEST.path("agent.toml"))?;
+        fs::write(file("placement-agent.toml"), keys.replace("root", &user))?;
+        run(in_directory(binary::placement_agent()?).arg("--check-config")).map(drop)
+    }
+
+    #[test]
+    fn released_commands_keep_their_arguments_and_flags() -> Result<()> {
+        let (mut released, mut current) = (BTreeSet::new(), BTreeSet::new());
+        for line in NEWEST.lines("commands.txt")? {
+            let (name, arguments) = line.split_once(" => ").unwrap_or((&line, ""));
+            let mut command = Ctl::default().command("")?;
+            // Fails when the command does not exist.
+            let found = declared(command.args(name.split(' ').skip(1)))?;
+            let qualified = |argument: String| format!("{name} {argument}");
+            for argument in names(arguments) {
+                // A flag that was renamed is a hidden alias.
+                let is_alias = argument.starts_with("--")
+                    && !found.contains(&argument)
+                    && run(Ctl::default()
+                        .command("")?
+                        .args(name.split(' ').skip(1))
+                        .args([&argument, "1", "--help"]))
+                    .is_ok();
+                released.extend((!is_alias).then(|| qualified(argument)));
+            }
+            // An optional argument can still be given where it was required.
+            let optional = found.iter().filter(|it| it.starts_with('['));
+            let as_required = optional.map(|it| it.replace('[', "<").replace(']', ">"));
+            current.extend(as_required.chain(found.iter().cloned()).map(qualified));
+        }
+        pinned::all_kept(&released, &current)
+    }
 }

@@ -101,27 +101,6 @@ fn format_is_shown_and_neither_lowered_nor_raised_too_far() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn backup_and_restored_directory_have_the_format_of_the_state() -> Result<()> {
-    let server = Server::center()?;
-    raise(&server, FORMAT_MAX)?;
-    run(server
-        .ctl()
-        .command("")?
-        .args(["snapshot", "save", "a.snap"]))?;
-    let backup = fs::read(server.dir().join("a.snap"))?;
-    // The header's version, and that of the first chunk, which members check when they receive a snapshot.
-    assert_eq!((backup[16], backup[57]), (FORMAT_MAX, FORMAT_MAX));
-    let restore = "snapshot restore a.snap --data-path restored --node-id 1 --cluster-name restored \
-                   --nodes 1=127.0.0.1:1";
-    run(server.ctl().command("")?.args(restore.split(' ')))?;
-    assert_eq!(
-        directory_format(&server.dir().join("restored"))?,
-        FORMAT_MAX
-    );
-    Ok(())
-}
-
 /// One member that truncates its log soon.
 pub fn short_log() -> Plan {
     Plan {
@@ -142,24 +121,49 @@ pub fn raise_and_truncate(cluster: &Cluster) -> Result<()> {
     })
 }
 
-#[test]
-fn snapshot_raises_the_format_of_a_new_member() -> Result<()> {
-    let mut cluster = Cluster::start(short_log())?;
-    raise_and_truncate(&cluster)?;
-    cluster.join(2, 1)?;
-    assert_eq!(formats(&cluster)?, [FORMAT_MAX; 2]);
-    ensure_silent_on_formats(&cluster)?;
-    Ok(())
-}
+mod slow {
+    use super::*;
 
-#[test]
-fn lowered_format_file_is_corrected_at_the_next_start() -> Result<()> {
-    let mut server = Server::center()?;
-    raise(&server, FORMAT_MAX)?;
-    server.stop()?;
-    let file = server.data().join("FORMAT");
-    fs::write(file, "placement-center data format 1\n")?;
-    server.restart()?;
-    assert_eq!(directory_format(&server.data())?, FORMAT_MAX);
-    Ok(())
+    #[test]
+    fn backup_and_restored_directory_have_the_format_of_the_state() -> Result<()> {
+        let server = Server::center()?;
+        raise(&server, FORMAT_MAX)?;
+        run(server
+            .ctl()
+            .command("")?
+            .args(["snapshot", "save", "a.snap"]))?;
+        let backup = fs::read(server.dir().join("a.snap"))?;
+        // The header's version, and that of the first chunk, which members check when they receive a snapshot.
+        assert_eq!((backup[16], backup[57]), (FORMAT_MAX, FORMAT_MAX));
+        let restore = "snapshot restore a.snap --data-path restored --node-id 1 --cluster-name restored \
+                   --nodes 1=127.0.0.1:1";
+        run(server.ctl().command("")?.args(restore.split(' ')))?;
+        assert_eq!(
+            directory_format(&server.dir().join("restored"))?,
+            FORMAT_MAX
+        );
+        Ok(())
+    }
+
+    #[test]
+    fn snapshot_raises_the_format_of_a_new_member() -> Result<()> {
+        let mut cluster = Cluster::start(short_log())?;
+        raise_and_truncate(&cluster)?;
+        cluster.join(2, 1)?;
+        assert_eq!(formats(&cluster)?, [FORMAT_MAX; 2]);
+        ensure_silent_on_formats(&cluster)?;
+        Ok(())
+    }
+
+    #[test]
+    fn lowered_format_file_is_corrected_at_the_next_start() -> Result<()> {
+        let mut server = Server::center()?;
+        raise(&server, FORMAT_MAX)?;
+        server.stop()?;
+        let file = server.data().join("FORMAT");
+        fs::write(file, "placement-center data format 1\n")?;
+        server.restart()?;
+        assert_eq!(directory_format(&server.data())?, FORMAT_MAX);
+        Ok(())
+    }
 }

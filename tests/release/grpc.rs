@@ -115,41 +115,45 @@ fn facts(pool: &DescriptorPool) -> BTreeSet<String> {
     facts.collect()
 }
 
-#[test]
-fn released_messages_keep_their_fields_and_numbers() -> Result<()> {
-    let mut released = facts(&released(NEWEST)?);
-    released.retain(|fact| is_kept(fact));
-    pinned::all_kept(&released, &facts(&current()?))
-}
+mod slow {
+    use super::*;
 
-#[tokio::test]
-async fn every_released_rpc_is_served() -> Result<()> {
-    let server = Server::center()?;
-    let mut grpc = Grpc::new(client::connect(&server.url()).await?);
-    let mut paths = BTreeSet::from(STANDARD.map(str::to_owned));
-    // The peer service has a port of its own.
-    let pool = released(NEWEST)?;
-    for service in pool.services().filter(|service| service.name() != "Peer") {
-        let name = service.full_name();
-        paths.extend(
-            service
-                .methods()
-                .map(|rpc| format!("/{name}/{}", rpc.name())),
-        );
+    #[test]
+    fn released_messages_keep_their_fields_and_numbers() -> Result<()> {
+        let mut released = facts(&released(NEWEST)?);
+        released.retain(|fact| is_kept(fact));
+        pinned::all_kept(&released, &facts(&current()?))
     }
-    paths.retain(|path| is_kept(path));
-    let unknown = "/etcdserverpb.KV/Unknown".to_owned();
-    let mut served = BTreeSet::new();
-    for path in paths.iter().chain([&unknown]) {
-        grpc.ready().await?;
-        // A request without a message reaches its handler and changes nothing.
-        let request = Request::new(tokio_stream::empty::<()>());
-        let codec = ProstCodec::<(), ()>::default();
-        match grpc.streaming(request, path.parse()?, codec).await {
-            Err(status) if status.code() == Code::Unimplemented => {}
-            _ => drop(served.insert(path.clone())),
+
+    #[tokio::test]
+    async fn every_released_rpc_is_served() -> Result<()> {
+        let server = Server::center()?;
+        let mut grpc = Grpc::new(client::connect(&server.url()).await?);
+        let mut paths = BTreeSet::from(STANDARD.map(str::to_owned));
+        // The peer service has a port of its own.
+        let pool = released(NEWEST)?;
+        for service in pool.services().filter(|service| service.name() != "Peer") {
+            let name = service.full_name();
+            paths.extend(
+                service
+                    .methods()
+                    .map(|rpc| format!("/{name}/{}", rpc.name())),
+            );
         }
+        paths.retain(|path| is_kept(path));
+        let unknown = "/etcdserverpb.KV/Unknown".to_owned();
+        let mut served = BTreeSet::new();
+        for path in paths.iter().chain([&unknown]) {
+            grpc.ready().await?;
+            // A request without a message reaches its handler and changes nothing.
+            let request = Request::new(tokio_stream::empty::<()>());
+            let codec = ProstCodec::<(), ()>::default();
+            match grpc.streaming(request, path.parse()?, codec).await {
+                Err(status) if status.code() == Code::Unimplemented => {}
+                _ => drop(served.insert(path.clone())),
+            }
+        }
+        assert!(!served.contains(&unknown));
+        pinned::all_kept(&paths, &served)
     }
-    assert!(!served.contains(&unknown));
-    pinned::all_kept(&paths, &served)
 }

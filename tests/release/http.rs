@@ -173,42 +173,46 @@ fn released_routes_and_json_fields_still_exist() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn breaking_changes_of_the_document_are_detected() -> Result<()> {
-    let released = released(NEWEST)?;
-    let schemas = "/components/schemas";
-    for (object, field, value, is_compatible) in [
-        ("/paths", "/v1/leader", Value::Null, false),
-        ("/paths", "/v1/new", json!({"get": {}}), true),
-        (
-            &format!("{schemas}/NodeStatus/properties"),
-            "term",
-            Value::Null,
-            false,
-        ),
-        (
-            &format!("{schemas}/NodeStatus/properties"),
-            "new",
-            json!({}),
-            true,
-        ),
-        (
-            &format!("{schemas}/NodeStatus"),
-            "required",
-            json!([]),
-            false,
-        ),
-        (
-            &format!("{schemas}/LeaderTransfer"),
-            "required",
-            json!(["to"]),
-            false,
-        ),
-    ] {
-        let mut changed = released.clone();
-        changed.pointer_mut(object).context("an object")?[field] = value;
-        let verdict = compatible(&released, &changed);
-        ensure!(verdict.is_ok() == is_compatible, "{object}/{field}");
+mod slow {
+    use super::*;
+
+    #[test]
+    fn breaking_changes_of_the_document_are_detected() -> Result<()> {
+        let released = released(NEWEST)?;
+        let schemas = "/components/schemas";
+        for (object, field, value, is_compatible) in [
+            ("/paths", "/v1/leader", Value::Null, false),
+            ("/paths", "/v1/new", json!({"get": {}}), true),
+            (
+                &format!("{schemas}/NodeStatus/properties"),
+                "term",
+                Value::Null,
+                false,
+            ),
+            (
+                &format!("{schemas}/NodeStatus/properties"),
+                "new",
+                json!({}),
+                true,
+            ),
+            (
+                &format!("{schemas}/NodeStatus"),
+                "required",
+                json!([]),
+                false,
+            ),
+            (
+                &format!("{schemas}/LeaderTransfer"),
+                "required",
+                json!(["to"]),
+                false,
+            ),
+        ] {
+            let mut changed = released.clone();
+            changed.pointer_mut(object).context("an object")?[field] = value;
+            let verdict = compatible(&released, &changed);
+            ensure!(verdict.is_ok() == is_compatible, "{object}/{field}");
+        }
+        Ok(())
     }
-    Ok(())
 }

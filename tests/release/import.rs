@@ -44,34 +44,6 @@ fn source() -> Result<Server> {
 }
 
 #[test]
-fn every_member_continues_past_the_revision_of_the_source() -> Result<()> {
-    let source = source()?;
-    let mut cluster = harness::Cluster::three()?;
-    let leader = cluster.leader(DEADLINE)?;
-    let (asked, absent) = (cluster.others(leader)[0], cluster.others(leader)[1]);
-    cluster.kill(absent)?;
-    run(&mut import(&source, cluster.member(asked)?, "--once")?)?;
-    cluster.restart(absent)?;
-    cluster.converged(&cluster.ids(), DEADLINE)?;
-    let next = 11 + DEFAULT_BUMP;
-    for id in cluster.ids() {
-        let member = cluster.member(id)?;
-        ensure!(read_at(member, 0)? == "11");
-        ensure!(read_at(member, 11)?.contains("compacted"));
-        ensure!(watch_from(member, 12)? == format!("compacted at {next}"));
-        // A watch that began before the jump passes over it.
-        ensure!(watch_from(member, 1)? == format!("event at {}", next + 2));
-    }
-    put(&source, "k", "later")?;
-    run(&mut import(&source, cluster.member(asked)?, "--once")?)?;
-    ensure!(
-        revision(cluster.member(asked)?)? < next + 10,
-        "bumped twice"
-    );
-    Ok(())
-}
-
-#[test]
 fn the_flags_choose_the_revision_of_an_import() -> Result<()> {
     let source = source()?;
     let target = Server::center()?;
@@ -129,24 +101,56 @@ fn the_import_logs_in_and_renews_its_token() -> Result<()> {
     arrives("second").map(drop)
 }
 
-#[test]
-fn a_key_that_is_too_large_is_named() -> Result<()> {
-    let source = server_with("[limits]\nrequest_bytes_max = 4194304")?;
-    let target = server_with("[limits]\nrequest_bytes_max = 4096")?;
-    // These fit one by one, but not in one transaction.
-    for key in ["a", "k", "m"] {
-        put(&source, key, &"v".repeat(3000))?;
-    }
-    // The first is met in the copy. The second is met in the watch, and exceeds the gRPC message limit too.
-    for bytes in [5000, 3_000_000] {
-        put(&source, "the/large/key", &"v".repeat(bytes))?;
-        let size = format!("{} bytes", bytes + 13);
-        let expected = ["\"the/large/key\"", &size, "limits.request_bytes_max"];
-        fails_with(import(&source, &target, "--once")?, &expected)?;
+mod slow {
+    use super::*;
 
-        http(&source, "DELETE", "/v1/kv/the/large/key", Value::Null)?;
-        run(&mut import(&source, &target, "--once")?)?;
-        ensure!(read_at(&target, 0)?.len() == 3000);
+    #[test]
+    fn every_member_continues_past_the_revision_of_the_source() -> Result<()> {
+        let source = source()?;
+        let mut cluster = harness::Cluster::three()?;
+        let leader = cluster.leader(DEADLINE)?;
+        let (asked, absent) = (cluster.others(leader)[0], cluster.others(leader)[1]);
+        cluster.kill(absent)?;
+        run(&mut import(&source, cluster.member(asked)?, "--once")?)?;
+        cluster.restart(absent)?;
+        cluster.converged(&cluster.ids(), DEADLINE)?;
+        let next = 11 + DEFAULT_BUMP;
+        for id in cluster.ids() {
+            let member = cluster.member(id)?;
+            ensure!(read_at(member, 0)? == "11");
+            ensure!(read_at(member, 11)?.contains("compacted"));
+            ensure!(watch_from(member, 12)? == format!("compacted at {next}"));
+            // A watch that began before the jump passes over it.
+            ensure!(watch_from(member, 1)? == format!("event at {}", next + 2));
+        }
+        put(&source, "k", "later")?;
+        run(&mut import(&source, cluster.member(asked)?, "--once")?)?;
+        ensure!(
+            revision(cluster.member(asked)?)? < next + 10,
+            "bumped twice"
+        );
+        Ok(())
     }
-    Ok(())
+
+    #[test]
+    fn a_key_that_is_too_large_is_named() -> Result<()> {
+        let source = server_with("[limits]\nrequest_bytes_max = 4194304")?;
+        let target = server_with("[limits]\nrequest_bytes_max = 4096")?;
+        // These fit one by one, but not in one transaction.
+        for key in ["a", "k", "m"] {
+            put(&source, key, &"v".repeat(3000))?;
+        }
+        // The first is met in the copy. The second is met in the watch, and exceeds the gRPC message limit too.
+        for bytes in [5000, 3_000_000] {
+            put(&source, "the/large/key", &"v".repeat(bytes))?;
+            let size = format!("{} bytes", bytes + 13);
+            let expected = ["\"the/large/key\"", &size, "limits.request_bytes_max"];
+            fails_with(import(&source, &target, "--once")?, &expected)?;
+
+            http(&source, "DELETE", "/v1/kv/the/large/key", Value::Null)?;
+            run(&mut import(&source, &target, "--once")?)?;
+            ensure!(read_at(&target, 0)?.len() == 3000);
+        }
+        Ok(())
+    }
 }

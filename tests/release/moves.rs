@@ -106,37 +106,41 @@ async fn report(channel: &Channel, node: u32) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn released_move_and_load_plan_finish() -> Result<()> {
-    let mut fixture = Fixture::unpack(V0_3, "moving.tar.gz")?;
-    fixture.start("")?;
-    replay(V0_3, "answers-moving.txt")?;
-    wait_for("store:load/load", "/nodes/0/watermark", json!("high"))?;
+mod slow {
+    use super::*;
 
-    let channel = client::connect(&format!("http://{GRPC}")).await?;
-    let reporting = async {
-        while get("store:load/plans/1").context("the plan")?["state"] != "done" {
-            report(&channel, SOURCE).await?;
-            report(&channel, TARGET).await?;
-            wait::rest(REPORT_INTERVAL).await;
+    #[tokio::test(flavor = "multi_thread")]
+    async fn released_move_and_load_plan_finish() -> Result<()> {
+        let mut fixture = Fixture::unpack(V0_3, "moving.tar.gz")?;
+        fixture.start("")?;
+        replay(V0_3, "answers-moving.txt")?;
+        wait_for("store:load/load", "/nodes/0/watermark", json!("high"))?;
+
+        let channel = client::connect(&format!("http://{GRPC}")).await?;
+        let reporting = async {
+            while get("store:load/plans/1").context("the plan")?["state"] != "done" {
+                report(&channel, SOURCE).await?;
+                report(&channel, TARGET).await?;
+                wait::rest(REPORT_INTERVAL).await;
+            }
+            anyhow::Ok(())
+        };
+        tokio::time::timeout(DEADLINE, reporting)
+            .await
+            .context("finish the plan")??;
+        for index in 0..3 {
+            wait_for(
+                "store:load/operators",
+                &format!("/operators/{index}/state"),
+                json!("done"),
+            )?;
+            wait_for(
+                "store:load/shards",
+                &format!("/shards/{index}/replicas"),
+                json!([TARGET]),
+            )?;
         }
-        anyhow::Ok(())
-    };
-    tokio::time::timeout(DEADLINE, reporting)
-        .await
-        .context("finish the plan")??;
-    for index in 0..3 {
-        wait_for(
-            "store:load/operators",
-            &format!("/operators/{index}/state"),
-            json!("done"),
-        )?;
-        wait_for(
-            "store:load/shards",
-            &format!("/shards/{index}/replicas"),
-            json!([TARGET]),
-        )?;
+        wait_for("store:load/load", "/nodes/0/watermark", json!("none"))?;
+        reaches_base_format(&fixture.directory.path().join("data"))
     }
-    wait_for("store:load/load", "/nodes/0/watermark", json!("none"))?;
-    reaches_base_format(&fixture.directory.path().join("data"))
 }

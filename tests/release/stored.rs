@@ -142,26 +142,6 @@ fn a_killed_data_directory_gives_the_released_responses() -> Result<()> {
 }
 
 #[test]
-fn a_killed_data_directory_replays_the_released_events() -> Result<()> {
-    let mut fixture = Fixture::unpack(V0_8, "killed.tar.gz")?;
-    fixture.start("")?;
-    let printed = fixture
-        .ctl()
-        .run(&format!("--endpoint {GRPC} events -o json"))?;
-    let events = printed
-        .lines()
-        .map(serde_json::from_str)
-        .collect::<Result<Vec<Value>, _>>()?;
-    for line in V0_8.lines("events.txt")? {
-        let (kind, fields) = line.split_once(" => ").context("a kind and its fields")?;
-        let fields: Value = serde_json::from_str(fields)?;
-        let is_it = |event: &Value| event["kind"] == kind && contains(event, &fields);
-        ensure!(events.iter().any(is_it), "{line} is not among {printed}");
-    }
-    Ok(())
-}
-
-#[test]
 fn stored_settings_without_an_effect_stay_and_are_named() -> Result<()> {
     let mut fixture = Fixture::unpack(V0_8, "clean.tar.gz")?;
     fixture.start("")?;
@@ -184,29 +164,6 @@ fn stored_settings_without_an_effect_stay_and_are_named() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn a_cleanly_stopped_data_directory_gives_the_released_responses() -> Result<()> {
-    pinned::each(|release| {
-        opens_unchanged(
-            release,
-            Fixture::unpack(release, "clean.tar.gz")?,
-            "answers.txt",
-        )
-    })
-}
-
-#[test]
-fn a_restored_backup_gives_the_released_responses() -> Result<()> {
-    pinned::each(|release| {
-        let fixture = Fixture::unpack(release, "backup.tar.gz")?;
-        fixture.ctl().run(
-            "snapshot restore backup.snap --data-path data --node-id 1 --cluster-name bar \
-             --nodes 1=127.0.0.1:17871 --bump-revision 0",
-        )?;
-        opens_unchanged(release, fixture, "answers-backup.txt")
-    })
-}
-
 /// The column families that RocksDB's option files list for the log and the state.
 fn column_families(data: &Path) -> Result<BTreeSet<String>> {
     let mut families = BTreeSet::new();
@@ -226,20 +183,6 @@ fn column_families(data: &Path) -> Result<BTreeSet<String>> {
     Ok(families)
 }
 
-/// RocksDB does not open a database that has a column family which the program does not name.
-#[test]
-fn a_released_directory_keeps_its_column_families() -> Result<()> {
-    pinned::each_from(V0_2, |release| {
-        let mut fixture = Fixture::unpack(release, "clean.tar.gz")?;
-        let data = fixture.directory.path().join("data");
-        let released = column_families(&data)?;
-        fixture.start("")?;
-        replay(release, "answers.txt")?;
-        assert_eq!(column_families(&data)?, released);
-        Ok(())
-    })
-}
-
 /// `name type` for each metric family and `name{label}` for each label in use.
 fn exported_metrics(url: &str) -> Result<BTreeSet<String>> {
     let mut response = agent().get(format!("{url}/metrics")).call()?;
@@ -255,20 +198,6 @@ fn exported_metrics(url: &str) -> Result<BTreeSet<String>> {
     Ok(facts)
 }
 
-#[test]
-fn released_metrics_keep_their_names_types_and_labels() -> Result<()> {
-    // Some metrics exist only with learners, brokers or certificates.
-    let mut fixture = Fixture::unpack(NEWEST, "clean.tar.gz")?;
-    fixture.ctl().run("cert init --dir certs")?;
-    fixture.ctl().run("cert issue --dir certs member 1")?;
-    fixture.start(
-        "--tls-peer-cert certs/node-1-peer.crt --tls-peer-key certs/node-1-peer.key \
-         --tls-peer-ca certs/peer-ca.crt --tls-peer-crl certs/peer-ca.crl",
-    )?;
-    send("etcdctl get empty")?;
-    exports_metrics(HTTP, "metrics.txt")
-}
-
 /// Waits until the program at `url` exports every metric of a pinned file.
 pub fn exports_metrics(url: &str, file: &str) -> Result<()> {
     let released = NEWEST.lines(file)?.into_iter().collect();
@@ -279,4 +208,79 @@ pub fn exports_metrics(url: &str, file: &str) -> Result<()> {
         kept.is_ok().then_some(())
     });
     kept.and(waited)
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_killed_data_directory_replays_the_released_events() -> Result<()> {
+        let mut fixture = Fixture::unpack(V0_8, "killed.tar.gz")?;
+        fixture.start("")?;
+        let printed = fixture
+            .ctl()
+            .run(&format!("--endpoint {GRPC} events -o json"))?;
+        let events = printed
+            .lines()
+            .map(serde_json::from_str)
+            .collect::<Result<Vec<Value>, _>>()?;
+        for line in V0_8.lines("events.txt")? {
+            let (kind, fields) = line.split_once(" => ").context("a kind and its fields")?;
+            let fields: Value = serde_json::from_str(fields)?;
+            let is_it = |event: &Value| event["kind"] == kind && contains(event, &fields);
+            ensure!(events.iter().any(is_it), "{line} is not among {printed}");
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn a_cleanly_stopped_data_directory_gives_the_released_responses() -> Result<()> {
+        pinned::each(|release| {
+            opens_unchanged(
+                release,
+                Fixture::unpack(release, "clean.tar.gz")?,
+                "answers.txt",
+            )
+        })
+    }
+
+    #[test]
+    fn a_restored_backup_gives_the_released_responses() -> Result<()> {
+        pinned::each(|release| {
+            let fixture = Fixture::unpack(release, "backup.tar.gz")?;
+            fixture.ctl().run(
+                "snapshot restore backup.snap --data-path data --node-id 1 --cluster-name bar \
+             --nodes 1=127.0.0.1:17871 --bump-revision 0",
+            )?;
+            opens_unchanged(release, fixture, "answers-backup.txt")
+        })
+    }
+
+    /// RocksDB does not open a database that has a column family which the program does not name.
+    #[test]
+    fn a_released_directory_keeps_its_column_families() -> Result<()> {
+        pinned::each_from(V0_2, |release| {
+            let mut fixture = Fixture::unpack(release, "clean.tar.gz")?;
+            let data = fixture.directory.path().join("data");
+            let released = column_families(&data)?;
+            fixture.start("")?;
+            replay(release, "answers.txt")?;
+            assert_eq!(column_families(&data)?, released);
+            Ok(())
+        })
+    }
+
+    #[test]
+    fn released_metrics_keep_their_names_types_and_labels() -> Result<()> {
+        // Some metrics exist only with learners, brokers or certificates.
+        let mut fixture = Fixture::unpack(NEWEST, "clean.tar.gz")?;
+        fixture.ctl().run("cert init --dir certs")?;
+        fixture.ctl().run("cert issue --dir certs member 1")?;
+        fixture.start(
+            "--tls-peer-cert certs/node-1-peer.crt --tls-peer-key certs/node-1-peer.key \
+         --tls-peer-ca certs/peer-ca.crt --tls-peer-crl certs/peer-ca.crl",
+        )?;
+        send("etcdctl get empty")?;
+        exports_metrics(HTTP, "metrics.txt")
+    }
 }

@@ -14,11 +14,6 @@ use crate::format::reaches_base_format;
 use crate::pinned::{DEADLINE, V0_8, agent};
 use crate::stored::{contains, send};
 
-#[test]
-fn three_killed_members_give_the_released_responses_with_equal_hashes() -> Result<()> {
-    come_to_one_state([None; 3])
-}
-
 /// Starts the members on their `programs`, where `None` is this build.
 pub fn come_to_one_state(programs: [Option<&Path>; 3]) -> Result<()> {
     let mut fixture = Fixture::unpack(V0_8, "three.tar.gz")?;
@@ -90,4 +85,13 @@ pub fn compare_state_hashes(url: &str) -> Result<()> {
     })?;
     ensure!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
     Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn three_killed_members_give_the_released_responses_with_equal_hashes() -> Result<()> {
+        come_to_one_state([None; 3])
+    }
 }

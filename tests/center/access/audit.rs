@@ -98,8 +98,12 @@ fn expect_unknown_outcome(line: &str, body: &str) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn change_that_times_out_is_not_shown_as_refused() -> Result<()> {
-    expect_unknown_outcome("POST /v1/roles", r#"{"name":"doubtful"}"#)?;
-    expect_unknown_outcome("PUT /v1/kv/doubtful", "")
+mod slow {
+    use super::*;
+
+    #[test]
+    fn change_that_times_out_is_not_shown_as_refused() -> Result<()> {
+        expect_unknown_outcome("POST /v1/roles", r#"{"name":"doubtful"}"#)?;
+        expect_unknown_outcome("PUT /v1/kv/doubtful", "")
+    }
 }

@@ -20,68 +20,6 @@ const BROKERS: u32 = 6;
 /// Shorter than the defaults to speed up the test, but long enough for heartbeats on a busy machine.
 const CONFIG: &str = "[placement]\nlease_ms = 2000\nheartbeat_ms = 250\n";
 
-#[tokio::test(flavor = "multi_thread")]
-async fn dead_broker_fails_over_despite_raft_leader_failure() -> Result<()> {
-    let mut center = Cluster::start(Plan {
-        config: CONFIG.to_owned(),
-        ..Plan::default()
-    })?;
-    let mut fleet = Fleet::new(center.urls());
-    for node in 1..=BROKERS {
-        fleet.start(node, 1).await?;
-    }
-    let leader = center.leader(DEADLINE)?;
-    let stays = center.others(leader)[0];
-    let mut api = PlacementServiceClient::new(client::connect(&center.url(stays)?).await?);
-    let group = CreateGroupRequest {
-        cluster: cluster(),
-        name: "orders".to_owned(),
-        shards: SHARDS,
-        ..CreateGroupRequest::default()
-    };
-    api.create_group(group).await?;
-    let before = shards(&mut api).await?;
-
-    // First with a healthy center, to print the failover time.
-    let took = failover(&mut api, &mut fleet, 1).await?;
-    println!(
-        "{took:?} from the fence to the last of {} new leaders",
-        led_by(&before, 1)
-    );
-
-    // Then the Raft leader fails together with a broker.
-    let between = shards(&mut api).await?;
-    center.kill(leader)?;
-    failover(&mut api, &mut fleet, 2).await?;
-    let after = shards(&mut api).await?;
-    for (old, new) in between.iter().zip(&after) {
-        let moved = u64::from(old.leader == 2);
-        ensure!(
-            new.leader_epoch == old.leader_epoch + moved,
-            "{old:?} became {new:?}"
-        );
-        ensure!(![0, 1, 2].contains(&new.leader), "{new:?}");
-    }
-    let fenced = nodes(&mut api).await?;
-    let fenced: Vec<u32> = fenced
-        .iter()
-        .filter(|node| node.state() != NodeState::Serving)
-        .map(|node| node.id)
-        .collect();
-    ensure!(
-        fenced == [1, 2],
-        "only dead brokers may be fenced: {fenced:?}"
-    );
-
-    // A returning broker serves again under the new Raft leader.
-    center.restart(leader)?;
-    fleet.start(1, 2).await?;
-    let back = nodes(&mut api).await?;
-    let back = back.iter().find(|node| node.id == 1).context("broker 1")?;
-    ensure!(back.state() == NodeState::Serving, "{back:?}");
-    Ok(())
-}
-
 /// Kills a broker and waits until its shards have new leaders. Returns the time since it was fenced.
 async fn failover(
     api: &mut PlacementServiceClient<Channel>,
@@ -158,4 +96,70 @@ async fn shards(api: &mut PlacementServiceClient<Channel>) -> Result<Vec<Shard>>
 async fn nodes(api: &mut PlacementServiceClient<Channel>) -> Result<Vec<Node>> {
     let request = ListNodesRequest { cluster: cluster() };
     Ok(api.list_nodes(request).await?.into_inner().nodes)
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn dead_broker_fails_over_despite_raft_leader_failure() -> Result<()> {
+        let mut center = Cluster::start(Plan {
+            config: CONFIG.to_owned(),
+            ..Plan::default()
+        })?;
+        let mut fleet = Fleet::new(center.urls());
+        for node in 1..=BROKERS {
+            fleet.start(node, 1).await?;
+        }
+        let leader = center.leader(DEADLINE)?;
+        let stays = center.others(leader)[0];
+        let mut api = PlacementServiceClient::new(client::connect(&center.url(stays)?).await?);
+        let group = CreateGroupRequest {
+            cluster: cluster(),
+            name: "orders".to_owned(),
+            shards: SHARDS,
+            ..CreateGroupRequest::default()
+        };
+        api.create_group(group).await?;
+        let before = shards(&mut api).await?;
+
+        // First with a healthy center, to print the failover time.
+        let took = failover(&mut api, &mut fleet, 1).await?;
+        println!(
+            "{took:?} from the fence to the last of {} new leaders",
+            led_by(&before, 1)
+        );
+
+        // Then the Raft leader fails together with a broker.
+        let between = shards(&mut api).await?;
+        center.kill(leader)?;
+        failover(&mut api, &mut fleet, 2).await?;
+        let after = shards(&mut api).await?;
+        for (old, new) in between.iter().zip(&after) {
+            let moved = u64::from(old.leader == 2);
+            ensure!(
+                new.leader_epoch == old.leader_epoch + moved,
+                "{old:?} became {new:?}"
+            );
+            ensure!(![0, 1, 2].contains(&new.leader), "{new:?}");
+        }
+        let fenced = nodes(&mut api).await?;
+        let fenced: Vec<u32> = fenced
+            .iter()
+            .filter(|node| node.state() != NodeState::Serving)
+            .map(|node| node.id)
+            .collect();
+        ensure!(
+            fenced == [1, 2],
+            "only dead brokers may be fenced: {fenced:?}"
+        );
+
+        // A returning broker serves again under the new Raft leader.
+        center.restart(leader)?;
+        fleet.start(1, 2).await?;
+        let back = nodes(&mut api).await?;
+        let back = back.iter().find(|node| node.id == 1).context("broker 1")?;
+        ensure!(back.state() == NodeState::Serving, "{back:?}");
+        Ok(())
+    }
 }

@@ -159,126 +159,130 @@ async fn mark(urls: &[String]) -> Result<u64> {
     bail!("there is no member")
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn lock_is_exclusive_and_watched_across_failover() -> Result<()> {
-    let mut center = Cluster::three()?;
-    let leader = center.leader(DEADLINE)?;
-    let others = center.others(leader);
-    let urls = vec![center.url(others[0])?, center.url(others[1])?];
-    let mut placement = PlacementServiceClient::new(client::connect(&urls[0]).await?);
-    let create = CreateClusterRequest { cluster: cluster() };
-    placement.create_cluster(create).await?;
-    let mut leases = LeaseClient::new(client::connect(&urls[0]).await?);
-    for id in 1..=WORKERS {
-        leases
-            .lease_grant(LeaseGrantRequest { ttl: TTL, id })
-            .await?;
-    }
-    let start = mark(&urls).await?;
-    let until = Arc::new(AtomicU64::new(u64::MAX));
-    let watching = urls
-        .iter()
-        .map(|url| tokio::spawn(watch(url.clone(), start, Arc::clone(&until))));
-    let watching: Vec<_> = watching.collect();
-    let guarded = Arc::new(Guarded::default());
-    let mut workers = JoinSet::new();
-    for lease in 1..=WORKERS {
-        let work = work(urls.clone(), lease, Arc::clone(&guarded));
-        workers.spawn(async move { anyhow::Ok((lease, work.await?)) });
-    }
-    let half = (TURNS as u64 * WORKERS as u64) / 2;
-    while guarded.turns.load(Ordering::SeqCst) < half {
-        ensure!(!workers.is_empty(), "they work");
-        wait::back_off().await;
-    }
-    center.kill(leader)?;
-    let mut had = Vec::new();
-    while let Some(done) = tokio::time::timeout(DEADLINE, workers.join_next()).await? {
-        let (lease, tokens) = done??;
-        had.extend(tokens.into_iter().map(|token| (token, lease)));
-    }
-    had.sort_unstable();
-    let had: Vec<_> = had
-        .into_iter()
-        .map(|(token, lease)| (lease, token))
-        .collect();
-    until.store(mark(&urls).await?, Ordering::SeqCst);
-    // One more event wakes watchers that have already seen the previous mark.
-    mark(&urls).await?;
-    for watching in watching {
-        let seen = tokio::time::timeout(DEADLINE, watching).await???;
-        ensure!(
-            seen.is_sorted_by(|one, next| one.1 < next.1),
-            "tokens rise: {seen:?}"
-        );
-        // A waiter that retried on another member may have held the lock an extra time without knowing.
-        let mut seen = seen.into_iter();
-        for holder in &had {
-            ensure!(
-                seen.any(|reported| reported == *holder),
-                "{holder:?} was not reported"
-            );
-        }
-    }
-    Ok(())
-}
+mod slow {
+    use super::*;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn dead_brokers_name_is_released_despite_leader_failure() -> Result<()> {
-    let mut center = Cluster::three()?;
-    let leader = center.leader(DEADLINE)?;
-    let others = center.others(leader);
-    let urls = vec![center.url(others[0])?, center.url(others[1])?];
-    let mut fleet = Fleet::new(urls.clone());
-    for node in 1..=2 {
-        fleet.start(node, 1).await?;
-    }
-    let mut placement = PlacementServiceClient::new(client::connect(&urls[0]).await?);
-    let list = ListNodesRequest { cluster: cluster() };
-    let nodes = placement.list_nodes(list).await?.into_inner().nodes;
-    let register = |node: &Node, wait_ms| AcquireRequest {
-        cluster: cluster(),
-        kind: Kind::Name.into(),
-        name: "coordinator".to_owned(),
-        holder: Some(Holder {
-            owner: Some(Owner {
-                owner: Some(owner::Owner::Node(NodeOwner {
-                    node: node.id,
-                    epoch: node.epoch,
-                })),
-            }),
-            value: format!("broker {}", node.id),
-            ..Holder::default()
-        }),
-        wait_ms,
-        hold_ms: 0,
-    };
-    let mut api = connect(&urls[0]).await?;
-    let first = api.acquire(register(&nodes[0], 0)).await?.into_inner();
-    ensure!(first.acquired, "the name was free");
-    let rival = api.acquire(register(&nodes[1], 0)).await?.into_inner();
-    ensure!(
-        !rival.acquired && rival.claim == first.claim,
-        "a failed acquire returns the current holder"
-    );
-    fleet.kill(nodes[0].id);
-    center.kill(leader)?;
-    let taking = async {
-        loop {
-            match api
-                .acquire(register(&nodes[1], 1_000))
-                .await
-                .map(tonic::Response::into_inner)
-            {
-                Ok(response) if response.acquired => return response,
-                Ok(_) => {}
-                Err(status) => println!("retrying after {status}"),
-            }
+    #[tokio::test(flavor = "multi_thread")]
+    async fn lock_is_exclusive_and_watched_across_failover() -> Result<()> {
+        let mut center = Cluster::three()?;
+        let leader = center.leader(DEADLINE)?;
+        let others = center.others(leader);
+        let urls = vec![center.url(others[0])?, center.url(others[1])?];
+        let mut placement = PlacementServiceClient::new(client::connect(&urls[0]).await?);
+        let create = CreateClusterRequest { cluster: cluster() };
+        placement.create_cluster(create).await?;
+        let mut leases = LeaseClient::new(client::connect(&urls[0]).await?);
+        for id in 1..=WORKERS {
+            leases
+                .lease_grant(LeaseGrantRequest { ttl: TTL, id })
+                .await?;
+        }
+        let start = mark(&urls).await?;
+        let until = Arc::new(AtomicU64::new(u64::MAX));
+        let watching = urls
+            .iter()
+            .map(|url| tokio::spawn(watch(url.clone(), start, Arc::clone(&until))));
+        let watching: Vec<_> = watching.collect();
+        let guarded = Arc::new(Guarded::default());
+        let mut workers = JoinSet::new();
+        for lease in 1..=WORKERS {
+            let work = work(urls.clone(), lease, Arc::clone(&guarded));
+            workers.spawn(async move { anyhow::Ok((lease, work.await?)) });
+        }
+        let half = (TURNS as u64 * WORKERS as u64) / 2;
+        while guarded.turns.load(Ordering::SeqCst) < half {
+            ensure!(!workers.is_empty(), "they work");
             wait::back_off().await;
         }
-    };
-    let second = tokio::time::timeout(DEADLINE, taking).await?;
-    let token = |response: &AcquireResponse| response.claim.as_ref().map(|claim| claim.token);
-    ensure!(token(&second) > token(&first), "a greater token");
-    Ok(())
+        center.kill(leader)?;
+        let mut had = Vec::new();
+        while let Some(done) = tokio::time::timeout(DEADLINE, workers.join_next()).await? {
+            let (lease, tokens) = done??;
+            had.extend(tokens.into_iter().map(|token| (token, lease)));
+        }
+        had.sort_unstable();
+        let had: Vec<_> = had
+            .into_iter()
+            .map(|(token, lease)| (lease, token))
+            .collect();
+        until.store(mark(&urls).await?, Ordering::SeqCst);
+        // One more event wakes watchers that have already seen the previous mark.
+        mark(&urls).await?;
+        for watching in watching {
+            let seen = tokio::time::timeout(DEADLINE, watching).await???;
+            ensure!(
+                seen.is_sorted_by(|one, next| one.1 < next.1),
+                "tokens rise: {seen:?}"
+            );
+            // A waiter that retried on another member may have held the lock an extra time without knowing.
+            let mut seen = seen.into_iter();
+            for holder in &had {
+                ensure!(
+                    seen.any(|reported| reported == *holder),
+                    "{holder:?} was not reported"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn dead_brokers_name_is_released_despite_leader_failure() -> Result<()> {
+        let mut center = Cluster::three()?;
+        let leader = center.leader(DEADLINE)?;
+        let others = center.others(leader);
+        let urls = vec![center.url(others[0])?, center.url(others[1])?];
+        let mut fleet = Fleet::new(urls.clone());
+        for node in 1..=2 {
+            fleet.start(node, 1).await?;
+        }
+        let mut placement = PlacementServiceClient::new(client::connect(&urls[0]).await?);
+        let list = ListNodesRequest { cluster: cluster() };
+        let nodes = placement.list_nodes(list).await?.into_inner().nodes;
+        let register = |node: &Node, wait_ms| AcquireRequest {
+            cluster: cluster(),
+            kind: Kind::Name.into(),
+            name: "coordinator".to_owned(),
+            holder: Some(Holder {
+                owner: Some(Owner {
+                    owner: Some(owner::Owner::Node(NodeOwner {
+                        node: node.id,
+                        epoch: node.epoch,
+                    })),
+                }),
+                value: format!("broker {}", node.id),
+                ..Holder::default()
+            }),
+            wait_ms,
+            hold_ms: 0,
+        };
+        let mut api = connect(&urls[0]).await?;
+        let first = api.acquire(register(&nodes[0], 0)).await?.into_inner();
+        ensure!(first.acquired, "the name was free");
+        let rival = api.acquire(register(&nodes[1], 0)).await?.into_inner();
+        ensure!(
+            !rival.acquired && rival.claim == first.claim,
+            "a failed acquire returns the current holder"
+        );
+        fleet.kill(nodes[0].id);
+        center.kill(leader)?;
+        let taking = async {
+            loop {
+                match api
+                    .acquire(register(&nodes[1], 1_000))
+                    .await
+                    .map(tonic::Response::into_inner)
+                {
+                    Ok(response) if response.acquired => return response,
+                    Ok(_) => {}
+                    Err(status) => println!("retrying after {status}"),
+                }
+                wait::back_off().await;
+            }
+        };
+        let second = tokio::time::timeout(DEADLINE, taking).await?;
+        let token = |response: &AcquireResponse| response.claim.as_ref().map(|claim| claim.token);
+        ensure!(token(&second) > token(&first), "a greater token");
+        Ok(())
+    }
 }

@@ -46,85 +46,6 @@ fn expect_disk_exit(cluster: &mut Cluster, id: u64, reason: &str) -> Result<()> 
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs root and loop devices: make test"]
-async fn leader_exits_on_full_disk_and_recovers() -> Result<()> {
-    let mut cluster = on_disks(SMALL_FILES)?;
-    let clients = Clients::start(&cluster.urls(), Mix::default()).await?;
-    clients.wait_for_responses(RESPONSES, DEADLINE).await?;
-    let full = cluster.leader(DEADLINE)?;
-    cluster.disk(full)?.fill(0)?;
-    // The log's files are preallocated, so only a flush hits the limit. Small values take long to cause one.
-    let plan = load::Plan {
-        value_bytes: 4096,
-        rest: Duration::from_millis(100),
-        ..load::Plan::of_cluster(&cluster.urls(), "full")
-    };
-    let load = Load::start(&plan).await?;
-    // The member frees tens of megabytes when it deletes or trims those files, so the disk is kept full.
-    let exited = wait::until("the exit of the member", DEADLINE, || {
-        cluster.disk(full).ok()?.fill(0).ok()?;
-        cluster.member_mut(full).ok()?.process().ended().ok()?
-    });
-    let printed = cluster.member_mut(full)?.process().printed();
-    exited.with_context(|| format!("after {} writes: {printed}", load.acknowledged()))?;
-    expect_disk_exit(&mut cluster, full, "No space left on device")?;
-    let record = load.finish(DEADLINE).await?;
-    ensure!(record.refused.is_empty(), "{:?}", record.refused.first());
-    cluster.leader_among(&cluster.others(full), DEADLINE)?;
-    clients.wait_for_responses(RESPONSES, DEADLINE).await?;
-    cluster.disk(full)?.free_space()?;
-    cluster.restart(full)?;
-    clients.wait_for_responses(RESPONSES, DEADLINE).await?;
-    clients.finish(DEADLINE).await?.ensure_linearizable()?;
-    cluster.converged(&cluster.ids(), DEADLINE)?;
-    Ok(())
-}
-
-/// RocksDB stalls writes while a flush lags. If that flush fails for lack of space, a writer that waits inside RocksDB
-/// is woken only when there is space again.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs root and loop devices: make test"]
-async fn member_exits_when_its_disk_fills_during_a_write_stall() -> Result<()> {
-    /// Either the flush or the write-ahead log meets the end of the disk first, so each round moves that end.
-    const ROUNDS: u64 = 4;
-    for round in 0..ROUNDS {
-        let mut cluster = Cluster::start(Plan {
-            size: 1,
-            disks: BTreeMap::from([(1, DISK_BYTES)]),
-            ..Plan::default()
-        })?;
-        cluster.disk(1)?.fill((20 + round) << 20)?;
-        let plan = load::Plan {
-            value_bytes: 100_000,
-            ..load::Plan::standard(&cluster.url(1)?, "full")
-        };
-        let _load = Load::start(&plan).await?;
-        expect_disk_exit(&mut cluster, 1, "No space left on device")?;
-    }
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs root and loop devices: make test"]
-async fn leader_exits_on_io_error_and_recovers_synced_data() -> Result<()> {
-    let mut cluster = on_disks("")?;
-    let clients = Clients::start(&cluster.urls(), Mix::default()).await?;
-    clients.wait_for_responses(RESPONSES, DEADLINE).await?;
-    let broken = cluster.leader(DEADLINE)?;
-    // From here on all I/O fails with EIO, and unsynced data is lost.
-    cluster.disk(broken)?.cut_power()?;
-    expect_disk_exit(&mut cluster, broken, "Input/output error")?;
-    cluster.leader_among(&cluster.others(broken), DEADLINE)?;
-    clients.wait_for_responses(RESPONSES, DEADLINE).await?;
-    cluster.disk(broken)?.remount()?;
-    cluster.restart(broken)?;
-    clients.wait_for_responses(RESPONSES, DEADLINE).await?;
-    clients.finish(DEADLINE).await?.ensure_linearizable()?;
-    cluster.converged(&cluster.ids(), DEADLINE)?;
-    Ok(())
-}
-
 /// Retains so little log that a member that was down needs a snapshot.
 const SHORT_LOG: &str = "[raft]\nlog_retention_entries = 1\n[storage]\nwrite_buffer_mib = 1";
 
@@ -133,53 +54,6 @@ const VALUES: u64 = 115;
 
 /// Free space: enough to start, but too little for the snapshot even after the old log files are deleted.
 const ROOM_BYTES: u64 = 50 << 20;
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs root and loop devices: make test"]
-async fn oversized_snapshot_leaves_old_state_intact() -> Result<()> {
-    let mut cluster = on_disks(SHORT_LOG)?;
-    let leader = cluster.leader(DEADLINE)?;
-    let absent = cluster.others(leader)[0];
-    let mut kv = client::kv(&cluster.url(leader)?).await?;
-    kv.put(client::put("key", "old")).await?;
-    cluster.converged(&cluster.ids(), DEADLINE)?;
-    let applied = cluster.raft_status(absent)?.applied;
-    cluster.kill(absent)?;
-    kv.put(client::put("key", "new")).await?;
-    let mut random = Random::new(1);
-    for number in 0..VALUES {
-        let value: Vec<u8> = (0..1 << 17)
-            .flat_map(|_| random.bits().to_le_bytes())
-            .collect();
-        kv.put(client::put(format!("large/{number}"), value))
-            .await?;
-    }
-    let cut = || Some(cluster.raft_status(leader).ok()?.first > applied + 1).filter(|cut| *cut);
-    wait::until("log truncation", DEADLINE, cut)?;
-    cluster.disk(absent)?.fill(ROOM_BYTES)?;
-    cluster.respawn(absent)?;
-    wait::until("the refusal of the snapshot", DEADLINE, || {
-        let printed = cluster.member_mut(absent).ok()?.process().printed();
-        let refused = |line: &str| {
-            line.contains("rejected a snapshot") && line.contains("No space left on device")
-        };
-        printed.lines().any(refused).then_some(())
-    })?;
-    let status = cluster.raft_status(absent)?;
-    ensure!(status.applied == applied, "{status:?}, not {applied}");
-    let local = RangeRequest {
-        serializable: true,
-        ..client::get("key")
-    };
-    let mut behind = client::kv(&cluster.url(absent)?).await?;
-    let response = behind.range(local).await?.into_inner();
-    let found = response.kvs.first().context("the old state")?;
-    ensure!(found.value == "old", "{found:?}");
-    cluster.disk(absent)?.free_space()?;
-    cluster.ready(absent)?;
-    cluster.converged(&cluster.ids(), DEADLINE)?;
-    Ok(())
-}
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root and loop devices: make test"]
@@ -212,4 +86,138 @@ async fn probes_report_a_frozen_disk() -> Result<()> {
     drop(frozen);
     becomes("/livez?verbose", "livez check passed")?;
     becomes("/readyz?verbose", "readyz check passed")
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs root and loop devices: make test"]
+    async fn leader_exits_on_full_disk_and_recovers() -> Result<()> {
+        let mut cluster = on_disks(SMALL_FILES)?;
+        let clients = Clients::start(&cluster.urls(), Mix::default()).await?;
+        clients.wait_for_responses(RESPONSES, DEADLINE).await?;
+        let full = cluster.leader(DEADLINE)?;
+        cluster.disk(full)?.fill(0)?;
+        // The log's files are preallocated, so only a flush hits the limit. Small values take long to cause one.
+        let plan = load::Plan {
+            value_bytes: 4096,
+            rest: Duration::from_millis(100),
+            ..load::Plan::of_cluster(&cluster.urls(), "full")
+        };
+        let load = Load::start(&plan).await?;
+        // The member frees tens of megabytes when it deletes or trims those files, so the disk is kept full.
+        let exited = wait::until("the exit of the member", DEADLINE, || {
+            cluster.disk(full).ok()?.fill(0).ok()?;
+            cluster.member_mut(full).ok()?.process().ended().ok()?
+        });
+        let printed = cluster.member_mut(full)?.process().printed();
+        exited.with_context(|| format!("after {} writes: {printed}", load.acknowledged()))?;
+        expect_disk_exit(&mut cluster, full, "No space left on device")?;
+        let record = load.finish(DEADLINE).await?;
+        ensure!(record.refused.is_empty(), "{:?}", record.refused.first());
+        cluster.leader_among(&cluster.others(full), DEADLINE)?;
+        clients.wait_for_responses(RESPONSES, DEADLINE).await?;
+        cluster.disk(full)?.free_space()?;
+        cluster.restart(full)?;
+        clients.wait_for_responses(RESPONSES, DEADLINE).await?;
+        clients.finish(DEADLINE).await?.ensure_linearizable()?;
+        cluster.converged(&cluster.ids(), DEADLINE)?;
+        Ok(())
+    }
+
+    /// RocksDB stalls writes while a flush lags. If that flush fails for lack of space, a writer that waits inside RocksDB
+    /// is woken only when there is space again.
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs root and loop devices: make test"]
+    async fn member_exits_when_its_disk_fills_during_a_write_stall() -> Result<()> {
+        /// Either the flush or the write-ahead log meets the end of the disk first, so each round moves that end.
+        const ROUNDS: u64 = 4;
+        for round in 0..ROUNDS {
+            let mut cluster = Cluster::start(Plan {
+                size: 1,
+                disks: BTreeMap::from([(1, DISK_BYTES)]),
+                ..Plan::default()
+            })?;
+            cluster.disk(1)?.fill((20 + round) << 20)?;
+            let plan = load::Plan {
+                value_bytes: 100_000,
+                ..load::Plan::standard(&cluster.url(1)?, "full")
+            };
+            let _load = Load::start(&plan).await?;
+            expect_disk_exit(&mut cluster, 1, "No space left on device")?;
+        }
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs root and loop devices: make test"]
+    async fn leader_exits_on_io_error_and_recovers_synced_data() -> Result<()> {
+        let mut cluster = on_disks("")?;
+        let clients = Clients::start(&cluster.urls(), Mix::default()).await?;
+        clients.wait_for_responses(RESPONSES, DEADLINE).await?;
+        let broken = cluster.leader(DEADLINE)?;
+        // From here on all I/O fails with EIO, and unsynced data is lost.
+        cluster.disk(broken)?.cut_power()?;
+        expect_disk_exit(&mut cluster, broken, "Input/output error")?;
+        cluster.leader_among(&cluster.others(broken), DEADLINE)?;
+        clients.wait_for_responses(RESPONSES, DEADLINE).await?;
+        cluster.disk(broken)?.remount()?;
+        cluster.restart(broken)?;
+        clients.wait_for_responses(RESPONSES, DEADLINE).await?;
+        clients.finish(DEADLINE).await?.ensure_linearizable()?;
+        cluster.converged(&cluster.ids(), DEADLINE)?;
+        Ok(())
+    }
+}
+
+mod stress {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs root and loop devices: make test"]
+    async fn oversized_snapshot_leaves_old_state_intact() -> Result<()> {
+        let mut cluster = on_disks(SHORT_LOG)?;
+        let leader = cluster.leader(DEADLINE)?;
+        let absent = cluster.others(leader)[0];
+        let mut kv = client::kv(&cluster.url(leader)?).await?;
+        kv.put(client::put("key", "old")).await?;
+        cluster.converged(&cluster.ids(), DEADLINE)?;
+        let applied = cluster.raft_status(absent)?.applied;
+        cluster.kill(absent)?;
+        kv.put(client::put("key", "new")).await?;
+        let mut random = Random::new(1);
+        for number in 0..VALUES {
+            let value: Vec<u8> = (0..1 << 17)
+                .flat_map(|_| random.bits().to_le_bytes())
+                .collect();
+            kv.put(client::put(format!("large/{number}"), value))
+                .await?;
+        }
+        let cut = || Some(cluster.raft_status(leader).ok()?.first > applied + 1).filter(|cut| *cut);
+        wait::until("log truncation", DEADLINE, cut)?;
+        cluster.disk(absent)?.fill(ROOM_BYTES)?;
+        cluster.respawn(absent)?;
+        wait::until("the refusal of the snapshot", DEADLINE, || {
+            let printed = cluster.member_mut(absent).ok()?.process().printed();
+            let refused = |line: &str| {
+                line.contains("rejected a snapshot") && line.contains("No space left on device")
+            };
+            printed.lines().any(refused).then_some(())
+        })?;
+        let status = cluster.raft_status(absent)?;
+        ensure!(status.applied == applied, "{status:?}, not {applied}");
+        let local = RangeRequest {
+            serializable: true,
+            ..client::get("key")
+        };
+        let mut behind = client::kv(&cluster.url(absent)?).await?;
+        let response = behind.range(local).await?.into_inner();
+        let found = response.kvs.first().context("the old state")?;
+        ensure!(found.value == "old", "{found:?}");
+        cluster.disk(absent)?.free_space()?;
+        cluster.ready(absent)?;
+        cluster.converged(&cluster.ids(), DEADLINE)?;
+        Ok(())
+    }
 }

@@ -55,51 +55,55 @@ pub(crate) async fn serves_through_slow_tunnels(config: String) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn members_serve_through_slow_tunnels() -> Result<()> {
-    serves_through_slow_tunnels(String::new()).await
-}
+mod slow {
+    use super::*;
 
-/// As after a pod's restart, while the others' resolvers still have its old address.
-#[tokio::test(flavor = "multi_thread")]
-async fn member_that_cannot_be_dialed_keeps_the_quorum() -> Result<()> {
-    let mut cluster = Cluster::three_with_network()?;
-    let leader = cluster.leader(DEADLINE)?;
-    let (moved, other) = (cluster.others(leader)[0], cluster.others(leader)[1]);
-    for from in [leader, other] {
-        cluster.network()?.refuse(from, moved);
+    #[tokio::test(flavor = "multi_thread")]
+    async fn members_serve_through_slow_tunnels() -> Result<()> {
+        serves_through_slow_tunnels(String::new()).await
     }
-    cluster.restart(moved)?;
-    cluster.kill(leader)?;
-    cluster.leader_among(&[moved, other], DEADLINE)?;
-    put_through(&cluster, moved).await?;
-    put_through(&cluster, other).await
-}
 
-#[test]
-fn follower_is_ready_only_with_a_link_to_the_other_one() -> Result<()> {
-    let mut cluster = Cluster::start(Plan {
-        with_network: true,
-        ..Plan::default()
-    })?;
-    let followers = cluster.others(cluster.leader(DEADLINE)?);
-    let (one, other) = (followers[0], followers[1]);
-    let url = format!("{}/readyz", cluster.member(one)?.http_url());
-    let becomes = |is_ready| {
-        let what = format!("readiness to be {is_ready}");
-        wait::until(&what, DEADLINE, || {
-            (ureq::get(&url).call().is_ok() == is_ready).then_some(())
-        })
-    };
-    cluster.network()?.hold(one, other);
-    cluster.network()?.hold(other, one);
-    becomes(false)?;
-    ensure!(
-        ureq::get(format!("{url}?exclude=peer_links"))
-            .call()
-            .is_ok()
-    );
-    // Without the other follower, this one is all that the quorum has.
-    cluster.kill(other)?;
-    becomes(true)
+    /// As after a pod's restart, while the others' resolvers still have its old address.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn member_that_cannot_be_dialed_keeps_the_quorum() -> Result<()> {
+        let mut cluster = Cluster::three_with_network()?;
+        let leader = cluster.leader(DEADLINE)?;
+        let (moved, other) = (cluster.others(leader)[0], cluster.others(leader)[1]);
+        for from in [leader, other] {
+            cluster.network()?.refuse(from, moved);
+        }
+        cluster.restart(moved)?;
+        cluster.kill(leader)?;
+        cluster.leader_among(&[moved, other], DEADLINE)?;
+        put_through(&cluster, moved).await?;
+        put_through(&cluster, other).await
+    }
+
+    #[test]
+    fn follower_is_ready_only_with_a_link_to_the_other_one() -> Result<()> {
+        let mut cluster = Cluster::start(Plan {
+            with_network: true,
+            ..Plan::default()
+        })?;
+        let followers = cluster.others(cluster.leader(DEADLINE)?);
+        let (one, other) = (followers[0], followers[1]);
+        let url = format!("{}/readyz", cluster.member(one)?.http_url());
+        let becomes = |is_ready| {
+            let what = format!("readiness to be {is_ready}");
+            wait::until(&what, DEADLINE, || {
+                (ureq::get(&url).call().is_ok() == is_ready).then_some(())
+            })
+        };
+        cluster.network()?.hold(one, other);
+        cluster.network()?.hold(other, one);
+        becomes(false)?;
+        ensure!(
+            ureq::get(format!("{url}?exclude=peer_links"))
+                .call()
+                .is_ok()
+        );
+        // Without the other follower, this one is all that the quorum has.
+        cluster.kill(other)?;
+        becomes(true)
+    }
 }

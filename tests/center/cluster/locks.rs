@@ -161,37 +161,41 @@ async fn expect_unavailable<T>(what: &str, waited: impl Future<Output = Result<T
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn waiter_on_isolated_member_fails_and_keeps_queue_position() -> Result<()> {
-    let center = Cluster::three_with_network()?;
-    let others = center.others(center.leader(DEADLINE)?);
-    let (isolated, healthy) = (center.url(others[0])?, center.url(others[1])?);
-    grant(&healthy).await?;
-    let create = CreateClusterRequest { cluster: cluster() };
-    let mut placement = PlacementServiceClient::new(client::connect(&healthy).await?);
-    placement.create_cluster(create).await?;
-    acquire_claim(healthy.clone(), 1).await?;
-    let claim = tokio::spawn(acquire_claim(isolated.clone(), 2));
-    awaited(&isolated).await?;
-    let held = acquire_lock(healthy.clone(), 1).await?;
-    let first = tokio::spawn(acquire_lock(isolated.clone(), 2));
-    queued(&isolated, 2).await?;
-    let second = tokio::spawn(acquire_lock(healthy.clone(), 3));
-    queued(&isolated, 3).await?;
-    let mut elections = ElectionClient::new(long_timeout_channel(&isolated).await?);
-    let name = "l".into();
-    let leaders = elections.observe(LeaderRequest { name }).await?;
-    let mut leaders = leaders.into_inner();
-    ensure!(leaders.message().await?.context("a leader")?.kv.is_some());
+mod slow {
+    use super::*;
 
-    center.network()?.isolate(others[0]);
-    expect_unavailable("lock", async { first.await? }).await?;
-    expect_unavailable("claim", async { claim.await? }).await?;
-    expect_unavailable("observer", async { Ok(leaders.message().await?) }).await?;
-    let again = tokio::spawn(acquire_lock(healthy.clone(), 2));
-    let key = held.key;
-    let mut locks = lock_client(&healthy).await?;
-    locks.unlock(UnlockRequest { key }).await?;
-    ensure!(again.await??.key == "l/2" && !second.is_finished());
-    Ok(())
+    #[tokio::test(flavor = "multi_thread")]
+    async fn waiter_on_isolated_member_fails_and_keeps_queue_position() -> Result<()> {
+        let center = Cluster::three_with_network()?;
+        let others = center.others(center.leader(DEADLINE)?);
+        let (isolated, healthy) = (center.url(others[0])?, center.url(others[1])?);
+        grant(&healthy).await?;
+        let create = CreateClusterRequest { cluster: cluster() };
+        let mut placement = PlacementServiceClient::new(client::connect(&healthy).await?);
+        placement.create_cluster(create).await?;
+        acquire_claim(healthy.clone(), 1).await?;
+        let claim = tokio::spawn(acquire_claim(isolated.clone(), 2));
+        awaited(&isolated).await?;
+        let held = acquire_lock(healthy.clone(), 1).await?;
+        let first = tokio::spawn(acquire_lock(isolated.clone(), 2));
+        queued(&isolated, 2).await?;
+        let second = tokio::spawn(acquire_lock(healthy.clone(), 3));
+        queued(&isolated, 3).await?;
+        let mut elections = ElectionClient::new(long_timeout_channel(&isolated).await?);
+        let name = "l".into();
+        let leaders = elections.observe(LeaderRequest { name }).await?;
+        let mut leaders = leaders.into_inner();
+        ensure!(leaders.message().await?.context("a leader")?.kv.is_some());
+
+        center.network()?.isolate(others[0]);
+        expect_unavailable("lock", async { first.await? }).await?;
+        expect_unavailable("claim", async { claim.await? }).await?;
+        expect_unavailable("observer", async { Ok(leaders.message().await?) }).await?;
+        let again = tokio::spawn(acquire_lock(healthy.clone(), 2));
+        let key = held.key;
+        let mut locks = lock_client(&healthy).await?;
+        locks.unlock(UnlockRequest { key }).await?;
+        ensure!(again.await??.key == "l/2" && !second.is_finished());
+        Ok(())
+    }
 }

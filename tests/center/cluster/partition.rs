@@ -21,21 +21,6 @@ enum Partition {
     In,
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn isolated_leader_is_replaced() -> Result<()> {
-    partition_leader(Partition::BothWays).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn leader_that_cannot_send_is_replaced() -> Result<()> {
-    partition_leader(Partition::Out).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn leader_that_cannot_receive_is_replaced() -> Result<()> {
-    partition_leader(Partition::In).await
-}
-
 async fn partition_leader(partition: Partition) -> Result<()> {
     let cluster = Cluster::three_with_network()?;
     let clients = Clients::start(&cluster.urls(), Mix::default()).await?;
@@ -87,49 +72,68 @@ async fn check_no_stale_read(cluster: &Cluster, old: u64, new: u64, round: u64) 
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn paused_leader_serves_no_stale_reads() -> Result<()> {
-    let mut cluster = Cluster::three()?;
-    let clients = Clients::start(&cluster.urls(), Mix::default()).await?;
-    for round in 0..rounds(2) {
-        clients.wait_for_responses(RESPONSES, DEADLINE).await?;
-        let old = cluster.leader(DEADLINE)?;
-        // Requests in flight on it are answered after the pause.
-        cluster.pause(old)?;
-        let new = cluster.leader_among(&cluster.others(old), DEADLINE)?;
-        clients.wait_for_responses(RESPONSES, DEADLINE).await?;
-        cluster.resume(old)?;
-        check_no_stale_read(&cluster, old, new, round).await?;
-        println!("round {round}: member {new} led while {old} stood still");
-    }
-    clients.wait_for_responses(RESPONSES, DEADLINE).await?;
-    clients.finish(DEADLINE).await?.ensure_linearizable()?;
-    cluster.converged(&cluster.ids(), DEADLINE)?;
-    Ok(())
-}
+mod slow {
+    use super::*;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn slow_and_flaky_network_loses_nothing() -> Result<()> {
-    let cluster = Cluster::three_with_network()?;
-    let clients = Clients::start(&cluster.urls(), Mix::default()).await?;
-    let network = cluster.network()?;
-    for round in 0..rounds(2) {
-        let leader = cluster.leader(DEADLINE)?;
-        let others = cluster.others(leader);
-        network.delay(leader, others[0], Duration::from_millis(40));
-        network.delay(others[1], leader, Duration::from_millis(20));
-        clients.wait_for_responses(RESPONSES, DEADLINE).await?;
-        // A one-way partition from the leader to a follower affects only that follower.
-        network.hold(leader, others[1]);
-        clients.wait_for_responses(RESPONSES, DEADLINE).await?;
-        network.sever(leader, others[0]);
-        network.sever(leader, others[1]);
-        clients.wait_for_responses(RESPONSES, DEADLINE).await?;
-        network.heal();
-        println!("round {round} done");
+    #[tokio::test(flavor = "multi_thread")]
+    async fn isolated_leader_is_replaced() -> Result<()> {
+        partition_leader(Partition::BothWays).await
     }
-    clients.wait_for_responses(RESPONSES, DEADLINE).await?;
-    clients.finish(DEADLINE).await?.ensure_linearizable()?;
-    cluster.converged(&cluster.ids(), DEADLINE)?;
-    Ok(())
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn leader_that_cannot_send_is_replaced() -> Result<()> {
+        partition_leader(Partition::Out).await
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn leader_that_cannot_receive_is_replaced() -> Result<()> {
+        partition_leader(Partition::In).await
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn paused_leader_serves_no_stale_reads() -> Result<()> {
+        let mut cluster = Cluster::three()?;
+        let clients = Clients::start(&cluster.urls(), Mix::default()).await?;
+        for round in 0..rounds(2) {
+            clients.wait_for_responses(RESPONSES, DEADLINE).await?;
+            let old = cluster.leader(DEADLINE)?;
+            // Requests in flight on it are answered after the pause.
+            cluster.pause(old)?;
+            let new = cluster.leader_among(&cluster.others(old), DEADLINE)?;
+            clients.wait_for_responses(RESPONSES, DEADLINE).await?;
+            cluster.resume(old)?;
+            check_no_stale_read(&cluster, old, new, round).await?;
+            println!("round {round}: member {new} led while {old} stood still");
+        }
+        clients.wait_for_responses(RESPONSES, DEADLINE).await?;
+        clients.finish(DEADLINE).await?.ensure_linearizable()?;
+        cluster.converged(&cluster.ids(), DEADLINE)?;
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn slow_and_flaky_network_loses_nothing() -> Result<()> {
+        let cluster = Cluster::three_with_network()?;
+        let clients = Clients::start(&cluster.urls(), Mix::default()).await?;
+        let network = cluster.network()?;
+        for round in 0..rounds(2) {
+            let leader = cluster.leader(DEADLINE)?;
+            let others = cluster.others(leader);
+            network.delay(leader, others[0], Duration::from_millis(40));
+            network.delay(others[1], leader, Duration::from_millis(20));
+            clients.wait_for_responses(RESPONSES, DEADLINE).await?;
+            // A one-way partition from the leader to a follower affects only that follower.
+            network.hold(leader, others[1]);
+            clients.wait_for_responses(RESPONSES, DEADLINE).await?;
+            network.sever(leader, others[0]);
+            network.sever(leader, others[1]);
+            clients.wait_for_responses(RESPONSES, DEADLINE).await?;
+            network.heal();
+            println!("round {round} done");
+        }
+        clients.wait_for_responses(RESPONSES, DEADLINE).await?;
+        clients.finish(DEADLINE).await?.ensure_linearizable()?;
+        cluster.converged(&cluster.ids(), DEADLINE)?;
+        Ok(())
+    }
 }

@@ -32,59 +32,6 @@ struct FaultCounts {
     leaders_killed: u32,
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn live_brokers_are_never_fenced_during_member_faults() -> Result<()> {
-    let time = Duration::from_secs(count_from("CHAOS_SECONDS", 12));
-    let mut random = Random::new(seed_from("CHAOS_SEED"));
-    let center = Cluster::three()?;
-    let mut fleet = Fleet::new(center.urls());
-    for node in 1..=BROKERS {
-        fleet.start(node, 1).await?;
-    }
-    let url = center.url(center.leader(DEADLINE)?)?;
-    let mut api = PlacementServiceClient::new(client::connect(&url).await?);
-    let balance = SetBalanceRequest {
-        cluster: cluster(),
-        balance: Balance::Manual.into(),
-    };
-    api.set_balance(balance).await?;
-    let group = CreateGroupRequest {
-        cluster: cluster(),
-        name: "orders".to_owned(),
-        shards: SHARDS,
-        ..CreateGroupRequest::default()
-    };
-    api.create_group(group).await?;
-    let before = shards(&url).await?;
-    let plan = Plan {
-        writers: WRITERS,
-        rest: WRITER_REST,
-        ..Plan::of_cluster(&center.urls(), "beside")
-    };
-    let load = Load::start(&plan).await?;
-
-    let runtime = Handle::current();
-    // This blocks, so run it off the threads that drive the brokers.
-    let disturbing = move || inject_faults(center, time, &mut random, &runtime);
-    let (center, done) = tokio::task::spawn_blocking(disturbing).await??;
-    let record = load.finish(DEADLINE).await?;
-    println!("{time:?}: {done:?}, {} writes", record.acknowledged.len());
-    let fenced = fleet.all_fenced();
-    ensure!(fenced.is_empty(), "false fences: {fenced:?}");
-    let url = center.url(center.leader(DEADLINE)?)?;
-    for (old, new) in before.iter().zip(&shards(&url).await?) {
-        ensure!(
-            old.leader_epoch == new.leader_epoch,
-            "{old:?} became {new:?}"
-        );
-    }
-
-    // A broker that really dies is still fenced.
-    fleet.kill(1);
-    let found = || fleet.fenced(1).is_some();
-    wait::until_async("the fence of a dead broker", DEADLINE, found).await
-}
-
 /// Injects one fault after another for `time`. All members are running when it returns.
 fn inject_faults(
     mut center: Cluster,
@@ -134,4 +81,61 @@ async fn shards(url: &str) -> Result<Vec<Shard>> {
     let listed = api.list_shards(request).await?.into_inner().shards;
     ensure!(listed.len() == SHARDS as usize, "{} shards", listed.len());
     Ok(listed)
+}
+
+mod stress {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn live_brokers_are_never_fenced_during_member_faults() -> Result<()> {
+        let time = Duration::from_secs(count_from("CHAOS_SECONDS", 12));
+        let mut random = Random::new(seed_from("CHAOS_SEED"));
+        let center = Cluster::three()?;
+        let mut fleet = Fleet::new(center.urls());
+        for node in 1..=BROKERS {
+            fleet.start(node, 1).await?;
+        }
+        let url = center.url(center.leader(DEADLINE)?)?;
+        let mut api = PlacementServiceClient::new(client::connect(&url).await?);
+        let balance = SetBalanceRequest {
+            cluster: cluster(),
+            balance: Balance::Manual.into(),
+        };
+        api.set_balance(balance).await?;
+        let group = CreateGroupRequest {
+            cluster: cluster(),
+            name: "orders".to_owned(),
+            shards: SHARDS,
+            ..CreateGroupRequest::default()
+        };
+        api.create_group(group).await?;
+        let before = shards(&url).await?;
+        let plan = Plan {
+            writers: WRITERS,
+            rest: WRITER_REST,
+            ..Plan::of_cluster(&center.urls(), "beside")
+        };
+        let load = Load::start(&plan).await?;
+
+        let runtime = Handle::current();
+        // This blocks, so run it off the threads that drive the brokers.
+        let disturbing = move || inject_faults(center, time, &mut random, &runtime);
+        let (center, done) = tokio::task::spawn_blocking(disturbing).await??;
+        let record = load.finish(DEADLINE).await?;
+        println!("{time:?}: {done:?}, {} writes", record.acknowledged.len());
+        let fenced = fleet.all_fenced();
+        ensure!(fenced.is_empty(), "false fences: {fenced:?}");
+        let url = center.url(center.leader(DEADLINE)?)?;
+        for (old, new) in before.iter().zip(&shards(&url).await?) {
+            ensure!(
+                old.leader_epoch == new.leader_epoch,
+                "{old:?} became {new:?}"
+            );
+        }
+
+        // A broker that really dies is still fenced.
+        fleet.kill(1);
+        let found = || fleet.fenced(1).is_some();
+        wait::until_async("the fence of a dead broker", DEADLINE, found).await
+    }
 }

@@ -57,27 +57,31 @@ async fn catch_up(values: u64, config: &str) -> Result<(u64, u64)> {
     Ok((sent, peak))
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn member_is_sent_what_it_lacks_once() -> Result<()> {
-    const VALUES: u64 = 120;
-    let (sent, _) = catch_up(VALUES, "").await?;
-    let lacked = VALUES * VALUE_BYTES;
-    ensure!(
-        (lacked..=lacked + lacked / 10).contains(&sent),
-        "{sent} bytes are sent"
-    );
-    Ok(())
-}
+mod stress {
+    use super::*;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn leader_stays_within_the_container_of_its_memory_budget() -> Result<()> {
-    /// The limit for which 192 MiB are the default budget.
-    const CONTAINER_BYTES: u64 = 256 << 20;
-    let (_, peak) = catch_up(230, "[storage]\nmemory_mib = 192").await?;
-    ensure!(
-        peak < CONTAINER_BYTES,
-        "the leader takes {} MiB",
-        peak >> 20
-    );
-    Ok(())
+    #[tokio::test(flavor = "multi_thread")]
+    async fn member_is_sent_what_it_lacks_once() -> Result<()> {
+        const VALUES: u64 = 120;
+        let (sent, _) = catch_up(VALUES, "").await?;
+        let lacked = VALUES * VALUE_BYTES;
+        ensure!(
+            (lacked..=lacked + lacked / 10).contains(&sent),
+            "{sent} bytes are sent"
+        );
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn leader_stays_within_the_container_of_its_memory_budget() -> Result<()> {
+        /// The limit for which 192 MiB are the default budget.
+        const CONTAINER_BYTES: u64 = 256 << 20;
+        let (_, peak) = catch_up(230, "[storage]\nmemory_mib = 192").await?;
+        ensure!(
+            peak < CONTAINER_BYTES,
+            "the leader takes {} MiB",
+            peak >> 20
+        );
+        Ok(())
+    }
 }

@@ -80,41 +80,6 @@ async fn sees_fence(view: &mut ClusterView, node: u32, time: Duration) -> Result
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn large_values_on_slow_links_cost_no_lease_and_hide_no_failover() -> Result<()> {
-    const LINK_BYTES_PER_SECOND: u32 = 100_000_000 / 8;
-    let center = Cluster::three_with_network()?;
-    let leader = center.leader(DEADLINE)?;
-    let ids = [center.others(leader), vec![leader]].concat();
-    let (broker, mut view) = serving_broker(&center, &ids, 1).await?;
-    let (doomed, _) = serving_broker(&center, &ids, 2).await?;
-    for (from, to) in center
-        .ids()
-        .into_iter()
-        .flat_map(|from| center.others(from).into_iter().map(move |to| (from, to)))
-    {
-        center.network()?.throttle(from, to, LINK_BYTES_PER_SECOND);
-    }
-    let _direct = put_values(
-        &center.url(leader)?,
-        48,
-        1_000_000,
-        Duration::from_millis(50),
-    )
-    .await?;
-    let _forwarded = put_values(
-        &center.url(ids[0])?,
-        16,
-        1_000_000,
-        Duration::from_millis(50),
-    )
-    .await?;
-    keeps_lease(&broker, Duration::from_secs(10)).await?;
-    drop(doomed);
-    keeps_lease(&broker, Duration::from_secs(10)).await?;
-    sees_fence(&mut view, 2, Duration::from_secs(20)).await
-}
-
 /// Fills a member's connections up to `limit` with clients of the key-value store, and adds two that get no service.
 async fn broker_gets_past(limit: &str) -> Result<()> {
     const CONNECTIONS: usize = 8;
@@ -134,14 +99,6 @@ async fn broker_gets_past(limit: &str) -> Result<()> {
     let joined = timeout(Duration::from_secs(20), serving_broker(&center, &[1], 1)).await;
     let (broker, _view) = joined.context("the broker does not get a connection")??;
     keeps_lease(&broker, Duration::from_secs(5)).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn connections_of_other_clients_keep_no_broker_out() -> Result<()> {
-    let limits = ["connections_max", "connections_per_address_max"];
-    futures::future::try_join_all(limits.map(broker_gets_past))
-        .await
-        .map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -189,25 +146,6 @@ mod disks {
         })
     }
 
-    #[tokio::test(flavor = "multi_thread")]
-    #[ignore = "needs root and loop devices: make test"]
-    async fn broker_leaves_a_member_whose_syncs_hang() -> Result<()> {
-        let mut center = on_disks()?;
-        let leader = center.leader(DEADLINE)?;
-        let ids = [center.others(leader), vec![leader]].concat();
-        // With this many brokers, one almost certainly watches the member that hangs.
-        let starts = (2..=17).map(|node| serving_broker(&center, &ids, node));
-        let brokers = futures::future::try_join_all(starts).await?;
-        let (doomed, _) = serving_broker(&center, &[leader], 1).await?;
-        let _frozen = center.disk(ids[0])?.freeze()?;
-        drop(doomed);
-        for (broker, mut view) in brokers {
-            sees_fence(&mut view, 1, Duration::from_secs(20)).await?;
-            ensure!(broker.lease().holds());
-        }
-        Ok(())
-    }
-
     /// Stalls the disks of the members that `ids` chooses from the leader and its followers.
     async fn stall(ids: impl FnOnce(u64, Vec<u64>) -> Vec<u64>) -> Result<()> {
         let mut center = on_disks()?;
@@ -223,21 +161,95 @@ mod disks {
         keeps_lease(&broker, Duration::from_secs(4)).await
     }
 
-    #[tokio::test(flavor = "multi_thread")]
-    #[ignore = "needs root and loop devices: make test"]
-    async fn stall_of_both_followers_costs_no_lease() -> Result<()> {
-        stall(|_, followers| followers).await
+    mod slow {
+        use super::*;
+
+        #[tokio::test(flavor = "multi_thread")]
+        #[ignore = "needs root and loop devices: make test"]
+        async fn broker_leaves_a_member_whose_syncs_hang() -> Result<()> {
+            let mut center = on_disks()?;
+            let leader = center.leader(DEADLINE)?;
+            let ids = [center.others(leader), vec![leader]].concat();
+            // With this many brokers, one almost certainly watches the member that hangs.
+            let starts = (2..=17).map(|node| serving_broker(&center, &ids, node));
+            let brokers = futures::future::try_join_all(starts).await?;
+            let (doomed, _) = serving_broker(&center, &[leader], 1).await?;
+            let _frozen = center.disk(ids[0])?.freeze()?;
+            drop(doomed);
+            for (broker, mut view) in brokers {
+                sees_fence(&mut view, 1, Duration::from_secs(20)).await?;
+                ensure!(broker.lease().holds());
+            }
+            Ok(())
+        }
+
+        #[tokio::test(flavor = "multi_thread")]
+        #[ignore = "needs root and loop devices: make test"]
+        async fn stall_of_both_followers_costs_no_lease() -> Result<()> {
+            stall(|_, followers| followers).await
+        }
+
+        #[tokio::test(flavor = "multi_thread")]
+        #[ignore = "needs root and loop devices: make test"]
+        async fn stall_of_the_leader_and_a_follower_costs_no_lease() -> Result<()> {
+            stall(|leader, followers| vec![leader, followers[0]]).await
+        }
+
+        #[tokio::test(flavor = "multi_thread")]
+        #[ignore = "needs root and loop devices: make test"]
+        async fn stall_of_all_members_costs_no_lease() -> Result<()> {
+            stall(|leader, followers| [followers, vec![leader]].concat()).await
+        }
     }
+}
+
+mod slow {
+    use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
-    #[ignore = "needs root and loop devices: make test"]
-    async fn stall_of_the_leader_and_a_follower_costs_no_lease() -> Result<()> {
-        stall(|leader, followers| vec![leader, followers[0]]).await
+    async fn connections_of_other_clients_keep_no_broker_out() -> Result<()> {
+        let limits = ["connections_max", "connections_per_address_max"];
+        futures::future::try_join_all(limits.map(broker_gets_past))
+            .await
+            .map(drop)
     }
+}
+
+mod stress {
+    use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
-    #[ignore = "needs root and loop devices: make test"]
-    async fn stall_of_all_members_costs_no_lease() -> Result<()> {
-        stall(|leader, followers| [followers, vec![leader]].concat()).await
+    async fn large_values_on_slow_links_cost_no_lease_and_hide_no_failover() -> Result<()> {
+        const LINK_BYTES_PER_SECOND: u32 = 100_000_000 / 8;
+        let center = Cluster::three_with_network()?;
+        let leader = center.leader(DEADLINE)?;
+        let ids = [center.others(leader), vec![leader]].concat();
+        let (broker, mut view) = serving_broker(&center, &ids, 1).await?;
+        let (doomed, _) = serving_broker(&center, &ids, 2).await?;
+        for (from, to) in center
+            .ids()
+            .into_iter()
+            .flat_map(|from| center.others(from).into_iter().map(move |to| (from, to)))
+        {
+            center.network()?.throttle(from, to, LINK_BYTES_PER_SECOND);
+        }
+        let _direct = put_values(
+            &center.url(leader)?,
+            48,
+            1_000_000,
+            Duration::from_millis(50),
+        )
+        .await?;
+        let _forwarded = put_values(
+            &center.url(ids[0])?,
+            16,
+            1_000_000,
+            Duration::from_millis(50),
+        )
+        .await?;
+        keeps_lease(&broker, Duration::from_secs(10)).await?;
+        drop(doomed);
+        keeps_lease(&broker, Duration::from_secs(10)).await?;
+        sees_fence(&mut view, 2, Duration::from_secs(20)).await
     }
 }

@@ -151,205 +151,8 @@ fn finds_two_centers(servers: &[&Server]) -> Result<()> {
 }
 
 #[test]
-fn new_members_wait_beside_a_center_and_can_join_it() -> Result<()> {
-    let mut site = Site::start(TOKEN)?;
-    let mut others = [site.begin(2)?, site.begin(3)?];
-    others.iter_mut().try_for_each(waits)?;
-    site.first.restart()?;
-    for (id, server) in (2..).zip(&mut others) {
-        waits(server)?;
-        ensure!(server.stop()?.success());
-        let options = Options {
-            dir: Some(server.dir().to_owned()),
-            ..member(id, TOKEN, Origin::Joiner(vec![site.nodes[&1].clone()]))
-        };
-        let mut joined = Server::begin_on(Kind::Center, options, site.ports[&id])?;
-        joined.ready()?;
-        ensure!(joined.ctl().run("kv get color")?.contains("blue"));
-        ensure!(!joined.data().join(EVIDENCE).exists());
-        Ctl::of(&[&site.first, &joined]).run("status --all")?;
-        site.first.ctl().until_ok(&format!("member remove {id}"))?;
-    }
-    Ok(())
-}
-
-#[test]
-fn wait_for_a_center_with_another_token_ends_when_its_address_has_a_new_member() -> Result<()> {
-    let mut site = Site::start("the-token-of-the-first-center")?;
-    let mut others = [site.begin(2)?, site.begin(3)?];
-    others.iter_mut().try_for_each(waits)?;
-    site.first.stop()?;
-    let mut first = site.begin(1)?;
-    first.ready()?;
-    others.iter_mut().try_for_each(Server::ready)
-}
-
-#[test]
-fn server_that_has_never_had_a_leader_waits_at_its_next_start() -> Result<()> {
-    let mut site = Site::start(TOKEN)?;
-    site.first.stop()?;
-    let mut second = site.begin(2)?;
-    second.ctl().until_ok("status --all")?;
-    second.stop()?;
-    site.first.restart()?;
-    second.respawn()?;
-    waits(&mut second)
-}
-
-#[test]
-fn center_that_was_formed_while_the_first_was_down_is_reported() -> Result<()> {
-    let mut site = Site::start(TOKEN)?;
-    site.first.stop()?;
-    let (mut second, mut third) = (site.begin(2)?, site.begin(3)?);
-    second.ready()?;
-    third.ready()?;
-    site.first.restart()?;
-    finds_two_centers(&[&site.first, &second, &third])?;
-    wait::until("the refusal on the link", DEADLINE, || {
-        finds_two_centers(&[&second]).ok()
-    })?;
-    let place = format!("at {}, the address of member 1", site.nodes[&1]);
-    for line in ["doctor", "status --all"] {
-        let (_, printed) = second.ctl().outcome(line)?;
-        ensure!(printed.contains(&place), "{line}: {printed}");
-    }
-    Ok(())
-}
-
-#[test]
-fn center_that_hides_behind_other_tls_is_not_advised_to_be_removed() -> Result<()> {
-    let certificates = certificates()?;
-    let tls = certificates.peer_ports();
-    let mut site = Site::start(TOKEN)?;
-    site.first.stop()?;
-    let mut others = [site.begin_with(2, &tls)?, site.begin_with(3, &tls)?];
-    others.iter_mut().try_for_each(Server::ready)?;
-    site.first.restart()?;
-    let printed = wait::until("the mismatch on the link", DEADLINE, || {
-        let (_, printed) = others[0].ctl().outcome("doctor").ok()?;
-        printed.contains("does not speak TLS").then_some(printed)
-    })?;
-    ensure!(
-        printed.contains("Two centers") && !printed.contains("member remove"),
-        "{printed}"
-    );
-    Ok(())
-}
-
-#[test]
 fn new_members_with_tls_wait_beside_a_center_without() -> Result<()> {
     waits_for_tls("", &certificates()?.peer_ports(), "does not speak TLS")
-}
-
-#[test]
-fn wait_for_a_center_with_tls_keeps_members_without_it_closed() -> Result<()> {
-    waits_for_tls(&certificates()?.peer_ports(), "", "this port expects TLS")
-}
-
-#[test]
-fn new_members_wait_beside_a_center_that_rejects_their_certificates() -> Result<()> {
-    let certificates = certificates()?;
-    for id in [2, 3] {
-        certificates.cert(&[
-            "revoke",
-            &certificates
-                .path(&format!("node-{id}-peer.crt"))
-                .to_string_lossy(),
-        ])?;
-    }
-    let existing = certificates.peer_ports();
-    let (without_list, _) = existing.split_once("peer_crl").context("it has a list")?;
-    waits_for_tls(&existing, without_list, "as revoked")
-}
-
-#[test]
-fn wait_for_a_founder_with_another_ca_ends_when_the_files_are_replaced() -> Result<()> {
-    let (right, wrong) = (certificates()?, certificates()?);
-    let mut site = Site::start(TOKEN)?;
-    site.first.stop()?;
-    let mut first = site.begin_with(1, &right.peer_ports())?;
-    first.ctl().until_ok("status --all")?;
-    let mut second = site.begin_with(2, &wrong.peer_ports())?;
-    waits(&mut second)?;
-    for file in [
-        "node-2-peer.crt",
-        "node-2-peer.key",
-        "peer-ca.crt",
-        "peer-ca.crl",
-    ] {
-        fs::copy(right.path(file), wrong.path(file))?;
-    }
-    second.process().signal(Signal::Hangup)?;
-    first.ready()?;
-    second.ready()
-}
-
-#[test]
-fn wait_for_a_founder_with_tls_ends_when_it_restarts_without() -> Result<()> {
-    let certificates = certificates()?;
-    let mut site = Site::start(TOKEN)?;
-    site.first.stop()?;
-    let mut first = site.begin_with(1, &certificates.peer_ports())?;
-    first.ctl().until_ok("status --all")?;
-    let mut others = [site.begin(2)?, site.begin(3)?];
-    others.iter_mut().try_for_each(waits)?;
-    others[0].respawn()?;
-    let mut corrected = site.reconfigure(1, &mut first, &site.nodes)?;
-    corrected.ready()?;
-    others.iter_mut().try_for_each(Server::ready)
-}
-
-#[test]
-fn wait_for_a_center_outlasts_restarts_until_the_file_is_deleted() -> Result<()> {
-    let mut site = Site::start(TOKEN)?;
-    let mut others = [site.begin(2)?, site.begin(3)?];
-    others.iter_mut().try_for_each(waits)?;
-    site.first.kill()?;
-    let offsets = others
-        .each_mut()
-        .map(|server| server.process().printed().len());
-    others.iter_mut().try_for_each(Server::respawn)?;
-    for (server, offset) in others.iter_mut().zip(offsets) {
-        waits_since(server, offset)?;
-    }
-    for server in &mut others {
-        let file = server.data().join(EVIDENCE);
-        let logged = server.everything_logged();
-        ensure!(
-            logged.contains(&format!("delete {} and restart", file.display())),
-            "{logged}"
-        );
-        fs::remove_file(file)?;
-        server.respawn()?;
-    }
-    others.iter_mut().try_for_each(Server::ready)
-}
-
-#[test]
-fn wait_ends_when_nodes_changes() -> Result<()> {
-    let site = Site::start(TOKEN)?;
-    let mut second = site.begin(2)?;
-    waits(&mut second)?;
-    ensure!(second.data().join(EVIDENCE).exists());
-    let alone = BTreeMap::from([(2, site.nodes[&2].clone())]);
-    site.reconfigure(2, &mut second, &alone)?.ready()?;
-    ensure!(!second.data().join(EVIDENCE).exists());
-    Ok(())
-}
-
-#[test]
-fn centers_with_one_cluster_id_are_told_from_two_names_of_one() -> Result<()> {
-    let start = || {
-        let alone = Origin::Initial(BTreeMap::from([(1, "127.0.0.1:1".to_owned())]));
-        Server::start(Kind::Center, member(1, TOKEN, alone))
-    };
-    let (one, other) = (start()?, start()?);
-    wait::until("both announcements", DEADLINE, || {
-        finds_two_centers(&[&one, &other]).ok()
-    })?;
-    let address = one.http_endpoint();
-    let names = format!("{address},{}", address.replace("127.0.0.1", "localhost"));
-    Ctl::default().http(names).run("status --all").map(drop)
 }
 
 /// Lets two members join the first, and then takes its disk.
@@ -381,50 +184,251 @@ fn is_superseded(server: &mut Server) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn wiped_founder_of_a_grown_center_serves_no_empty_one() -> Result<()> {
-    let mut site = Site::start(TOKEN)?;
-    let mut others = grow_and_wipe(&mut site, TOKEN)?;
-    // Another address in `nodes` gives the empty center another cluster id.
-    let renamed = BTreeMap::from([(1, site.nodes[&1].replace("127.0.0.1", "localhost"))]);
-    let options = member(1, TOKEN, Origin::Initial(renamed));
-    let mut first = Server::begin_on(Kind::Center, options, site.ports[&1])?;
-    is_superseded(&mut first)?;
-    ensure!(!first.process().printed().contains("serving:"));
-    ensure!(others[0].ctl().until_ok("kv get color")?.contains("blue"));
+mod slow {
+    use super::*;
 
-    others.iter_mut().try_for_each(Server::kill)?;
-    first.respawn()?;
-    is_superseded(&mut first)?;
-    fs::remove_file(first.data().join("SUPERSEDED"))?;
-    first.restart().map(drop)
-}
+    #[test]
+    fn new_members_wait_beside_a_center_and_can_join_it() -> Result<()> {
+        let mut site = Site::start(TOKEN)?;
+        let mut others = [site.begin(2)?, site.begin(3)?];
+        others.iter_mut().try_for_each(waits)?;
+        site.first.restart()?;
+        for (id, server) in (2..).zip(&mut others) {
+            waits(server)?;
+            ensure!(server.stop()?.success());
+            let options = Options {
+                dir: Some(server.dir().to_owned()),
+                ..member(id, TOKEN, Origin::Joiner(vec![site.nodes[&1].clone()]))
+            };
+            let mut joined = Server::begin_on(Kind::Center, options, site.ports[&id])?;
+            joined.ready()?;
+            ensure!(joined.ctl().run("kv get color")?.contains("blue"));
+            ensure!(!joined.data().join(EVIDENCE).exists());
+            Ctl::of(&[&site.first, &joined]).run("status --all")?;
+            site.first.ctl().until_ok(&format!("member remove {id}"))?;
+        }
+        Ok(())
+    }
 
-#[test]
-fn wiped_founder_ignores_one_late_member_but_not_two() -> Result<()> {
-    let mut site = Site::start(TOKEN)?;
-    let mut others = grow_and_wipe(&mut site, TOKEN)?;
-    others.iter_mut().try_for_each(Server::kill)?;
-    site.first.restart()?;
-    wait::outlast(
-        "the time in which any caller counts",
-        std::time::Duration::from_secs(15),
-    );
-    others[0].respawn()?;
-    wait::outlast("the calls of one member", std::time::Duration::from_secs(5));
-    site.first.ctl().run("kv put color red")?;
-    others[1].respawn()?;
-    is_superseded(&mut site.first)
-}
+    #[test]
+    fn wait_for_a_center_with_another_token_ends_when_its_address_has_a_new_member() -> Result<()> {
+        let mut site = Site::start("the-token-of-the-first-center")?;
+        let mut others = [site.begin(2)?, site.begin(3)?];
+        others.iter_mut().try_for_each(waits)?;
+        site.first.stop()?;
+        let mut first = site.begin(1)?;
+        first.ready()?;
+        others.iter_mut().try_for_each(Server::ready)
+    }
 
-#[test]
-fn wiped_founder_stops_when_the_others_return_after_it() -> Result<()> {
-    let mut site = Site::start("")?;
-    let mut others = grow_and_wipe(&mut site, "")?;
-    others.iter_mut().try_for_each(Server::kill)?;
-    site.first.restart()?;
-    others.iter_mut().try_for_each(Server::respawn)?;
-    is_superseded(&mut site.first)?;
-    ensure!(others[0].ctl().until_ok("kv get color")?.contains("blue"));
-    Ok(())
+    #[test]
+    fn server_that_has_never_had_a_leader_waits_at_its_next_start() -> Result<()> {
+        let mut site = Site::start(TOKEN)?;
+        site.first.stop()?;
+        let mut second = site.begin(2)?;
+        second.ctl().until_ok("status --all")?;
+        second.stop()?;
+        site.first.restart()?;
+        second.respawn()?;
+        waits(&mut second)
+    }
+
+    #[test]
+    fn center_that_was_formed_while_the_first_was_down_is_reported() -> Result<()> {
+        let mut site = Site::start(TOKEN)?;
+        site.first.stop()?;
+        let (mut second, mut third) = (site.begin(2)?, site.begin(3)?);
+        second.ready()?;
+        third.ready()?;
+        site.first.restart()?;
+        finds_two_centers(&[&site.first, &second, &third])?;
+        wait::until("the refusal on the link", DEADLINE, || {
+            finds_two_centers(&[&second]).ok()
+        })?;
+        let place = format!("at {}, the address of member 1", site.nodes[&1]);
+        for line in ["doctor", "status --all"] {
+            let (_, printed) = second.ctl().outcome(line)?;
+            ensure!(printed.contains(&place), "{line}: {printed}");
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn center_that_hides_behind_other_tls_is_not_advised_to_be_removed() -> Result<()> {
+        let certificates = certificates()?;
+        let tls = certificates.peer_ports();
+        let mut site = Site::start(TOKEN)?;
+        site.first.stop()?;
+        let mut others = [site.begin_with(2, &tls)?, site.begin_with(3, &tls)?];
+        others.iter_mut().try_for_each(Server::ready)?;
+        site.first.restart()?;
+        let printed = wait::until("the mismatch on the link", DEADLINE, || {
+            let (_, printed) = others[0].ctl().outcome("doctor").ok()?;
+            printed.contains("does not speak TLS").then_some(printed)
+        })?;
+        ensure!(
+            printed.contains("Two centers") && !printed.contains("member remove"),
+            "{printed}"
+        );
+        Ok(())
+    }
+
+    #[test]
+    fn wait_for_a_center_with_tls_keeps_members_without_it_closed() -> Result<()> {
+        waits_for_tls(&certificates()?.peer_ports(), "", "this port expects TLS")
+    }
+
+    #[test]
+    fn new_members_wait_beside_a_center_that_rejects_their_certificates() -> Result<()> {
+        let certificates = certificates()?;
+        for id in [2, 3] {
+            certificates.cert(&[
+                "revoke",
+                &certificates
+                    .path(&format!("node-{id}-peer.crt"))
+                    .to_string_lossy(),
+            ])?;
+        }
+        let existing = certificates.peer_ports();
+        let (without_list, _) = existing.split_once("peer_crl").context("it has a list")?;
+        waits_for_tls(&existing, without_list, "as revoked")
+    }
+
+    #[test]
+    fn wait_for_a_founder_with_another_ca_ends_when_the_files_are_replaced() -> Result<()> {
+        let (right, wrong) = (certificates()?, certificates()?);
+        let mut site = Site::start(TOKEN)?;
+        site.first.stop()?;
+        let mut first = site.begin_with(1, &right.peer_ports())?;
+        first.ctl().until_ok("status --all")?;
+        let mut second = site.begin_with(2, &wrong.peer_ports())?;
+        waits(&mut second)?;
+        for file in [
+            "node-2-peer.crt",
+            "node-2-peer.key",
+            "peer-ca.crt",
+            "peer-ca.crl",
+        ] {
+            fs::copy(right.path(file), wrong.path(file))?;
+        }
+        second.process().signal(Signal::Hangup)?;
+        first.ready()?;
+        second.ready()
+    }
+
+    #[test]
+    fn wait_for_a_founder_with_tls_ends_when_it_restarts_without() -> Result<()> {
+        let certificates = certificates()?;
+        let mut site = Site::start(TOKEN)?;
+        site.first.stop()?;
+        let mut first = site.begin_with(1, &certificates.peer_ports())?;
+        first.ctl().until_ok("status --all")?;
+        let mut others = [site.begin(2)?, site.begin(3)?];
+        others.iter_mut().try_for_each(waits)?;
+        others[0].respawn()?;
+        let mut corrected = site.reconfigure(1, &mut first, &site.nodes)?;
+        corrected.ready()?;
+        others.iter_mut().try_for_each(Server::ready)
+    }
+
+    #[test]
+    fn wait_for_a_center_outlasts_restarts_until_the_file_is_deleted() -> Result<()> {
+        let mut site = Site::start(TOKEN)?;
+        let mut others = [site.begin(2)?, site.begin(3)?];
+        others.iter_mut().try_for_each(waits)?;
+        site.first.kill()?;
+        let offsets = others
+            .each_mut()
+            .map(|server| server.process().printed().len());
+        others.iter_mut().try_for_each(Server::respawn)?;
+        for (server, offset) in others.iter_mut().zip(offsets) {
+            waits_since(server, offset)?;
+        }
+        for server in &mut others {
+            let file = server.data().join(EVIDENCE);
+            let logged = server.everything_logged();
+            ensure!(
+                logged.contains(&format!("delete {} and restart", file.display())),
+                "{logged}"
+            );
+            fs::remove_file(file)?;
+            server.respawn()?;
+        }
+        others.iter_mut().try_for_each(Server::ready)
+    }
+
+    #[test]
+    fn wait_ends_when_nodes_changes() -> Result<()> {
+        let site = Site::start(TOKEN)?;
+        let mut second = site.begin(2)?;
+        waits(&mut second)?;
+        ensure!(second.data().join(EVIDENCE).exists());
+        let alone = BTreeMap::from([(2, site.nodes[&2].clone())]);
+        site.reconfigure(2, &mut second, &alone)?.ready()?;
+        ensure!(!second.data().join(EVIDENCE).exists());
+        Ok(())
+    }
+
+    #[test]
+    fn centers_with_one_cluster_id_are_told_from_two_names_of_one() -> Result<()> {
+        let start = || {
+            let alone = Origin::Initial(BTreeMap::from([(1, "127.0.0.1:1".to_owned())]));
+            Server::start(Kind::Center, member(1, TOKEN, alone))
+        };
+        let (one, other) = (start()?, start()?);
+        wait::until("both announcements", DEADLINE, || {
+            finds_two_centers(&[&one, &other]).ok()
+        })?;
+        let address = one.http_endpoint();
+        let names = format!("{address},{}", address.replace("127.0.0.1", "localhost"));
+        Ctl::default().http(names).run("status --all").map(drop)
+    }
+
+    #[test]
+    fn wiped_founder_of_a_grown_center_serves_no_empty_one() -> Result<()> {
+        let mut site = Site::start(TOKEN)?;
+        let mut others = grow_and_wipe(&mut site, TOKEN)?;
+        // Another address in `nodes` gives the empty center another cluster id.
+        let renamed = BTreeMap::from([(1, site.nodes[&1].replace("127.0.0.1", "localhost"))]);
+        let options = member(1, TOKEN, Origin::Initial(renamed));
+        let mut first = Server::begin_on(Kind::Center, options, site.ports[&1])?;
+        is_superseded(&mut first)?;
+        ensure!(!first.process().printed().contains("serving:"));
+        ensure!(others[0].ctl().until_ok("kv get color")?.contains("blue"));
+
+        others.iter_mut().try_for_each(Server::kill)?;
+        first.respawn()?;
+        is_superseded(&mut first)?;
+        fs::remove_file(first.data().join("SUPERSEDED"))?;
+        first.restart().map(drop)
+    }
+
+    #[test]
+    fn wiped_founder_ignores_one_late_member_but_not_two() -> Result<()> {
+        let mut site = Site::start(TOKEN)?;
+        let mut others = grow_and_wipe(&mut site, TOKEN)?;
+        others.iter_mut().try_for_each(Server::kill)?;
+        site.first.restart()?;
+        wait::outlast(
+            "the time in which any caller counts",
+            std::time::Duration::from_secs(15),
+        );
+        others[0].respawn()?;
+        wait::outlast("the calls of one member", std::time::Duration::from_secs(5));
+        site.first.ctl().run("kv put color red")?;
+        others[1].respawn()?;
+        is_superseded(&mut site.first)
+    }
+
+    #[test]
+    fn wiped_founder_stops_when_the_others_return_after_it() -> Result<()> {
+        let mut site = Site::start("")?;
+        let mut others = grow_and_wipe(&mut site, "")?;
+        others.iter_mut().try_for_each(Server::kill)?;
+        site.first.restart()?;
+        others.iter_mut().try_for_each(Server::respawn)?;
+        is_superseded(&mut site.first)?;
+        ensure!(others[0].ctl().until_ok("kv get color")?.contains("blue"));
+        Ok(())
+    }
 }

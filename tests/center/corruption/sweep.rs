@@ -104,62 +104,66 @@ fn saved(server: &Server) -> PathBuf {
     server.dir().join("saved")
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn flipped_byte_loses_no_write_on_single_member() -> Result<()> {
-    let mut server = Server::center()?;
-    put(&server, 0..FLUSHED).await?;
-    server.stop()?;
-    server.restart()?;
-    put(&server, FLUSHED..KEYS).await?;
-    server.kill()?;
-    copy(&server.data(), &saved(&server))?;
-    let mut counts = Counts::default();
-    for (file, at) in flip_targets(&saved(&server))? {
-        server.kill()?;
-        copy(&saved(&server), &server.data())?;
-        flip(&server.data().join(&file), at)?;
-        server.respawn()?;
-        let outcome = outcome(&mut server).await;
-        counts.add(
-            &file,
-            outcome.with_context(|| format!("{} at {at}", file.display()))?,
-        );
-    }
-    counts.report("one member");
-    Ok(())
-}
+mod stress {
+    use super::*;
 
-/// The leader stays down and the third member lacks the last writes, so only the corrupt member has them.
-#[tokio::test(flavor = "multi_thread")]
-async fn flipped_byte_loses_no_write_in_cluster() -> Result<()> {
-    let mut cluster = Cluster::three()?;
-    let leader = cluster.leader(DEADLINE)?;
-    let (corrupt, lagging) = (cluster.others(leader)[0], cluster.others(leader)[1]);
-    put(cluster.member(leader)?, 0..FLUSHED).await?;
-    cluster.converged(&cluster.ids(), DEADLINE)?;
-    cluster.stop(corrupt)?;
-    cluster.restart(corrupt)?;
-    cluster.kill(lagging)?;
-    put(cluster.member(leader)?, FLUSHED..KEYS).await?;
-    for id in [corrupt, leader, lagging] {
-        cluster.kill(id)?;
-        copy(&cluster.member(id)?.data(), &saved(cluster.member(id)?))?;
-    }
-    let mut counts = Counts::default();
-    for (file, at) in flip_targets(&saved(cluster.member(corrupt)?))? {
-        for id in [corrupt, lagging] {
-            cluster.kill(id)?;
-            copy(&saved(cluster.member(id)?), &cluster.member(id)?.data())?;
+    #[tokio::test(flavor = "multi_thread")]
+    async fn flipped_byte_loses_no_write_on_single_member() -> Result<()> {
+        let mut server = Server::center()?;
+        put(&server, 0..FLUSHED).await?;
+        server.stop()?;
+        server.restart()?;
+        put(&server, FLUSHED..KEYS).await?;
+        server.kill()?;
+        copy(&server.data(), &saved(&server))?;
+        let mut counts = Counts::default();
+        for (file, at) in flip_targets(&saved(&server))? {
+            server.kill()?;
+            copy(&saved(&server), &server.data())?;
+            flip(&server.data().join(&file), at)?;
+            server.respawn()?;
+            let outcome = outcome(&mut server).await;
+            counts.add(
+                &file,
+                outcome.with_context(|| format!("{} at {at}", file.display()))?,
+            );
         }
-        flip(&cluster.member(corrupt)?.data().join(&file), at)?;
-        cluster.respawn(lagging)?;
-        cluster.respawn(corrupt)?;
-        let outcome = outcome(cluster.member_mut(corrupt)?).await;
-        counts.add(
-            &file,
-            outcome.with_context(|| format!("{} at {at}", file.display()))?,
-        );
+        counts.report("one member");
+        Ok(())
     }
-    counts.report("one of three members");
-    Ok(())
+
+    /// The leader stays down and the third member lacks the last writes, so only the corrupt member has them.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn flipped_byte_loses_no_write_in_cluster() -> Result<()> {
+        let mut cluster = Cluster::three()?;
+        let leader = cluster.leader(DEADLINE)?;
+        let (corrupt, lagging) = (cluster.others(leader)[0], cluster.others(leader)[1]);
+        put(cluster.member(leader)?, 0..FLUSHED).await?;
+        cluster.converged(&cluster.ids(), DEADLINE)?;
+        cluster.stop(corrupt)?;
+        cluster.restart(corrupt)?;
+        cluster.kill(lagging)?;
+        put(cluster.member(leader)?, FLUSHED..KEYS).await?;
+        for id in [corrupt, leader, lagging] {
+            cluster.kill(id)?;
+            copy(&cluster.member(id)?.data(), &saved(cluster.member(id)?))?;
+        }
+        let mut counts = Counts::default();
+        for (file, at) in flip_targets(&saved(cluster.member(corrupt)?))? {
+            for id in [corrupt, lagging] {
+                cluster.kill(id)?;
+                copy(&saved(cluster.member(id)?), &cluster.member(id)?.data())?;
+            }
+            flip(&cluster.member(corrupt)?.data().join(&file), at)?;
+            cluster.respawn(lagging)?;
+            cluster.respawn(corrupt)?;
+            let outcome = outcome(cluster.member_mut(corrupt)?).await;
+            counts.add(
+                &file,
+                outcome.with_context(|| format!("{} at {at}", file.display()))?,
+            );
+        }
+        counts.report("one of three members");
+        Ok(())
+    }
 }

@@ -24,75 +24,79 @@ const KEPT_AFTER_LISTS_MIB_MAX: u64 = 60;
 /// Several of the allocator's purge delays.
 const PURGE_DEADLINE: Duration = Duration::from_secs(20);
 
-#[tokio::test(flavor = "multi_thread")]
-async fn memory_of_large_responses_is_returned_within_seconds() -> Result<()> {
-    let server = Server::start(Kind::Center, Options::default())?;
-    let resident_mib = || anyhow::Ok(Usage::of(server.pid())?.resident_bytes >> 20);
-    let mut kv = client::kv(&server.url()).await?;
-    let mut random = Random::new(1);
-    for number in 0..LISTED_KEYS {
-        let key = format!("key/{number}");
-        kv.put(client::put(key, random.bytes(VALUE_BYTES))).await?;
-    }
-    let allowed = resident_mib()? + KEPT_AFTER_LISTS_MIB_MAX;
-    let list = RangeRequest {
-        range_end: client::prefix_end(b"key/"),
-        ..client::get("key/")
-    };
-    // The lists share a connection, so their responses wait in the server together.
-    let mut lists = JoinSet::new();
-    for _ in 0..LISTS {
-        let (mut kv, list) = (kv.clone(), list.clone());
-        lists.spawn(async move { kv.range(list).await.map(drop) });
-    }
-    for listed in lists.join_all().await {
-        listed?;
-    }
-    let peak_mib = Usage::of(server.pid())?.peak_bytes >> 20;
-    ensure!(
-        peak_mib > allowed,
-        "the load takes only {peak_mib} MiB, not over {allowed}"
-    );
-    let shrunk = wait::until("the memory to be returned", PURGE_DEADLINE, || {
-        (resident_mib().ok()? <= allowed).then_some(())
-    });
-    shrunk.with_context(|| format!("{:?} MiB are resident, over {allowed}", resident_mib()))
-}
+mod stress {
+    use super::*;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn emptied_store_gives_its_memory_back() -> Result<()> {
-    let options = Options {
-        // The default of the packaged server: see `bin/pgo.sh`.
-        environment: vec![("MIMALLOC_PAGE_MAX_RECLAIM", "16".to_owned())],
-        ..Options::default()
-    };
-    let server = Server::start(Kind::Center, options)?;
-    let resident_mib = || anyhow::Ok(Usage::of(server.pid())?.resident_bytes >> 20);
-    let allowed = resident_mib()? + KEPT_MIB_MAX;
-    let mut kv = client::kv(&server.url()).await?;
-    let mut random = Random::new(1);
-    // An overwrite reads the old version, which fills the block cache.
-    for number in 0..3 * KEYS {
-        let key = format!("key/{}", number % KEYS);
-        kv.put(client::put(key, random.bytes(VALUE_BYTES))).await?;
+    #[tokio::test(flavor = "multi_thread")]
+    async fn memory_of_large_responses_is_returned_within_seconds() -> Result<()> {
+        let server = Server::start(Kind::Center, Options::default())?;
+        let resident_mib = || anyhow::Ok(Usage::of(server.pid())?.resident_bytes >> 20);
+        let mut kv = client::kv(&server.url()).await?;
+        let mut random = Random::new(1);
+        for number in 0..LISTED_KEYS {
+            let key = format!("key/{number}");
+            kv.put(client::put(key, random.bytes(VALUE_BYTES))).await?;
+        }
+        let allowed = resident_mib()? + KEPT_AFTER_LISTS_MIB_MAX;
+        let list = RangeRequest {
+            range_end: client::prefix_end(b"key/"),
+            ..client::get("key/")
+        };
+        // The lists share a connection, so their responses wait in the server together.
+        let mut lists = JoinSet::new();
+        for _ in 0..LISTS {
+            let (mut kv, list) = (kv.clone(), list.clone());
+            lists.spawn(async move { kv.range(list).await.map(drop) });
+        }
+        for listed in lists.join_all().await {
+            listed?;
+        }
+        let peak_mib = Usage::of(server.pid())?.peak_bytes >> 20;
+        ensure!(
+            peak_mib > allowed,
+            "the load takes only {peak_mib} MiB, not over {allowed}"
+        );
+        let shrunk = wait::until("the memory to be returned", PURGE_DEADLINE, || {
+            (resident_mib().ok()? <= allowed).then_some(())
+        });
+        shrunk.with_context(|| format!("{:?} MiB are resident, over {allowed}", resident_mib()))
     }
-    let everything = DeleteRangeRequest {
-        key: "key/".into(),
-        range_end: client::prefix_end(b"key/"),
-        prev_kv: false,
-    };
-    kv.delete_range(everything).await?;
-    ensure!(
-        resident_mib()? > allowed,
-        "the load takes too little memory"
-    );
-    let compaction = CompactionRequest {
-        revision: client::revision(&mut kv).await?,
-        physical: true,
-    };
-    kv.compact(compaction).await?;
-    let shrunk = wait::until("the memory to be returned", DEADLINE, || {
-        (resident_mib().ok()? <= allowed).then_some(())
-    });
-    shrunk.with_context(|| format!("{:?} MiB are resident, over {allowed}", resident_mib()))
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn emptied_store_gives_its_memory_back() -> Result<()> {
+        let options = Options {
+            // The default of the packaged server: see `bin/pgo.sh`.
+            environment: vec![("MIMALLOC_PAGE_MAX_RECLAIM", "16".to_owned())],
+            ..Options::default()
+        };
+        let server = Server::start(Kind::Center, options)?;
+        let resident_mib = || anyhow::Ok(Usage::of(server.pid())?.resident_bytes >> 20);
+        let allowed = resident_mib()? + KEPT_MIB_MAX;
+        let mut kv = client::kv(&server.url()).await?;
+        let mut random = Random::new(1);
+        // An overwrite reads the old version, which fills the block cache.
+        for number in 0..3 * KEYS {
+            let key = format!("key/{}", number % KEYS);
+            kv.put(client::put(key, random.bytes(VALUE_BYTES))).await?;
+        }
+        let everything = DeleteRangeRequest {
+            key: "key/".into(),
+            range_end: client::prefix_end(b"key/"),
+            prev_kv: false,
+        };
+        kv.delete_range(everything).await?;
+        ensure!(
+            resident_mib()? > allowed,
+            "the load takes too little memory"
+        );
+        let compaction = CompactionRequest {
+            revision: client::revision(&mut kv).await?,
+            physical: true,
+        };
+        kv.compact(compaction).await?;
+        let shrunk = wait::until("the memory to be returned", DEADLINE, || {
+            (resident_mib().ok()? <= allowed).then_some(())
+        });
+        shrunk.with_context(|| format!("{:?} MiB are resident, over {allowed}", resident_mib()))
+    }
 }

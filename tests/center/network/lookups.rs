@@ -42,59 +42,6 @@ fn slow_member() -> Result<(Members, Client)> {
     Ok((members, options.deadline(DEADLINE).client()?))
 }
 
-#[test]
-fn cluster_works_with_slow_dns() -> Result<()> {
-    let mut members = slow_members(1500)?;
-    members.bootstrap("[raft]\nlog_retention_entries = 1\n[storage]\nwrite_buffer_mib = 1")?;
-    // Once the start of every log is gone, a new member needs a snapshot.
-    let url = format!("http://127.0.0.1:{}/v1/kv/large", members.ports[&1].http);
-    wait::until("truncated logs", DEADLINE, || {
-        agent().put(&url).send(&vec![b'x'; 1 << 20]).ok()?;
-        let first = |id: &u64| members.get(*id, "/v1/status").ok()?["index"]["first"].as_u64();
-        ALL.iter().all(|id| first(id) > Some(2)).then_some(())
-    })?;
-    let (by, own) = (members.address(1), members.address(4));
-    members.start(4, &format!("join = [{by:?}]\nadvertise_peer = {own:?}"))?;
-    members.settled(&[1, 2, 3, 4])
-}
-
-#[test]
-fn wiped_initial_member_does_not_bootstrap_again() -> Result<()> {
-    let mut members = slow_members(1500)?;
-    members.bootstrap("")?;
-    members.kill(3);
-    let data = members.directory(3).join("data");
-    fs::remove_dir_all(&data)?;
-    members.start(3, &members.nodes())?;
-    let status = members.process(3)?.wait(DEADLINE)?;
-    assert_eq!(status.code(), Some(3), "{}", members.log(3));
-    let identity = fs::read(data.join("identity")).unwrap_or_default();
-    assert!(identity.is_empty(), "it bootstrapped the cluster again");
-    Ok(())
-}
-
-#[test]
-fn clients_connect_when_lookup_outlasts_connect_timeout() -> Result<()> {
-    let server = Server::center()?;
-    let environment = slow_members(3500)?;
-    let [grpc, http] =
-        [server.endpoint(), server.http_endpoint()].map(|at| at.replace("127.0.0.1", HOST));
-    for command in [&["kv", "put", "a", "1"][..], &["member", "list"]] {
-        let mut ctl = Ctl::default().command("")?;
-        // With several endpoints, each gets two seconds to connect.
-        ctl.args([
-            "--endpoint",
-            &format!("{grpc},{grpc}"),
-            "--http-endpoint",
-            &http,
-        ]);
-        ctl.args(["--timeout", "3"]).args(command);
-        run(ctl.envs(environment.environment.clone()))?;
-    }
-    let mut example = Command::new(binary::example("kv_quickstart")?);
-    run(example.arg(grpc).envs(environment.environment.clone())).map(drop)
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn health_checks_pass_when_lookup_outlasts_timeout() -> Result<()> {
     let (members, client) = slow_member()?;
@@ -140,25 +87,82 @@ async fn health_checks_pass_when_lookup_outlasts_timeout() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn broker_probe_works_when_lookup_outlasts_timeout() -> Result<()> {
-    let (_members, client) = slow_member()?;
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let address = format!("{HOST}:{}", listener.local_addr()?.port());
-    let registration = Registration::new(cluster("test", "one"), 1)?.address(address);
-    let broker = client.register(&registration, |_| {}).await?;
-    let mut view = broker.follow();
-    let serving = async {
-        while broker.state() != protocol::placement::v1::NodeState::Serving {
-            if let Ok(layout) = timeout(Duration::from_millis(50), view.changed()).await {
-                let layout = layout?;
-                broker.acted_on(layout.revision, layout.config_version());
-            }
+mod slow {
+    use super::*;
+
+    #[test]
+    fn cluster_works_with_slow_dns() -> Result<()> {
+        let mut members = slow_members(1500)?;
+        members.bootstrap("[raft]\nlog_retention_entries = 1\n[storage]\nwrite_buffer_mib = 1")?;
+        // Once the start of every log is gone, a new member needs a snapshot.
+        let url = format!("http://127.0.0.1:{}/v1/kv/large", members.ports[&1].http);
+        wait::until("truncated logs", DEADLINE, || {
+            agent().put(&url).send(&vec![b'x'; 1 << 20]).ok()?;
+            let first = |id: &u64| members.get(*id, "/v1/status").ok()?["index"]["first"].as_u64();
+            ALL.iter().all(|id| first(id) > Some(2)).then_some(())
+        })?;
+        let (by, own) = (members.address(1), members.address(4));
+        members.start(4, &format!("join = [{by:?}]\nadvertise_peer = {own:?}"))?;
+        members.settled(&[1, 2, 3, 4])
+    }
+
+    #[test]
+    fn wiped_initial_member_does_not_bootstrap_again() -> Result<()> {
+        let mut members = slow_members(1500)?;
+        members.bootstrap("")?;
+        members.kill(3);
+        let data = members.directory(3).join("data");
+        fs::remove_dir_all(&data)?;
+        members.start(3, &members.nodes())?;
+        let status = members.process(3)?.wait(DEADLINE)?;
+        assert_eq!(status.code(), Some(3), "{}", members.log(3));
+        let identity = fs::read(data.join("identity")).unwrap_or_default();
+        assert!(identity.is_empty(), "it bootstrapped the cluster again");
+        Ok(())
+    }
+
+    #[test]
+    fn clients_connect_when_lookup_outlasts_connect_timeout() -> Result<()> {
+        let server = Server::center()?;
+        let environment = slow_members(3500)?;
+        let [grpc, http] =
+            [server.endpoint(), server.http_endpoint()].map(|at| at.replace("127.0.0.1", HOST));
+        for command in [&["kv", "put", "a", "1"][..], &["member", "list"]] {
+            let mut ctl = Ctl::default().command("")?;
+            // With several endpoints, each gets two seconds to connect.
+            ctl.args([
+                "--endpoint",
+                &format!("{grpc},{grpc}"),
+                "--http-endpoint",
+                &http,
+            ]);
+            ctl.args(["--timeout", "3"]).args(command);
+            run(ctl.envs(environment.environment.clone()))?;
         }
-        anyhow::Ok(())
-    };
-    timeout(DEADLINE, serving).await??;
-    drop((view, broker, client));
-    timeout(DEADLINE, listener.accept()).await??;
-    Ok(())
+        let mut example = Command::new(binary::example("kv_quickstart")?);
+        run(example.arg(grpc).envs(environment.environment.clone())).map(drop)
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn broker_probe_works_when_lookup_outlasts_timeout() -> Result<()> {
+        let (_members, client) = slow_member()?;
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let address = format!("{HOST}:{}", listener.local_addr()?.port());
+        let registration = Registration::new(cluster("test", "one"), 1)?.address(address);
+        let broker = client.register(&registration, |_| {}).await?;
+        let mut view = broker.follow();
+        let serving = async {
+            while broker.state() != protocol::placement::v1::NodeState::Serving {
+                if let Ok(layout) = timeout(Duration::from_millis(50), view.changed()).await {
+                    let layout = layout?;
+                    broker.acted_on(layout.revision, layout.config_version());
+                }
+            }
+            anyhow::Ok(())
+        };
+        timeout(DEADLINE, serving).await??;
+        drop((view, broker, client));
+        timeout(DEADLINE, listener.accept()).await??;
+        Ok(())
+    }
 }

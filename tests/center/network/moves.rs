@@ -23,36 +23,6 @@ fn move_together(moved: &[u64]) -> Result<()> {
 }
 
 #[test]
-fn all_three_members_move() -> Result<()> {
-    move_together(&ALL)
-}
-
-#[test]
-fn two_members_move_while_third_keeps_old_config() -> Result<()> {
-    move_together(&[2, 3])
-}
-
-#[test]
-fn one_member_moves() -> Result<()> {
-    move_together(&[3])
-}
-
-#[test]
-fn members_move_and_only_join_lists_the_new_addresses() -> Result<()> {
-    let mut members = Members::new()?;
-    members.bootstrap("")?;
-    for id in ALL {
-        members.relocate(id)?;
-    }
-    let join = ALL.map(|id| members.address(id));
-    for id in ALL {
-        let own = members.address(id);
-        members.start(id, &format!("join = {join:?}\nadvertise_peer = {own:?}"))?;
-    }
-    members.settled(&ALL)
-}
-
-#[test]
 fn stale_nodes_entry_does_not_undo_member_update() -> Result<()> {
     let mut members = Members::new()?;
     members.bootstrap("")?;
@@ -77,33 +47,67 @@ fn stale_nodes_entry_does_not_undo_member_update() -> Result<()> {
     members.settled(&ALL)
 }
 
-#[test]
-fn client_port_in_nodes_is_diagnosed() -> Result<()> {
-    let pki = Pki::new()?;
-    pki.self_signed("ca", P256, "")?;
-    pki.issue("node", P256, "ca", MEMBER)?;
-    let (client_tls, peer_tls) = (pki.settings("", "node"), pki.peer_settings("node", "ca"));
-    // Member 2 is a separate cluster. The others dial its two client ports as if they were peer ports.
-    for target_tls in ["", &client_tls] {
-        let mut members = Members::new()?;
-        let alone = format!("nodes = {{ 2 = {:?} }}", members.address(2));
-        members.start(2, &format!("{alone}\n[tls]\n{target_tls}"))?;
-        let ports = [members.ports[&2].grpc, members.ports[&2].http];
-        let [grpc, http] = ports.map(|port| format!("127.0.0.1:{port}"));
-        for (id, tls) in [(1, ""), (3, &peer_tls)] {
-            let own = members.address(id);
-            let nodes = format!("nodes = {{ {id} = {own:?}, 8 = {grpc:?}, 9 = {http:?} }}");
-            members.start(id, &format!("{nodes}\n[tls]\n{tls}"))?;
-        }
-        for id in [1, 3] {
-            let cause = if id == 1 && !target_tls.is_empty() {
-                "this port expects TLS: it is a gRPC or HTTP port"
-            } else {
-                "this is a gRPC or HTTP port"
-            };
-            members.logs(id, &format!("node 8 at {grpc}: {cause}"))?;
-            members.logs(id, &format!("node 9 at {http}: {cause}"))?;
-        }
+mod slow {
+    use super::*;
+
+    #[test]
+    fn all_three_members_move() -> Result<()> {
+        move_together(&ALL)
     }
-    Ok(())
+
+    #[test]
+    fn two_members_move_while_third_keeps_old_config() -> Result<()> {
+        move_together(&[2, 3])
+    }
+
+    #[test]
+    fn one_member_moves() -> Result<()> {
+        move_together(&[3])
+    }
+
+    #[test]
+    fn members_move_and_only_join_lists_the_new_addresses() -> Result<()> {
+        let mut members = Members::new()?;
+        members.bootstrap("")?;
+        for id in ALL {
+            members.relocate(id)?;
+        }
+        let join = ALL.map(|id| members.address(id));
+        for id in ALL {
+            let own = members.address(id);
+            members.start(id, &format!("join = {join:?}\nadvertise_peer = {own:?}"))?;
+        }
+        members.settled(&ALL)
+    }
+
+    #[test]
+    fn client_port_in_nodes_is_diagnosed() -> Result<()> {
+        let pki = Pki::new()?;
+        pki.self_signed("ca", P256, "")?;
+        pki.issue("node", P256, "ca", MEMBER)?;
+        let (client_tls, peer_tls) = (pki.settings("", "node"), pki.peer_settings("node", "ca"));
+        // Member 2 is a separate cluster. The others dial its two client ports as if they were peer ports.
+        for target_tls in ["", &client_tls] {
+            let mut members = Members::new()?;
+            let alone = format!("nodes = {{ 2 = {:?} }}", members.address(2));
+            members.start(2, &format!("{alone}\n[tls]\n{target_tls}"))?;
+            let ports = [members.ports[&2].grpc, members.ports[&2].http];
+            let [grpc, http] = ports.map(|port| format!("127.0.0.1:{port}"));
+            for (id, tls) in [(1, ""), (3, &peer_tls)] {
+                let own = members.address(id);
+                let nodes = format!("nodes = {{ {id} = {own:?}, 8 = {grpc:?}, 9 = {http:?} }}");
+                members.start(id, &format!("{nodes}\n[tls]\n{tls}"))?;
+            }
+            for id in [1, 3] {
+                let cause = if id == 1 && !target_tls.is_empty() {
+                    "this port expects TLS: it is a gRPC or HTTP port"
+                } else {
+                    "this is a gRPC or HTTP port"
+                };
+                members.logs(id, &format!("node 8 at {grpc}: {cause}"))?;
+                members.logs(id, &format!("node 9 at {http}: {cause}"))?;
+            }
+        }
+        Ok(())
+    }
 }

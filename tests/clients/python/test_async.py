@@ -7,6 +7,7 @@ import unittest
 from collections.abc import Callable, Mapping
 
 from center import DEADLINE_S, LONG_LEASE, PORTS, ROOT, Center, Running, fetch, try_fetch, until
+from marks import slow
 from placement_client import AsyncWorker, Broadcast, LostError, RefusedError, Shard, UnavailableError
 
 
@@ -51,6 +52,7 @@ class Coroutines(unittest.IsolatedAsyncioTestCase):
         await eventually("the slow shard", lambda: 0 in successor.shards and running.cancelled())
         self.assertFalse(shards[0].is_held())
 
+    @slow
     async def test_callbacks_run_on_the_loop_and_failures_are_reported(self) -> None:
         loops = []
 
@@ -87,6 +89,7 @@ class Coroutines(unittest.IsolatedAsyncioTestCase):
 
 @unittest.skipUnless(all(map(importlib.util.find_spec, ("fastapi", "uvicorn"))), "needs fastapi and uvicorn")
 class Service(unittest.TestCase):
+    @slow
     def test_fastapi_example_counts_each_key_on_its_owner(self) -> None:
         center = Center(self, 1, LONG_LEASE)
         ports = [next(PORTS), next(PORTS)]

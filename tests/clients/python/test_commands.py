@@ -8,6 +8,7 @@ from typing import Any
 import grpc
 
 from center import DEADLINE_S, LONG_LEASE, Center, Running, until
+from marks import slow
 from placement_client import Broadcast
 from placement_client._pb.placement.v1 import placement_pb2 as pb
 from placement_client._pb.placement.v1 import shards_pb2
@@ -59,15 +60,18 @@ class Commands(unittest.TestCase):
             self.center.ctl(f"cluster {command}")
         self.center.ctl("broker config level=info placement.restart_soak_ms=1")
 
+    @slow
     def test_callback_gets_no_setting_of_the_center(self) -> None:
         self.limit_copies()
         calls: list[Mapping[str, str]] = []
         Running(self.center, 1, on_config=calls.append)
         self.assertEqual(dict(until("a call", lambda: calls)[0]), {"level": "info"})
 
+    @slow
     def test_limits_on_copies_reach_only_a_broker_that_knows_them(self) -> None:
         self.check_limits_on_copies(watched=0, reported=0)
 
+    @slow
     def test_limits_on_copies_reach_a_broker_that_reports_through_another_member(self) -> None:
         self.center = Center(self, 3, LONG_LEASE)
         leader = self.center.leader()
@@ -111,11 +115,13 @@ class Commands(unittest.TestCase):
         self.assertIn("1026 bytes; the limit is 1024", self.receipts(self.send("return 513"))["failed"][0]["error"])
         self.assertEqual(self.receipts(self.send("raise 500"))["failed"][0]["error"], "OSError('" + "é" * 123)
 
+    @slow
     def test_broadcast_is_declined_without_a_callback(self) -> None:
         Running(self.center, 1)
         self.center.create_jobs(1, 1)
         self.assertIn("no on_broadcast", self.receipts(self.send("ping"))["failed"][0]["error"])
 
+    @slow
     def test_slow_broadcast_blocks_nothing_and_runs_once_across_a_restart(self) -> None:
         subjects = []
 
@@ -136,6 +142,7 @@ class Commands(unittest.TestCase):
         self.assertEqual(self.receipts(slow)["applied"], [1])
         self.assertEqual(subjects, ["slow", "quick"])
 
+    @slow
     def test_receipt_is_sent_again_once_the_worker_serves(self) -> None:
         calls: list[Broadcast] = []
         running = Running(self.center, 1, on_config=lambda _: self.proceed.wait(), on_broadcast=calls.append)
@@ -147,6 +154,7 @@ class Commands(unittest.TestCase):
         self.proceed.set()
         self.assertEqual(self.receipts(early)["applied"], [running.worker.node])
 
+    @slow
     def test_rolling_restart_registers_each_worker_again(self) -> None:
         pool = [Running(self.center, 1), Running(self.center, None)]
         self.center.create_jobs(2, 2)
@@ -162,6 +170,7 @@ class Commands(unittest.TestCase):
         self.assertFalse(any(shard.is_held() for shard in shards))
         until("both shards", lambda: sum(len(running.shards) for running in pool) == 2)
 
+    @slow
     def test_rolling_restart_can_leave_it_to_a_supervisor(self) -> None:
         # The center waits until the old worker's lease has expired.
         self.center = Center(self)

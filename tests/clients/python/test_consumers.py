@@ -6,6 +6,7 @@ import time
 import unittest
 
 from center import Center, until
+from marks import slow
 from placement_client import ConsumedShard, DeposedError, NewGroup, RefusedError
 
 
@@ -45,6 +46,7 @@ class Consumers(unittest.TestCase):
         self.client.groups.create(NewGroup("orders", 4, mode="assignment"))
         self.assertRaises(DeposedError, stale.commit, 9)
 
+    @slow
     def test_a_member_that_hangs_loses_its_shards_and_joins_again(self) -> None:
         self.start()
         hanging = self.client.consume("orders", "billing")
@@ -60,6 +62,7 @@ class Consumers(unittest.TestCase):
         self.assertRaises(DeposedError, stale.commit, 1)
         until("its return", lambda: [len(other.poll(0)), len(hanging.poll(0))] == [2, 2])
 
+    @slow
     def test_offsets_outlast_the_leader_of_the_center_and_a_restart_of_all_members(self) -> None:
         self.start(3)
         leader = self.center.leader()
@@ -74,6 +77,7 @@ class Consumers(unittest.TestCase):
         shards = self.client.consume("orders", "billing").poll()
         self.assertEqual([shard.offset for shard in shards], [5, 6, None, None])
 
+    @slow
     def test_programs_share_many_topics_and_only_the_shards_that_move_stop(self) -> None:
         def commit(shards: list[ConsumedShard]) -> None:
             lost.extend(shards)
@@ -97,6 +101,7 @@ class Consumers(unittest.TestCase):
         self.client.groups.delete(second.poll()[0].group)
         until("the deletion", lambda: len(second.poll()) == 99)
 
+    @slow
     def test_a_seek_on_gain_is_no_further_gain(self) -> None:
         self.start()
         self.assertRaisesRegex(RefusedError, "no consumer group", self.client.subscribe, ["orders"], "a", start="error")
@@ -107,6 +112,7 @@ class Consumers(unittest.TestCase):
         time.sleep(1.5)
         self.assertEqual([shard.offset for shard in consumer.poll()], [None, 3, None, None])
 
+    @slow
     def test_a_grant_can_be_limited_to_consumer_groups(self) -> None:
         center = Center(self, tls=True)
         for command in (

@@ -5,6 +5,7 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 
 from center import DEADLINE_S, PORTS, Center, Link, until
+from marks import slow
 from placement_client import Client, Condition, Operation, OutcomeUnknownError, UnavailableError
 
 
@@ -20,6 +21,7 @@ def create(client: Client, key: str) -> None:
 
 
 class Failover(unittest.TestCase):
+    @slow
     def test_dead_and_hung_endpoints_leave_no_outcome_unknown(self) -> None:
         center, dead = Center(self), f"127.0.0.1:{next(PORTS)}"
         with self.assertRaisesRegex(UnavailableError, f"not applied: {dead}"):
@@ -42,6 +44,7 @@ class Failover(unittest.TestCase):
             self.assertRaisesRegex(OutcomeUnknownError, "unknown", write.result)
         self.assertEqual([it.version for it in client.list("a")], [1])
 
+    @slow
     def test_watch_outlasts_a_hung_member_and_a_dead_one_at_once(self) -> None:
         center = Center(self, 3)
         client, writer = center.client(), center.client(center.endpoints[2])
@@ -61,6 +64,7 @@ class Failover(unittest.TestCase):
             self.assertEqual(event and event.key, key.encode())
         self.assertTrue(client.get(keys[-1]))
 
+    @slow
     def test_watch_and_lock_waiter_leave_a_partitioned_member(self) -> None:
         center = Center(self, 3)
         leader = center.leader()

@@ -9,6 +9,7 @@ import sys
 import unittest
 
 from center import DEADLINE_S, LONG_LEASE, PORTS, PROGRAMS, Center, Running, try_fetch, until
+from marks import slow
 from programs import FORKS
 
 
@@ -28,6 +29,7 @@ class Program:
 
 
 class Forks(unittest.TestCase):
+    @slow
     def test_child_of_a_worker_obeys_terminate(self) -> None:
         center = Center(self, 1, LONG_LEASE)
         program = Program(center, "terminating_worker")
@@ -36,6 +38,7 @@ class Forks(unittest.TestCase):
         program.process.terminate()
         self.assertEqual(program.process.wait(DEADLINE_S), 0)
 
+    @slow
     def test_child_follows_its_shard_and_dies_with_the_worker(self) -> None:
         center = Center(self, 1, LONG_LEASE)
         program = Program(center, "careless_worker")
@@ -50,6 +53,7 @@ class Forks(unittest.TestCase):
         program.process.kill()
         self.assertEqual(select.select([child], [], [], DEADLINE_S)[0], [child])
 
+    @slow
     def test_child_of_a_paused_worker_loses_its_shard(self) -> None:
         center = Center(self)
         program = Program(center, "careless_worker")
@@ -70,9 +74,11 @@ class Forks(unittest.TestCase):
         program.expect("this watch works only in process .*\nrelease works only in process")
         program.expect("held in the child: True\nended: True, held: False")
 
+    @slow
     def test_inherited_groups_use_the_tables_of_the_child(self) -> None:
         Program(Center(self), "inherited_groups").expect("found shard 1")
 
+    @slow
     def test_child_names_disabled_fork_support(self) -> None:
         Program(Center(self), "fork_after_request", "GRPC_ENABLE_FORK_SUPPORT=0").expect("FORK_SUPPORT is off")
 
@@ -95,12 +101,15 @@ class Servers(unittest.TestCase):
         first.stop()
         until("the next owner", lambda: try_fetch(f"http://{address}") == [2, False])
 
+    @slow
     def test_lookups_stay_current_under_gunicorn_preload(self) -> None:
         self.check_lookups_under_gunicorn("--preload")
 
+    @slow
     def test_lookups_stay_current_under_gunicorn_gevent(self) -> None:
         self.check_lookups_under_gunicorn("--worker-class=gevent")
 
+    @slow
     def test_worker_runs_under_gevent_and_the_limits_are_named(self) -> None:
         center = Center(self, 1, LONG_LEASE)
         program = Program(center, "gevent_worker")

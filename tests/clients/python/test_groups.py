@@ -5,6 +5,7 @@ import threading
 import unittest
 
 from center import Center, Running, until
+from marks import slow
 from placement_client import Group, InvalidError, NewGroup, RefusedError
 
 GROUPS = int(os.environ.get("FOLLOWED_GROUPS", "1000"))
@@ -44,6 +45,7 @@ class Administration(unittest.TestCase):
         client.groups.delete("jobs")
         self.assertRaisesRegex(RefusedError, "no group", client.locate, "jobs", "a")
 
+    @slow
     def test_many_groups_share_one_stream(self) -> None:
         center = Center(self)
         client = center.client()

@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from center import DEADLINE_S, PORTS, ROOT, Center, Link, until
+from marks import slow
 from placement_client import (
     Client,
     CompactedError,
@@ -62,6 +63,7 @@ class Keys(unittest.TestCase):
         with self.assertRaises(CompactedError):
             self.client.watch("b", after=1).next(DEADLINE_S)
 
+    @slow
     def test_lease_is_renewed_past_a_hung_member_until_its_client_closes(self) -> None:
         link = Link(self, self.center.grpc[0])
         with self.center.client([link.address, *self.center.endpoints]).lease(8) as lease:
@@ -128,6 +130,7 @@ class WithoutCenter(unittest.TestCase):
             with self.subTest(text):
                 self.assertRaisesRegex(InvalidError, text, case)
 
+    @slow
     def test_own_stubs_of_other_versions_load_beside_the_package(self) -> None:
         directory = self.enterContext(tempfile.TemporaryDirectory())
         protos = ROOT / "src/protocol/proto"

@@ -5,6 +5,7 @@ import unittest
 import xxhash
 
 from center import PORTS, ROOT, Center, Running, until
+from marks import slow
 from placement_client import InvalidError, RefusedError, UnavailableError, Worker, shard_of
 
 
@@ -17,6 +18,7 @@ class Lookup(unittest.TestCase):
             self.assertEqual(xxhash.xxh3_64_intdigest(bytes.fromhex(key)), int(digest, 16))
             self.assertEqual(shard_of(bytes.fromhex(key), int(shards)), int(shard))
 
+    @slow
     def test_table_follows_the_leader_and_outlasts_the_center(self) -> None:
         center = Center(self)
         client, (of_worker, of_shard) = center.client(), (f"127.0.0.1:{next(PORTS)}" for _ in range(2))

@@ -7,6 +7,7 @@ import unittest
 from typing import Any
 
 from center import LONG_LEASE, PORTS, Center, Link, Running, until
+from marks import slow
 from placement_client import AsyncWorker, Client, InvalidError, Resources, Shard, Worker
 
 
@@ -23,6 +24,7 @@ class Pool(unittest.TestCase):
         self.assertIsNone(first.error)
         until("the transfer", lambda: len(second.shards) == 2)
 
+    @slow
     def test_forgotten_worker_registers_anew(self) -> None:
         center = Center(self)
         link = Link(self, center.grpc[0])
@@ -43,6 +45,7 @@ class Pool(unittest.TestCase):
         self.assertIn((old, old_node), stopped)
         self.assertFalse(old.is_held())
 
+    @slow
     def test_shards_beyond_the_cap_wait(self) -> None:
         center = Center(self, 1, LONG_LEASE)
         first = Running(center, None, max_replicas=2)
@@ -63,6 +66,7 @@ class Pool(unittest.TestCase):
         self.assertEqual(node["labels"], {"rack": "r1", "zone": "z1", "host": "h1", "others": {"tier": "ssd"}})
         self.assertEqual(node["weight"], 250)
 
+    @slow
     def test_load_reports_carry_every_resource(self) -> None:
         center = Center(self, 1, LONG_LEASE)
         center.ctl("cluster create worker:main")
@@ -91,6 +95,7 @@ class Pool(unittest.TestCase):
         running.worker.report_usage(disk_bytes=capacity.disk_bytes)
         until("a full disk", lambda: center.show("load show")["nodes"][0]["watermark"] == "high")
 
+    @slow
     def test_keep_roles_lasts_until_the_center_responds(self) -> None:
         center = Center(self)
         link = Link(self, center.grpc[0])

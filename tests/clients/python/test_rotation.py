@@ -6,6 +6,7 @@ import unittest
 from pathlib import Path
 
 from center import BINARIES, CTL, LONG_LEASE, Center, Link, Running, until
+from marks import slow
 from placement_client import UnavailableError
 
 TLS = 'tls = { ca = "certs/client-ca.crt", cert = "certs/client-ann.crt", key = "certs/client-ann.key" }'
@@ -71,6 +72,7 @@ class Rotation(unittest.TestCase):
             self.assertRaises(UnavailableError, center.client(tls=center.tls("ann"), timeout=2).get, "ready")
         self.assertIn("cannot connect to", str(logs.output))
 
+    @slow
     def test_clients_follow_a_new_password(self) -> None:
         center = Center(self, 1, LONG_LEASE, tls=True)
         password = center.directory / "password"
@@ -90,6 +92,7 @@ class Rotation(unittest.TestCase):
         self.check_connected(center, "password")
         self.assertIn("its user bob does not exist", printed(center, "user delete bob"))
 
+    @slow
     def test_doctor_finds_half_replaced_certificates(self) -> None:
         flags = "--tls-peer-cert=certs/node-1-peer.crt", "--tls-peer-key=certs/node-1-peer.key"
         center = Center(self, 1, *flags, "--tls-peer-ca=certs/peer-ca.crt", tls=True)
@@ -99,6 +102,7 @@ class Rotation(unittest.TestCase):
         (center.directory / "certs/node-1.key").write_text("")
         until("two findings", lambda: printed(center, "doctor").count("files after a restart") == 2)
 
+    @slow
     def test_doctor_finds_a_skipped_round_of_the_token(self) -> None:
         file = Path(self.enterContext(tempfile.TemporaryDirectory())) / "token"
         file.write_text("old-token-0123456789")
@@ -125,6 +129,7 @@ class Rotation(unittest.TestCase):
         restart(center)
         until("a refusal", lambda: "token mismatch" in (center.directory / "member0.err").read_text())
 
+    @slow
     def test_an_agent_that_gets_no_responses_loses_its_shards(self) -> None:
         center = Center(self)
         link = Link(self, center.grpc[0])

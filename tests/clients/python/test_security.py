@@ -3,6 +3,7 @@
 import unittest
 
 from center import DEADLINE_S, Center, Running, until
+from marks import slow
 from placement_client import RefusedError, Tls, UnavailableError
 
 
@@ -14,6 +15,7 @@ class Security(unittest.TestCase):
             self.assertRaises(UnavailableError, center.client(tls=tls, timeout=0.3).put, "a", "")
         self.assertIsNone(center.client(tls=good).get("a"))
 
+    @slow
     def test_login_follows_a_restriction_and_a_restart(self) -> None:
         center = Center(self, tls=True)
         center.ctl("user add bob --new-password-file -", "secret\n")
@@ -46,6 +48,7 @@ class Security(unittest.TestCase):
         wrong = center.client(tls=center.tls("ann"), user="bob", password="wrong")
         self.assertRaisesRegex(RefusedError, "authentication failed", wrong.put, "app/a", "")
 
+    @slow
     def test_grants_and_the_users_of_instances_survive_a_restart(self) -> None:
         center = Center(self, tls=True)
         for command in (

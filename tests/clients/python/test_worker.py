@@ -9,6 +9,7 @@ from subprocess import Popen
 from unittest import mock
 
 from center import DEADLINE_S, LONG_LEASE, ROOT, Center, Link, Running, until
+from marks import slow
 from placement_client import Client, DeposedError, LostError, NewGroup, Shard
 
 SHARDS = 6
@@ -30,6 +31,7 @@ class Processes(unittest.TestCase):
             lambda: len({shard for at, shard, _, node in self.work() if at > since and node in nodes}) == SHARDS,
         )
 
+    @slow
     def test_three_workers_never_share_a_shard(self) -> None:
         center = self.center = Center(self, 3)
         workers = {node: self.start(node) for node in (1, 2, 3)}
@@ -100,6 +102,7 @@ class Callbacks(unittest.TestCase):
         client.groups.delete("jobs")
         self.assertRaises(DeposedError, shard.put, "offset", "100")
 
+    @slow
     def test_stop_is_not_repeated_for_a_refused_last_write(self) -> None:
         center = Center(self, 1, LONG_LEASE)
         stopped = []
@@ -145,6 +148,7 @@ class Callbacks(unittest.TestCase):
         old.stop()
         self.assertIsNone(old.error)
 
+    @slow
     def test_cut_off_worker_loses_its_shard_before_the_next_starts(self) -> None:
         center, overlaps = Center(self), []
         link = Link(self, center.grpc[0])
@@ -162,6 +166,7 @@ class Callbacks(unittest.TestCase):
         self.assertFalse(shard.is_held())
 
     # Without pings, only the heartbeats can move the watches.
+    @slow
     @mock.patch("placement_client._member.CHANNEL_OPTIONS", [("grpc.enable_http_proxy", 0)])
     def test_heartbeats_and_watches_leave_a_hung_member_within_the_lease(self) -> None:
         center = Center(self, 1, LONG_LEASE)
@@ -176,6 +181,7 @@ class Callbacks(unittest.TestCase):
         until("the receipt", lambda: center.show("broadcast list")["broadcasts"][0]["failed"])
         self.assertTrue(shard.is_held())
 
+    @slow
     def test_failing_start_is_retried_and_moves_the_shard(self) -> None:
         center, attempts = Center(self), []
 
@@ -190,6 +196,7 @@ class Callbacks(unittest.TestCase):
         healthy = Running(center, 2)
         until("the move", lambda: healthy.shards)
 
+    @slow
     def test_removed_worker_stops_its_shards_and_raises(self) -> None:
         center = Center(self)
         worker = Running(center, 1)
@@ -199,6 +206,7 @@ class Callbacks(unittest.TestCase):
         self.assertIsInstance(until("the error", lambda: worker.error), LostError)
         self.assertEqual(worker.shards, {})
 
+    @slow
     def test_shutdown_gives_up_on_a_stop_that_hangs(self) -> None:
         center = Center(self)
         worker = Running(center, 1, stop=lambda _: self.proceed.wait(), shutdown_timeout=0.5)

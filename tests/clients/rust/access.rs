@@ -104,78 +104,6 @@ async fn open_streams_survive_enabling_auth_and_password_change() -> Result<()> 
     wait_for_revision(&mut watcher, written).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn broker_survives_temporary_loss_of_role() -> Result<()> {
-    let server = Server::center()?;
-    enable_auth(&server).await?;
-    let mut auth = AuthClient::connect(server.url()).await?;
-    let (name, role) = ("ann".to_owned(), "root".to_owned());
-    let grant = AuthUserGrantRoleRequest {
-        user: name.clone(),
-        role: role.clone(),
-    };
-    auth.user_grant_role(as_root(&server, grant.clone()).await?)
-        .await?;
-    let ann = user(&server, "ann")?;
-    let (broker, mut view) = brokers::serving(&ann, 1).await?;
-
-    let revoke = AuthUserRevokeRoleRequest { name, role };
-    auth.user_revoke_role(as_root(&server, revoke).await?)
-        .await?;
-    let ended = timeout(2 * brokers::LEASE, broker.ended()).await;
-    ensure!(ended.is_err(), "it was only refused: {ended:?}");
-    ensure!(!broker.lease().holds(), "longer than its lease");
-    auth.user_grant_role(as_root(&server, grant).await?).await?;
-    brokers::serve(&broker, &mut view).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn client_logs_in_again_after_token_is_lost() -> Result<()> {
-    let mut server = Server::center()?;
-    let user = |name: &str, password: &str| {
-        let options = Options::new([server.url()]).deadline(DEADLINE);
-        options.user(name, password).client()
-    };
-    let root = user("root", "secret")?;
-    root.put("a", "1")
-        .await
-        .context("authentication is still disabled")?;
-    let (ann, unauthenticated) = (user("ann", "secret")?, user("root", "guessed")?);
-    enable_auth(&server).await?;
-    root.put("a", "2").await?;
-    let mut watcher = root.watch(Watch::key("a")).await?;
-
-    let denied = ann.get("a").await.err().context("ann may not read")?;
-    ensure!(denied.code() == Some(Code::PermissionDenied), "{denied:?}");
-    let denied = ann
-        .watch(Watch::key("a"))
-        .await
-        .err()
-        .context("ann may not watch")?;
-    ensure!(denied.to_string().contains("denied"), "{denied:?}");
-    let denied = unauthenticated
-        .get("a")
-        .await
-        .err()
-        .context("a wrong password")?;
-    ensure!(
-        denied.to_string().contains("authentication failed"),
-        "{denied:?}"
-    );
-    let anonymous = Options::new([server.url()]).deadline(DEADLINE).client()?;
-    ensure!(anonymous.get("a").await.is_err());
-
-    // Tokens are held only in memory.
-    server.restart()?;
-    let written = root.put("a", "3").await?;
-    let response = tokio::time::timeout(DEADLINE, watcher.next()).await??;
-    ensure!(
-        format!("{response:?}").contains(&format!("revision: {written}")),
-        "{response:?}"
-    );
-    Ok(())
-}
-
 /// Starts a server that requires client certificates. The returned directory holds one for `ann`.
 fn center_with_certificates() -> Result<(Server, TempDir)> {
     let dir = TempDir::new_in(binary::scratch()?)?;
@@ -197,94 +125,171 @@ fn center_with_certificates() -> Result<(Server, TempDir)> {
     Ok((Server::start(Kind::Center, options)?, dir))
 }
 
-/// Follows the documented procedure. The certificate names a nonexistent user, so only the login grants access.
-#[tokio::test(flavor = "multi_thread")]
-async fn brokers_with_login_keep_leases_when_auth_is_enabled() -> Result<()> {
-    let (server, dir) = center_with_certificates()?;
-    fs::write(dir.path().join("password"), "secret")?;
-    let ctl = |line: &str| {
-        let flags =
-            "--timeout 60 --cacert client-ca.crt --cert client-ann.crt --key client-ann.key";
-        server
-            .ctl()
-            .in_directory(&dir)
-            .run(&format!("{flags} {line}"))
-            .map(drop)
-    };
-    ctl("user add root --new-password-file password")?;
-    ctl("user grant root root")?;
-    ctl("role add broker")?;
-    ctl("user add fleet --new-password-file password")?;
-    ctl("user grant fleet broker")?;
-    let read = |name: &str| fs::read(dir.path().join(name));
-    let tls =
-        Tls::new(read("client-ca.crt")?).identity(read("client-ann.crt")?, read("client-ann.key")?);
-    let options = Options::new([server.endpoint()])
-        .deadline(DEADLINE)
-        .tls(tls);
-    let mut fleet = Vec::new();
-    for node in 1..=3 {
-        let client = options.clone().user("fleet", "secret").client()?;
-        fleet.push(brokers::serving(&client, node).await?);
-    }
-    let (anonymous, mut anonymous_view) = brokers::serving(&options.client()?, 4).await?;
+mod slow {
+    use super::*;
 
-    ctl("access restrict")?;
-    let restricted = Instant::now();
-    // Long enough for every lease granted before authentication was enabled to expire.
-    while restricted.elapsed() < 2 * brokers::LEASE {
-        for (broker, _) in &fleet {
-            ensure!(
-                broker.lease().holds(),
-                "lost after {:?}",
-                restricted.elapsed()
-            );
-        }
-        wait::back_off().await;
-    }
-    ensure!(
-        !anonymous.lease().holds(),
-        "a broker without a login is locked out"
-    );
-    // Their cluster watches survive too.
-    for (_, view) in &mut fleet {
-        let is_fenced = |layout: &Layout| {
-            layout
-                .nodes
-                .get(&4)
-                .is_some_and(|node| node.state() == NodeState::Fenced)
+    #[tokio::test(flavor = "multi_thread")]
+    async fn broker_survives_temporary_loss_of_role() -> Result<()> {
+        let server = Server::center()?;
+        enable_auth(&server).await?;
+        let mut auth = AuthClient::connect(server.url()).await?;
+        let (name, role) = ("ann".to_owned(), "root".to_owned());
+        let grant = AuthUserGrantRoleRequest {
+            user: name.clone(),
+            role: role.clone(),
         };
-        timeout(DEADLINE, view.wait_for(is_fenced)).await??;
-    }
-    ctl("--user root --password-file password access open")?;
-    brokers::serve(&anonymous, &mut anonymous_view).await
-}
+        auth.user_grant_role(as_root(&server, grant.clone()).await?)
+            .await?;
+        let ann = user(&server, "ann")?;
+        let (broker, mut view) = brokers::serving(&ann, 1).await?;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn client_certificate_is_presented_and_required() -> Result<()> {
-    let (server, dir) = center_with_certificates()?;
-    let path = |name: &str| dir.path().join(name);
-    let read = |name: &str| fs::read(path(name)).with_context(|| name.to_owned());
-    let options = || Options::new([server.endpoint()]).deadline(std::time::Duration::from_secs(5));
-    let tls = Tls::new(read("client-ca.crt")?);
-    let known = tls
-        .clone()
-        .identity(read("client-ann.crt")?, read("client-ann.key")?);
-    let client = options().deadline(DEADLINE).tls(known).client()?;
-    client.put("a", "1").await?;
-    let unauthenticated = options().tls(tls).client()?;
-    let error = unauthenticated
-        .get("a")
-        .await
-        .err()
-        .context("it has no certificate")?;
-    println!("without a certificate: {error}");
-    let plain = options()
-        .client()?
-        .get("a")
-        .await
-        .err()
-        .context("not encrypted")?;
-    println!("without TLS: {plain}");
-    Ok(())
+        let revoke = AuthUserRevokeRoleRequest { name, role };
+        auth.user_revoke_role(as_root(&server, revoke).await?)
+            .await?;
+        let ended = timeout(2 * brokers::LEASE, broker.ended()).await;
+        ensure!(ended.is_err(), "it was only refused: {ended:?}");
+        ensure!(!broker.lease().holds(), "longer than its lease");
+        auth.user_grant_role(as_root(&server, grant).await?).await?;
+        brokers::serve(&broker, &mut view).await
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn client_logs_in_again_after_token_is_lost() -> Result<()> {
+        let mut server = Server::center()?;
+        let user = |name: &str, password: &str| {
+            let options = Options::new([server.url()]).deadline(DEADLINE);
+            options.user(name, password).client()
+        };
+        let root = user("root", "secret")?;
+        root.put("a", "1")
+            .await
+            .context("authentication is still disabled")?;
+        let (ann, unauthenticated) = (user("ann", "secret")?, user("root", "guessed")?);
+        enable_auth(&server).await?;
+        root.put("a", "2").await?;
+        let mut watcher = root.watch(Watch::key("a")).await?;
+
+        let denied = ann.get("a").await.err().context("ann may not read")?;
+        ensure!(denied.code() == Some(Code::PermissionDenied), "{denied:?}");
+        let denied = ann
+            .watch(Watch::key("a"))
+            .await
+            .err()
+            .context("ann may not watch")?;
+        ensure!(denied.to_string().contains("denied"), "{denied:?}");
+        let denied = unauthenticated
+            .get("a")
+            .await
+            .err()
+            .context("a wrong password")?;
+        ensure!(
+            denied.to_string().contains("authentication failed"),
+            "{denied:?}"
+        );
+        let anonymous = Options::new([server.url()]).deadline(DEADLINE).client()?;
+        ensure!(anonymous.get("a").await.is_err());
+
+        // Tokens are held only in memory.
+        server.restart()?;
+        let written = root.put("a", "3").await?;
+        let response = tokio::time::timeout(DEADLINE, watcher.next()).await??;
+        ensure!(
+            format!("{response:?}").contains(&format!("revision: {written}")),
+            "{response:?}"
+        );
+        Ok(())
+    }
+
+    /// Follows the documented procedure. The certificate names a nonexistent user, so only the login grants access.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn brokers_with_login_keep_leases_when_auth_is_enabled() -> Result<()> {
+        let (server, dir) = center_with_certificates()?;
+        fs::write(dir.path().join("password"), "secret")?;
+        let ctl = |line: &str| {
+            let flags =
+                "--timeout 60 --cacert client-ca.crt --cert client-ann.crt --key client-ann.key";
+            server
+                .ctl()
+                .in_directory(&dir)
+                .run(&format!("{flags} {line}"))
+                .map(drop)
+        };
+        ctl("user add root --new-password-file password")?;
+        ctl("user grant root root")?;
+        ctl("role add broker")?;
+        ctl("user add fleet --new-password-file password")?;
+        ctl("user grant fleet broker")?;
+        let read = |name: &str| fs::read(dir.path().join(name));
+        let tls = Tls::new(read("client-ca.crt")?)
+            .identity(read("client-ann.crt")?, read("client-ann.key")?);
+        let options = Options::new([server.endpoint()])
+            .deadline(DEADLINE)
+            .tls(tls);
+        let mut fleet = Vec::new();
+        for node in 1..=3 {
+            let client = options.clone().user("fleet", "secret").client()?;
+            fleet.push(brokers::serving(&client, node).await?);
+        }
+        let (anonymous, mut anonymous_view) = brokers::serving(&options.client()?, 4).await?;
+
+        ctl("access restrict")?;
+        let restricted = Instant::now();
+        // Long enough for every lease granted before authentication was enabled to expire.
+        while restricted.elapsed() < 2 * brokers::LEASE {
+            for (broker, _) in &fleet {
+                ensure!(
+                    broker.lease().holds(),
+                    "lost after {:?}",
+                    restricted.elapsed()
+                );
+            }
+            wait::back_off().await;
+        }
+        ensure!(
+            !anonymous.lease().holds(),
+            "a broker without a login is locked out"
+        );
+        // Their cluster watches survive too.
+        for (_, view) in &mut fleet {
+            let is_fenced = |layout: &Layout| {
+                layout
+                    .nodes
+                    .get(&4)
+                    .is_some_and(|node| node.state() == NodeState::Fenced)
+            };
+            timeout(DEADLINE, view.wait_for(is_fenced)).await??;
+        }
+        ctl("--user root --password-file password access open")?;
+        brokers::serve(&anonymous, &mut anonymous_view).await
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn client_certificate_is_presented_and_required() -> Result<()> {
+        let (server, dir) = center_with_certificates()?;
+        let path = |name: &str| dir.path().join(name);
+        let read = |name: &str| fs::read(path(name)).with_context(|| name.to_owned());
+        let options =
+            || Options::new([server.endpoint()]).deadline(std::time::Duration::from_secs(5));
+        let tls = Tls::new(read("client-ca.crt")?);
+        let known = tls
+            .clone()
+            .identity(read("client-ann.crt")?, read("client-ann.key")?);
+        let client = options().deadline(DEADLINE).tls(known).client()?;
+        client.put("a", "1").await?;
+        let unauthenticated = options().tls(tls).client()?;
+        let error = unauthenticated
+            .get("a")
+            .await
+            .err()
+            .context("it has no certificate")?;
+        println!("without a certificate: {error}");
+        let plain = options()
+            .client()?
+            .get("a")
+            .await
+            .err()
+            .context("not encrypted")?;
+        println!("without TLS: {plain}");
+        Ok(())
+    }
 }

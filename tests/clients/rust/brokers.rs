@@ -62,80 +62,6 @@ async fn reported_revision(center: &mut PlacementServiceClient<Channel>, node: u
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn applied_revision_is_reported_before_next_heartbeat() -> Result<()> {
-    // An early heartbeat is sent after a tenth of the interval, which leaves seconds to tell it from a regular one.
-    const INTERVAL: Duration = Duration::from_secs(20);
-    let interval = INTERVAL.as_millis();
-    let options = Options {
-        config: format!(
-            "[placement]\nheartbeat_ms = {interval}\nlease_ms = {}\n",
-            3 * interval
-        ),
-        ..Options::default()
-    };
-    let server = Server::start(Kind::Center, options)?;
-    let client = client([server.url()])?;
-    let (broker, mut view) = serving(&client, 1).await?;
-    let mut center = PlacementServiceClient::connect(server.url()).await?;
-    let policy = Policy {
-        replicas: 1,
-        ..Policy::default()
-    };
-    client.create_group(&name(), "orders", policy, 1).await?;
-    let placed = view.wait_for(|layout| !layout.shards.is_empty());
-    let revision = timeout(DEADLINE, placed).await??.revision;
-    broker.acted_on(revision, 0);
-    let telling = async {
-        while reported_revision(&mut center, 1).await? < revision {
-            wait::back_off().await;
-        }
-        anyhow::Ok(())
-    };
-    timeout(INTERVAL / 2, telling)
-        .await
-        .context("it waits for the next heartbeat")?
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn broker_lease_expires_locally_when_center_is_down() -> Result<()> {
-    let mut cluster = Cluster::three()?;
-    let client = client(cluster.urls())?;
-    let (broker, _view) = serving(&client, 1).await?;
-    let lease = broker.lease();
-    ensure!(lease.holds());
-
-    // Losing one member is harmless.
-    let leader = cluster.leader(DEADLINE)?;
-    cluster.kill(leader)?;
-    let start = Instant::now();
-    wait::until_async("a new leader", DEADLINE, || {
-        cluster.leader(Duration::ZERO).is_ok()
-    })
-    .await?;
-    println!(
-        "a new leader after {:?}, lease held: {}",
-        start.elapsed(),
-        lease.holds()
-    );
-    wait::until_async("the lease", DEADLINE, || lease.holds()).await?;
-
-    let others = cluster.others(leader);
-    for member in &others {
-        cluster.kill(*member)?;
-    }
-    // No heartbeat sent after this point is answered, so the lease must end within one lease period.
-    let expiry = Instant::now() + LEASE;
-    wait::until_async("the end of the lease", DEADLINE, || !lease.holds()).await?;
-    ensure!(!lease.holds_at(expiry), "it outlasted its lease");
-    for member in cluster.ids() {
-        cluster.respawn(member)?;
-    }
-    wait::until_async("the lease again", DEADLINE, || lease.holds()).await?;
-    drop(broker);
-    wait::until_async("the end with the broker", DEADLINE, || !lease.holds()).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn hidden_broker_observes_but_owns_nothing() -> Result<()> {
     let server = Server::center()?;
     let client = client([server.url()])?;
@@ -170,92 +96,170 @@ async fn hidden_broker_observes_but_owns_nothing() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn broker_id_belongs_to_one_incarnation() -> Result<()> {
-    let server = Server::center()?;
-    let client = client([server.url()])?;
-    let (broker, _view) = serving(&client, 1).await?;
-    let written = broker.put("mine", "1").await?;
+mod slow {
+    use super::*;
 
-    let mut reasons = Vec::new();
-    let other = registration(1)?;
-    let start = Instant::now();
-    let second = client.register(&other, |reason| reasons.push(reason.clone()));
-    // The second incarnation is rejected while the first is alive.
-    ensure!(timeout(LEASE + LEASE / 2, second).await.is_err());
-    ensure!(
-        reasons.len() == 1 && reasons[0].code() == Some(Code::FailedPrecondition),
-        "{reasons:?}"
-    );
-    let old = broker.member();
-    drop(broker);
-    let second = timeout(DEADLINE, client.register(&other, |_| {})).await??;
-    println!("the second run has the number after {:?}", start.elapsed());
-    ensure!(second.member().epoch > old.epoch);
-
-    let mut admin = PlacementServiceClient::connect(server.url()).await?;
-    let remove = UnregisterNodeRequest {
-        cluster: Some(name()),
-        node: 1,
-        force: true,
-    };
-    admin.unregister_node(remove).await?;
-    let end = timeout(DEADLINE, second.ended()).await?;
-    println!("removed: {end}");
-    ensure!(!second.lease().holds());
-    let fenced = second
-        .put("mine", "2")
-        .await
-        .err()
-        .context("it was removed")?;
-    ensure!(
-        fenced.code() == Some(Code::FailedPrecondition),
-        "{fenced:?}"
-    );
-    let kept = client.get("mine").await?.context("a key")?;
-    ensure!(kept.mod_revision == written);
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn client_locates_keys_like_the_server() -> Result<()> {
-    let server = Server::center()?;
-    let client = client([server.url()])?;
-    let mut view = client.follow(name());
-    let mut brokers = Vec::new();
-    for node in 1..=3 {
-        brokers.push(serving(&client, node).await?);
-    }
-    let mut admin = PlacementServiceClient::connect(server.url()).await?;
-    client
-        .create_group(&name(), "orders", Policy::default(), 32)
-        .await?;
-    let twice = client
-        .create_group(&name(), "orders", Policy::default(), 32)
-        .await;
-    ensure!(twice.is_err_and(|error| error.code() == Some(Code::AlreadyExists)));
-    let complete = view.wait_for(|layout| layout.shards.len() == 32 && layout.nodes.len() == 3);
-    drop(timeout(DEADLINE, complete).await??);
-    ensure!(view.trouble().is_none());
-    for number in 0..100 {
-        let key = format!("customer-{number}");
-        let request = LocateKeyRequest {
-            cluster: Some(name()),
-            group: "orders".to_owned(),
-            key: key.clone().into(),
-            ..Default::default()
+    #[tokio::test(flavor = "multi_thread")]
+    async fn applied_revision_is_reported_before_next_heartbeat() -> Result<()> {
+        // An early heartbeat is sent after a tenth of the interval, which leaves seconds to tell it from a regular one.
+        const INTERVAL: Duration = Duration::from_secs(20);
+        let interval = INTERVAL.as_millis();
+        let options = Options {
+            config: format!(
+                "[placement]\nheartbeat_ms = {interval}\nlease_ms = {}\n",
+                3 * interval
+            ),
+            ..Options::default()
         };
-        let located = admin
-            .locate_key(request)
-            .await?
-            .into_inner()
-            .shard
-            .context("a shard")?;
-        let found = view.layout().locate("orders", key.as_bytes()).cloned();
-        ensure!(found.context("a shard")?.id == located.id, "{key}");
+        let server = Server::start(Kind::Center, options)?;
+        let client = client([server.url()])?;
+        let (broker, mut view) = serving(&client, 1).await?;
+        let mut center = PlacementServiceClient::connect(server.url()).await?;
+        let policy = Policy {
+            replicas: 1,
+            ..Policy::default()
+        };
+        client.create_group(&name(), "orders", policy, 1).await?;
+        let placed = view.wait_for(|layout| !layout.shards.is_empty());
+        let revision = timeout(DEADLINE, placed).await??.revision;
+        broker.acted_on(revision, 0);
+        let telling = async {
+            while reported_revision(&mut center, 1).await? < revision {
+                wait::back_off().await;
+            }
+            anyhow::Ok(())
+        };
+        timeout(INTERVAL / 2, telling)
+            .await
+            .context("it waits for the next heartbeat")?
     }
-    for (broker, _) in &brokers[..2] {
-        ensure!(broker.state() == NodeState::Serving);
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn broker_lease_expires_locally_when_center_is_down() -> Result<()> {
+        let mut cluster = Cluster::three()?;
+        let client = client(cluster.urls())?;
+        let (broker, _view) = serving(&client, 1).await?;
+        let lease = broker.lease();
+        ensure!(lease.holds());
+
+        // Losing one member is harmless.
+        let leader = cluster.leader(DEADLINE)?;
+        cluster.kill(leader)?;
+        let start = Instant::now();
+        wait::until_async("a new leader", DEADLINE, || {
+            cluster.leader(Duration::ZERO).is_ok()
+        })
+        .await?;
+        println!(
+            "a new leader after {:?}, lease held: {}",
+            start.elapsed(),
+            lease.holds()
+        );
+        wait::until_async("the lease", DEADLINE, || lease.holds()).await?;
+
+        let others = cluster.others(leader);
+        for member in &others {
+            cluster.kill(*member)?;
+        }
+        // No heartbeat sent after this point is answered, so the lease must end within one lease period.
+        let expiry = Instant::now() + LEASE;
+        wait::until_async("the end of the lease", DEADLINE, || !lease.holds()).await?;
+        ensure!(!lease.holds_at(expiry), "it outlasted its lease");
+        for member in cluster.ids() {
+            cluster.respawn(member)?;
+        }
+        wait::until_async("the lease again", DEADLINE, || lease.holds()).await?;
+        drop(broker);
+        wait::until_async("the end with the broker", DEADLINE, || !lease.holds()).await
     }
-    Ok(())
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn broker_id_belongs_to_one_incarnation() -> Result<()> {
+        let server = Server::center()?;
+        let client = client([server.url()])?;
+        let (broker, _view) = serving(&client, 1).await?;
+        let written = broker.put("mine", "1").await?;
+
+        let mut reasons = Vec::new();
+        let other = registration(1)?;
+        let start = Instant::now();
+        let second = client.register(&other, |reason| reasons.push(reason.clone()));
+        // The second incarnation is rejected while the first is alive.
+        ensure!(timeout(LEASE + LEASE / 2, second).await.is_err());
+        ensure!(
+            reasons.len() == 1 && reasons[0].code() == Some(Code::FailedPrecondition),
+            "{reasons:?}"
+        );
+        let old = broker.member();
+        drop(broker);
+        let second = timeout(DEADLINE, client.register(&other, |_| {})).await??;
+        println!("the second run has the number after {:?}", start.elapsed());
+        ensure!(second.member().epoch > old.epoch);
+
+        let mut admin = PlacementServiceClient::connect(server.url()).await?;
+        let remove = UnregisterNodeRequest {
+            cluster: Some(name()),
+            node: 1,
+            force: true,
+        };
+        admin.unregister_node(remove).await?;
+        let end = timeout(DEADLINE, second.ended()).await?;
+        println!("removed: {end}");
+        ensure!(!second.lease().holds());
+        let fenced = second
+            .put("mine", "2")
+            .await
+            .err()
+            .context("it was removed")?;
+        ensure!(
+            fenced.code() == Some(Code::FailedPrecondition),
+            "{fenced:?}"
+        );
+        let kept = client.get("mine").await?.context("a key")?;
+        ensure!(kept.mod_revision == written);
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn client_locates_keys_like_the_server() -> Result<()> {
+        let server = Server::center()?;
+        let client = client([server.url()])?;
+        let mut view = client.follow(name());
+        let mut brokers = Vec::new();
+        for node in 1..=3 {
+            brokers.push(serving(&client, node).await?);
+        }
+        let mut admin = PlacementServiceClient::connect(server.url()).await?;
+        client
+            .create_group(&name(), "orders", Policy::default(), 32)
+            .await?;
+        let twice = client
+            .create_group(&name(), "orders", Policy::default(), 32)
+            .await;
+        ensure!(twice.is_err_and(|error| error.code() == Some(Code::AlreadyExists)));
+        let complete = view.wait_for(|layout| layout.shards.len() == 32 && layout.nodes.len() == 3);
+        drop(timeout(DEADLINE, complete).await??);
+        ensure!(view.trouble().is_none());
+        for number in 0..100 {
+            let key = format!("customer-{number}");
+            let request = LocateKeyRequest {
+                cluster: Some(name()),
+                group: "orders".to_owned(),
+                key: key.clone().into(),
+                ..Default::default()
+            };
+            let located = admin
+                .locate_key(request)
+                .await?
+                .into_inner()
+                .shard
+                .context("a shard")?;
+            let found = view.layout().locate("orders", key.as_bytes()).cloned();
+            ensure!(found.context("a shard")?.id == located.id, "{key}");
+        }
+        for (broker, _) in &brokers[..2] {
+            ensure!(broker.state() == NodeState::Serving);
+        }
+        Ok(())
+    }
 }

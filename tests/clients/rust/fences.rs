@@ -196,44 +196,6 @@ async fn first_owner(client: &Client) -> Result<(Worker, OwnedShard)> {
     Ok((worker, shard))
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn only_the_shard_fence_stops_a_deposed_owner() -> Result<()> {
-    let config = "[placement]\nlease_ms = 60000".to_owned();
-    let cluster = Cluster::start(harness::cluster::Plan {
-        config,
-        ..Default::default()
-    })?;
-    let client = client(cluster.urls())?;
-    let (mut old, mut lost) = first_owner(&client).await?;
-    let mut new = Worker::start(&client, 2).await?;
-    let first = lost.clone();
-    for id in cluster.ids() {
-        let rules = Rules {
-            require: vec![format!("rack=r{}", new.broker.member().node)],
-            ..Rules::default()
-        };
-        client.set_rules(&name(), GROUP, rules).await?;
-        let Assignment::Stop(stopping) = old.next().await? else {
-            bail!("the shard starts twice");
-        };
-        stopping.writer().put(KEY, "its last offset").await?;
-        drop(stopping);
-        let held = new.started().await?;
-        // In the second round, the same registration owns the shard again.
-        assert_eq!(first.writer().put(KEY, "100").await, Err(Error::Deposed));
-        ensure!(held.writer().delete(KEY).await?);
-
-        let server = cluster.member(id)?;
-        check_paths(server, &fence(&new, &held), None).await?;
-        check_paths(server, &fence(&old, &lost), Some("not applied")).await?;
-        check_paths(server, &fence(&old, &held), Some("not applied")).await?;
-        check_paths(server, &fence(&old, &lost)[..1], None).await?;
-        std::mem::swap(&mut old, &mut new);
-        lost = held;
-    }
-    cluster.converged(&cluster.ids(), DEADLINE).map(drop)
-}
-
 /// Before each check, the owner is deposed by a transfer or by a pause beyond its lease. Some transfers follow an
 /// election in the center.
 #[tokio::test(flavor = "multi_thread")]
@@ -364,4 +326,46 @@ async fn writes_are_fenced_in_a_cluster_of_any_name() -> Result<()> {
         ensure!(matches!(writer.put(KEY, "4").await, Err(Error::Deposed)));
     }
     Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn only_the_shard_fence_stops_a_deposed_owner() -> Result<()> {
+        let config = "[placement]\nlease_ms = 60000".to_owned();
+        let cluster = Cluster::start(harness::cluster::Plan {
+            config,
+            ..Default::default()
+        })?;
+        let client = client(cluster.urls())?;
+        let (mut old, mut lost) = first_owner(&client).await?;
+        let mut new = Worker::start(&client, 2).await?;
+        let first = lost.clone();
+        for id in cluster.ids() {
+            let rules = Rules {
+                require: vec![format!("rack=r{}", new.broker.member().node)],
+                ..Rules::default()
+            };
+            client.set_rules(&name(), GROUP, rules).await?;
+            let Assignment::Stop(stopping) = old.next().await? else {
+                bail!("the shard starts twice");
+            };
+            stopping.writer().put(KEY, "its last offset").await?;
+            drop(stopping);
+            let held = new.started().await?;
+            // In the second round, the same registration owns the shard again.
+            assert_eq!(first.writer().put(KEY, "100").await, Err(Error::Deposed));
+            ensure!(held.writer().delete(KEY).await?);
+
+            let server = cluster.member(id)?;
+            check_paths(server, &fence(&new, &held), None).await?;
+            check_paths(server, &fence(&old, &lost), Some("not applied")).await?;
+            check_paths(server, &fence(&old, &held), Some("not applied")).await?;
+            check_paths(server, &fence(&old, &lost)[..1], None).await?;
+            std::mem::swap(&mut old, &mut new);
+            lost = held;
+        }
+        cluster.converged(&cluster.ids(), DEADLINE).map(drop)
+    }
 }

@@ -89,54 +89,59 @@ async fn keep_running(client: Client, node: u32, runs: Arc<Mutex<Vec<(u32, u64)>
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn rolling_restart_restarts_each_broker_once() -> Result<()> {
-    let mut cluster = Cluster::three()?;
-    let client = client(cluster.urls())?;
-    client.create_cluster(&name()).await?;
-    let runs: Arc<Mutex<Vec<(u32, u64)>>> = Arc::default();
-    let mut fleet = JoinSet::new();
-    for node in 1..=3 {
-        fleet.spawn(keep_running(client.clone(), node, Arc::clone(&runs)));
-    }
-    let mut view = client.follow(name());
-    let serve = |layout: &Layout| {
-        let mut nodes = layout.nodes.values();
-        layout.nodes.len() == 3 && nodes.all(|node| node.state() == NodeState::Serving)
-    };
-    drop(timeout(DEADLINE, view.wait_for(serve)).await??);
-    client
-        .create_group(&name(), "orders", Policy::default(), 8)
-        .await?;
-    let is_whole = |layout: &Layout| {
-        let mut shards = layout.shards.values();
-        let whole = |shard: &Shard| shard.leader != 0 && shard.isr.len() == shard.replicas.len();
-        layout.shards.len() == 8 && shards.all(whole)
-    };
-    drop(timeout(DEADLINE, view.wait_for(is_whole)).await??);
+mod slow {
+    use super::*;
 
-    let registry = client.registry(name());
-    let start = Instant::now();
-    let id = registry.start_restart(Vec::new(), DEADLINE).await?;
-    bounce_leader(&mut cluster, &client).await?;
-    let ended = async {
-        loop {
-            let restart = registry.restart(id).await?.context("a restart")?;
-            if restart.state() != State::Running {
-                return anyhow::Ok(restart);
-            }
-            ensure!(fleet.len() == 3, "the brokers run");
-            harness::wait::back_off().await;
+    #[tokio::test(flavor = "multi_thread")]
+    async fn rolling_restart_restarts_each_broker_once() -> Result<()> {
+        let mut cluster = Cluster::three()?;
+        let client = client(cluster.urls())?;
+        client.create_cluster(&name()).await?;
+        let runs: Arc<Mutex<Vec<(u32, u64)>>> = Arc::default();
+        let mut fleet = JoinSet::new();
+        for node in 1..=3 {
+            fleet.spawn(keep_running(client.clone(), node, Arc::clone(&runs)));
         }
-    };
-    let restart = timeout(DEADLINE, ended).await??;
-    println!("the fleet was restarted in {:?}", start.elapsed());
-    ensure!(
-        restart.state() == State::Done && restart.done == [1, 2, 3],
-        "{restart:?}"
-    );
-    let runs = runs.lock().expect("no holder panics").clone();
-    let order: Vec<u32> = runs.iter().map(|(node, _)| *node).collect();
-    ensure!(order == [1, 2, 3], "each once, in order: {runs:?}");
-    Ok(())
+        let mut view = client.follow(name());
+        let serve = |layout: &Layout| {
+            let mut nodes = layout.nodes.values();
+            layout.nodes.len() == 3 && nodes.all(|node| node.state() == NodeState::Serving)
+        };
+        drop(timeout(DEADLINE, view.wait_for(serve)).await??);
+        client
+            .create_group(&name(), "orders", Policy::default(), 8)
+            .await?;
+        let is_whole = |layout: &Layout| {
+            let mut shards = layout.shards.values();
+            let whole =
+                |shard: &Shard| shard.leader != 0 && shard.isr.len() == shard.replicas.len();
+            layout.shards.len() == 8 && shards.all(whole)
+        };
+        drop(timeout(DEADLINE, view.wait_for(is_whole)).await??);
+
+        let registry = client.registry(name());
+        let start = Instant::now();
+        let id = registry.start_restart(Vec::new(), DEADLINE).await?;
+        bounce_leader(&mut cluster, &client).await?;
+        let ended = async {
+            loop {
+                let restart = registry.restart(id).await?.context("a restart")?;
+                if restart.state() != State::Running {
+                    return anyhow::Ok(restart);
+                }
+                ensure!(fleet.len() == 3, "the brokers run");
+                harness::wait::back_off().await;
+            }
+        };
+        let restart = timeout(DEADLINE, ended).await??;
+        println!("the fleet was restarted in {:?}", start.elapsed());
+        ensure!(
+            restart.state() == State::Done && restart.done == [1, 2, 3],
+            "{restart:?}"
+        );
+        let runs = runs.lock().expect("no holder panics").clone();
+        let order: Vec<u32> = runs.iter().map(|(node, _)| *node).collect();
+        ensure!(order == [1, 2, 3], "each once, in order: {runs:?}");
+        Ok(())
+    }
 }

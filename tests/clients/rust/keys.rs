@@ -183,73 +183,6 @@ async fn write(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_continue_without_duplicates_across_failovers() -> Result<()> {
-    let mut cluster = Cluster::three()?;
-    let (stop, end) = tokio::sync::watch::channel(false);
-    let mut writers = Vec::new();
-    for writer in 0..8 {
-        writers.push(tokio::spawn(write(
-            client(cluster.urls())?,
-            writer,
-            end.clone(),
-        )));
-    }
-    let reader = client(cluster.urls())?;
-    for _ in 0..2 {
-        bounce_leader(&mut cluster, &reader).await?;
-    }
-    stop.send_replace(true);
-    let (mut acknowledged, mut unknown) = (0, 0);
-    let read = Read::with(Consistency::Linearizable);
-    let found = reader.list("k/").read(read).keys_only().all().await?;
-    let found: std::collections::BTreeSet<String> = keys(&found).into_iter().collect();
-    for writer in writers {
-        let [sure, unsure] = writer.await??;
-        acknowledged += sure.len();
-        unknown += unsure.len();
-        let late = client(cluster.urls())?;
-        for key in sure {
-            let is_there = found.contains(&key) || late.get(key.clone()).await?.is_some();
-            ensure!(is_there, "{key} was acknowledged and is lost");
-        }
-    }
-    println!("{acknowledged} writes acknowledged, {unknown} unknown, none lost");
-    ensure!(acknowledged > 100, "only {acknowledged}");
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn session_reads_own_writes_on_every_member() -> Result<()> {
-    let mut cluster = Cluster::three()?;
-    let writer = client(cluster.urls())?;
-    let members: Vec<Client> = cluster
-        .urls()
-        .into_iter()
-        .map(|url| client([url]))
-        .collect::<Result<_>>()?;
-    for number in 0..200 {
-        let value = number.to_string();
-        writer.put("n", value.clone()).await?;
-        for member in &members {
-            member.saw(writer.seen());
-            let found = member.get("n").await?.context("a key")?;
-            ensure!(found.value == value, "{found:?} after {value}");
-        }
-    }
-    // Without a quorum, local reads still return the last applied state.
-    let leader = cluster.leader(DEADLINE)?;
-    let [one, other] = cluster.others(leader)[..] else {
-        bail!("three members");
-    };
-    cluster.kill(leader)?;
-    cluster.kill(one)?;
-    let alone = client([cluster.url(other)?])?;
-    let old = alone.read("n", Read::with(Consistency::Local)).await?;
-    ensure!(old.context("a key")?.value == "199");
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn default_reads_at_a_cut_off_member_return_no_old_value() -> Result<()> {
     let cluster = Cluster::three_with_network()?;
     let leader = cluster.leader(DEADLINE)?;
@@ -268,4 +201,75 @@ async fn default_reads_at_a_cut_off_member_return_no_old_value() -> Result<()> {
     let local = reader.read("color", Read::with(Consistency::Local)).await?;
     assert_eq!(local.context("the key")?.value, "old");
     Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn writes_continue_without_duplicates_across_failovers() -> Result<()> {
+        let mut cluster = Cluster::three()?;
+        let (stop, end) = tokio::sync::watch::channel(false);
+        let mut writers = Vec::new();
+        for writer in 0..8 {
+            writers.push(tokio::spawn(write(
+                client(cluster.urls())?,
+                writer,
+                end.clone(),
+            )));
+        }
+        let reader = client(cluster.urls())?;
+        for _ in 0..2 {
+            bounce_leader(&mut cluster, &reader).await?;
+        }
+        stop.send_replace(true);
+        let (mut acknowledged, mut unknown) = (0, 0);
+        let read = Read::with(Consistency::Linearizable);
+        let found = reader.list("k/").read(read).keys_only().all().await?;
+        let found: std::collections::BTreeSet<String> = keys(&found).into_iter().collect();
+        for writer in writers {
+            let [sure, unsure] = writer.await??;
+            acknowledged += sure.len();
+            unknown += unsure.len();
+            let late = client(cluster.urls())?;
+            for key in sure {
+                let is_there = found.contains(&key) || late.get(key.clone()).await?.is_some();
+                ensure!(is_there, "{key} was acknowledged and is lost");
+            }
+        }
+        println!("{acknowledged} writes acknowledged, {unknown} unknown, none lost");
+        ensure!(acknowledged > 100, "only {acknowledged}");
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn session_reads_own_writes_on_every_member() -> Result<()> {
+        let mut cluster = Cluster::three()?;
+        let writer = client(cluster.urls())?;
+        let members: Vec<Client> = cluster
+            .urls()
+            .into_iter()
+            .map(|url| client([url]))
+            .collect::<Result<_>>()?;
+        for number in 0..200 {
+            let value = number.to_string();
+            writer.put("n", value.clone()).await?;
+            for member in &members {
+                member.saw(writer.seen());
+                let found = member.get("n").await?.context("a key")?;
+                ensure!(found.value == value, "{found:?} after {value}");
+            }
+        }
+        // Without a quorum, local reads still return the last applied state.
+        let leader = cluster.leader(DEADLINE)?;
+        let [one, other] = cluster.others(leader)[..] else {
+            bail!("three members");
+        };
+        cluster.kill(leader)?;
+        cluster.kill(one)?;
+        let alone = client([cluster.url(other)?])?;
+        let old = alone.read("n", Read::with(Consistency::Local)).await?;
+        ensure!(old.context("a key")?.value == "199");
+        Ok(())
+    }
 }

@@ -15,42 +15,6 @@ use super::scheduling::Worker;
 use super::{DEADLINE, client};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_keeps_to_its_cap_and_gets_a_new_id_when_forgotten() -> Result<()> {
-    let server = Server::center()?;
-    let client = client([server.url()])?;
-    let registration = Registration::ephemeral(name())?.caps(Caps {
-        replicas: Some(1),
-        leaders: None,
-    });
-    let mut first = Worker::of(&client, &registration).await?;
-    client
-        .create_assignment_group(&name(), "jobs", 3, Rules::default())
-        .await?;
-    let shard = first.started().await?;
-    let mut view = client.follow(name());
-    let layout = timeout(DEADLINE, view.wait_for(|layout| layout.shards.len() == 3))
-        .await??
-        .clone();
-    ensure!(
-        layout
-            .shards
-            .values()
-            .filter(|shard| shard.leader != 0)
-            .count()
-            == 1
-    );
-
-    first.broker.suspend_heartbeats(true);
-    drop(timeout(DEADLINE, view.wait_for(|layout| layout.nodes.is_empty())).await??);
-    first.broker.suspend_heartbeats(false);
-    timeout(DEADLINE, first.broker.ended()).await?;
-    let mut second = Worker::of(&client, &registration).await?;
-    ensure!(second.broker.member().node > first.broker.member().node);
-    ensure!(second.started().await?.is_held() && !shard.is_held());
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_worker_can_keep_its_shards_without_the_center() -> Result<()> {
     let mut server = Server::center()?;
     let client = client([server.url()])?;
@@ -66,38 +30,6 @@ async fn a_worker_can_keep_its_shards_without_the_center() -> Result<()> {
     .await?;
     ensure!(shard.is_held());
     Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_broadcast_has_the_results_and_does_not_wait_for_a_worker_that_is_gone() -> Result<()> {
-    let server = Server::center()?;
-    let client = client([server.url()])?;
-    let worker = Worker::of(&client, &Registration::ephemeral(name())?).await?;
-    let gone = Worker::of(&client, &Registration::ephemeral(name())?).await?;
-    let registry = client.registry(name());
-    let id = registry.publish("version", "", 10 * DEADLINE).await?;
-    drop(gone);
-    let FleetCommand::Broadcast(request) =
-        timeout(DEADLINE, worker.broker.commands().next()).await??
-    else {
-        bail!("expected the broadcast");
-    };
-    request.answer(Ok("1.2".to_owned())).await?;
-    ensure!(
-        registry.broadcast_results(id).await?
-            == [(worker.broker.member().node, "1.2".to_owned())].into()
-    );
-    let closed = async {
-        while !registry
-            .broadcast(id)
-            .await?
-            .is_some_and(|broadcast| broadcast.closed)
-        {
-            wait::back_off().await;
-        }
-        Ok(())
-    };
-    timeout(DEADLINE, closed).await?
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -149,4 +81,77 @@ async fn ten_thousand_workers_leave_the_state_no_larger() -> Result<()> {
     }
     ensure!(sizes.iter().all(|size| *size == sizes[0]), "{sizes:?}");
     Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_worker_keeps_to_its_cap_and_gets_a_new_id_when_forgotten() -> Result<()> {
+        let server = Server::center()?;
+        let client = client([server.url()])?;
+        let registration = Registration::ephemeral(name())?.caps(Caps {
+            replicas: Some(1),
+            leaders: None,
+        });
+        let mut first = Worker::of(&client, &registration).await?;
+        client
+            .create_assignment_group(&name(), "jobs", 3, Rules::default())
+            .await?;
+        let shard = first.started().await?;
+        let mut view = client.follow(name());
+        let layout = timeout(DEADLINE, view.wait_for(|layout| layout.shards.len() == 3))
+            .await??
+            .clone();
+        ensure!(
+            layout
+                .shards
+                .values()
+                .filter(|shard| shard.leader != 0)
+                .count()
+                == 1
+        );
+
+        first.broker.suspend_heartbeats(true);
+        drop(timeout(DEADLINE, view.wait_for(|layout| layout.nodes.is_empty())).await??);
+        first.broker.suspend_heartbeats(false);
+        timeout(DEADLINE, first.broker.ended()).await?;
+        let mut second = Worker::of(&client, &registration).await?;
+        ensure!(second.broker.member().node > first.broker.member().node);
+        ensure!(second.started().await?.is_held() && !shard.is_held());
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_broadcast_has_the_results_and_does_not_wait_for_a_worker_that_is_gone() -> Result<()>
+    {
+        let server = Server::center()?;
+        let client = client([server.url()])?;
+        let worker = Worker::of(&client, &Registration::ephemeral(name())?).await?;
+        let gone = Worker::of(&client, &Registration::ephemeral(name())?).await?;
+        let registry = client.registry(name());
+        let id = registry.publish("version", "", 10 * DEADLINE).await?;
+        drop(gone);
+        let FleetCommand::Broadcast(request) =
+            timeout(DEADLINE, worker.broker.commands().next()).await??
+        else {
+            bail!("expected the broadcast");
+        };
+        request.answer(Ok("1.2".to_owned())).await?;
+        ensure!(
+            registry.broadcast_results(id).await?
+                == [(worker.broker.member().node, "1.2".to_owned())].into()
+        );
+        let closed = async {
+            while !registry
+                .broadcast(id)
+                .await?
+                .is_some_and(|broadcast| broadcast.closed)
+            {
+                wait::back_off().await;
+            }
+            Ok(())
+        };
+        timeout(DEADLINE, closed).await?
+    }
 }

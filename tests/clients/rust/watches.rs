@@ -84,53 +84,6 @@ async fn write(client: Client, keys: usize) {
     while client.put_if("k/end", "1", 0).await.is_err() {}
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn watches_skip_and_repeat_nothing_when_members_are_killed() -> Result<()> {
-    const KEYS: usize = 1_000;
-    let mut cluster = Cluster::three()?;
-    let mut watchers = Vec::new();
-    for _ in 0..6 {
-        let watcher = client(cluster.urls())?.watch(Watch::prefix("k/")).await?;
-        watchers.push(tokio::spawn(follow(watcher)));
-    }
-    let writing = tokio::spawn(write(client(cluster.urls())?, KEYS));
-    let reader = client(cluster.urls())?;
-    let mut rounds = 0;
-    // Each failover takes seconds, during which little is written.
-    while !writing.is_finished() && rounds < 5 {
-        bounce_leader(&mut cluster, &reader).await?;
-        rounds += 1;
-    }
-    writing.await?;
-    let mut response = Vec::new();
-    for watcher in watchers {
-        response.push(timeout(DEADLINE, watcher).await???);
-    }
-    // Ground truth: the total number of versions of all keys.
-    let now = client(cluster.urls())?.list("k/").all().await?;
-    let versions: i64 = now.iter().map(|item| item.version).sum();
-    for revisions in &response {
-        ensure!(
-            *revisions == response[0],
-            "two watches received different events"
-        );
-        ensure!(
-            revisions.is_sorted_by(|one, next| one < next),
-            "out of order, or twice"
-        );
-        ensure!(
-            i64::try_from(revisions.len())? == versions,
-            "{} changes received, {versions} made",
-            revisions.len()
-        );
-    }
-    println!(
-        "{versions} changes received {} times over {rounds} leaders",
-        response.len()
-    );
-    Ok(())
-}
-
 /// Collects revisions up to that of the end marker.
 async fn follow(mut watcher: Watcher) -> Result<Vec<i64>> {
     let mut revisions = Vec::new();
@@ -176,36 +129,87 @@ async fn invalid_watch_is_rejected() -> Result<()> {
     Ok(())
 }
 
-/// Each event arrives in a frame of its own, and h2 closes a connection that has too many small ones unread.
-#[tokio::test(flavor = "multi_thread")]
-async fn unread_events_do_not_cost_the_connection() -> Result<()> {
-    let server = Server::center()?;
-    let client = client([server.url()])?;
-    let mut watchers = Vec::new();
-    for _ in 0..100 {
-        watchers.push(client.watch(Watch::key("key")).await?);
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn watches_skip_and_repeat_nothing_when_members_are_killed() -> Result<()> {
+        const KEYS: usize = 1_000;
+        let mut cluster = Cluster::three()?;
+        let mut watchers = Vec::new();
+        for _ in 0..6 {
+            let watcher = client(cluster.urls())?.watch(Watch::prefix("k/")).await?;
+            watchers.push(tokio::spawn(follow(watcher)));
+        }
+        let writing = tokio::spawn(write(client(cluster.urls())?, KEYS));
+        let reader = client(cluster.urls())?;
+        let mut rounds = 0;
+        // Each failover takes seconds, during which little is written.
+        while !writing.is_finished() && rounds < 5 {
+            bounce_leader(&mut cluster, &reader).await?;
+            rounds += 1;
+        }
+        writing.await?;
+        let mut response = Vec::new();
+        for watcher in watchers {
+            response.push(timeout(DEADLINE, watcher).await???);
+        }
+        // Ground truth: the total number of versions of all keys.
+        let now = client(cluster.urls())?.list("k/").all().await?;
+        let versions: i64 = now.iter().map(|item| item.version).sum();
+        for revisions in &response {
+            ensure!(
+                *revisions == response[0],
+                "two watches received different events"
+            );
+            ensure!(
+                revisions.is_sorted_by(|one, next| one < next),
+                "out of order, or twice"
+            );
+            ensure!(
+                i64::try_from(revisions.len())? == versions,
+                "{} changes received, {versions} made",
+                revisions.len()
+            );
+        }
+        println!(
+            "{versions} changes received {} times over {rounds} leaders",
+            response.len()
+        );
+        Ok(())
     }
-    let mut kv = wire::kv(&server.url()).await?;
-    let connections = || {
-        let page = ureq::get(format!("{}/metrics", server.http_url()))
-            .call()?
-            .body_mut()
-            .read_to_string()?;
-        let line = page
-            .lines()
-            .find(|line| line.starts_with("placement_grpc_connections_accepted_total"));
-        line.map(str::to_owned).context("the metric")
-    };
-    kv.put(wire::put("key", "")).await?;
-    let before = connections()?;
-    for _ in 0..600 {
+
+    /// Each event arrives in a frame of its own, and h2 closes a connection that has too many small ones unread.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn unread_events_do_not_cost_the_connection() -> Result<()> {
+        let server = Server::center()?;
+        let client = client([server.url()])?;
+        let mut watchers = Vec::new();
+        for _ in 0..100 {
+            watchers.push(client.watch(Watch::key("key")).await?);
+        }
+        let mut kv = wire::kv(&server.url()).await?;
+        let connections = || {
+            let page = ureq::get(format!("{}/metrics", server.http_url()))
+                .call()?
+                .body_mut()
+                .read_to_string()?;
+            let line = page
+                .lines()
+                .find(|line| line.starts_with("placement_grpc_connections_accepted_total"));
+            line.map(str::to_owned).context("the metric")
+        };
         kv.put(wire::put("key", "")).await?;
-        harness::wait::rest(std::time::Duration::from_millis(2)).await;
+        let before = connections()?;
+        for _ in 0..600 {
+            kv.put(wire::put("key", "")).await?;
+            harness::wait::rest(std::time::Duration::from_millis(2)).await;
+        }
+        for _ in 0..=600 {
+            next(&mut watchers[0]).await?;
+        }
+        client.put("other", "").await?;
+        ensure!(connections()? == before, "the client had to reconnect");
+        Ok(())
     }
-    for _ in 0..=600 {
-        next(&mut watchers[0]).await?;
-    }
-    client.put("other", "").await?;
-    ensure!(connections()? == before, "the client had to reconnect");
-    Ok(())
 }

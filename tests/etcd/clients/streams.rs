@@ -43,29 +43,6 @@ fn requests_cancelled_during_pause_keep_connection() -> Result<()> {
 }
 
 #[test]
-fn reset_flood_takes_little_memory_and_spares_other_connections() -> Result<()> {
-    // The server inherits this. With one worker thread, reading competes with the tasks of the requests.
-    let mut one_cpu = CpuSet::new();
-    one_cpu.set(sched_getcpu());
-    sched_setaffinity(None, &one_cpu)?;
-    // The other connection answers no ping during the flood.
-    let server = server("[limits]\nkeepalive_ms = 600000")?;
-    let (mut flood, mut other) = (Wire::connect(&server)?, Wire::connect(&server)?);
-    put_succeeds(&mut other)?;
-    for _ in 0..150_000 {
-        let stream = flood.open(RANGE);
-        flood.cancel(stream);
-    }
-    let before = Usage::of(server.pid())?.peak_bytes;
-    // A server that falls behind closes the connection, and one that keeps up serves it.
-    println!("{:?}", put_succeeds(&mut flood));
-    let grown = Usage::of(server.pid())?.peak_bytes.saturating_sub(before);
-    println!("the flood took {grown} bytes");
-    ensure!(grown < 200 << 20);
-    put_succeeds(&mut other)
-}
-
-#[test]
 fn data_after_rejection_keeps_connection() -> Result<()> {
     let server = Server::center()?;
     let mut wire = Wire::connect(&server)?;
@@ -155,4 +132,31 @@ fn small_message_burst_keeps_connection() -> Result<()> {
     wire.close(stream);
     assert_eq!(wire.response(stream)?.status(), ("0", ""));
     Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn reset_flood_takes_little_memory_and_spares_other_connections() -> Result<()> {
+        // The server inherits this. With one worker thread, reading competes with the tasks of the requests.
+        let mut one_cpu = CpuSet::new();
+        one_cpu.set(sched_getcpu());
+        sched_setaffinity(None, &one_cpu)?;
+        // The other connection answers no ping during the flood.
+        let server = server("[limits]\nkeepalive_ms = 600000")?;
+        let (mut flood, mut other) = (Wire::connect(&server)?, Wire::connect(&server)?);
+        put_succeeds(&mut other)?;
+        for _ in 0..150_000 {
+            let stream = flood.open(RANGE);
+            flood.cancel(stream);
+        }
+        let before = Usage::of(server.pid())?.peak_bytes;
+        // A server that falls behind closes the connection, and one that keeps up serves it.
+        println!("{:?}", put_succeeds(&mut flood));
+        let grown = Usage::of(server.pid())?.peak_bytes.saturating_sub(before);
+        println!("the flood took {grown} bytes");
+        ensure!(grown < 200 << 20);
+        put_succeeds(&mut other)
+    }
 }

@@ -45,31 +45,6 @@ fn reported_version_satisfies_kubernetes() -> Result<()> {
     Ok(())
 }
 
-/// kube-apiserver reads the current revision, then requests progress until its watch has reached it.
-#[test]
-fn progress_reaches_revisions_without_events_on_every_member() -> Result<()> {
-    let cluster = Cluster::three()?;
-    let mut writer = Wire::connect(cluster.member(cluster.leader(START_DEADLINE)?)?)?;
-    let progress = WatchRequest {
-        request_union: Some(RequestUnion::ProgressRequest(WatchProgressRequest {})),
-    };
-    for id in cluster.ids() {
-        let mut wire = Wire::connect(cluster.member(id)?)?;
-        let watch = wire.open(WATCH);
-        wire.send(watch, &plain(&create("quiet")));
-        wire.data(watch)?;
-        let written: PutResponse = writer.call(PUT, &plain(&put("other", "")))?.message()?;
-        let revision = written.header.context("a header")?.revision;
-        let reached = harness::wait::until("progress", START_DEADLINE, || {
-            wire.send(watch, &plain(&progress));
-            let response: WatchResponse = wire.data(watch).ok()?.message().ok()?;
-            (response.header?.revision == revision).then_some(response)
-        })?;
-        assert!(reached.watch_id == -1 && reached.events.is_empty());
-    }
-    Ok(())
-}
-
 #[test]
 fn delete_at_compacted_revision_is_delivered() -> Result<()> {
     let server = Server::center()?;
@@ -133,4 +108,33 @@ async fn unauthenticated_watch_is_rejected_in_stream() -> Result<()> {
     let failed = wire.call(WATCH, &plain(&create("key")))?;
     assert_eq!(failed.status(), ("16", "etcdserver: invalid auth token"));
     Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    /// kube-apiserver reads the current revision, then requests progress until its watch has reached it.
+    #[test]
+    fn progress_reaches_revisions_without_events_on_every_member() -> Result<()> {
+        let cluster = Cluster::three()?;
+        let mut writer = Wire::connect(cluster.member(cluster.leader(START_DEADLINE)?)?)?;
+        let progress = WatchRequest {
+            request_union: Some(RequestUnion::ProgressRequest(WatchProgressRequest {})),
+        };
+        for id in cluster.ids() {
+            let mut wire = Wire::connect(cluster.member(id)?)?;
+            let watch = wire.open(WATCH);
+            wire.send(watch, &plain(&create("quiet")));
+            wire.data(watch)?;
+            let written: PutResponse = writer.call(PUT, &plain(&put("other", "")))?.message()?;
+            let revision = written.header.context("a header")?.revision;
+            let reached = harness::wait::until("progress", START_DEADLINE, || {
+                wire.send(watch, &plain(&progress));
+                let response: WatchResponse = wire.data(watch).ok()?.message().ok()?;
+                (response.header?.revision == revision).then_some(response)
+            })?;
+            assert!(reached.watch_id == -1 && reached.events.is_empty());
+        }
+        Ok(())
+    }
 }

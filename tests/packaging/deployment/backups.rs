@@ -35,47 +35,6 @@ fn intact(host: &Host) -> Result<Vec<String>> {
 }
 
 #[test]
-fn schedule_survives_a_restart_and_rotates_only_intact_backups_of_its_cluster() -> Result<()> {
-    let host = Host::new()?;
-    host.volume("backups", 0o2775)?;
-    let corrupt = host.path("backups/placement-center-20000101T000000Z.snap");
-    fs::write(&corrupt, "unreadable")?;
-    host.configure("[backup]\npath = 'backups'")?;
-    for _start in 0..2 {
-        let server = host.serve()?;
-        await_age(&host, |age| (1.0..3600.0).contains(&age))?;
-        stop(server)?;
-    }
-    let of_first_cluster = intact(&host)?;
-    assert_eq!(of_first_cluster.len(), 1);
-
-    // A new center does not start beside backups of its name.
-    host.configure("node_id = 2\ndata_path = 'other'")?;
-    stop(host.serve()?)?;
-    host.configure(
-        "node_id = 2\ndata_path = 'other'\n[backup]\npath = 'backups'\ninterval_ms = \
-         '1s'\nkeep = 2",
-    )?;
-    let _server = host.serve()?;
-    await_age(&host, f64::is_finite)?;
-    host.ctl().run("kv put color blue")?;
-    let is_rotated = |lines: &Vec<String>| {
-        lines.len() == 3 && lines[1..].iter().all(|line| line.ends_with("keys 1"))
-    };
-    let kept = wait::until("the rotation", START_DEADLINE, || {
-        intact(&host).ok().filter(is_rotated)
-    })?;
-    assert_eq!(kept[0], of_first_cluster[0]);
-    assert!(corrupt.exists());
-
-    // A directory that cannot be written shows in the age, and the member keeps serving.
-    host.volume("backups", 0o2555)?;
-    await_age(&host, |age| age >= 3.0)?;
-    host.ctl().run("kv put color red")?;
-    host.volume("backups", 0o2775).map(drop)
-}
-
-#[test]
 fn empty_successor_with_the_same_cluster_id_displaces_no_backup() -> Result<()> {
     let host = Host::new()?;
     host.volume("backups", 0o2775)?;
@@ -255,4 +214,49 @@ fn lower_keep_ends_a_full_backup_disk_but_spares_the_newest_intact_backup() -> R
     await_doctor(&host, 1, "the last attempt has failed")?;
     assert_eq!(exist(), [2005, 2006]);
     Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn schedule_survives_a_restart_and_rotates_only_intact_backups_of_its_cluster() -> Result<()> {
+        let host = Host::new()?;
+        host.volume("backups", 0o2775)?;
+        let corrupt = host.path("backups/placement-center-20000101T000000Z.snap");
+        fs::write(&corrupt, "unreadable")?;
+        host.configure("[backup]\npath = 'backups'")?;
+        for _start in 0..2 {
+            let server = host.serve()?;
+            await_age(&host, |age| (1.0..3600.0).contains(&age))?;
+            stop(server)?;
+        }
+        let of_first_cluster = intact(&host)?;
+        assert_eq!(of_first_cluster.len(), 1);
+
+        // A new center does not start beside backups of its name.
+        host.configure("node_id = 2\ndata_path = 'other'")?;
+        stop(host.serve()?)?;
+        host.configure(
+            "node_id = 2\ndata_path = 'other'\n[backup]\npath = 'backups'\ninterval_ms = \
+         '1s'\nkeep = 2",
+        )?;
+        let _server = host.serve()?;
+        await_age(&host, f64::is_finite)?;
+        host.ctl().run("kv put color blue")?;
+        let is_rotated = |lines: &Vec<String>| {
+            lines.len() == 3 && lines[1..].iter().all(|line| line.ends_with("keys 1"))
+        };
+        let kept = wait::until("the rotation", START_DEADLINE, || {
+            intact(&host).ok().filter(is_rotated)
+        })?;
+        assert_eq!(kept[0], of_first_cluster[0]);
+        assert!(corrupt.exists());
+
+        // A directory that cannot be written shows in the age, and the member keeps serving.
+        host.volume("backups", 0o2555)?;
+        await_age(&host, |age| age >= 3.0)?;
+        host.ctl().run("kv put color red")?;
+        host.volume("backups", 0o2775).map(drop)
+    }
 }

@@ -34,47 +34,6 @@ fn client_ports_in_nodes_are_named_as_the_cause() -> Result<()> {
 }
 
 #[test]
-fn doctor_detects_client_port_in_join_list() -> Result<()> {
-    let (host, other) = (Host::new()?, Host::new()?);
-    let _server = other.serve()?;
-    let ports = [other.grpc_port, other.http_port, other.peer_port];
-    let join = ports.map(|port| format!("127.0.0.1:{port}"));
-    host.configure(&format!("node_id = 2\njoin = {join:?}"))?;
-    let found = printed(&host.ctl().output("doctor --conf node.toml")?);
-    let named = join.map(|address| found.contains(&format!("{address}, which is a gRPC or HTTP")));
-    ensure!(named == [true, true, false], "{found}");
-    Ok(())
-}
-
-#[test]
-fn checks_reject_what_startup_rejects() -> Result<()> {
-    let host = Host::new()?;
-    stop(host.serve()?)?;
-    fs::write(host.volume("other", 0o2775)?.join("notes.txt"), "")?;
-    let format = host.volume("newer", 0o2775)?.join("FORMAT");
-    fs::write(&format, "placement-center data format 99\n")?;
-    host.share(&format, 0o660)?;
-    let table = [
-        ("node_id = 2", "belongs to node 1"),
-        ("data_path = \"other\"", "it holds notes.txt"),
-        ("data_path = \"newer\"", "has format 99"),
-        (
-            "data_path = \"new\"\nlog.log_path = \"./new/logs\"",
-            "is inside data_path",
-        ),
-        // An address reserved for documentation, which no machine has.
-        ("addr = \"192.0.2.1\"\ninsecure_listen = true", "192.0.2.1"),
-        ("tls.cert = \"a.crt\"\ntls.key = \"a.key\"", "a.crt"),
-        ("log.log_config = \"absent.yaml\"", "absent.yaml"),
-    ];
-    for (lines, cause) in table {
-        ensure_rejected(&host, lines, cause)?;
-    }
-    host.share(&host.path("data/raft/CURRENT"), 0o000)?;
-    ensure_rejected(&host, "", "CURRENT: Permission denied")
-}
-
-#[test]
 fn port_in_use_is_warning_and_running_server_is_undisturbed() -> Result<()> {
     let host = Host::new()?;
     let taken = TcpListener::bind(("127.0.0.1", host.http_port))?;
@@ -137,4 +96,50 @@ fn default_log_configuration_is_found_from_a_closed_directory() -> Result<()> {
     fs::write(host.path("log4rs.yaml"), "misspelled: 1")?;
     host.share(&host.path("log4rs.yaml"), 0o640)?;
     ensure_rejected(&host, "", "misspelled")
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn doctor_detects_client_port_in_join_list() -> Result<()> {
+        let (host, other) = (Host::new()?, Host::new()?);
+        let _server = other.serve()?;
+        let ports = [other.grpc_port, other.http_port, other.peer_port];
+        let join = ports.map(|port| format!("127.0.0.1:{port}"));
+        host.configure(&format!("node_id = 2\njoin = {join:?}"))?;
+        let found = printed(&host.ctl().output("doctor --conf node.toml")?);
+        let named =
+            join.map(|address| found.contains(&format!("{address}, which is a gRPC or HTTP")));
+        ensure!(named == [true, true, false], "{found}");
+        Ok(())
+    }
+
+    #[test]
+    fn checks_reject_what_startup_rejects() -> Result<()> {
+        let host = Host::new()?;
+        stop(host.serve()?)?;
+        fs::write(host.volume("other", 0o2775)?.join("notes.txt"), "")?;
+        let format = host.volume("newer", 0o2775)?.join("FORMAT");
+        fs::write(&format, "placement-center data format 99\n")?;
+        host.share(&format, 0o660)?;
+        let table = [
+            ("node_id = 2", "belongs to node 1"),
+            ("data_path = \"other\"", "it holds notes.txt"),
+            ("data_path = \"newer\"", "has format 99"),
+            (
+                "data_path = \"new\"\nlog.log_path = \"./new/logs\"",
+                "is inside data_path",
+            ),
+            // An address reserved for documentation, which no machine has.
+            ("addr = \"192.0.2.1\"\ninsecure_listen = true", "192.0.2.1"),
+            ("tls.cert = \"a.crt\"\ntls.key = \"a.key\"", "a.crt"),
+            ("log.log_config = \"absent.yaml\"", "absent.yaml"),
+        ];
+        for (lines, cause) in table {
+            ensure_rejected(&host, lines, cause)?;
+        }
+        host.share(&host.path("data/raft/CURRENT"), 0o000)?;
+        ensure_rejected(&host, "", "CURRENT: Permission denied")
+    }
 }

@@ -135,11 +135,15 @@ fn agent_logs_why_redis_has_exited() -> Result<()> {
     .map(drop)
 }
 
-#[test]
-fn server_without_persistence_or_config_command_saves_as_it_stops() -> Result<()> {
-    let directory = TempDir::new()?;
-    let conf = "save ''\nrename-command CONFIG ''";
-    let output = stop(run_until_logged(&directory, conf, "not registered yet")?)?;
-    ensure!(directory.path().join("data/dump.rdb").exists(), "{output}");
-    Ok(())
+mod slow {
+    use super::*;
+
+    #[test]
+    fn server_without_persistence_or_config_command_saves_as_it_stops() -> Result<()> {
+        let directory = TempDir::new()?;
+        let conf = "save ''\nrename-command CONFIG ''";
+        let output = stop(run_until_logged(&directory, conf, "not registered yet")?)?;
+        ensure!(directory.path().join("data/dump.rdb").exists(), "{output}");
+        Ok(())
+    }
 }

@@ -116,109 +116,6 @@ fn await_output(server: &Process, text: &str) -> Result<()> {
 }
 
 #[test]
-fn set_bootstraps_with_authentication_and_replaces_a_wiped_member() -> Result<()> {
-    let machines = Machines::new(&format!(
-        "admin = 'ann'\nadmin_password_file = 'password'\n{TLS}"
-    ))?;
-    fs::write(machines.0.path("password"), "secret\n")?;
-    machines.0.share(&machines.0.path("password"), 0o640)?;
-    machines.0.ctl().until_ok("cert init")?;
-    machines
-        .0
-        .ctl()
-        .until_ok("cert issue set --host 127.0.0.1")?;
-    let [mut first, _second, _third] = machines.start_all()?;
-    let login = "--user ann:secret";
-    let before = machines.voters(login, None)?;
-    machines
-        .0
-        .ctl()
-        .until_ok(&format!("{login} kv put color blue"))?;
-    assert!(printed(&machines.0.ctl().output("kv get color")?).contains("--user"));
-
-    first.kill()?;
-    fs::remove_dir_all(machines.0.path("1"))?;
-    let _first = machines.start(1, "")?;
-    assert_eq!(machines.voters(login, Some(before[0]))?[1..], before[1..]);
-    assert_eq!(
-        machines
-            .0
-            .ctl()
-            .until_ok(&format!("{login} kv get color"))?
-            .trim(),
-        "blue"
-    );
-    Ok(())
-}
-
-#[test]
-fn empty_server_with_another_token_or_list_prevents_a_bootstrap() -> Result<()> {
-    let machines = Machines::new("")?;
-    let port = machines.0.peer_port;
-    let first = machines.start(1, "")?;
-    let _second = machines.start(2, "")?;
-    for (flag, cause) in [
-        (
-            "--cluster-token=another-token-than-theirs".to_owned(),
-            "refused: cluster token mismatch",
-        ),
-        (
-            format!("--set-members=127.0.0.3:{port},127.0.0.1:{port}"),
-            "its set.members differs",
-        ),
-    ] {
-        let third = machines.start(3, &flag)?;
-        await_output(
-            &first,
-            &format!("may have data: 127.0.0.3; 127.0.0.3: {cause}"),
-        )?;
-        stop(third)?;
-    }
-    assert!(!machines.0.path("1/data").exists() && !machines.0.path("3/data").exists());
-    Ok(())
-}
-
-#[test]
-fn stop_waits_until_the_others_are_a_quorum() -> Result<()> {
-    let machines = Machines::new("safe_stop = true")?;
-    let [_first, mut second, mut third] = machines.start_all()?;
-    machines.voters("", None)?;
-    second.kill()?;
-    machines.0.ctl().until_ok("kv put color red")?;
-    third.signal(Signal::Terminate)?;
-    await_output(&third, "not stopping until")?;
-    machines.0.ctl().until_ok("kv put color blue")?;
-    let _second = machines.start(2, "")?;
-    assert!(third.wait(START_DEADLINE)?.success());
-    Ok(())
-}
-
-#[test]
-fn set_gathers_around_a_restored_backup_and_a_removed_member_joins_again() -> Result<()> {
-    let source = Host::new()?;
-    let _server = source.serve()?;
-    source.ctl().run("kv put color blue")?;
-    source.ctl().run("snapshot save backup.snap")?;
-    let machines = Machines::new("")?;
-    machines.0.volume("2", 0o2775)?;
-    machines.0.ctl().until_ok(&format!(
-        "snapshot restore {} --data-path 2/data",
-        source.path("backup.snap").display()
-    ))?;
-    let _servers = machines.start_all()?;
-    let before = machines.voters("", None)?;
-    assert_eq!(machines.0.ctl().until_ok("kv get color")?.trim(), "blue");
-
-    machines
-        .0
-        .ctl()
-        .until_ok(&format!("member remove {}", before[2]))?;
-    machines.voters("", Some(before[2]))?;
-    assert!(machines.0.path("3/retired/identity").exists());
-    Ok(())
-}
-
-#[test]
 fn mistakes_in_a_set_are_named() -> Result<()> {
     let machines = Machines::new("")?;
     for (flags, cause) in [
@@ -274,77 +171,184 @@ fn first_write_to_a_new_set_outlasts_the_first_disk() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn restored_set_of_five_accepts_writes_once_three_have_been_voters() -> Result<()> {
-    let machines = Machines::new("")?;
-    machines.restore()?;
-    let members =
-        [1, 2, 3, 4, 5].map(|machine| format!("127.0.0.{machine}:{}", machines.0.peer_port));
-    let five = format!("--set-members={}", members.join(","));
-    let mut first = machines.start(1, &five)?;
-    machines.is_forming(1)?;
-    let (code, printed) = machines.ctl(1).outcome("doctor")?;
-    ensure!(
-        code == 1 && printed.contains("majority of set.members"),
-        "{printed}"
-    );
+mod slow {
+    use super::*;
 
-    first.kill()?;
-    let _first = machines.start(1, &five)?;
-    let _second = machines.start(2, &five)?;
-    wait::until("two voters", START_DEADLINE, || {
+    #[test]
+    fn set_bootstraps_with_authentication_and_replaces_a_wiped_member() -> Result<()> {
+        let machines = Machines::new(&format!(
+            "admin = 'ann'\nadmin_password_file = 'password'\n{TLS}"
+        ))?;
+        fs::write(machines.0.path("password"), "secret\n")?;
+        machines.0.share(&machines.0.path("password"), 0o640)?;
+        machines.0.ctl().until_ok("cert init")?;
         machines
-            .ctl(1)
-            .run("member list")
-            .ok()
-            .filter(|listed| listed.contains(" voter "))
-    })?;
-    machines.is_forming(2)?;
-    let _third = machines.start(3, &five)?;
-    for machine in 1..=3 {
-        machines.ctl(machine).until_ok("kv put color green")?;
+            .0
+            .ctl()
+            .until_ok("cert issue set --host 127.0.0.1")?;
+        let [mut first, _second, _third] = machines.start_all()?;
+        let login = "--user ann:secret";
+        let before = machines.voters(login, None)?;
+        machines
+            .0
+            .ctl()
+            .until_ok(&format!("{login} kv put color blue"))?;
+        assert!(printed(&machines.0.ctl().output("kv get color")?).contains("--user"));
+
+        first.kill()?;
+        fs::remove_dir_all(machines.0.path("1"))?;
+        let _first = machines.start(1, "")?;
+        assert_eq!(machines.voters(login, Some(before[0]))?[1..], before[1..]);
+        assert_eq!(
+            machines
+                .0
+                .ctl()
+                .until_ok(&format!("{login} kv get color"))?
+                .trim(),
+            "blue"
+        );
+        Ok(())
     }
-    Ok(())
-}
 
-#[test]
-fn neither_a_forced_nor_a_growing_set_waits_for_a_majority() -> Result<()> {
-    let machines = Machines::new("")?;
-    machines.restore()?;
-    let first = machines.start(1, "")?;
-    machines.ctl(1).until_ok("kv get color")?;
-    stop(first)?;
-    let first = machines.start(1, "--force-new-cluster")?;
-    machines.ctl(1).until_ok("kv put color red")?;
-    stop(first)?;
+    #[test]
+    fn empty_server_with_another_token_or_list_prevents_a_bootstrap() -> Result<()> {
+        let machines = Machines::new("")?;
+        let port = machines.0.peer_port;
+        let first = machines.start(1, "")?;
+        let _second = machines.start(2, "")?;
+        for (flag, cause) in [
+            (
+                "--cluster-token=another-token-than-theirs".to_owned(),
+                "refused: cluster token mismatch",
+            ),
+            (
+                format!("--set-members=127.0.0.3:{port},127.0.0.1:{port}"),
+                "its set.members differs",
+            ),
+        ] {
+            let third = machines.start(3, &flag)?;
+            await_output(
+                &first,
+                &format!("may have data: 127.0.0.3; 127.0.0.3: {cause}"),
+            )?;
+            stop(third)?;
+        }
+        assert!(!machines.0.path("1/data").exists() && !machines.0.path("3/data").exists());
+        Ok(())
+    }
 
-    let members =
-        [1, 2, 3, 4, 5].map(|machine| format!("127.0.0.{machine}:{}", machines.0.peer_port));
-    let five = format!("--set-members={}", members.join(","));
-    let _servers = [machines.start(1, &five)?, machines.start(2, &five)?];
-    machines.ctl(1).until_ok("kv put color green")?;
-    machines.ctl(2).until_ok("kv put color white").map(drop)
-}
+    #[test]
+    fn stop_waits_until_the_others_are_a_quorum() -> Result<()> {
+        let machines = Machines::new("safe_stop = true")?;
+        let [_first, mut second, mut third] = machines.start_all()?;
+        machines.voters("", None)?;
+        second.kill()?;
+        machines.0.ctl().until_ok("kv put color red")?;
+        third.signal(Signal::Terminate)?;
+        await_output(&third, "not stopping until")?;
+        machines.0.ctl().until_ok("kv put color blue")?;
+        let _second = machines.start(2, "")?;
+        assert!(third.wait(START_DEADLINE)?.success());
+        Ok(())
+    }
 
-#[test]
-fn set_without_data_waits_beside_a_backup_on_any_server() -> Result<()> {
-    let machines = Machines::new("")?;
-    machines.0.volume("backups", 0o2775)?;
-    let source = Host::new()?;
-    let _server = source.serve()?;
-    source.ctl().run(&format!(
-        "snapshot rotate {} placement-center 1",
-        machines.0.path("backups").display()
-    ))?;
-    let first = machines.start(1, "")?;
-    let _second = machines.start(2, "")?;
-    let third = machines.start(3, "--backup-path=backups")?;
-    let printed = wait::until("a wait or a start", START_DEADLINE, || {
-        Some(first.printed())
-            .filter(|text| text.contains("have backups") || text.contains("serving:"))
-    })?;
-    ensure!(!printed.contains("serving:"), "an empty center serves");
-    await_output(&third, "move the backups out of backup.path")?;
-    fs::rename(machines.0.path("backups"), machines.0.path("moved"))?;
-    machines.ctl(1).until_ok("kv put color blue").map(drop)
+    #[test]
+    fn set_gathers_around_a_restored_backup_and_a_removed_member_joins_again() -> Result<()> {
+        let source = Host::new()?;
+        let _server = source.serve()?;
+        source.ctl().run("kv put color blue")?;
+        source.ctl().run("snapshot save backup.snap")?;
+        let machines = Machines::new("")?;
+        machines.0.volume("2", 0o2775)?;
+        machines.0.ctl().until_ok(&format!(
+            "snapshot restore {} --data-path 2/data",
+            source.path("backup.snap").display()
+        ))?;
+        let _servers = machines.start_all()?;
+        let before = machines.voters("", None)?;
+        assert_eq!(machines.0.ctl().until_ok("kv get color")?.trim(), "blue");
+
+        machines
+            .0
+            .ctl()
+            .until_ok(&format!("member remove {}", before[2]))?;
+        machines.voters("", Some(before[2]))?;
+        assert!(machines.0.path("3/retired/identity").exists());
+        Ok(())
+    }
+
+    #[test]
+    fn restored_set_of_five_accepts_writes_once_three_have_been_voters() -> Result<()> {
+        let machines = Machines::new("")?;
+        machines.restore()?;
+        let members =
+            [1, 2, 3, 4, 5].map(|machine| format!("127.0.0.{machine}:{}", machines.0.peer_port));
+        let five = format!("--set-members={}", members.join(","));
+        let mut first = machines.start(1, &five)?;
+        machines.is_forming(1)?;
+        let (code, printed) = machines.ctl(1).outcome("doctor")?;
+        ensure!(
+            code == 1 && printed.contains("majority of set.members"),
+            "{printed}"
+        );
+
+        first.kill()?;
+        let _first = machines.start(1, &five)?;
+        let _second = machines.start(2, &five)?;
+        wait::until("two voters", START_DEADLINE, || {
+            machines
+                .ctl(1)
+                .run("member list")
+                .ok()
+                .filter(|listed| listed.contains(" voter "))
+        })?;
+        machines.is_forming(2)?;
+        let _third = machines.start(3, &five)?;
+        for machine in 1..=3 {
+            machines.ctl(machine).until_ok("kv put color green")?;
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn neither_a_forced_nor_a_growing_set_waits_for_a_majority() -> Result<()> {
+        let machines = Machines::new("")?;
+        machines.restore()?;
+        let first = machines.start(1, "")?;
+        machines.ctl(1).until_ok("kv get color")?;
+        stop(first)?;
+        let first = machines.start(1, "--force-new-cluster")?;
+        machines.ctl(1).until_ok("kv put color red")?;
+        stop(first)?;
+
+        let members =
+            [1, 2, 3, 4, 5].map(|machine| format!("127.0.0.{machine}:{}", machines.0.peer_port));
+        let five = format!("--set-members={}", members.join(","));
+        let _servers = [machines.start(1, &five)?, machines.start(2, &five)?];
+        machines.ctl(1).until_ok("kv put color green")?;
+        machines.ctl(2).until_ok("kv put color white").map(drop)
+    }
+
+    #[test]
+    fn set_without_data_waits_beside_a_backup_on_any_server() -> Result<()> {
+        let machines = Machines::new("")?;
+        machines.0.volume("backups", 0o2775)?;
+        let source = Host::new()?;
+        let _server = source.serve()?;
+        source.ctl().run(&format!(
+            "snapshot rotate {} placement-center 1",
+            machines.0.path("backups").display()
+        ))?;
+        let first = machines.start(1, "")?;
+        let _second = machines.start(2, "")?;
+        let third = machines.start(3, "--backup-path=backups")?;
+        let printed = wait::until("a wait or a start", START_DEADLINE, || {
+            Some(first.printed())
+                .filter(|text| text.contains("have backups") || text.contains("serving:"))
+        })?;
+        ensure!(!printed.contains("serving:"), "an empty center serves");
+        await_output(&third, "move the backups out of backup.path")?;
+        fs::rename(machines.0.path("backups"), machines.0.path("moved"))?;
+        machines.ctl(1).until_ok("kv put color blue").map(drop)
+    }
 }

@@ -100,49 +100,71 @@ fn pages() -> Result<Vec<String>> {
 }
 
 #[test]
-#[ignore = "needs network namespaces: make test"]
-fn manual_works_as_written_in_one_home() -> Result<()> {
-    ["curl", "etcdctl", "jq"]
-        .into_iter()
-        .try_for_each(|it| binary::require(it).map(drop))?;
-    let quick_start = blocks("docs/getting-started/quick-start.md")?;
-    // Stands in for `make run`, whose block is left out.
-    let mut all = vec![step("placement-ctl local start --members 1 --folder run")];
-    all.extend(blocks("README.md")?);
-    all.push(step("placement-ctl local stop --folder run"));
-    all.extend(quick_start.clone());
-    all.push(step(NOTHING_RUNS));
-
-    // The reference pages assume the center and the brokers of the quick start. A tutorial starts its own.
-    let lines = quick_start.iter().flat_map(|it| it.commands.lines());
-    let brokers = Vec::from_iter(lines.filter(|it| it.starts_with("broker serve"))).join("\n");
-    let ready = "timeout 90 sh -c 'until placement-ctl cluster health --check; do sleep 1; done'";
-    let start = step(&format!("placement-ctl local start\n{brokers}\n{ready}"));
-    let stop = step(&format!(
-        "kill $(jobs -rp)\nwait\nplacement-ctl local stop\n{NOTHING_RUNS}"
-    ));
-    all.push(start.clone());
-    for page in pages()? {
-        let page = blocks(&page)?;
-        let is_tutorial = page.iter().any(|it| it.commands.contains("local start"));
-        all.extend(is_tutorial.then(|| stop.clone()));
-        all.extend(page);
-        all.extend(
-            is_tutorial
-                .then(|| [step(NOTHING_RUNS), start.clone()])
-                .into_iter()
-                .flatten(),
+fn translations_have_the_same_commands() -> Result<()> {
+    for (document, translation) in [
+        ("README.md", "README.zh-CN.md"),
+        (
+            "docs/getting-started/quick-start.md",
+            "docs/getting-started/quick-start.zh-CN.md",
+        ),
+    ] {
+        let (commands, translated) = (blocks(document)?, blocks(translation)?);
+        ensure!(
+            !commands.is_empty() && commands == translated,
+            "{translation}: {translated:#?}\n{document}: {commands:#?}"
         );
     }
-    all.push(stop);
-    run(&all)
+    Ok(())
 }
 
-#[test]
-#[ignore = "needs network namespaces: make test"]
-fn local_center_refuses_another_size_and_leaves_nothing_after_a_failure() -> Result<()> {
-    run(&[step(&format!(
-        r#"
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs network namespaces: make test"]
+    fn manual_works_as_written_in_one_home() -> Result<()> {
+        ["curl", "etcdctl", "jq"]
+            .into_iter()
+            .try_for_each(|it| binary::require(it).map(drop))?;
+        let quick_start = blocks("docs/getting-started/quick-start.md")?;
+        // Stands in for `make run`, whose block is left out.
+        let mut all = vec![step("placement-ctl local start --members 1 --folder run")];
+        all.extend(blocks("README.md")?);
+        all.push(step("placement-ctl local stop --folder run"));
+        all.extend(quick_start.clone());
+        all.push(step(NOTHING_RUNS));
+
+        // The reference pages assume the center and the brokers of the quick start. A tutorial starts its own.
+        let lines = quick_start.iter().flat_map(|it| it.commands.lines());
+        let brokers = Vec::from_iter(lines.filter(|it| it.starts_with("broker serve"))).join("\n");
+        let ready =
+            "timeout 90 sh -c 'until placement-ctl cluster health --check; do sleep 1; done'";
+        let start = step(&format!("placement-ctl local start\n{brokers}\n{ready}"));
+        let stop = step(&format!(
+            "kill $(jobs -rp)\nwait\nplacement-ctl local stop\n{NOTHING_RUNS}"
+        ));
+        all.push(start.clone());
+        for page in pages()? {
+            let page = blocks(&page)?;
+            let is_tutorial = page.iter().any(|it| it.commands.contains("local start"));
+            all.extend(is_tutorial.then(|| stop.clone()));
+            all.extend(page);
+            all.extend(
+                is_tutorial
+                    .then(|| [step(NOTHING_RUNS), start.clone()])
+                    .into_iter()
+                    .flatten(),
+            );
+        }
+        all.push(stop);
+        run(&all)
+    }
+
+    #[test]
+    #[ignore = "needs network namespaces: make test"]
+    fn local_center_refuses_another_size_and_leaves_nothing_after_a_failure() -> Result<()> {
+        run(&[step(&format!(
+            r#"
         fails() {{ if placement-ctl "${{@:2}}" 2>error; then exit 1; fi; grep -- "$1" error; }}
         fails "member 3 did not start" local start -- --dns-ttl-seconds '{{member}}700'
         {NOTHING_RUNS}
@@ -160,14 +182,14 @@ fn local_center_refuses_another_size_and_leaves_nothing_after_a_failure() -> Res
         placement-ctl local start --members 1
         fails "does not exist" kv get color
         "#
-    ))])
-}
+        ))])
+    }
 
-#[test]
-#[ignore = "needs network namespaces: make test"]
-fn local_center_keeps_its_flags_or_refuses_to_start() -> Result<()> {
-    run(&[step(
-        r#"
+    #[test]
+    #[ignore = "needs network namespaces: make test"]
+    fn local_center_keeps_its_flags_or_refuses_to_start() -> Result<()> {
+        run(&[step(
+            r#"
         fails() { if placement-ctl "${@:2}" 2>error; then exit 1; fi; grep -- "$1" error; }
         placement-ctl cert init
         placement-ctl cert issue member 1
@@ -188,23 +210,6 @@ fn local_center_keeps_its_flags_or_refuses_to_start() -> Result<()> {
         placement-ctl kv get color
         placement-ctl local reset --folder run
         "#,
-    )])
-}
-
-#[test]
-fn translations_have_the_same_commands() -> Result<()> {
-    for (document, translation) in [
-        ("README.md", "README.zh-CN.md"),
-        (
-            "docs/getting-started/quick-start.md",
-            "docs/getting-started/quick-start.zh-CN.md",
-        ),
-    ] {
-        let (commands, translated) = (blocks(document)?, blocks(translation)?);
-        ensure!(
-            !commands.is_empty() && commands == translated,
-            "{translation}: {translated:#?}\n{document}: {commands:#?}"
-        );
+        )])
     }
-    Ok(())
 }

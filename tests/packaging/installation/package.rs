@@ -69,28 +69,6 @@ impl Packages {
 }
 
 #[test]
-fn archive_has_working_binaries_and_completions() -> Result<()> {
-    let packages = Packages::build()?;
-    for program in ["placement-center", "placement-ctl", "placement-agent"] {
-        let version = Command::new(packages.unpacked.join("bin").join(program))
-            .arg("--version")
-            .output()?;
-        ensure!(printed(&version)?.starts_with(program), "{version:?}");
-    }
-    for file in ["placement-ctl.bash", "_placement-ctl", "placement-ctl.fish"] {
-        let size = fs::metadata(packages.completion(file))?.len();
-        ensure!(size > 1000, "{file} has only {size} bytes");
-    }
-    for file in [
-        "config/placement-agent.toml",
-        "proto/placement/v1/placement.proto",
-    ] {
-        ensure!(packages.unpacked.join(file).is_file(), "{file} is missing");
-    }
-    packages.check_syntax("bash", "placement-ctl.bash")
-}
-
-#[test]
 #[ignore = "needs zsh and fish: make installation-test"]
 fn zsh_and_fish_parse_their_completions() -> Result<()> {
     let packages = Packages::build()?;
@@ -98,12 +76,38 @@ fn zsh_and_fish_parse_their_completions() -> Result<()> {
     packages.check_syntax("fish", "placement-ctl.fish")
 }
 
-#[test]
-#[ignore = "needs root, namespaces and overlayfs: make test"]
-fn deb_installs_runs_and_purges() -> Result<()> {
-    let packages = Packages::build()?;
-    let mut script =
-        Command::new(binary::workspace().join("tests/packaging/installation/package.sh"));
-    println!("{}", printed(&script.arg(&packages.deb).output()?)?);
-    Ok(())
+mod slow {
+    use super::*;
+
+    #[test]
+    fn archive_has_working_binaries_and_completions() -> Result<()> {
+        let packages = Packages::build()?;
+        for program in ["placement-center", "placement-ctl", "placement-agent"] {
+            let version = Command::new(packages.unpacked.join("bin").join(program))
+                .arg("--version")
+                .output()?;
+            ensure!(printed(&version)?.starts_with(program), "{version:?}");
+        }
+        for file in ["placement-ctl.bash", "_placement-ctl", "placement-ctl.fish"] {
+            let size = fs::metadata(packages.completion(file))?.len();
+            ensure!(size > 1000, "{file} has only {size} bytes");
+        }
+        for file in [
+            "config/placement-agent.toml",
+            "proto/placement/v1/placement.proto",
+        ] {
+            ensure!(packages.unpacked.join(file).is_file(), "{file} is missing");
+        }
+        packages.check_syntax("bash", "placement-ctl.bash")
+    }
+
+    #[test]
+    #[ignore = "needs root, namespaces and overlayfs: make test"]
+    fn deb_installs_runs_and_purges() -> Result<()> {
+        let packages = Packages::build()?;
+        let mut script =
+            Command::new(binary::workspace().join("tests/packaging/installation/package.sh"));
+        println!("{}", printed(&script.arg(&packages.deb).output()?)?);
+        Ok(())
+    }
 }

@@ -54,74 +54,78 @@ async fn lose_power(wiped: Option<u32>) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test]
-async fn durable_brokers_need_no_operator() -> Result<()> {
-    lose_power(None).await
-}
+mod slow {
+    use super::*;
 
-#[tokio::test]
-async fn a_wiped_broker_does_not_lead_before_it_has_caught_up() -> Result<()> {
-    lose_power(Some(6)).await
-}
-
-#[test]
-fn other_brokers_are_recovered_by_group_or_all_at_once() -> Result<()> {
-    let mut rig = Rig::start(1, 3, 12, &["--not-durable"])?;
-    rig.brokers.create_group("audit", 3)?;
-    rig.load(GROUP)?.stop()?;
-    (1..=3).try_for_each(|node| rig.brokers.kill(node))?;
-    (1..=3).try_for_each(|node| rig.brokers.start(node))?;
-    rig.until(
-        "shard recover --group audit --dry-run",
-        &["3 shards have no leader; all replicas agree in 3 of them."],
-    )?;
-    let is_ready = || {
-        let preview = rig.get("/recovery").ok()?;
-        let shards = preview["shards"].as_array()?.iter();
-        (shards.filter(|it| it["logs"][2].is_object()).count() == 15).then_some(())
-    };
-    harness::wait::until("all logs", DEADLINE, is_ready)?;
-    rig.expect(
-        "shard recover orders/0",
-        2,
-        &["are running", "--accept-loss"],
-    )?;
-    rig.expect("shard recover --all", 2, &["ALL AGREE", "--accept-loss"])?;
-    rig.expect(
-        "shard recover --group orders --accept-loss",
-        0,
-        &["12 shards recovered"],
-    )?;
-    rig.expect(
-        "shard recover --all --accept-loss",
-        0,
-        &["3 shards recovered"],
-    )?;
-    rig.healthy()?;
-    rig.brokers.check(GROUP).map(drop)
-}
-
-#[test]
-fn a_shutdown_ends_when_nobody_can_take_over() -> Result<()> {
-    let mut rig = Rig::start(1, 3, 6, &["--shutdown-timeout-ms", "600000"])?;
-    for node in 1..=3 {
-        ensure!(rig.brokers.stop(node, DEADLINE)?.success());
+    #[tokio::test]
+    async fn durable_brokers_need_no_operator() -> Result<()> {
+        lose_power(None).await
     }
-    rig.printed(3, "no broker is left to take over 6 shards")?;
-    (1..=3).try_for_each(|node| rig.brokers.start(node))?;
-    rig.healthy()?;
 
-    rig.brokers.stop(2, DEADLINE)?;
-    rig.brokers.flags = vec!["--shutdown-timeout-ms=200".to_owned()];
-    rig.brokers.start(2)?;
-    rig.healthy()?;
-    rig.center.kill(1)?;
-    for (node, reason) in [
-        (2, "did not finish within"),
-        (1, "stopping without a handover"),
-    ] {
-        ensure!(rig.brokers.stop(node, DEADLINE)?.success());
-        rig.printed(node, reason)?;
+    #[tokio::test]
+    async fn a_wiped_broker_does_not_lead_before_it_has_caught_up() -> Result<()> {
+        lose_power(Some(6)).await
     }
-    Ok(())
+
+    #[test]
+    fn other_brokers_are_recovered_by_group_or_all_at_once() -> Result<()> {
+        let mut rig = Rig::start(1, 3, 12, &["--not-durable"])?;
+        rig.brokers.create_group("audit", 3)?;
+        rig.load(GROUP)?.stop()?;
+        (1..=3).try_for_each(|node| rig.brokers.kill(node))?;
+        (1..=3).try_for_each(|node| rig.brokers.start(node))?;
+        rig.until(
+            "shard recover --group audit --dry-run",
+            &["3 shards have no leader; all replicas agree in 3 of them."],
+        )?;
+        let is_ready = || {
+            let preview = rig.get("/recovery").ok()?;
+            let shards = preview["shards"].as_array()?.iter();
+            (shards.filter(|it| it["logs"][2].is_object()).count() == 15).then_some(())
+        };
+        harness::wait::until("all logs", DEADLINE, is_ready)?;
+        rig.expect(
+            "shard recover orders/0",
+            2,
+            &["are running", "--accept-loss"],
+        )?;
+        rig.expect("shard recover --all", 2, &["ALL AGREE", "--accept-loss"])?;
+        rig.expect(
+            "shard recover --group orders --accept-loss",
+            0,
+            &["12 shards recovered"],
+        )?;
+        rig.expect(
+            "shard recover --all --accept-loss",
+            0,
+            &["3 shards recovered"],
+        )?;
+        rig.healthy()?;
+        rig.brokers.check(GROUP).map(drop)
+    }
+
+    #[test]
+    fn a_shutdown_ends_when_nobody_can_take_over() -> Result<()> {
+        let mut rig = Rig::start(1, 3, 6, &["--shutdown-timeout-ms", "600000"])?;
+        for node in 1..=3 {
+            ensure!(rig.brokers.stop(node, DEADLINE)?.success());
+        }
+        rig.printed(3, "no broker is left to take over 6 shards")?;
+        (1..=3).try_for_each(|node| rig.brokers.start(node))?;
+        rig.healthy()?;
+
+        rig.brokers.stop(2, DEADLINE)?;
+        rig.brokers.flags = vec!["--shutdown-timeout-ms=200".to_owned()];
+        rig.brokers.start(2)?;
+        rig.healthy()?;
+        rig.center.kill(1)?;
+        for (node, reason) in [
+            (2, "did not finish within"),
+            (1, "stopping without a handover"),
+        ] {
+            ensure!(rig.brokers.stop(node, DEADLINE)?.success());
+            rig.printed(node, reason)?;
+        }
+        Ok(())
+    }
 }

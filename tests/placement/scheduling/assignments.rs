@@ -171,51 +171,6 @@ impl Rig {
 }
 
 #[test]
-fn a_shard_has_one_owner_through_kills_pauses_and_partitions() -> Result<()> {
-    let mut rig = Rig::start()?;
-
-    let killed = rig.busiest()?;
-    rig.workers.get_mut(&killed).context("a worker")?.kill()?;
-    rig.await_replacement(killed, "kill -9")?;
-    rig.spawn(killed)?;
-    rig.await_state(killed, "serving")?;
-
-    let paused = rig.busiest()?;
-    rig.workers[&paused].signal(Signal::Pause)?;
-    rig.await_replacement(paused, "pause")?;
-    rig.workers[&paused].signal(Signal::Resume)?;
-    rig.await_state(paused, "serving")?;
-
-    let isolated = rig.busiest()?;
-    rig.network.isolate(isolated.into());
-    rig.await_replacement(isolated, "partition")?;
-    rig.network.heal();
-    rig.await_state(isolated, "serving")?;
-
-    // A transfer away from an owner that cannot hear of it, during a change of the center's leader.
-    let owner = rig.await_work(now(), 0)?[&0].worker;
-    rig.network.isolate(owner.into());
-    let leader = rig.center.leader(DEADLINE)?;
-    rig.center.ctl(&[leader])?.run(&format!(
-        "shard transfer jobs/0 --to {}",
-        owner % WORKERS + 1
-    ))?;
-    rig.center.kill(leader)?;
-    rig.await_state(owner, "fenced")?;
-    rig.await_work(now(), owner)?;
-    rig.network.heal();
-    rig.await_state(owner, "serving")?;
-
-    rig.await_work(now(), 0)?;
-    let changes = rig.check_exclusive()?;
-    ensure!(
-        changes >= 3 * (SHARDS / WORKERS) as usize,
-        "only {changes} changes of owner"
-    );
-    Ok(())
-}
-
-#[test]
 fn drain_shutdown_and_rebalance_hand_shards_over() -> Result<()> {
     let mut rig = Rig::start()?;
     let health = rig.center.ctl(&[1])?.run("cluster health")?;
@@ -240,4 +195,53 @@ fn drain_shutdown_and_rebalance_hand_shards_over() -> Result<()> {
     })?;
     ensure!(rig.check_exclusive()? >= 4 * share);
     Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_shard_has_one_owner_through_kills_pauses_and_partitions() -> Result<()> {
+        let mut rig = Rig::start()?;
+
+        let killed = rig.busiest()?;
+        rig.workers.get_mut(&killed).context("a worker")?.kill()?;
+        rig.await_replacement(killed, "kill -9")?;
+        rig.spawn(killed)?;
+        rig.await_state(killed, "serving")?;
+
+        let paused = rig.busiest()?;
+        rig.workers[&paused].signal(Signal::Pause)?;
+        rig.await_replacement(paused, "pause")?;
+        rig.workers[&paused].signal(Signal::Resume)?;
+        rig.await_state(paused, "serving")?;
+
+        let isolated = rig.busiest()?;
+        rig.network.isolate(isolated.into());
+        rig.await_replacement(isolated, "partition")?;
+        rig.network.heal();
+        rig.await_state(isolated, "serving")?;
+
+        // A transfer away from an owner that cannot hear of it, during a change of the center's leader.
+        let owner = rig.await_work(now(), 0)?[&0].worker;
+        rig.network.isolate(owner.into());
+        let leader = rig.center.leader(DEADLINE)?;
+        rig.center.ctl(&[leader])?.run(&format!(
+            "shard transfer jobs/0 --to {}",
+            owner % WORKERS + 1
+        ))?;
+        rig.center.kill(leader)?;
+        rig.await_state(owner, "fenced")?;
+        rig.await_work(now(), owner)?;
+        rig.network.heal();
+        rig.await_state(owner, "serving")?;
+
+        rig.await_work(now(), 0)?;
+        let changes = rig.check_exclusive()?;
+        ensure!(
+            changes >= 3 * (SHARDS / WORKERS) as usize,
+            "only {changes} changes of owner"
+        );
+        Ok(())
+    }
 }

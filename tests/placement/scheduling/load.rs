@@ -119,45 +119,49 @@ fn skewed_load_is_evened_out_and_a_full_disk_is_relieved() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn rule_violations_are_repaired_or_shown_as_blocked() -> Result<()> {
-    let center = Cluster::three()?;
-    let brokers = start(&center)?;
-    let writer = brokers.load_with(GROUP, &["--clients", "4", "--rate", "40"])?;
-    let has_written = || std::fs::metadata(brokers.acknowledged(GROUP)).ok();
-    wait::until("the writer", Duration::from_secs(30), has_written)?;
+mod slow {
+    use super::*;
 
-    center
-        .ctl(&[1])?
-        .run("group rules orders --require tier=ssd --leader-zone b")?;
-    await_json(&center, 2, "/shards", |it| {
-        let is_on_ssd =
-            |shard: &Value| entries(&shard["replicas"]).all(|node| node.as_u64() <= Some(3));
-        entries(&it["shards"])
-            .filter(|shard| is_on_ssd(shard) && shard["leader"] == 2)
-            .count()
-            == 24
-    })?;
-    ensure!(
-        center
-            .ctl(&[3])?
-            .run("group rules orders")?
-            .contains("tier=ssd")
-    );
+    #[test]
+    fn rule_violations_are_repaired_or_shown_as_blocked() -> Result<()> {
+        let center = Cluster::three()?;
+        let brokers = start(&center)?;
+        let writer = brokers.load_with(GROUP, &["--clients", "4", "--rate", "40"])?;
+        let has_written = || std::fs::metadata(brokers.acknowledged(GROUP)).ok();
+        wait::until("the writer", Duration::from_secs(30), has_written)?;
 
-    let printed = center
-        .ctl(&[1])?
-        .run("group rules orders --require tier=nvme")?;
-    ensure!(
-        printed.contains("blocked") && printed.contains("rules do not allow"),
-        "{printed}"
-    );
-    ensure!(
         center
             .ctl(&[1])?
-            .run("group rules orders --clear")?
-            .contains("done")
-    );
-    println!("{}", writer.finish()?);
-    Ok(())
+            .run("group rules orders --require tier=ssd --leader-zone b")?;
+        await_json(&center, 2, "/shards", |it| {
+            let is_on_ssd =
+                |shard: &Value| entries(&shard["replicas"]).all(|node| node.as_u64() <= Some(3));
+            entries(&it["shards"])
+                .filter(|shard| is_on_ssd(shard) && shard["leader"] == 2)
+                .count()
+                == 24
+        })?;
+        ensure!(
+            center
+                .ctl(&[3])?
+                .run("group rules orders")?
+                .contains("tier=ssd")
+        );
+
+        let printed = center
+            .ctl(&[1])?
+            .run("group rules orders --require tier=nvme")?;
+        ensure!(
+            printed.contains("blocked") && printed.contains("rules do not allow"),
+            "{printed}"
+        );
+        ensure!(
+            center
+                .ctl(&[1])?
+                .run("group rules orders --clear")?
+                .contains("done")
+        );
+        println!("{}", writer.finish()?);
+        Ok(())
+    }
 }

@@ -175,26 +175,30 @@ fn send(url: &str, request: &str) -> Result<Value> {
     Ok(json!({"status": response.status().as_u16(), "body": body}))
 }
 
-#[test]
-fn tiny_brokers_keep_their_released_batches_producers_and_metrics() -> Result<()> {
-    for (release, requests) in [(V0_6, 30), (V0_7, 21), (V0_8, 24)] {
-        let fleet = Fleet::resume(release, "tiny_broker", "tiny")?;
-        fleet
-            .gives_released_responses(requests)
-            .with_context(|| format!("{release:?}"))?;
-        if release == NEWEST {
-            exports_metrics(&fleet.url(BROKERS), "broker-metrics.txt")?;
-        }
-    }
-    Ok(())
-}
+mod slow {
+    use super::*;
 
-#[test]
-fn tiny_stores_restore_their_released_snapshots_and_results() -> Result<()> {
-    for (release, requests) in [(V0_6, 22), (V0_7, 20), (V0_8, 18)] {
-        Fleet::resume(release, "tiny_store", "store")?
-            .gives_released_responses(requests)
-            .with_context(|| format!("{release:?}"))?;
+    #[test]
+    fn tiny_brokers_keep_their_released_batches_producers_and_metrics() -> Result<()> {
+        for (release, requests) in [(V0_6, 30), (V0_7, 21), (V0_8, 24)] {
+            let fleet = Fleet::resume(release, "tiny_broker", "tiny")?;
+            fleet
+                .gives_released_responses(requests)
+                .with_context(|| format!("{release:?}"))?;
+            if release == NEWEST {
+                exports_metrics(&fleet.url(BROKERS), "broker-metrics.txt")?;
+            }
+        }
+        Ok(())
     }
-    Ok(())
+
+    #[test]
+    fn tiny_stores_restore_their_released_snapshots_and_results() -> Result<()> {
+        for (release, requests) in [(V0_6, 22), (V0_7, 20), (V0_8, 18)] {
+            Fleet::resume(release, "tiny_store", "store")?
+                .gives_released_responses(requests)
+                .with_context(|| format!("{release:?}"))?;
+        }
+        Ok(())
+    }
 }

@@ -234,40 +234,6 @@ fn flags_and_variables_are_unique() {
 }
 
 #[test]
-fn out_of_range_numbers_are_rejected_in_every_layer() {
-    for key in KEYS {
-        let Kind::Whole { min, max, .. } = key.kind else {
-            continue;
-        };
-        for wrong in [
-            i128::from(min) - 1,
-            i128::from(max) + 1,
-            -5,
-            i128::from(u64::MAX) + 1,
-        ] {
-            let section = match key.section() {
-                "" => String::new(),
-                section => format!("[{section}]\n"),
-            };
-            let file = format!("{section}{} = {wrong}\n", key.leaf());
-            let flag = format!("--{}={wrong}", key.flag());
-            for message in [
-                load_error(&[], &[], Some(&file)),
-                load_error(&[], &[(&key.variable(), &wrong.to_string())], None),
-                load_error(&[&flag], &[], None),
-            ] {
-                assert!(message.starts_with(key.name), "{message}");
-                assert!(message.contains(&wrong.to_string()), "{message}");
-                assert!(
-                    message.contains(&format!("expected a whole number from {min} to {max}")),
-                    "{message}"
-                );
-            }
-        }
-    }
-}
-
-#[test]
 fn file_errors_give_key_and_line() {
     let table = [
         (
@@ -484,4 +450,42 @@ fn check_config_output_round_trips() {
             .to_toml()
             .contains("# environment PLACEMENT_CENTER_CLUSTER_NAME")
     );
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn out_of_range_numbers_are_rejected_in_every_layer() {
+        for key in KEYS {
+            let Kind::Whole { min, max, .. } = key.kind else {
+                continue;
+            };
+            for wrong in [
+                i128::from(min) - 1,
+                i128::from(max) + 1,
+                -5,
+                i128::from(u64::MAX) + 1,
+            ] {
+                let section = match key.section() {
+                    "" => String::new(),
+                    section => format!("[{section}]\n"),
+                };
+                let file = format!("{section}{} = {wrong}\n", key.leaf());
+                let flag = format!("--{}={wrong}", key.flag());
+                for message in [
+                    load_error(&[], &[], Some(&file)),
+                    load_error(&[], &[(&key.variable(), &wrong.to_string())], None),
+                    load_error(&[&flag], &[], None),
+                ] {
+                    assert!(message.starts_with(key.name), "{message}");
+                    assert!(message.contains(&wrong.to_string()), "{message}");
+                    assert!(
+                        message.contains(&format!("expected a whole number from {min} to {max}")),
+                        "{message}"
+                    );
+                }
+            }
+        }
+    }
 }

@@ -91,55 +91,6 @@ async fn downgrade_is_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn backup_chunks_report_the_remaining_bytes() {
-    let node = Fixture::start().await;
-    node.fill("k", 300, 4000).await;
-    let mut client = node.maintenance().await;
-    let stream = client.snapshot(SnapshotRequest {}).await;
-    let mut stream = stream.expect("a stream").into_inner();
-    let (mut file, mut sizes, mut last) = (Vec::new(), Vec::new(), None);
-    while let Some(piece) = bounded(stream.message()).await.expect("no error") {
-        assert!(piece.blob.len() <= 32 * 1024);
-        assert_eq!(piece.header.expect("a header").revision, 301);
-        sizes.push((file.len() + piece.blob.len(), piece.remaining_bytes));
-        file.extend_from_slice(&piece.blob);
-        last = Some(piece.blob);
-    }
-    assert_eq!(last.expect("a hash").len(), 32);
-    sizes.pop();
-    for (sent, left) in sizes {
-        assert_eq!(sent as u64 + left, file.len() as u64 - 32);
-    }
-    let reader = Reader::open(&file[..]).expect("a backup");
-    let verified = reader.finish().expect("a whole backup");
-    let header = verified.header;
-    assert_eq!(
-        (header.cluster_id, header.revision, header.keys),
-        (CLUSTER_ID, 301, 300)
-    );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn concurrent_backups_are_limited_until_one_is_dropped() {
-    let node = Fixture::start().await;
-    // More than the buffers hold for a client that does not read.
-    node.fill("k", 40, 1 << 20).await;
-    let mut streams = Vec::new();
-    for _ in 0..2 {
-        let mut client = node.maintenance().await;
-        let stream = client.snapshot(SnapshotRequest {}).await;
-        streams.push((stream.expect("a stream").into_inner(), client));
-    }
-    let mut client = node.maintenance().await;
-    assert_eq!(
-        error_of(client.snapshot(SnapshotRequest {}).await),
-        not_applied(Code::ResourceExhausted, "etcdserver: too many requests")
-    );
-    streams.pop();
-    bounded(async { while client.snapshot(SnapshotRequest {}).await.is_err() {} }).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn rest_backup_is_complete_and_audited() {
     record();
     let node = TestMember::start().await;
@@ -151,4 +102,57 @@ async fn rest_backup_is_complete_and_audited() {
     assert_eq!(reader.finish().expect("a whole backup").header.keys, 1);
     assert!(is_recorded("start a backup download: done"));
     node.stop().await;
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn backup_chunks_report_the_remaining_bytes() {
+        let node = Fixture::start().await;
+        node.fill("k", 300, 4000).await;
+        let mut client = node.maintenance().await;
+        let stream = client.snapshot(SnapshotRequest {}).await;
+        let mut stream = stream.expect("a stream").into_inner();
+        let (mut file, mut sizes, mut last) = (Vec::new(), Vec::new(), None);
+        while let Some(piece) = bounded(stream.message()).await.expect("no error") {
+            assert!(piece.blob.len() <= 32 * 1024);
+            assert_eq!(piece.header.expect("a header").revision, 301);
+            sizes.push((file.len() + piece.blob.len(), piece.remaining_bytes));
+            file.extend_from_slice(&piece.blob);
+            last = Some(piece.blob);
+        }
+        assert_eq!(last.expect("a hash").len(), 32);
+        sizes.pop();
+        for (sent, left) in sizes {
+            assert_eq!(sent as u64 + left, file.len() as u64 - 32);
+        }
+        let reader = Reader::open(&file[..]).expect("a backup");
+        let verified = reader.finish().expect("a whole backup");
+        let header = verified.header;
+        assert_eq!(
+            (header.cluster_id, header.revision, header.keys),
+            (CLUSTER_ID, 301, 300)
+        );
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn concurrent_backups_are_limited_until_one_is_dropped() {
+        let node = Fixture::start().await;
+        // More than the buffers hold for a client that does not read.
+        node.fill("k", 40, 1 << 20).await;
+        let mut streams = Vec::new();
+        for _ in 0..2 {
+            let mut client = node.maintenance().await;
+            let stream = client.snapshot(SnapshotRequest {}).await;
+            streams.push((stream.expect("a stream").into_inner(), client));
+        }
+        let mut client = node.maintenance().await;
+        assert_eq!(
+            error_of(client.snapshot(SnapshotRequest {}).await),
+            not_applied(Code::ResourceExhausted, "etcdserver: too many requests")
+        );
+        streams.pop();
+        bounded(async { while client.snapshot(SnapshotRequest {}).await.is_err() {} }).await;
+    }
 }

@@ -249,16 +249,6 @@ proptest! {
 proptest! {
     // Each case opens a database; a few dozen keep the suite within seconds.
     #![proptest_config(ProptestConfig { cases: 40, failure_persistence: None, ..ProptestConfig::default() })]
-
-    #[test]
-    fn the_state_on_rocksdb_is_an_ordered_map(steps in steps()) {
-        run_state(&Node::rocks(), &steps).expect("no operation fails");
-    }
-
-    #[test]
-    fn the_log_on_rocksdb_is_a_vector(steps in log_steps()) {
-        run_log(&Node::rocks(), &steps).expect("no operation fails");
-    }
 }
 
 #[test]
@@ -267,4 +257,32 @@ fn commit_of_an_empty_batch_moves_the_position_alone() -> Result<()> {
     let applied = commit(&mut stores, |_| {})?;
     assert_eq!(stores.state.applied(), applied);
     Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    proptest! {
+        // Each case opens a database; a few dozen keep the suite within seconds.
+        #![proptest_config(ProptestConfig { cases: 40, failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn the_state_on_rocksdb_is_an_ordered_map(steps in steps()) {
+            run_state(&Node::rocks(), &steps).expect("no operation fails");
+        }
+    }
+}
+
+mod stress {
+    use super::*;
+
+    proptest! {
+        // Each case opens a database; a few dozen keep the suite within seconds.
+        #![proptest_config(ProptestConfig { cases: 40, failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn the_log_on_rocksdb_is_a_vector(steps in log_steps()) {
+            run_log(&Node::rocks(), &steps).expect("no operation fails");
+        }
+    }
 }

@@ -118,26 +118,30 @@ fn copy_that_stands_still_is_blocked_until_it_goes_on() {
     assert_eq!(drain(&world).state, IntentState::Progressing);
 }
 
-#[test]
-fn copy_that_resumes_after_a_crash_of_its_target_counts_no_byte_twice() {
-    const RATE: u64 = 10_000;
-    for down_ms in [1_000, 30_000] {
-        let mut world = draining(Some(TARGET), &RATE.to_string());
-        world.run(20_000).unwrap();
-        let before_crash = copied(&world);
-        world.crash(TARGET, world.now() + down_ms);
-        for _ in 0..60 {
-            world.run(1_000).unwrap();
-            let status = drain(&world).copy.unwrap_or_default();
-            // The crash may have lost the last second's records, which are then copied again.
-            assert!(
-                status.copied_bytes <= Some(copied(&world) + RATE)
-                    && status.bytes_per_second < Some(2 * RATE),
-                "down for {down_ms} ms, with {} bytes on the target: {status:?}",
-                copied(&world)
-            );
+mod slow {
+    use super::*;
+
+    #[test]
+    fn copy_that_resumes_after_a_crash_of_its_target_counts_no_byte_twice() {
+        const RATE: u64 = 10_000;
+        for down_ms in [1_000, 30_000] {
+            let mut world = draining(Some(TARGET), &RATE.to_string());
+            world.run(20_000).unwrap();
+            let before_crash = copied(&world);
+            world.crash(TARGET, world.now() + down_ms);
+            for _ in 0..60 {
+                world.run(1_000).unwrap();
+                let status = drain(&world).copy.unwrap_or_default();
+                // The crash may have lost the last second's records, which are then copied again.
+                assert!(
+                    status.copied_bytes <= Some(copied(&world) + RATE)
+                        && status.bytes_per_second < Some(2 * RATE),
+                    "down for {down_ms} ms, with {} bytes on the target: {status:?}",
+                    copied(&world)
+                );
+            }
+            assert!(copied(&world) > before_crash + 10 * RATE);
+            assert!(drain(&world).copy.unwrap().copied_bytes > Some(10 * RATE));
         }
-        assert!(copied(&world) > before_crash + 10 * RATE);
-        assert!(drain(&world).copy.unwrap().copied_bytes > Some(10 * RATE));
     }
 }

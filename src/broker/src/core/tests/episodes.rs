@@ -282,30 +282,6 @@ fn shard_recovers_although_its_only_sound_replica_is_shutting_down() {
 }
 
 #[test]
-fn wrong_clock_that_a_leader_shares_with_the_center_deletes_nothing() {
-    const MONTH_MS: i64 = 30 * 86_400_000;
-    for offset_ms in [MONTH_MS, -MONTH_MS] {
-        let mut world = World::new(0);
-        world.begin(2, Some("7d")).unwrap();
-        world.load = if offset_ms > 0 { LOAD } else { 0 };
-        world.run(3_000).unwrap();
-        for node in [CENTER, 1] {
-            world.wrong_clocks.insert(
-                node,
-                WrongClock {
-                    offset_ms,
-                    until_ms: 80_000,
-                },
-            );
-        }
-        world.run(70_000).unwrap();
-        world.load = LOAD;
-        world.run(80_000).unwrap();
-        assert_eq!(world.check_last(usize::MAX), Ok(()));
-    }
-}
-
-#[test]
 fn replica_count_falls_although_the_brokers_report_no_shards() -> Checked {
     let mut world = World::new(0);
     world.reports_shards = false;
@@ -380,4 +356,32 @@ fn two_clocks_that_lag_alike_delete_nothing_from_a_new_shard() -> Checked {
     world.run(10_000)?;
     ensure(world.history.end(0) > 0, "nothing was written")?;
     world.check_last(usize::MAX)
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn wrong_clock_that_a_leader_shares_with_the_center_deletes_nothing() {
+        const MONTH_MS: i64 = 30 * 86_400_000;
+        for offset_ms in [MONTH_MS, -MONTH_MS] {
+            let mut world = World::new(0);
+            world.begin(2, Some("7d")).unwrap();
+            world.load = if offset_ms > 0 { LOAD } else { 0 };
+            world.run(3_000).unwrap();
+            for node in [CENTER, 1] {
+                world.wrong_clocks.insert(
+                    node,
+                    WrongClock {
+                        offset_ms,
+                        until_ms: 80_000,
+                    },
+                );
+            }
+            world.run(70_000).unwrap();
+            world.load = LOAD;
+            world.run(80_000).unwrap();
+            assert_eq!(world.check_last(usize::MAX), Ok(()));
+        }
+    }
 }

@@ -149,30 +149,15 @@ fn one_seed_of_each_kind_passes() {
 }
 
 #[test]
-fn no_record_is_lost_in_a_sample_of_seeds() {
-    check_seeds(50, Group::Fixed);
-}
-
-#[test]
 #[ignore = "takes minutes: make test-long"]
 fn no_record_is_lost_in_thousands_of_seeds() {
     check_seeds(5_000, Group::Fixed);
 }
 
 #[test]
-fn keys_keep_their_order_in_a_sample_of_seeds() {
-    check_seeds(50, Group::Elastic);
-}
-
-#[test]
 #[ignore = "takes minutes: make test-long"]
 fn keys_keep_their_order_in_thousands_of_seeds() {
     check_seeds(5_000, Group::Elastic);
-}
-
-#[test]
-fn states_survive_in_a_sample_of_seeds() {
-    check_seeds(50, Group::States);
 }
 
 #[test]
@@ -183,21 +168,9 @@ fn broker_with_a_clone_returns_after_an_election_in_the_center_and_more_false_si
 }
 
 #[test]
-fn follower_that_drops_a_staged_log_commits_none_of_its_diverging_records() {
-    for seed in [1_924, 3_001, 4_032] {
-        assert_eq!(replay(seed, Group::States).err(), None);
-    }
-}
-
-#[test]
 #[ignore = "takes minutes: make test-long"]
 fn states_survive_in_thousands_of_seeds() {
     check_seeds(5_000, Group::States);
-}
-
-#[test]
-fn answers_stay_linearizable_without_the_center_in_a_sample_of_seeds() {
-    check_seeds(50, Group::Outages);
 }
 
 #[test]
@@ -207,19 +180,9 @@ fn answers_stay_linearizable_without_the_center_in_thousands_of_seeds() {
 }
 
 #[test]
-fn false_signs_of_a_crash_do_no_harm_in_a_sample_of_seeds() {
-    check_seeds(50, Group::Crashes);
-}
-
-#[test]
 #[ignore = "takes minutes: make test-long"]
 fn false_signs_of_a_crash_do_no_harm_in_thousands_of_seeds() {
     check_seeds(5_000, Group::Crashes);
-}
-
-#[test]
-fn racks_and_sites_return_whole_in_a_sample_of_seeds() {
-    check_seeds(50, Group::Sites);
 }
 
 #[test]
@@ -229,19 +192,9 @@ fn racks_and_sites_return_whole_in_thousands_of_seeds() {
 }
 
 #[test]
-fn true_and_false_silence_does_no_harm_in_a_sample_of_seeds() {
-    check_seeds(50, Group::Silences);
-}
-
-#[test]
 #[ignore = "takes minutes: make test-long"]
 fn true_and_false_silence_does_no_harm_in_thousands_of_seeds() {
     check_seeds(5_000, Group::Silences);
-}
-
-#[test]
-fn compacted_logs_keep_their_state_in_a_sample_of_seeds() {
-    check_seeds(50, Group::Compaction);
 }
 
 #[test]
@@ -299,27 +252,6 @@ fn deposed_leader_commits_nothing_alone_when_the_min_isr_is_lowered() {
     assert_eq!(play(), Ok(()));
 }
 
-#[test]
-fn every_mutant_of_the_center_is_found() {
-    use placement_model::mutation::Mutation::*;
-    // A search begins at the seed that is known to find its mutant, and goes on if that one no longer does.
-    for (mutant, group, first) in [
-        (SilenceWaitExpires, Group::Sites, 97),
-        (ServesBesideSilentLeader, Group::Sites, 110),
-        (AnyLogIsSecond, Group::Sites, 96),
-        (ElectsDuringHandover, Group::Sites, 1_484),
-        (OneReportSuffices, Group::Silences, 46),
-        (AnyFollowersSuffice, Group::Silences, 12),
-    ] {
-        placement_model::mutation::plant(Some(mutant));
-        let found = (first..first + 2_000).find_map(|seed| Some((seed, play(seed, group).err()?)));
-        let (seed, violation) = found.unwrap_or_else(|| panic!("{mutant:?} survives"));
-        println!("{mutant:?}: {violation:.120}");
-        placement_model::mutation::plant(None);
-        assert_eq!(play(seed, group).err(), None);
-    }
-}
-
 /// The runs that find a mutant.
 fn group_for(mutant: Mutation) -> Group {
     use Mutation::*;
@@ -369,117 +301,196 @@ fn group_for(mutant: Mutation) -> Group {
 }
 
 #[test]
-fn relayed_writes_and_deletions_hold_in_a_sample_of_seeds() {
-    check_seeds(50, Group::Relays);
-}
-
-#[test]
 #[ignore = "takes minutes: make test-long"]
 fn relayed_writes_and_deletions_hold_in_thousands_of_seeds() {
     check_seeds(5_000, Group::Relays);
 }
 
-#[test]
-fn every_mutant_is_found() {
-    let mut survivors = Vec::new();
-    use Mutation::*;
-    for mutant in [
-        SkipsTruncation,
-        AcknowledgesUnsynced,
-        ReadsUncommitted,
-        IgnoresProposal,
-        ForgetsUnansweredProposal,
-        CommitsBelowMinIsr,
-        AdmitsIncomplete,
-        IgnoresLease,
-        SealsEarly,
-        AppendsWhileSealing,
-        TrustsOwnClock,
-        TrustsRecordTimes,
-        ForgetsCommit,
-        IgnoresSilence,
-        DiscardsDamagedLog,
-        AdmitsEverything,
-        SendsOneBatch,
-        StepsDownAtOnce,
-        ReadsInline,
-        UsesOneLane,
-        KeepsOutliers,
-        KeepsTruncatedBatches,
-        AcknowledgesRepeatEarly,
-        RetriesInChild,
-        AnswersSealedFirst,
-        AllowsGaps,
-        TakesForgottenForNew,
-        RestartsWithoutProducers,
-        SendsBatchesToAnyLog,
-        GoesOnAfterFailure,
-        LetsTimesDecrease,
-        TrimsBeforeSnapshotEnds,
-        CountsAbandonedSnapshots,
-        IgnoresShrinking,
-        HoldsNoChunks,
-        CommitsHeldChunks,
-        NeverHealsBySnapshot,
-        EmptyLeaderErases,
-        HidesRebuilding,
-        DiscardsStateFirst,
-        ForgetsStalls,
-        TrustsSharedClock,
-        ForgetsCopiedProducers,
-        ReadsEndWithoutRound,
-        ConfirmsAfterLaterEpoch,
-        CommitsWithIsrAlone,
-        ConfirmsWithIsrAlone,
-        ReusesEarlierRound,
-        ForgetsReportedLearner,
-        RefusesWithoutRound,
-        DropsEveryCrashed,
-        FencesRestarted,
-        AnswersByLease,
-        ConfirmsWithOneFollower,
-        RenumbersInDoubt,
-        ForgetsDoubt,
-        ReusesDoubtfulNumber,
-        DeletesAlone,
-        JoinsWithoutFloor,
-        TrustsShortEligibleLog,
-        CommitsWithoutSilent,
-        CountsOverdueFollowers,
-        HearsDeafPeers,
-        ForgetsPauses,
-        AdoptsNoState,
-        AdoptsOlderStates,
-        DropsTombstonesAtOnce,
-        IgnoresLifetime,
-        MixesAnyLogs,
-        TakesAnyPatch,
-        ForgetsCleanedProducers,
-        SendsGapsToAnyLog,
-        MergesEpochs,
-        AppliesNewerCommands,
-        RisesWithLeaderAlone,
-        RestoresWithoutVersion,
-        PromotesOutdatedLearner,
-    ] {
-        if std::env::var("SIM_MUTANTS").is_ok_and(|names| !names.contains(&format!("{mutant:?}"))) {
-            continue;
-        }
-        let group = group_for(mutant);
-        let simulate = |seed| play(seed, group);
-        plant(Some(mutant));
-        let caught = |seed| {
-            std::panic::catch_unwind(|| simulate(seed))
-                .unwrap_or(Err("an invariant fails".to_owned()))
-        };
-        let found = (0..500).find_map(|seed| Some((seed, caught(seed).err()?)));
-        let Some((seed, violation)) = found else {
-            survivors.push(mutant);
-            continue;
-        };
-        println!("{mutant:?}: {:.120}", violation);
-        plant(None);
-        assert_eq!(simulate(seed).err(), None);
+mod slow {
+    use super::*;
+
+    #[test]
+    fn no_record_is_lost_in_a_sample_of_seeds() {
+        check_seeds(50, Group::Fixed);
     }
-    assert_eq!(survivors, []);
+
+    #[test]
+    fn keys_keep_their_order_in_a_sample_of_seeds() {
+        check_seeds(50, Group::Elastic);
+    }
+
+    #[test]
+    fn states_survive_in_a_sample_of_seeds() {
+        check_seeds(50, Group::States);
+    }
+
+    #[test]
+    fn follower_that_drops_a_staged_log_commits_none_of_its_diverging_records() {
+        for seed in [1_924, 3_001, 4_032] {
+            assert_eq!(replay(seed, Group::States).err(), None);
+        }
+    }
+
+    #[test]
+    fn answers_stay_linearizable_without_the_center_in_a_sample_of_seeds() {
+        check_seeds(50, Group::Outages);
+    }
+
+    #[test]
+    fn false_signs_of_a_crash_do_no_harm_in_a_sample_of_seeds() {
+        check_seeds(50, Group::Crashes);
+    }
+
+    #[test]
+    fn racks_and_sites_return_whole_in_a_sample_of_seeds() {
+        check_seeds(50, Group::Sites);
+    }
+
+    #[test]
+    fn true_and_false_silence_does_no_harm_in_a_sample_of_seeds() {
+        check_seeds(50, Group::Silences);
+    }
+
+    #[test]
+    fn compacted_logs_keep_their_state_in_a_sample_of_seeds() {
+        check_seeds(50, Group::Compaction);
+    }
+
+    #[test]
+    fn relayed_writes_and_deletions_hold_in_a_sample_of_seeds() {
+        check_seeds(50, Group::Relays);
+    }
+}
+
+mod stress {
+    use super::*;
+
+    #[test]
+    fn every_mutant_of_the_center_is_found() {
+        use placement_model::mutation::Mutation::*;
+        // A search begins at the seed that is known to find its mutant, and goes on if that one no longer does.
+        for (mutant, group, first) in [
+            (SilenceWaitExpires, Group::Sites, 97),
+            (ServesBesideSilentLeader, Group::Sites, 110),
+            (AnyLogIsSecond, Group::Sites, 96),
+            (ElectsDuringHandover, Group::Sites, 1_484),
+            (OneReportSuffices, Group::Silences, 46),
+            (AnyFollowersSuffice, Group::Silences, 12),
+        ] {
+            placement_model::mutation::plant(Some(mutant));
+            let found =
+                (first..first + 2_000).find_map(|seed| Some((seed, play(seed, group).err()?)));
+            let (seed, violation) = found.unwrap_or_else(|| panic!("{mutant:?} survives"));
+            println!("{mutant:?}: {violation:.120}");
+            placement_model::mutation::plant(None);
+            assert_eq!(play(seed, group).err(), None);
+        }
+    }
+
+    #[test]
+    fn every_mutant_is_found() {
+        let mut survivors = Vec::new();
+        use Mutation::*;
+        for mutant in [
+            SkipsTruncation,
+            AcknowledgesUnsynced,
+            ReadsUncommitted,
+            IgnoresProposal,
+            ForgetsUnansweredProposal,
+            CommitsBelowMinIsr,
+            AdmitsIncomplete,
+            IgnoresLease,
+            SealsEarly,
+            AppendsWhileSealing,
+            TrustsOwnClock,
+            TrustsRecordTimes,
+            ForgetsCommit,
+            IgnoresSilence,
+            DiscardsDamagedLog,
+            AdmitsEverything,
+            SendsOneBatch,
+            StepsDownAtOnce,
+            ReadsInline,
+            UsesOneLane,
+            KeepsOutliers,
+            KeepsTruncatedBatches,
+            AcknowledgesRepeatEarly,
+            RetriesInChild,
+            AnswersSealedFirst,
+            AllowsGaps,
+            TakesForgottenForNew,
+            RestartsWithoutProducers,
+            SendsBatchesToAnyLog,
+            GoesOnAfterFailure,
+            LetsTimesDecrease,
+            TrimsBeforeSnapshotEnds,
+            CountsAbandonedSnapshots,
+            IgnoresShrinking,
+            HoldsNoChunks,
+            CommitsHeldChunks,
+            NeverHealsBySnapshot,
+            EmptyLeaderErases,
+            HidesRebuilding,
+            DiscardsStateFirst,
+            ForgetsStalls,
+            TrustsSharedClock,
+            ForgetsCopiedProducers,
+            ReadsEndWithoutRound,
+            ConfirmsAfterLaterEpoch,
+            CommitsWithIsrAlone,
+            ConfirmsWithIsrAlone,
+            ReusesEarlierRound,
+            ForgetsReportedLearner,
+            RefusesWithoutRound,
+            DropsEveryCrashed,
+            FencesRestarted,
+            AnswersByLease,
+            ConfirmsWithOneFollower,
+            RenumbersInDoubt,
+            ForgetsDoubt,
+            ReusesDoubtfulNumber,
+            DeletesAlone,
+            JoinsWithoutFloor,
+            TrustsShortEligibleLog,
+            CommitsWithoutSilent,
+            CountsOverdueFollowers,
+            HearsDeafPeers,
+            ForgetsPauses,
+            AdoptsNoState,
+            AdoptsOlderStates,
+            DropsTombstonesAtOnce,
+            IgnoresLifetime,
+            MixesAnyLogs,
+            TakesAnyPatch,
+            ForgetsCleanedProducers,
+            SendsGapsToAnyLog,
+            MergesEpochs,
+            AppliesNewerCommands,
+            RisesWithLeaderAlone,
+            RestoresWithoutVersion,
+            PromotesOutdatedLearner,
+        ] {
+            if std::env::var("SIM_MUTANTS")
+                .is_ok_and(|names| !names.contains(&format!("{mutant:?}")))
+            {
+                continue;
+            }
+            let group = group_for(mutant);
+            let simulate = |seed| play(seed, group);
+            plant(Some(mutant));
+            let caught = |seed| {
+                std::panic::catch_unwind(|| simulate(seed))
+                    .unwrap_or(Err("an invariant fails".to_owned()))
+            };
+            let found = (0..500).find_map(|seed| Some((seed, caught(seed).err()?)));
+            let Some((seed, violation)) = found else {
+                survivors.push(mutant);
+                continue;
+            };
+            println!("{mutant:?}: {:.120}", violation);
+            plant(None);
+            assert_eq!(simulate(seed).err(), None);
+        }
+        assert_eq!(survivors, []);
+    }
 }

@@ -52,44 +52,6 @@ async fn assert_never_open(node: &RunningMember) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn starting_member_rejects_clients_until_auth_state_is_known() {
-    // A starting member waits a few election timeouts for the others.
-    let mut members = three_with(|mut config| {
-        config.raft.election = Duration::from_secs(3);
-        config
-    })
-    .await;
-    let away = (leader(&members).await + 1) % 3;
-    let (config, directory) = members.remove(away).stop().await;
-    enable_auth(&members[0]).await;
-    let mut others = Vec::new();
-    for member in members {
-        others.push(member.stop().await);
-    }
-    let back = Member::restart(config, directory).await;
-    let starting = async {
-        let mut members = Vec::new();
-        for (config, directory) in others {
-            members.push(Member::restart(config, directory).await);
-        }
-        members
-    };
-    let ((), mut members) = tokio::join!(assert_never_open(&back.node), starting);
-    let directory = tempfile::tempdir().expect("a directory");
-    let joining = Config {
-        join: vec![format!("127.0.0.1:{}", members[0].config.peer_port)],
-        ..member_config(4, &directory)
-    };
-    let node = start(joining).await.expect("joined");
-    assert_never_open(&node).await;
-    node.shutdown(TIMEOUT).await.expect("a clean stop");
-    members.push(back);
-    for member in members {
-        member.stop().await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn lone_member_serves_serializable_reads() {
     let members = three().await;
     write(&members[0], "kept", "value").await;
@@ -130,60 +92,102 @@ async fn end<T>(mut stream: Streaming<T>) -> Status {
     timeout(TIMEOUT, ending).await.expect("it ends in time")
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cluster_watch_survives_election_and_ends_without_quorum() {
-    let mut members = three().await;
-    let old = leader(&members).await;
-    let watched = members.remove((old + 1) % 3);
-    let address = grpc(&watched);
-    let mut placement = PlacementServiceClient::connect(address.clone())
-        .await
-        .expect("it listens");
-    let create = CreateClusterRequest { cluster: cluster() };
-    placement.create_cluster(create).await.expect("created");
-    let request = WatchClusterRequest {
-        cluster: cluster(),
-        ..WatchClusterRequest::default()
-    };
-    let mut changes = placement.watch_cluster(request).await.expect("a stream");
-    let request = WatchRegistryRequest {
-        cluster: cluster(),
-        ..WatchRegistryRequest::default()
-    };
-    let mut registry = CoordinationServiceClient::connect(address)
-        .await
-        .expect("it listens");
-    let registry = registry.watch_registry(request).await.expect("a stream");
+mod slow {
+    use super::*;
 
-    let admin = members[0].admin();
-    admin.transfer(None).await.expect("another one leads");
-    let broker = RegisterNodeRequest {
-        cluster: cluster(),
-        node: 1,
-        incarnation: vec![1; 16].into(),
-        ..RegisterNodeRequest::default()
-    };
-    placement.register_node(broker).await.expect("registered");
-    let stream = async {
-        loop {
-            let stream = changes
-                .get_mut()
-                .message()
-                .await
-                .expect("the watch goes on");
-            if !stream.expect("it goes on").changes.is_empty() {
-                return;
-            }
+    #[tokio::test(flavor = "multi_thread")]
+    async fn starting_member_rejects_clients_until_auth_state_is_known() {
+        // A starting member waits a few election timeouts for the others.
+        let mut members = three_with(|mut config| {
+            config.raft.election = Duration::from_secs(3);
+            config
+        })
+        .await;
+        let away = (leader(&members).await + 1) % 3;
+        let (config, directory) = members.remove(away).stop().await;
+        enable_auth(&members[0]).await;
+        let mut others = Vec::new();
+        for member in members {
+            others.push(member.stop().await);
         }
-    };
-    timeout(TIMEOUT, stream).await.expect("a broker event");
-
-    for member in members {
-        member.stop().await;
+        let back = Member::restart(config, directory).await;
+        let starting = async {
+            let mut members = Vec::new();
+            for (config, directory) in others {
+                members.push(Member::restart(config, directory).await);
+            }
+            members
+        };
+        let ((), mut members) = tokio::join!(assert_never_open(&back.node), starting);
+        let directory = tempfile::tempdir().expect("a directory");
+        let joining = Config {
+            join: vec![format!("127.0.0.1:{}", members[0].config.peer_port)],
+            ..member_config(4, &directory)
+        };
+        let node = start(joining).await.expect("joined");
+        assert_never_open(&node).await;
+        node.shutdown(TIMEOUT).await.expect("a clean stop");
+        members.push(back);
+        for member in members {
+            member.stop().await;
+        }
     }
-    let ends = (end(changes.into_inner()), end(registry.into_inner()));
-    let (changes, registry) = tokio::join!(ends.0, ends.1);
-    assert_eq!(changes.code(), Code::Unavailable, "{changes:?}");
-    assert_eq!(registry.code(), Code::Unavailable, "{registry:?}");
-    watched.stop().await;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn cluster_watch_survives_election_and_ends_without_quorum() {
+        let mut members = three().await;
+        let old = leader(&members).await;
+        let watched = members.remove((old + 1) % 3);
+        let address = grpc(&watched);
+        let mut placement = PlacementServiceClient::connect(address.clone())
+            .await
+            .expect("it listens");
+        let create = CreateClusterRequest { cluster: cluster() };
+        placement.create_cluster(create).await.expect("created");
+        let request = WatchClusterRequest {
+            cluster: cluster(),
+            ..WatchClusterRequest::default()
+        };
+        let mut changes = placement.watch_cluster(request).await.expect("a stream");
+        let request = WatchRegistryRequest {
+            cluster: cluster(),
+            ..WatchRegistryRequest::default()
+        };
+        let mut registry = CoordinationServiceClient::connect(address)
+            .await
+            .expect("it listens");
+        let registry = registry.watch_registry(request).await.expect("a stream");
+
+        let admin = members[0].admin();
+        admin.transfer(None).await.expect("another one leads");
+        let broker = RegisterNodeRequest {
+            cluster: cluster(),
+            node: 1,
+            incarnation: vec![1; 16].into(),
+            ..RegisterNodeRequest::default()
+        };
+        placement.register_node(broker).await.expect("registered");
+        let stream = async {
+            loop {
+                let stream = changes
+                    .get_mut()
+                    .message()
+                    .await
+                    .expect("the watch goes on");
+                if !stream.expect("it goes on").changes.is_empty() {
+                    return;
+                }
+            }
+        };
+        timeout(TIMEOUT, stream).await.expect("a broker event");
+
+        for member in members {
+            member.stop().await;
+        }
+        let ends = (end(changes.into_inner()), end(registry.into_inner()));
+        let (changes, registry) = tokio::join!(ends.0, ends.1);
+        assert_eq!(changes.code(), Code::Unavailable, "{changes:?}");
+        assert_eq!(registry.code(), Code::Unavailable, "{registry:?}");
+        watched.stop().await;
+    }
 }

@@ -17,24 +17,28 @@ async fn limit(member: SocketAddr, moves: u32) -> u64 {
     response.json()["revision"].as_u64().expect("a revision")
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn resuming_on_lagging_member_misses_no_event() {
-    let members = three().await;
-    let leads = leader(&members).await;
-    let near = members[leads].node.addresses().http;
-    let far = members[(leads + 1) % 3].node.addresses().http;
-    let cluster = br#"{"kind":"log","name":"main"}"#;
-    let made = send(near, "POST", "/v1/clusters", &[JSON], cluster).await;
-    assert_eq!(made.status, 201, "{made:?}");
-    for round in 1..=20 {
-        let seen = limit(near, 2 * round).await;
-        let mut reader = Reader::open(far, &format!("last-event-id: {seen}\r\n")).await;
-        let next = limit(near, 2 * round + 1).await;
-        let (event, _) = reader.next_of(&["missed", "limits"]).await;
-        assert_eq!(event["kind"], "limits");
-        assert_eq!(event["revision"], next);
-    }
-    for member in members {
-        member.stop().await;
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn resuming_on_lagging_member_misses_no_event() {
+        let members = three().await;
+        let leads = leader(&members).await;
+        let near = members[leads].node.addresses().http;
+        let far = members[(leads + 1) % 3].node.addresses().http;
+        let cluster = br#"{"kind":"log","name":"main"}"#;
+        let made = send(near, "POST", "/v1/clusters", &[JSON], cluster).await;
+        assert_eq!(made.status, 201, "{made:?}");
+        for round in 1..=20 {
+            let seen = limit(near, 2 * round).await;
+            let mut reader = Reader::open(far, &format!("last-event-id: {seen}\r\n")).await;
+            let next = limit(near, 2 * round + 1).await;
+            let (event, _) = reader.next_of(&["missed", "limits"]).await;
+            assert_eq!(event["kind"], "limits");
+            assert_eq!(event["revision"], next);
+        }
+        for member in members {
+            member.stop().await;
+        }
     }
 }

@@ -98,47 +98,51 @@ async fn every_member_serves_lease_requests() {
     stop(members).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn leases_expire_after_leader_change() {
-    let mut members = three().await;
-    // Longer than an election, shorter than the test's timeout.
-    grant(&members[0], 1, 3).await;
-    grant(&members[0], 2, 3600).await;
-    attach(&members[0], "short", 1).await;
-    attach(&members[0], "long", 2).await;
-    let gone = members.remove(leader(&members).await);
-    gone.stop().await;
-    // If the transfer timed out, the election can take longer than a request waits for a leader.
-    leader(&members).await;
-    assert_eq!(renew(&members[0], &[2]).await, [3600], "it has survived");
-    until("the unrenewed lease has expired", async || {
-        cluster::read(&members[1], "short").await.is_none()
-    })
-    .await;
-    for member in &members {
-        assert_eq!(time_to_live(member, 1).await.ttl, -1);
-        assert_eq!(renew(member, &[1, 2]).await, [0, 3600]);
-        assert!(cluster::read(member, "long").await.is_some());
-    }
-    stop(members).await;
-}
+mod slow {
+    use super::*;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_lease_that_is_renewed_outlives_three_leader_changes() {
-    let members = three().await;
-    grant(&members[0], 1, 3).await;
-    attach(&members[0], "kept", 1).await;
-    for _ in 0..3 {
-        let old = leader(&members).await;
-        let moved = members[old].node.handle.transfer_leader(None);
-        timeout(TIMEOUT, moved)
-            .await
-            .expect("in time")
-            .expect("handed over");
+    #[tokio::test(flavor = "multi_thread")]
+    async fn leases_expire_after_leader_change() {
+        let mut members = three().await;
+        // Longer than an election, shorter than the test's timeout.
+        grant(&members[0], 1, 3).await;
+        grant(&members[0], 2, 3600).await;
+        attach(&members[0], "short", 1).await;
+        attach(&members[0], "long", 2).await;
+        let gone = members.remove(leader(&members).await);
+        gone.stop().await;
+        // If the transfer timed out, the election can take longer than a request waits for a leader.
+        leader(&members).await;
+        assert_eq!(renew(&members[0], &[2]).await, [3600], "it has survived");
+        until("the unrenewed lease has expired", async || {
+            cluster::read(&members[1], "short").await.is_none()
+        })
+        .await;
         for member in &members {
-            assert_eq!(renew(member, &[1]).await, [3]);
+            assert_eq!(time_to_live(member, 1).await.ttl, -1);
+            assert_eq!(renew(member, &[1, 2]).await, [0, 3600]);
+            assert!(cluster::read(member, "long").await.is_some());
         }
+        stop(members).await;
     }
-    assert!(cluster::read(&members[0], "kept").await.is_some());
-    stop(members).await;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_lease_that_is_renewed_outlives_three_leader_changes() {
+        let members = three().await;
+        grant(&members[0], 1, 3).await;
+        attach(&members[0], "kept", 1).await;
+        for _ in 0..3 {
+            let old = leader(&members).await;
+            let moved = members[old].node.handle.transfer_leader(None);
+            timeout(TIMEOUT, moved)
+                .await
+                .expect("in time")
+                .expect("handed over");
+            for member in &members {
+                assert_eq!(renew(member, &[1]).await, [3]);
+            }
+        }
+        assert!(cluster::read(&members[0], "kept").await.is_some());
+        stop(members).await;
+    }
 }

@@ -69,52 +69,6 @@ async fn member_added_by_url_is_promoted_automatically() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_added_as_a_learner_waits_to_be_promoted() {
-    let members = three().await;
-    let follower = &members[(leader(&members).await + 1) % 3];
-    let directory = tempfile::tempdir().expect("a directory");
-    let joining = Config {
-        join: vec![format!("127.0.0.1:{}", follower.config.peer_port)],
-        ..member_config(4, &directory)
-    };
-    let listeners = Listeners::bind(&joining).expect("free ports");
-    let joining = bound(joining, &listeners);
-    let mut client = client(follower).await;
-    let added = client.member_add(addition(1, true)).await.expect("added");
-    let id = added.into_inner().member.expect("the member").id;
-    let early = client.member_promote(MemberPromoteRequest { id }).await;
-    assert_eq!(
-        early.expect_err("the member has not started").message(),
-        "etcdserver: can only promote a learner member which is in sync with leader"
-    );
-    let update = MemberUpdateRequest {
-        id,
-        peer_ur_ls: vec![format!("http://127.0.0.1:{}", joining.peer_port)],
-    };
-    let updated = client.member_update(update).await.expect("updated");
-    assert_eq!(updated.into_inner().members.len(), 4);
-    let node = RunningMember::start(joining, listeners, Arc::new(FacadeLevel)).await;
-    let node = node.expect("it is expected at this address");
-    node.ready(TIMEOUT).await.expect("it follows");
-    assert!(members[0].node.status().learners.contains(&id));
-    let record = node.admin().members().await.expect("a leader");
-    assert_eq!(record.members.len(), 4);
-    until("it can be promoted", async || {
-        let promoted = client.member_promote(MemberPromoteRequest { id }).await;
-        promoted.is_ok_and(|promoted| !is_learner(&promoted.into_inner().members, id))
-    })
-    .await;
-    let twice = client.member_promote(MemberPromoteRequest { id }).await;
-    assert_eq!(
-        twice.expect_err("it votes").message(),
-        "etcdserver: can only promote a learner member"
-    );
-    for member in members {
-        member.stop().await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn move_leader_works_only_on_leader() {
     let members = three().await;
     let old = leader(&members).await;
@@ -146,28 +100,78 @@ async fn move_leader_works_only_on_leader() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn members_join_at_once_and_remove_themselves() {
-    let members = three().await;
-    let address = format!("127.0.0.1:{}", members[0].config.peer_port);
-    let join = async |id| {
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_member_added_as_a_learner_waits_to_be_promoted() {
+        let members = three().await;
+        let follower = &members[(leader(&members).await + 1) % 3];
         let directory = tempfile::tempdir().expect("a directory");
-        let config = Config {
-            join: vec![address.clone()],
-            ..member_config(id, &directory)
+        let joining = Config {
+            join: vec![format!("127.0.0.1:{}", follower.config.peer_port)],
+            ..member_config(4, &directory)
         };
-        Member::restart(config, directory).await
-    };
-    let joined = futures::future::join_all((4..=7).map(&join)).await;
-    for member in &joined {
-        member.node.ready(TIMEOUT).await.expect("it follows");
-        let request = MemberRemoveRequest {
-            id: member.config.node_id,
+        let listeners = Listeners::bind(&joining).expect("free ports");
+        let joining = bound(joining, &listeners);
+        let mut client = client(follower).await;
+        let added = client.member_add(addition(1, true)).await.expect("added");
+        let id = added.into_inner().member.expect("the member").id;
+        let early = client.member_promote(MemberPromoteRequest { id }).await;
+        assert_eq!(
+            early.expect_err("the member has not started").message(),
+            "etcdserver: can only promote a learner member which is in sync with leader"
+        );
+        let update = MemberUpdateRequest {
+            id,
+            peer_ur_ls: vec![format!("http://127.0.0.1:{}", joining.peer_port)],
         };
-        client(member)
-            .await
-            .member_remove(request)
-            .await
-            .expect("it knows the outcome");
+        let updated = client.member_update(update).await.expect("updated");
+        assert_eq!(updated.into_inner().members.len(), 4);
+        let node = RunningMember::start(joining, listeners, Arc::new(FacadeLevel)).await;
+        let node = node.expect("it is expected at this address");
+        node.ready(TIMEOUT).await.expect("it follows");
+        assert!(members[0].node.status().learners.contains(&id));
+        let record = node.admin().members().await.expect("a leader");
+        assert_eq!(record.members.len(), 4);
+        until("it can be promoted", async || {
+            let promoted = client.member_promote(MemberPromoteRequest { id }).await;
+            promoted.is_ok_and(|promoted| !is_learner(&promoted.into_inner().members, id))
+        })
+        .await;
+        let twice = client.member_promote(MemberPromoteRequest { id }).await;
+        assert_eq!(
+            twice.expect_err("it votes").message(),
+            "etcdserver: can only promote a learner member"
+        );
+        for member in members {
+            member.stop().await;
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn members_join_at_once_and_remove_themselves() {
+        let members = three().await;
+        let address = format!("127.0.0.1:{}", members[0].config.peer_port);
+        let join = async |id| {
+            let directory = tempfile::tempdir().expect("a directory");
+            let config = Config {
+                join: vec![address.clone()],
+                ..member_config(id, &directory)
+            };
+            Member::restart(config, directory).await
+        };
+        let joined = futures::future::join_all((4..=7).map(&join)).await;
+        for member in &joined {
+            member.node.ready(TIMEOUT).await.expect("it follows");
+            let request = MemberRemoveRequest {
+                id: member.config.node_id,
+            };
+            client(member)
+                .await
+                .member_remove(request)
+                .await
+                .expect("it knows the outcome");
+        }
     }
 }

@@ -41,19 +41,6 @@ async fn stop_all(members: Vec<Member>) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn member_rejoins_on_new_port() {
-    let mut members = three().await;
-    let follower = (leader(&members).await + 1) % 3;
-    let (config, directory) = members.remove(follower).stop().await;
-    let moved = moved(config, directory).await;
-    moved.node.ready(TIMEOUT).await.expect("it follows");
-    write(&members[0], "after", "1").await;
-    assert_eq!(read(&moved, "after").await.as_deref(), Some(&b"1"[..]));
-    members.push(moved);
-    stop_all(members).await;
-}
-
 /// A fourth member that joined with an address that never responds.
 async fn unreachable_joiner(members: &[Member], silent: &TcpListener) -> Member {
     let directory = tempfile::tempdir().expect("a directory");
@@ -70,62 +57,79 @@ async fn unreachable_joiner(members: &[Member], silent: &TcpListener) -> Member 
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn joiner_stopped_before_first_contact_rejoins() {
-    let mut members = three().await;
-    let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let (config, directory) = unreachable_joiner(&members, &silent).await.stop().await;
-    let peer_port = silent.local_addr().expect("bound").port();
-    drop(silent);
-    let back = Member::restart(
-        Config {
-            peer_port,
-            ..config
-        },
-        directory,
-    )
-    .await;
-    back.node.ready(TIMEOUT).await.expect("it follows");
-    members.push(back);
-    stop_all(members).await;
-}
+mod slow {
+    use super::*;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn joiner_recovers_from_wrong_address() {
-    let mut members = three().await;
-    let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let new = unreachable_joiner(&members, &silent).await;
-    until("it has announced itself", async || {
-        let view = members[0].admin().members().await.expect("a leader");
-        let mut known = view.members.iter();
-        known.any(|member| member.id == 4 && !member.instance.is_empty())
-    })
-    .await;
-    let (config, directory) = new.stop().await;
-    let right = moved(config, directory).await;
-    right.node.ready(TIMEOUT).await.expect("it follows");
-    members.push(right);
-    stop_all(members).await;
-}
+    #[tokio::test(flavor = "multi_thread")]
+    async fn member_rejoins_on_new_port() {
+        let mut members = three().await;
+        let follower = (leader(&members).await + 1) % 3;
+        let (config, directory) = members.remove(follower).stop().await;
+        let moved = moved(config, directory).await;
+        moved.node.ready(TIMEOUT).await.expect("it follows");
+        write(&members[0], "after", "1").await;
+        assert_eq!(read(&moved, "after").await.as_deref(), Some(&b"1"[..]));
+        members.push(moved);
+        stop_all(members).await;
+    }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn shutdown_does_not_wait_for_dead_transfer_target() {
-    let mut members = three_with(|mut config| {
-        // A transfer of member 1 does not time out.
-        if config.node_id == 1 {
-            config.raft.election = NEVER;
-        }
-        config
-    })
-    .await;
-    let last = members.remove(0);
-    until("member 1 leads", async || {
-        last.admin().transfer(Some(MemberRef::Id(1))).await == Ok(1)
-    })
-    .await;
-    stop_all(members).await;
-    let stopped = timeout(TIMEOUT, last.node.shutdown(Duration::from_secs(1))).await;
-    stopped
-        .expect("it stops at its deadline")
-        .expect("a clean stop");
+    #[tokio::test(flavor = "multi_thread")]
+    async fn joiner_stopped_before_first_contact_rejoins() {
+        let mut members = three().await;
+        let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let (config, directory) = unreachable_joiner(&members, &silent).await.stop().await;
+        let peer_port = silent.local_addr().expect("bound").port();
+        drop(silent);
+        let back = Member::restart(
+            Config {
+                peer_port,
+                ..config
+            },
+            directory,
+        )
+        .await;
+        back.node.ready(TIMEOUT).await.expect("it follows");
+        members.push(back);
+        stop_all(members).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn joiner_recovers_from_wrong_address() {
+        let mut members = three().await;
+        let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let new = unreachable_joiner(&members, &silent).await;
+        until("it has announced itself", async || {
+            let view = members[0].admin().members().await.expect("a leader");
+            let mut known = view.members.iter();
+            known.any(|member| member.id == 4 && !member.instance.is_empty())
+        })
+        .await;
+        let (config, directory) = new.stop().await;
+        let right = moved(config, directory).await;
+        right.node.ready(TIMEOUT).await.expect("it follows");
+        members.push(right);
+        stop_all(members).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn shutdown_does_not_wait_for_dead_transfer_target() {
+        let mut members = three_with(|mut config| {
+            // A transfer of member 1 does not time out.
+            if config.node_id == 1 {
+                config.raft.election = NEVER;
+            }
+            config
+        })
+        .await;
+        let last = members.remove(0);
+        until("member 1 leads", async || {
+            last.admin().transfer(Some(MemberRef::Id(1))).await == Ok(1)
+        })
+        .await;
+        stop_all(members).await;
+        let stopped = timeout(TIMEOUT, last.node.shutdown(Duration::from_secs(1))).await;
+        stopped
+            .expect("it stops at its deadline")
+            .expect("a clean stop");
+    }
 }

@@ -161,49 +161,6 @@ async fn expected_revision_makes_a_write_conditional() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn paged_listing_reads_one_revision() {
-    let node = Fixture::start().await;
-    node.fill("p/", 25, 8).await;
-    node.fill("q/", 3, 8).await;
-    let mut kv = node.native().await;
-    let mut request = ListPrefixRequest {
-        prefix: "p/".into(),
-        limit: 10,
-        ..ListPrefixRequest::default()
-    };
-    let (mut keys, mut pages) = (Vec::new(), 0);
-    loop {
-        let page = kv.list_prefix(request.clone()).await.unwrap().into_inner();
-        assert_eq!(page.revision, 29, "the revision of the first page");
-        pages += 1;
-        keys.extend(page.items.iter().map(|item| item.key.clone()));
-        kv.set(set("p/99999", "later", None)).await.unwrap();
-        if !page.more {
-            break;
-        }
-        request.after_key = page.items.last().unwrap().key.clone();
-        request.revision = page.revision;
-    }
-    assert_eq!((keys.len(), pages), (25, 3));
-    assert!(keys.is_sorted());
-    let keys_only = ListPrefixRequest {
-        prefix: "q/".into(),
-        keys_only: true,
-        ..ListPrefixRequest::default()
-    };
-    let page = kv.list_prefix(keys_only).await.unwrap().into_inner();
-    assert!(
-        page.items.len() == 3 && !page.more && page.items.iter().all(|item| item.value.is_empty())
-    );
-    let everything = kv
-        .list_prefix(ListPrefixRequest::default())
-        .await
-        .unwrap()
-        .into_inner();
-    assert_eq!(everything.items.len(), 29);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_page_of_large_values_stays_within_what_clients_accept() {
     let node = Fixture::start().await;
     node.fill("p/", 6, 1024 * 1024).await;
@@ -285,4 +242,53 @@ async fn a_full_store_refuses_to_set() {
             .into_inner()
             .deleted
     );
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn paged_listing_reads_one_revision() {
+        let node = Fixture::start().await;
+        node.fill("p/", 25, 8).await;
+        node.fill("q/", 3, 8).await;
+        let mut kv = node.native().await;
+        let mut request = ListPrefixRequest {
+            prefix: "p/".into(),
+            limit: 10,
+            ..ListPrefixRequest::default()
+        };
+        let (mut keys, mut pages) = (Vec::new(), 0);
+        loop {
+            let page = kv.list_prefix(request.clone()).await.unwrap().into_inner();
+            assert_eq!(page.revision, 29, "the revision of the first page");
+            pages += 1;
+            keys.extend(page.items.iter().map(|item| item.key.clone()));
+            kv.set(set("p/99999", "later", None)).await.unwrap();
+            if !page.more {
+                break;
+            }
+            request.after_key = page.items.last().unwrap().key.clone();
+            request.revision = page.revision;
+        }
+        assert_eq!((keys.len(), pages), (25, 3));
+        assert!(keys.is_sorted());
+        let keys_only = ListPrefixRequest {
+            prefix: "q/".into(),
+            keys_only: true,
+            ..ListPrefixRequest::default()
+        };
+        let page = kv.list_prefix(keys_only).await.unwrap().into_inner();
+        assert!(
+            page.items.len() == 3
+                && !page.more
+                && page.items.iter().all(|item| item.value.is_empty())
+        );
+        let everything = kv
+            .list_prefix(ListPrefixRequest::default())
+            .await
+            .unwrap()
+            .into_inner();
+        assert_eq!(everything.items.len(), 29);
+    }
 }

@@ -389,34 +389,38 @@ async fn a_stopped_group_fails_operations_and_not_the_stream() {
     assert_eq!(error(&responses[0]), (Code::Unavailable, "server stopped"));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn timed_out_operation_does_not_end_the_stream() {
-    let limits = LimitsConfig {
-        request_timeout: std::time::Duration::ZERO,
-        ..LimitsConfig::default()
-    };
-    let node = Fixture::with_limits(limits).await;
-    let messages = (0..20).map(|number| vec![set("k", format!("{number}")), get("k")]);
-    let responses = run(&node, messages.collect()).await;
-    assert_eq!(responses.len(), 40);
-    let mut late = 0;
-    for (number, response) in responses.iter().enumerate() {
-        let Answer::Error(error) = response else {
-            continue;
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn timed_out_operation_does_not_end_the_stream() {
+        let limits = LimitsConfig {
+            request_timeout: std::time::Duration::ZERO,
+            ..LimitsConfig::default()
         };
-        late += 1;
-        let is_write = number % 2 == 0;
-        let (outcome, code) = if is_write {
-            (Outcome::Unknown, Code::DeadlineExceeded)
-        } else {
-            (Outcome::NotApplied, Code::Unavailable)
-        };
-        assert_eq!(
-            (error.outcome(), Code::from_i32(error.code)),
-            (outcome, code)
-        );
-        assert_eq!(error.message, "request timed out");
+        let node = Fixture::with_limits(limits).await;
+        let messages = (0..20).map(|number| vec![set("k", format!("{number}")), get("k")]);
+        let responses = run(&node, messages.collect()).await;
+        assert_eq!(responses.len(), 40);
+        let mut late = 0;
+        for (number, response) in responses.iter().enumerate() {
+            let Answer::Error(error) = response else {
+                continue;
+            };
+            late += 1;
+            let is_write = number % 2 == 0;
+            let (outcome, code) = if is_write {
+                (Outcome::Unknown, Code::DeadlineExceeded)
+            } else {
+                (Outcome::NotApplied, Code::Unavailable)
+            };
+            assert_eq!(
+                (error.outcome(), Code::from_i32(error.code)),
+                (outcome, code)
+            );
+            assert_eq!(error.message, "request timed out");
+        }
+        assert!(late > 0, "a zero timeout must expire before some fsync");
+        until(|| node.raft.published.kv.revision() == 21).await;
     }
-    assert!(late > 0, "a zero timeout must expire before some fsync");
-    until(|| node.raft.published.kv.revision() == 21).await;
 }

@@ -39,55 +39,6 @@ fn merged(chunks: Vec<RangeResponse>) -> RangeResponse {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_chunks_together_are_the_range() {
-    let node = Fixture::start().await;
-    node.fill("k", 2001, 8).await;
-    let mut kv = node.kv().await;
-    let requests = [
-        range("k", "l"),
-        RangeRequest {
-            limit: 1500,
-            ..range("k", "l")
-        },
-        RangeRequest {
-            limit: 1000,
-            ..range("k", "l")
-        },
-        RangeRequest {
-            limit: 2001,
-            ..range("k", "l")
-        },
-        RangeRequest {
-            revision: 900,
-            ..range("k", "l")
-        },
-        RangeRequest {
-            revision: 900,
-            limit: 10,
-            ..range("k", "l")
-        },
-        RangeRequest {
-            keys_only: true,
-            sort_order: 1,
-            ..range("k", "l")
-        },
-        RangeRequest {
-            count_only: true,
-            ..range("k", "l")
-        },
-        range("k00007", ""),
-        range("none", ""),
-        range("z", "a"),
-    ];
-    for request in requests {
-        let expected = kv.range(request.clone()).await.unwrap().into_inner();
-        let chunks = chunks(&node, request.clone()).await;
-        assert!(chunks.iter().all(|chunk| chunk.kvs.len() <= 1000));
-        assert_eq!(merged(chunks), expected, "{request:?}");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_chunk_of_large_values_is_bounded_in_bytes() {
     let node = Fixture::start().await;
     node.fill("k", 20, 300 * 1024).await;
@@ -226,4 +177,57 @@ async fn unsupported_ranges_are_rejected() {
         error_of(kv.range_stream(future).await.map(drop)).0,
         Code::OutOfRange
     );
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn all_chunks_together_are_the_range() {
+        let node = Fixture::start().await;
+        node.fill("k", 2001, 8).await;
+        let mut kv = node.kv().await;
+        let requests = [
+            range("k", "l"),
+            RangeRequest {
+                limit: 1500,
+                ..range("k", "l")
+            },
+            RangeRequest {
+                limit: 1000,
+                ..range("k", "l")
+            },
+            RangeRequest {
+                limit: 2001,
+                ..range("k", "l")
+            },
+            RangeRequest {
+                revision: 900,
+                ..range("k", "l")
+            },
+            RangeRequest {
+                revision: 900,
+                limit: 10,
+                ..range("k", "l")
+            },
+            RangeRequest {
+                keys_only: true,
+                sort_order: 1,
+                ..range("k", "l")
+            },
+            RangeRequest {
+                count_only: true,
+                ..range("k", "l")
+            },
+            range("k00007", ""),
+            range("none", ""),
+            range("z", "a"),
+        ];
+        for request in requests {
+            let expected = kv.range(request.clone()).await.unwrap().into_inner();
+            let chunks = chunks(&node, request.clone()).await;
+            assert!(chunks.iter().all(|chunk| chunk.kvs.len() <= 1000));
+            assert_eq!(merged(chunks), expected, "{request:?}");
+        }
+    }
 }

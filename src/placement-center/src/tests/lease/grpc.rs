@@ -305,33 +305,37 @@ async fn a_stream_of_renewals_ends_when_the_node_drains() {
     node.stopped().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn mass_expiry_does_not_block_writes() {
-    const COUNT: i64 = 10_000;
-    let node = Fixture::start().await;
-    let published = node.services.lease.leases.published();
-    let handle = &node.raft.handle;
-    let mut pending = Vec::new();
-    for id in 1..=COUNT {
-        let grant = grant(id, 3600);
-        let command = state_machine::machine::encode_lease_grant(grant);
-        pending.push(handle.submit(command).expect("room"));
-        if pending.len() == 1000 {
-            for reply in pending.drain(..) {
-                bounded(reply).await.expect("granted");
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn mass_expiry_does_not_block_writes() {
+        const COUNT: i64 = 10_000;
+        let node = Fixture::start().await;
+        let published = node.services.lease.leases.published();
+        let handle = &node.raft.handle;
+        let mut pending = Vec::new();
+        for id in 1..=COUNT {
+            let grant = grant(id, 3600);
+            let command = state_machine::machine::encode_lease_grant(grant);
+            pending.push(handle.submit(command).expect("room"));
+            if pending.len() == 1000 {
+                for reply in pending.drain(..) {
+                    bounded(reply).await.expect("granted");
+                }
             }
         }
+        all_due(&mut published.deadlines());
+        let mut seen_remaining = std::collections::BTreeSet::new();
+        let mut kv = node.kv().await;
+        let mut writes = 0;
+        while !published.deadlines().is_empty() {
+            writes += 1;
+            assert!(writes < 1_000_000, "they do not end");
+            bounded(kv.put(put("k", "v"))).await.expect("written");
+            seen_remaining.insert(published.deadlines().len());
+        }
+        // Writes complete between the batches. If they waited for all, they would see only the first and the last count.
+        assert!(seen_remaining.len() > 4, "{seen_remaining:?}");
     }
-    all_due(&mut published.deadlines());
-    let mut seen_remaining = std::collections::BTreeSet::new();
-    let mut kv = node.kv().await;
-    let mut writes = 0;
-    while !published.deadlines().is_empty() {
-        writes += 1;
-        assert!(writes < 1_000_000, "they do not end");
-        bounded(kv.put(put("k", "v"))).await.expect("written");
-        seen_remaining.insert(published.deadlines().len());
-    }
-    // Writes complete between the batches. If they waited for all, they would see only the first and the last count.
-    assert!(seen_remaining.len() > 4, "{seen_remaining:?}");
 }

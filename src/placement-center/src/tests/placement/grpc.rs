@@ -40,80 +40,6 @@ async fn a_broker_serves_once_it_has_seen_its_registration() {
 }
 
 #[tokio::test]
-async fn shards_fail_over_when_a_broker_stops_heartbeating() {
-    let mut rig = Rig::with_brokers(3).await;
-    let mut client = rig.client().await;
-    let created = client.create_group(rig::group("orders", 30)).await.unwrap();
-    assert_eq!(created.into_inner().group.unwrap().shards, 30);
-    let shards = rig.shards("orders").await;
-    let led = |shards: &[Shard], node| shards.iter().filter(|shard| shard.leader == node).count();
-    assert_eq!((1..=3).map(|node| led(&shards, node)).max(), Some(10));
-    rig.kill(2).await;
-    let mut after = rig.shards("orders").await;
-    while led(&after, 2) > 0 {
-        after = rig.shards("orders").await;
-    }
-    assert_eq!(led(&after, 0), 0, "each has a leader");
-    for (old, new) in shards.iter().zip(&after) {
-        let moved = u64::from(old.leader == 2);
-        assert_eq!(new.leader_epoch, old.leader_epoch + moved, "{new:?}");
-    }
-    until(|| {
-        rig.fixture
-            .services
-            .placement
-            .controller
-            .counters
-            .fenced
-            .load(std::sync::atomic::Ordering::Relaxed)
-            == 1
-    })
-    .await;
-    let session = rig.sessions[&2].clone();
-    let mut zombie = rig.heartbeats(2, session.epoch).await;
-    let response = zombie.beat(0).await.unwrap();
-    assert_eq!(
-        (response.state(), response.lease_ms),
-        (NodeState::Fenced, 0)
-    );
-}
-
-#[tokio::test]
-async fn earlier_incarnation_is_rejected() {
-    let mut rig = Rig::start().await;
-    rig.broker(1).await;
-    let old = rig.sessions[&1].clone();
-    let mut client = rig.client().await;
-    let refused = client.register_node(rig::registration(1, 99)).await;
-    let text = "broker 1 is running in another process; wait until its lease expires";
-    assert_eq!(
-        error_of(refused),
-        not_applied(Code::FailedPrecondition, text)
-    );
-    rig.kill(1).await;
-    let registered = loop {
-        match client.register_node(rig::registration(1, 99)).await {
-            Ok(registered) => break registered.into_inner(),
-            Err(status) => assert_eq!(status.code(), Code::FailedPrecondition),
-        }
-    };
-    assert!(registered.epoch > old.epoch);
-    let mut zombie = rig.heartbeats(1, old.epoch).await;
-    let text = format!("stale epoch: broker 1 is at epoch {}", registered.epoch);
-    // Until the controller sees the new registration, the old incarnation is reported as fenced.
-    let refused = loop {
-        match zombie.beat(0).await {
-            Ok(response) => assert_eq!(
-                (response.lease_ms, response.state()),
-                (0, NodeState::Fenced)
-            ),
-            refused => break refused,
-        }
-    };
-    assert_eq!(error_of(refused), not_applied(Code::Aborted, &text));
-}
-
-#[tokio::test]
 async fn leader_reports_isr_and_leadership_can_be_transferred() {
     let rig = Rig::with_brokers(3).await;
     let mut client = rig.client().await;
@@ -169,36 +95,6 @@ async fn leader_reports_isr_and_leadership_can_be_transferred() {
         (handed.leader, handed.leader_epoch),
         (follower, shard.leader_epoch + 2),
         "the handover has a leaderless epoch"
-    );
-}
-
-#[tokio::test]
-async fn broker_may_stop_once_it_has_left_every_isr() {
-    let rig = Rig::with_brokers(4).await;
-    let mut client = rig.client().await;
-    client.create_group(rig::group("orders", 20)).await.unwrap();
-    let session = rig.sessions[&1].clone();
-    let request = RequestShutdownRequest {
-        session: Some(session),
-    };
-    let stopped = bounded(async {
-        loop {
-            let response = client
-                .request_shutdown(request.clone())
-                .await
-                .unwrap()
-                .into_inner();
-            if response.may_stop {
-                break response;
-            }
-        }
-    });
-    assert_eq!(stopped.await.leaders_left, 0);
-    let shards = rig.shards("orders").await;
-    assert!(
-        shards
-            .iter()
-            .all(|shard| ![0, 1].contains(&shard.leader) && !shard.isr.contains(&1))
     );
 }
 
@@ -266,4 +162,113 @@ async fn node_list_includes_heartbeat_data() {
         "{node:?}"
     );
     assert_eq!(node.load.as_ref().unwrap().cpu_percent, 17);
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn shards_fail_over_when_a_broker_stops_heartbeating() {
+        let mut rig = Rig::with_brokers(3).await;
+        let mut client = rig.client().await;
+        let created = client.create_group(rig::group("orders", 30)).await.unwrap();
+        assert_eq!(created.into_inner().group.unwrap().shards, 30);
+        let shards = rig.shards("orders").await;
+        let led =
+            |shards: &[Shard], node| shards.iter().filter(|shard| shard.leader == node).count();
+        assert_eq!((1..=3).map(|node| led(&shards, node)).max(), Some(10));
+        rig.kill(2).await;
+        let mut after = rig.shards("orders").await;
+        while led(&after, 2) > 0 {
+            after = rig.shards("orders").await;
+        }
+        assert_eq!(led(&after, 0), 0, "each has a leader");
+        for (old, new) in shards.iter().zip(&after) {
+            let moved = u64::from(old.leader == 2);
+            assert_eq!(new.leader_epoch, old.leader_epoch + moved, "{new:?}");
+        }
+        until(|| {
+            rig.fixture
+                .services
+                .placement
+                .controller
+                .counters
+                .fenced
+                .load(std::sync::atomic::Ordering::Relaxed)
+                == 1
+        })
+        .await;
+        let session = rig.sessions[&2].clone();
+        let mut zombie = rig.heartbeats(2, session.epoch).await;
+        let response = zombie.beat(0).await.unwrap();
+        assert_eq!(
+            (response.state(), response.lease_ms),
+            (NodeState::Fenced, 0)
+        );
+    }
+
+    #[tokio::test]
+    async fn earlier_incarnation_is_rejected() {
+        let mut rig = Rig::start().await;
+        rig.broker(1).await;
+        let old = rig.sessions[&1].clone();
+        let mut client = rig.client().await;
+        let refused = client.register_node(rig::registration(1, 99)).await;
+        let text = "broker 1 is running in another process; wait until its lease expires";
+        assert_eq!(
+            error_of(refused),
+            not_applied(Code::FailedPrecondition, text)
+        );
+        rig.kill(1).await;
+        let registered = loop {
+            match client.register_node(rig::registration(1, 99)).await {
+                Ok(registered) => break registered.into_inner(),
+                Err(status) => assert_eq!(status.code(), Code::FailedPrecondition),
+            }
+        };
+        assert!(registered.epoch > old.epoch);
+        let mut zombie = rig.heartbeats(1, old.epoch).await;
+        let text = format!("stale epoch: broker 1 is at epoch {}", registered.epoch);
+        // Until the controller sees the new registration, the old incarnation is reported as fenced.
+        let refused = loop {
+            match zombie.beat(0).await {
+                Ok(response) => assert_eq!(
+                    (response.lease_ms, response.state()),
+                    (0, NodeState::Fenced)
+                ),
+                refused => break refused,
+            }
+        };
+        assert_eq!(error_of(refused), not_applied(Code::Aborted, &text));
+    }
+
+    #[tokio::test]
+    async fn broker_may_stop_once_it_has_left_every_isr() {
+        let rig = Rig::with_brokers(4).await;
+        let mut client = rig.client().await;
+        client.create_group(rig::group("orders", 20)).await.unwrap();
+        let session = rig.sessions[&1].clone();
+        let request = RequestShutdownRequest {
+            session: Some(session),
+        };
+        let stopped = bounded(async {
+            loop {
+                let response = client
+                    .request_shutdown(request.clone())
+                    .await
+                    .unwrap()
+                    .into_inner();
+                if response.may_stop {
+                    break response;
+                }
+            }
+        });
+        assert_eq!(stopped.await.leaders_left, 0);
+        let shards = rig.shards("orders").await;
+        assert!(
+            shards
+                .iter()
+                .all(|shard| ![0, 1].contains(&shard.leader) && !shard.isr.contains(&1))
+        );
+    }
 }

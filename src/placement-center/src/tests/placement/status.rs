@@ -60,42 +60,6 @@ async fn report_until(center: &Center, reports: &[ReportLoadRequest], texts: &[&
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn health_names_overload_missing_figures_and_lack_of_room() {
-    let (center, sessions) = center(4, false).await;
-    let group = r#"{"name":"g","shards":1,"assignment":[[1,2,3]]}"#;
-    center.done("POST", "/main/groups", group).await;
-    let settings = r#"{"report_interval_ms":200}"#;
-    center.done("PATCH", "/main/load/settings", settings).await;
-    let mut reports: Vec<_> = sessions.iter().map(|it| report(it, 0)).collect();
-    reports[0] = report(&sessions[0], 119);
-    let texts = [
-        "broker 1 is at 119 % of its capacity for requests",
-        "shards that exceed the capacity of every broker: 1, such as g/0",
-    ];
-    assert_eq!(
-        report_until(&center, &reports, &texts).await["healthy"],
-        false
-    );
-
-    center.done("POST", "/main/nodes/3/drain", "").await;
-    let texts = ["is blocked: no broker can take a replica of shard g/0: broker 4: has no room"];
-    report_until(&center, &reports, &texts).await;
-
-    reports[1]
-        .capacity
-        .as_mut()
-        .expect("set")
-        .requests_per_second = 0;
-    let texts = [
-        "broker 2 reports no capacity for requests",
-        "broker 4 has stopped sending plausible load reports",
-    ];
-    report_until(&center, &reports[..3], &texts).await;
-    assert_eq!(center.get("/main/load").await["left_out"][0], texts[0]);
-    center.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn no_shard_is_placed_on_two_brokers_with_one_address() {
     let (center, _) = center(4, true).await;
     let health = center.get("/main/health").await;
@@ -128,4 +92,45 @@ async fn no_shard_is_placed_on_two_brokers_with_one_address() {
         );
     }
     center.stop().await;
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn health_names_overload_missing_figures_and_lack_of_room() {
+        let (center, sessions) = center(4, false).await;
+        let group = r#"{"name":"g","shards":1,"assignment":[[1,2,3]]}"#;
+        center.done("POST", "/main/groups", group).await;
+        let settings = r#"{"report_interval_ms":200}"#;
+        center.done("PATCH", "/main/load/settings", settings).await;
+        let mut reports: Vec<_> = sessions.iter().map(|it| report(it, 0)).collect();
+        reports[0] = report(&sessions[0], 119);
+        let texts = [
+            "broker 1 is at 119 % of its capacity for requests",
+            "shards that exceed the capacity of every broker: 1, such as g/0",
+        ];
+        assert_eq!(
+            report_until(&center, &reports, &texts).await["healthy"],
+            false
+        );
+
+        center.done("POST", "/main/nodes/3/drain", "").await;
+        let texts =
+            ["is blocked: no broker can take a replica of shard g/0: broker 4: has no room"];
+        report_until(&center, &reports, &texts).await;
+
+        reports[1]
+            .capacity
+            .as_mut()
+            .expect("set")
+            .requests_per_second = 0;
+        let texts = [
+            "broker 2 reports no capacity for requests",
+            "broker 4 has stopped sending plausible load reports",
+        ];
+        report_until(&center, &reports[..3], &texts).await;
+        assert_eq!(center.get("/main/load").await["left_out"][0], texts[0]);
+        center.stop().await;
+    }
 }

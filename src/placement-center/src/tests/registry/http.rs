@@ -79,25 +79,6 @@ async fn conditional_release_affects_only_seen_holder() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lock_wait_may_exceed_request_timeout() {
-    let short_timeout =
-        |config: &mut Config| config.limits.request_timeout = Duration::from_secs(1);
-    let center = Center::with(2, short_timeout).await;
-    let path = "/main/locks/jobs";
-    let mut bids = Vec::new();
-    for node in 1..=2 {
-        let epoch = center.get(&format!("/main/nodes/{node}")).await["epoch"].clone();
-        let owner = json!({ "node": node, "epoch": epoch });
-        bids.push(json!({ "owner": owner, "wait_ms": 4_000 }).to_string());
-    }
-    assert_eq!(center.done("PUT", path, &bids[0]).await["acquired"], true);
-    let started = Instant::now();
-    assert_eq!(center.done("PUT", path, &bids[1]).await["acquired"], false);
-    assert!(started.elapsed() >= Duration::from_secs(4), "{started:?}");
-    center.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn services_counters_broadcasts_and_restarts_are_created_and_shown() {
     let center = Center::start(2).await;
     let web = "/main/services/web";
@@ -164,4 +145,27 @@ async fn services_counters_broadcasts_and_restarts_are_created_and_shown() {
         (&json!("stopped"), &json!("later"))
     );
     center.stop().await;
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn lock_wait_may_exceed_request_timeout() {
+        let short_timeout =
+            |config: &mut Config| config.limits.request_timeout = Duration::from_secs(1);
+        let center = Center::with(2, short_timeout).await;
+        let path = "/main/locks/jobs";
+        let mut bids = Vec::new();
+        for node in 1..=2 {
+            let epoch = center.get(&format!("/main/nodes/{node}")).await["epoch"].clone();
+            let owner = json!({ "node": node, "epoch": epoch });
+            bids.push(json!({ "owner": owner, "wait_ms": 4_000 }).to_string());
+        }
+        assert_eq!(center.done("PUT", path, &bids[0]).await["acquired"], true);
+        let started = Instant::now();
+        assert_eq!(center.done("PUT", path, &bids[1]).await["acquired"], false);
+        assert!(started.elapsed() >= Duration::from_secs(4), "{started:?}");
+        center.stop().await;
+    }
 }

@@ -212,31 +212,35 @@ async fn leader_event_has_election_time() {
     node.stop().await;
 }
 
-#[tokio::test]
-async fn stream_ends_when_reader_loses_access() {
-    let node = TestMember::start().await;
-    let reader = Reader::open(node.http, "").await;
-    let steps = [
-        ("POST", "/v1/users", r#"{"name":"root","password":"root"}"#),
-        ("PUT", "/v1/users/root/roles/root", ""),
-        ("PUT", "/v1/access", r#"{"restricted":true}"#),
-    ];
-    for (method, path, body) in steps {
-        let response = send(node.http, method, path, &[JSON], body.as_bytes()).await;
-        assert!(response.status < 300, "{response:?}");
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn stream_ends_when_reader_loses_access() {
+        let node = TestMember::start().await;
+        let reader = Reader::open(node.http, "").await;
+        let steps = [
+            ("POST", "/v1/users", r#"{"name":"root","password":"root"}"#),
+            ("PUT", "/v1/users/root/roles/root", ""),
+            ("PUT", "/v1/access", r#"{"restricted":true}"#),
+        ];
+        for (method, path, body) in steps {
+            let response = send(node.http, method, path, &[JSON], body.as_bytes()).await;
+            assert!(response.status < 300, "{response:?}");
+        }
+        reader.end().await;
+        let refused = node.get("/v1/events").await;
+        assert_eq!(refused.status, 401);
+        assert_eq!(
+            refused.header("www-authenticate").as_deref(),
+            Some("Basic realm=\"placement-center\"")
+        );
+        let script = ["x-requested-with: XMLHttpRequest"];
+        let refused = send(node.http, "GET", "/v1/events", &script, b"").await;
+        assert_eq!(
+            refused.header("www-authenticate").as_deref(),
+            Some("Bearer realm=\"placement-center\"")
+        );
+        node.stop().await;
     }
-    reader.end().await;
-    let refused = node.get("/v1/events").await;
-    assert_eq!(refused.status, 401);
-    assert_eq!(
-        refused.header("www-authenticate").as_deref(),
-        Some("Basic realm=\"placement-center\"")
-    );
-    let script = ["x-requested-with: XMLHttpRequest"];
-    let refused = send(node.http, "GET", "/v1/events", &script, b"").await;
-    assert_eq!(
-        refused.header("www-authenticate").as_deref(),
-        Some("Bearer realm=\"placement-center\"")
-    );
-    node.stop().await;
 }

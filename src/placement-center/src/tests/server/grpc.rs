@@ -174,28 +174,6 @@ async fn connections_beyond_the_limit_wait() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn per_address_limit_does_not_affect_other_addresses() {
-    let limits = LimitsConfig {
-        connections_per_address_max: 1,
-        ..LimitsConfig::default()
-    };
-    let node = Fixture::with_limits(limits).await;
-    let mut first = node.kv().await;
-    first.range(range("a", "")).await.unwrap();
-    let mut second = TcpStream::connect(node.address).await.unwrap();
-    // Either a close or a reset is fine.
-    let _ = bounded(second.read_to_end(&mut Vec::new())).await;
-    let refused = &node.services.frontend.metrics.connections_refused;
-    until(|| refused.load(Relaxed) == 1).await;
-    let neighbour = Endpoint::from_shared(format!("http://{}", node.address))
-        .unwrap()
-        .local_address(Some("127.0.0.2".parse().unwrap()));
-    let mut other = KvClient::new(bounded(neighbour.connect()).await.unwrap());
-    bounded(other.range(range("a", ""))).await.unwrap();
-    first.range(range("a", "")).await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn streams_beyond_the_limit_of_a_connection_wait_for_the_others() {
     let limits = LimitsConfig {
         concurrent_streams_max: 1,
@@ -220,38 +198,6 @@ async fn streams_beyond_the_limit_of_a_connection_wait_for_the_others() {
     node.kv().await.range(range("a", "")).await.unwrap();
     drop(watch);
     bounded(waiting).await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn incomplete_handshake_times_out() {
-    let node = Fixture::start().await;
-    let mut silent = TcpStream::connect(node.address).await.unwrap();
-    let mut half = TcpStream::connect(node.address).await.unwrap();
-    half.write_all(b"PRI * HTTP/2.0\r\n").await.unwrap();
-    let mut idle = node.kv().await;
-    let mut buffer = Vec::new();
-    // The server sends its settings first, so there may be bytes before the end.
-    bounded(silent.read_to_end(&mut buffer)).await.unwrap();
-    bounded(half.read_to_end(&mut buffer)).await.unwrap();
-    until(|| {
-        node.services
-            .frontend
-            .metrics
-            .handshakes_timed_out
-            .load(Relaxed)
-            == 2
-    })
-    .await;
-    // A client that completed its handshake may stay idle for as long.
-    idle.range(range("a", "")).await.unwrap();
-    assert_eq!(
-        node.services
-            .frontend
-            .metrics
-            .connections_accepted
-            .load(Relaxed),
-        3
-    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -306,26 +252,6 @@ async fn stopping_refuses_new_connections_and_closes_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stalled_client_does_not_block_shutdown() {
-    let limits = LimitsConfig {
-        shutdown_timeout: Duration::from_millis(200),
-        ..LimitsConfig::default()
-    };
-    let mut node = Fixture::with_limits(limits).await;
-    node.fill("k", 64, 300 * 1024).await;
-    let mut stream = node
-        .kv()
-        .await
-        .range_stream(range("k", "l"))
-        .await
-        .unwrap()
-        .into_inner();
-    bounded(stream.message()).await.unwrap().unwrap();
-    node.stop.cancel();
-    node.stopped().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_request_in_flight_is_answered_while_the_listener_stops() {
     let mut node = Fixture::start().await;
     node.fill("k", 3, 8).await;
@@ -345,4 +271,82 @@ async fn a_request_in_flight_is_answered_while_the_listener_stops() {
     let (response, ()) = bounded(futures::future::join(waiting, stopping)).await;
     assert_eq!(response.unwrap().into_inner().kvs.len(), 3);
     node.stopped().await;
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn per_address_limit_does_not_affect_other_addresses() {
+        let limits = LimitsConfig {
+            connections_per_address_max: 1,
+            ..LimitsConfig::default()
+        };
+        let node = Fixture::with_limits(limits).await;
+        let mut first = node.kv().await;
+        first.range(range("a", "")).await.unwrap();
+        let mut second = TcpStream::connect(node.address).await.unwrap();
+        // Either a close or a reset is fine.
+        let _ = bounded(second.read_to_end(&mut Vec::new())).await;
+        let refused = &node.services.frontend.metrics.connections_refused;
+        until(|| refused.load(Relaxed) == 1).await;
+        let neighbour = Endpoint::from_shared(format!("http://{}", node.address))
+            .unwrap()
+            .local_address(Some("127.0.0.2".parse().unwrap()));
+        let mut other = KvClient::new(bounded(neighbour.connect()).await.unwrap());
+        bounded(other.range(range("a", ""))).await.unwrap();
+        first.range(range("a", "")).await.unwrap();
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn incomplete_handshake_times_out() {
+        let node = Fixture::start().await;
+        let mut silent = TcpStream::connect(node.address).await.unwrap();
+        let mut half = TcpStream::connect(node.address).await.unwrap();
+        half.write_all(b"PRI * HTTP/2.0\r\n").await.unwrap();
+        let mut idle = node.kv().await;
+        let mut buffer = Vec::new();
+        // The server sends its settings first, so there may be bytes before the end.
+        bounded(silent.read_to_end(&mut buffer)).await.unwrap();
+        bounded(half.read_to_end(&mut buffer)).await.unwrap();
+        until(|| {
+            node.services
+                .frontend
+                .metrics
+                .handshakes_timed_out
+                .load(Relaxed)
+                == 2
+        })
+        .await;
+        // A client that completed its handshake may stay idle for as long.
+        idle.range(range("a", "")).await.unwrap();
+        assert_eq!(
+            node.services
+                .frontend
+                .metrics
+                .connections_accepted
+                .load(Relaxed),
+            3
+        );
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn stalled_client_does_not_block_shutdown() {
+        let limits = LimitsConfig {
+            shutdown_timeout: Duration::from_millis(200),
+            ..LimitsConfig::default()
+        };
+        let mut node = Fixture::with_limits(limits).await;
+        node.fill("k", 64, 300 * 1024).await;
+        let mut stream = node
+            .kv()
+            .await
+            .range_stream(range("k", "l"))
+            .await
+            .unwrap()
+            .into_inner();
+        bounded(stream.message()).await.unwrap().unwrap();
+        node.stop.cancel();
+        node.stopped().await;
+    }
 }

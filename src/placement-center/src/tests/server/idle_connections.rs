@@ -55,30 +55,6 @@ async fn watching(address: SocketAddr) -> Watching {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dead_client_is_disconnected_and_a_quiet_one_is_not() {
-    let node = Fixture::with_limits(LimitsConfig {
-        keepalive: SILENCE,
-        request_timeout: TEST_TIMEOUT,
-        ..LimitsConfig::default()
-    })
-    .await;
-    let (mut responses, _channel) = watching(node.address).await;
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (carried, cut) = (listener.local_addr().unwrap(), CancellationToken::new());
-    let mut network = JoinSet::new();
-    network.spawn(proxy(listener, node.address, cut.clone()));
-    let _vanished = watching(carried).await;
-    let connections = &node.services.frontend.metrics.connections;
-    assert_eq!(connections.load(Relaxed), 2);
-    cut.cancel();
-    until(|| connections.load(Relaxed) == 1).await;
-    let mut kv = node.kv().await;
-    bounded(kv.put(put("k", "v"))).await.unwrap();
-    let received = bounded(responses.message()).await.unwrap().unwrap();
-    assert_eq!(received.events.len(), 1, "the quiet client answers pings");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn idle_connection_is_closed_and_a_watching_one_is_not() {
     let node = Fixture::with_limits(LimitsConfig {
         idle_timeout: SILENCE,
@@ -99,25 +75,53 @@ async fn idle_connection_is_closed_and_a_watching_one_is_not() {
     assert_eq!(received.events.len(), 1);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn active_http1_connection_is_not_idle() {
-    let node = Fixture::with_limits(LimitsConfig {
-        idle_timeout: SILENCE,
-        request_timeout: TEST_TIMEOUT,
-        ..LimitsConfig::default()
-    })
-    .await;
-    let stream = TcpStream::connect(node.address).await.unwrap();
-    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream));
-    let (mut client, connection) = handshake.await.unwrap();
-    let mut tasks = JoinSet::new();
-    tasks.spawn(connection);
-    let started = Instant::now();
-    while started.elapsed() < 4 * SILENCE {
-        let request = http::Request::get("/health").body(Empty::<Bytes>::new());
-        client.ready().await.expect("the connection is open");
-        let response = bounded(client.send_request(request.unwrap())).await;
-        let body = bounded(response.unwrap().into_body().collect()).await;
-        body.expect("all of the answer");
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn dead_client_is_disconnected_and_a_quiet_one_is_not() {
+        let node = Fixture::with_limits(LimitsConfig {
+            keepalive: SILENCE,
+            request_timeout: TEST_TIMEOUT,
+            ..LimitsConfig::default()
+        })
+        .await;
+        let (mut responses, _channel) = watching(node.address).await;
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (carried, cut) = (listener.local_addr().unwrap(), CancellationToken::new());
+        let mut network = JoinSet::new();
+        network.spawn(proxy(listener, node.address, cut.clone()));
+        let _vanished = watching(carried).await;
+        let connections = &node.services.frontend.metrics.connections;
+        assert_eq!(connections.load(Relaxed), 2);
+        cut.cancel();
+        until(|| connections.load(Relaxed) == 1).await;
+        let mut kv = node.kv().await;
+        bounded(kv.put(put("k", "v"))).await.unwrap();
+        let received = bounded(responses.message()).await.unwrap().unwrap();
+        assert_eq!(received.events.len(), 1, "the quiet client answers pings");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn active_http1_connection_is_not_idle() {
+        let node = Fixture::with_limits(LimitsConfig {
+            idle_timeout: SILENCE,
+            request_timeout: TEST_TIMEOUT,
+            ..LimitsConfig::default()
+        })
+        .await;
+        let stream = TcpStream::connect(node.address).await.unwrap();
+        let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream));
+        let (mut client, connection) = handshake.await.unwrap();
+        let mut tasks = JoinSet::new();
+        tasks.spawn(connection);
+        let started = Instant::now();
+        while started.elapsed() < 4 * SILENCE {
+            let request = http::Request::get("/health").body(Empty::<Bytes>::new());
+            client.ready().await.expect("the connection is open");
+            let response = bounded(client.send_request(request.unwrap())).await;
+            let body = bounded(response.unwrap().into_body().collect()).await;
+            body.expect("all of the answer");
+        }
     }
 }

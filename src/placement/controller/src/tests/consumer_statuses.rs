@@ -414,12 +414,6 @@ fn simulate(seed: u64) -> Checked {
 }
 
 #[test]
-fn warnings_about_consumers_are_true_in_a_sample_of_seeds() {
-    let failures = seeds(50).filter_map(|seed| Some((seed, simulate(seed).err()?)));
-    assert_eq!(Vec::from_iter(failures.take(10)), []);
-}
-
-#[test]
 fn simulation_finds_the_planted_mistakes() {
     for (mutation, finding) in [
         (Mutation::LossesIgnored, "does not name a loss"),
@@ -430,5 +424,15 @@ fn simulation_finds_the_planted_mistakes() {
             (0..100).any(|seed| simulate(seed).is_err_and(|found| found.contains(finding))),
             "{finding}"
         );
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn warnings_about_consumers_are_true_in_a_sample_of_seeds() {
+        let failures = seeds(50).filter_map(|seed| Some((seed, simulate(seed).err()?)));
+        assert_eq!(Vec::from_iter(failures.take(10)), []);
     }
 }

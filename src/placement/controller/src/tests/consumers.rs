@@ -241,96 +241,6 @@ fn count_of_a_topics_consumer_groups_follows_their_creation_and_deletion() {
 }
 
 #[test]
-fn shards_are_even_move_only_if_they_must_and_take_commits_from_one_member() {
-    for seed in 0..200 {
-        let mut rig = Rig::new(seed);
-        // For shard 0: each member that has started it, and whether the last of them may still commit.
-        let mut starts = Vec::from_iter(rig.commit(0, 0));
-        let mut may_commit = true;
-        for step in 1..STEPS {
-            let before = rig.owners();
-            let members = rig.members();
-            let member = members.get(rig.fleet.random.below(4) as usize).copied();
-            match (rig.fleet.random.below(12), member) {
-                (0, _) => {
-                    _ = rig.fleet.apply(Command::UpdateGroup(GroupChange {
-                        group: rig.topic,
-                        shards: Some(before.len() as u32 + 1),
-                        ..GroupChange::default()
-                    }))
-                }
-                (1, _) => {
-                    rig.fleet.apply(Command::ResetOffsets(
-                        rig.group,
-                        BTreeMap::from([(0, None)]),
-                    ));
-                    may_commit = false;
-                }
-                (2..=7, Some(member)) => {
-                    let owned = rig.fleet.state.broker_counts(member.node).leaders as usize;
-                    may_commit &= rig
-                        .fleet
-                        .state
-                        .broker(member.node)
-                        .map(|node| node.incarnation)
-                        != starts.last().map(|start| start.incarnation);
-                    rig.fleet.apply(Command::FenceBroker(member));
-                    assert_eq!(rig.moved_since(&before), owned, "seed {seed}");
-                }
-                (_, Some(from)) => {
-                    _ = rig.fleet.apply(Command::FinishHandovers {
-                        from,
-                        revision: u64::MAX,
-                        only: None,
-                    })
-                }
-                (_, None) => {
-                    (0..2).for_each(|_| rig.join(step.into()));
-                    assert_eq!(
-                        rig.moved_since(&before),
-                        before.len() / (members.len() + 1),
-                        "seed {seed}"
-                    );
-                }
-            }
-            let state = &rig.fleet.state;
-            let shares = Vec::from_iter(
-                rig.members()
-                    .iter()
-                    .map(|member| state.broker_counts(member.node).leaders),
-            );
-            let shards = state.shards(rig.topic).len() as u32;
-            assert!(
-                shares.is_empty() || shares.iter().sum::<u32>() == shards,
-                "seed {seed}"
-            );
-            assert!(
-                shares.iter().max().copied() <= shares.iter().min().map(|least| least + 1),
-                "seed {seed}"
-            );
-            if let Some(start) = rig
-                .commit(0, 0)
-                .filter(|start| Some(start) != starts.last())
-            {
-                starts.push(start);
-                may_commit = true;
-            }
-            for (age, start) in starts.iter().rev().take(3).enumerate() {
-                let reply = rig.fleet.apply(Command::CommitOffset(OffsetCommit {
-                    offset: step,
-                    ..*start
-                }));
-                assert_eq!(
-                    reply == Reply::Done,
-                    age == 0 && may_commit,
-                    "seed {seed}, step {step}"
-                );
-            }
-        }
-    }
-}
-
-#[test]
 fn offsets_outlast_the_members_and_go_with_the_topic() {
     let mut rig = Rig::new(3);
     let commit = rig.commit(1, 7).unwrap();
@@ -419,4 +329,98 @@ fn only_a_lag_whose_lows_rise_is_growing() {
     assert!(!grows(|sample| Some(sample % 6)));
     assert!(!grows(|sample| Some(99 - sample)));
     assert!(!grows(|sample| (sample < 25).then_some(sample)));
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn shards_are_even_move_only_if_they_must_and_take_commits_from_one_member() {
+        for seed in 0..200 {
+            let mut rig = Rig::new(seed);
+            // For shard 0: each member that has started it, and whether the last of them may still commit.
+            let mut starts = Vec::from_iter(rig.commit(0, 0));
+            let mut may_commit = true;
+            for step in 1..STEPS {
+                let before = rig.owners();
+                let members = rig.members();
+                let member = members.get(rig.fleet.random.below(4) as usize).copied();
+                match (rig.fleet.random.below(12), member) {
+                    (0, _) => {
+                        _ = rig.fleet.apply(Command::UpdateGroup(GroupChange {
+                            group: rig.topic,
+                            shards: Some(before.len() as u32 + 1),
+                            ..GroupChange::default()
+                        }))
+                    }
+                    (1, _) => {
+                        rig.fleet.apply(Command::ResetOffsets(
+                            rig.group,
+                            BTreeMap::from([(0, None)]),
+                        ));
+                        may_commit = false;
+                    }
+                    (2..=7, Some(member)) => {
+                        let owned = rig.fleet.state.broker_counts(member.node).leaders as usize;
+                        may_commit &= rig
+                            .fleet
+                            .state
+                            .broker(member.node)
+                            .map(|node| node.incarnation)
+                            != starts.last().map(|start| start.incarnation);
+                        rig.fleet.apply(Command::FenceBroker(member));
+                        assert_eq!(rig.moved_since(&before), owned, "seed {seed}");
+                    }
+                    (_, Some(from)) => {
+                        _ = rig.fleet.apply(Command::FinishHandovers {
+                            from,
+                            revision: u64::MAX,
+                            only: None,
+                        })
+                    }
+                    (_, None) => {
+                        (0..2).for_each(|_| rig.join(step.into()));
+                        assert_eq!(
+                            rig.moved_since(&before),
+                            before.len() / (members.len() + 1),
+                            "seed {seed}"
+                        );
+                    }
+                }
+                let state = &rig.fleet.state;
+                let shares = Vec::from_iter(
+                    rig.members()
+                        .iter()
+                        .map(|member| state.broker_counts(member.node).leaders),
+                );
+                let shards = state.shards(rig.topic).len() as u32;
+                assert!(
+                    shares.is_empty() || shares.iter().sum::<u32>() == shards,
+                    "seed {seed}"
+                );
+                assert!(
+                    shares.iter().max().copied() <= shares.iter().min().map(|least| least + 1),
+                    "seed {seed}"
+                );
+                if let Some(start) = rig
+                    .commit(0, 0)
+                    .filter(|start| Some(start) != starts.last())
+                {
+                    starts.push(start);
+                    may_commit = true;
+                }
+                for (age, start) in starts.iter().rev().take(3).enumerate() {
+                    let reply = rig.fleet.apply(Command::CommitOffset(OffsetCommit {
+                        offset: step,
+                        ..*start
+                    }));
+                    assert_eq!(
+                        reply == Reply::Done,
+                        age == 0 && may_commit,
+                        "seed {seed}, step {step}"
+                    );
+                }
+            }
+        }
+    }
 }

@@ -213,14 +213,19 @@ fn simulate(seed: u64, children: Children) -> Result<u32, String> {
 }
 
 #[test]
-fn no_child_starts_beside_a_deleted_ancestor_in_a_sample_of_seeds() {
-    let results = Vec::from_iter(seeds(300).map(|seed| (seed, simulate(seed, Children::Guarded))));
-    let failures = results.iter().filter(|(_, result)| result.is_err());
-    assert_eq!(Vec::from_iter(failures.take(10)), Vec::<&(u64, _)>::new());
-    assert!(results.iter().any(|(_, result)| *result != Ok(0)));
-}
-
-#[test]
 fn simulation_finds_a_deletion_that_leaves_the_children_free() {
     assert!((0..300).any(|seed| simulate(seed, Children::LeftFree).is_err()));
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn no_child_starts_beside_a_deleted_ancestor_in_a_sample_of_seeds() {
+        let results =
+            Vec::from_iter(seeds(300).map(|seed| (seed, simulate(seed, Children::Guarded))));
+        let failures = results.iter().filter(|(_, result)| result.is_err());
+        assert_eq!(Vec::from_iter(failures.take(10)), Vec::<&(u64, _)>::new());
+        assert!(results.iter().any(|(_, result)| *result != Ok(0)));
+    }
 }

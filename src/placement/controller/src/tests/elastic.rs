@@ -113,28 +113,6 @@ impl Fixture {
 }
 
 #[test]
-fn ten_thousand_rolls_and_deletions_leave_the_state_no_larger() {
-    let mut center = Fixture::elastic(2, &[]);
-    let records = center.state.records().count();
-    for number in 1..=10_000 {
-        center.reset(number, 3);
-        center.roll(number, 5);
-        center.done(Command::DeleteShard(id(number), None));
-    }
-    assert_eq!(center.state.records().count(), records);
-    assert_eq!(center.state.lineage(id(10_001)).unwrap().parents.len(), 0);
-    assert_eq!(
-        State::restore(center.state.records()).as_ref(),
-        Ok(&center.state)
-    );
-    assert_eq!(center.state.broker_counts(key(1)).replicas, 0);
-    assert_eq!(
-        [7, 10_002].map(|number| scheduler::classify_stray(&center.state, key(2), id(number), 1)),
-        [StrayAction::Removed, StrayAction::Keep]
-    );
-}
-
-#[test]
 fn shard_waits_for_ancestors_beyond_empty_and_deleted_ones() {
     let mut center = Fixture::elastic(1, &[]);
     for (number, end) in [(0, 5), (1, 0), (2, 5)] {
@@ -357,4 +335,35 @@ fn deletion_of_an_unfinished_shard_is_remembered_until_a_reset() {
     }
     center.reset(3, 0);
     assert_eq!(missed(&center), None);
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn ten_thousand_rolls_and_deletions_leave_the_state_no_larger() {
+        let mut center = Fixture::elastic(2, &[]);
+        let records = center.state.records().count();
+        for number in 1..=10_000 {
+            center.reset(number, 3);
+            center.roll(number, 5);
+            center.done(Command::DeleteShard(id(number), None));
+        }
+        assert_eq!(center.state.records().count(), records);
+        assert_eq!(center.state.lineage(id(10_001)).unwrap().parents.len(), 0);
+        assert_eq!(
+            State::restore(center.state.records()).as_ref(),
+            Ok(&center.state)
+        );
+        assert_eq!(center.state.broker_counts(key(1)).replicas, 0);
+        assert_eq!(
+            [7, 10_002].map(|number| scheduler::classify_stray(
+                &center.state,
+                key(2),
+                id(number),
+                1
+            )),
+            [StrayAction::Removed, StrayAction::Keep]
+        );
+    }
 }

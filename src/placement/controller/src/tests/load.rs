@@ -453,47 +453,60 @@ proptest! {
         failure_persistence: None,
         ..ProptestConfig::default()
     })]
+}
 
-    /// Whatever the load: every invariant holds, spread and leader zones stay intact unless a disk is relieved,
-    /// no target ends above the low watermark, and the bound is one.
-    #[test]
-    fn balancing_keeps_the_constraints(
-        machines in prop::collection::vec((1..=3_u64, 0..88_u64), 6..10),
-        shards in prop::collection::vec((0..12_u64, 1..400_u64), 24),
-        zones in prop::sample::subsequence(vec!["a", "b"], 0..=2),
-    ) {
-        let mut fleet = Fleet::new(1);
-        for (scale, _) in &machines {
-            fleet.add_broker(Resources::from_fn(|it| CAPACITY[it] * scale), 100);
-        }
-        fleet.check = crate::tests::invariants::asserting();
-        let loads: Vec<ShardLoad> = shards.iter().map(|(heat, size)| log_load(heat.pow(3) * MB / 50, size * MB)).collect();
-        let leader_zones = zones.iter().map(|it| (*it).to_owned()).collect();
-        let preferring = Rules { leader_zones, ..Rules::default() };
-        let forbidding = Rules { forbid: vec!["rack=c".to_owned()], ..Rules::default() };
-        fleet.add_group(GroupOptions { is_elastic: false, mode: GroupMode::Replicated, rules: preferring }, &loads[..12]);
-        fleet.add_group(GroupOptions { is_elastic: false, mode: GroupMode::Replicated, rules: forbidding.clone() }, &loads[12..18]);
-        let work: Vec<ShardLoad> = loads[18..].iter().map(|it| log_load(it.leader.bytes_in, 0)).collect();
-        fleet.add_group(GroupOptions { is_elastic: false, mode: GroupMode::Assignment, rules: forbidding }, &work);
-        let used = fleet.utilization();
-        for ((node, machine), (_, percent)) in fleet.machines.iter_mut().zip(&machines) {
-            machine.other_disk = machine.capacity.disk / 1_000 * (percent * 11).saturating_sub(used[node].disk);
-        }
-        let before = fleet.peak();
-        fleet.run(150);
+mod slow {
+    use super::*;
 
-        let used = fleet.utilization();
-        for copy in fleet.moved.iter().filter(|it| it.copied.is_some()) {
-            prop_assert!(used[&copy.to].disk <= 800, "{copy:?}: {used:?}");
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            cases: 40,
+            rng_seed: RngSeed::Fixed(1),
+            failure_persistence: None,
+            ..ProptestConfig::default()
+        })]
+
+        /// Whatever the load: every invariant holds, spread and leader zones stay intact unless a disk is relieved,
+        /// no target ends above the low watermark, and the bound is one.
+        #[test]
+        fn balancing_keeps_the_constraints(
+            machines in prop::collection::vec((1..=3_u64, 0..88_u64), 6..10),
+            shards in prop::collection::vec((0..12_u64, 1..400_u64), 24),
+            zones in prop::sample::subsequence(vec!["a", "b"], 0..=2),
+        ) {
+            let mut fleet = Fleet::new(1);
+            for (scale, _) in &machines {
+                fleet.add_broker(Resources::from_fn(|it| CAPACITY[it] * scale), 100);
+            }
+            fleet.check = crate::tests::invariants::asserting();
+            let loads: Vec<ShardLoad> = shards.iter().map(|(heat, size)| log_load(heat.pow(3) * MB / 50, size * MB)).collect();
+            let leader_zones = zones.iter().map(|it| (*it).to_owned()).collect();
+            let preferring = Rules { leader_zones, ..Rules::default() };
+            let forbidding = Rules { forbid: vec!["rack=c".to_owned()], ..Rules::default() };
+            fleet.add_group(GroupOptions { is_elastic: false, mode: GroupMode::Replicated, rules: preferring }, &loads[..12]);
+            fleet.add_group(GroupOptions { is_elastic: false, mode: GroupMode::Replicated, rules: forbidding.clone() }, &loads[12..18]);
+            let work: Vec<ShardLoad> = loads[18..].iter().map(|it| log_load(it.leader.bytes_in, 0)).collect();
+            fleet.add_group(GroupOptions { is_elastic: false, mode: GroupMode::Assignment, rules: forbidding }, &work);
+            let used = fleet.utilization();
+            for ((node, machine), (_, percent)) in fleet.machines.iter_mut().zip(&machines) {
+                machine.other_disk = machine.capacity.disk / 1_000 * (percent * 11).saturating_sub(used[node].disk);
+            }
+            let before = fleet.peak();
+            fleet.run(150);
+
+            let used = fleet.utilization();
+            for copy in fleet.moved.iter().filter(|it| it.copied.is_some()) {
+                prop_assert!(used[&copy.to].disk <= 800, "{copy:?}: {used:?}");
+            }
+            let was_relieved = fleet.state.operators().any(|it| it.kind == Kind::Disk);
+            prop_assert!(scheduler::rule_violations(&fleet.state, CLUSTER) == 0 || was_relieved);
+            for group in fleet.state.groups().filter(|_| !was_relieved) {
+                let spread = Spread::of(&fleet.state, group);
+                prop_assert!(!fleet.state.shards(group.id).iter().any(|it| spread.is_crowded(it)));
+            }
+            let bound = fleet.sample().summary().lower_bound_permille;
+            prop_assert!(bound <= fleet.peak() + 1, "{bound} is above {}", fleet.peak());
+            prop_assert!(fleet.peak() <= before || was_relieved, "from {before} to {}", fleet.peak());
         }
-        let was_relieved = fleet.state.operators().any(|it| it.kind == Kind::Disk);
-        prop_assert!(scheduler::rule_violations(&fleet.state, CLUSTER) == 0 || was_relieved);
-        for group in fleet.state.groups().filter(|_| !was_relieved) {
-            let spread = Spread::of(&fleet.state, group);
-            prop_assert!(!fleet.state.shards(group.id).iter().any(|it| spread.is_crowded(it)));
-        }
-        let bound = fleet.sample().summary().lower_bound_permille;
-        prop_assert!(bound <= fleet.peak() + 1, "{bound} is above {}", fleet.peak());
-        prop_assert!(fleet.peak() <= before || was_relieved, "from {before} to {}", fleet.peak());
     }
 }

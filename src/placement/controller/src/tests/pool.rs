@@ -121,25 +121,6 @@ fn a_worker_keeps_its_id_through_a_retry_and_a_restart_but_not_once_it_is_forgot
 }
 
 #[test]
-fn ten_thousand_workers_leave_nothing_behind() {
-    let mut fixture = Fixture::new(0);
-    let mut worker = start_worker(&mut fixture, Some(2));
-    let group = jobs(&mut fixture, 3, 0);
-    let records = fixture.state.records().count();
-    let mut ids = BTreeSet::new();
-    while ids.len() < 10_000 {
-        assert!(ids.insert(worker.node));
-        fixture.done(Command::FenceBroker(worker));
-        worker = start_worker(&mut fixture, Some(2));
-        settle(&mut fixture);
-    }
-    assert_eq!(
-        (fixture.state.records().count(), running(&fixture, group)),
-        (records, 2)
-    );
-}
-
-#[test]
 fn a_worker_without_data_gets_no_replica() {
     let mut fixture = Fixture::new(3);
     let worker = start_worker(&mut fixture, None);
@@ -287,4 +268,27 @@ fn places_of_a_suspect_are_no_capacity() {
         Some((Symptom::Failing, 30_000)),
     ));
     assert_eq!(scheduler::slots(&fixture.state, CLUSTER), Some((0, 2)));
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn ten_thousand_workers_leave_nothing_behind() {
+        let mut fixture = Fixture::new(0);
+        let mut worker = start_worker(&mut fixture, Some(2));
+        let group = jobs(&mut fixture, 3, 0);
+        let records = fixture.state.records().count();
+        let mut ids = BTreeSet::new();
+        while ids.len() < 10_000 {
+            assert!(ids.insert(worker.node));
+            fixture.done(Command::FenceBroker(worker));
+            worker = start_worker(&mut fixture, Some(2));
+            settle(&mut fixture);
+        }
+        assert_eq!(
+            (fixture.state.records().count(), running(&fixture, group)),
+            (records, 2)
+        );
+    }
 }

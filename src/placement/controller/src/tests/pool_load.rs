@@ -97,18 +97,6 @@ fn settles(seed: u64) -> Result<(), String> {
 }
 
 #[test]
-fn unequal_shards_settle_near_the_best_assignment_within_two_minutes() {
-    const MISSES_MAX_PERCENT: u64 = 4;
-    let seeds = std::env::var("SIM_SEEDS").map_or(100, |count| count.parse().unwrap());
-    let failures: Vec<String> = (0..seeds).filter_map(|seed| settles(seed).err()).collect();
-    println!("{} of {seeds} missed: {failures:#?}", failures.len());
-    assert!(
-        // The planner is a heuristic, and noise can tip a gain that is just below its threshold.
-        failures.len() as u64 * 100 <= seeds * MISSES_MAX_PERCENT,
-    );
-}
-
-#[test]
 fn a_pool_that_is_too_small_comes_to_rest() {
     for seed in 0..10 {
         let mut random = Random::new(seed);
@@ -195,4 +183,20 @@ fn a_worker_whose_programs_fail_does_not_stop_the_balancing() {
                 .unwrap();
         }
     });
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn unequal_shards_settle_near_the_best_assignment_within_two_minutes() {
+        const MISSES_MAX_PERCENT: u64 = 4;
+        let seeds = std::env::var("SIM_SEEDS").map_or(100, |count| count.parse().unwrap());
+        let failures: Vec<String> = (0..seeds).filter_map(|seed| settles(seed).err()).collect();
+        println!("{} of {seeds} missed: {failures:#?}", failures.len());
+        assert!(
+            // The planner is a heuristic, and noise can tip a gain that is just below its threshold.
+            failures.len() as u64 * 100 <= seeds * MISSES_MAX_PERCENT,
+        );
+    }
 }

@@ -179,7 +179,11 @@ fn the_simulation_of_counts_predicts_a_real_failover() {
     check(false, predicted_by_counts);
 }
 
-#[test]
-fn the_simulation_of_load_predicts_a_real_failover() {
-    check(true, predicted_by_load);
+mod slow {
+    use super::*;
+
+    #[test]
+    fn the_simulation_of_load_predicts_a_real_failover() {
+        check(true, predicted_by_load);
+    }
 }

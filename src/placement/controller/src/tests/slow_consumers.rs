@@ -353,18 +353,22 @@ fn every_shard_makes_progress_in_a_sample_of_seeds() {
     assert_eq!(Vec::from_iter(failures.take(10)), []);
 }
 
-#[test]
-fn simulation_finds_the_planted_mistakes() {
-    for (mutation, finding) in [
-        (Mutation::ConsumersStepDown, "beside 1 others"),
-        (Mutation::ConsumersStepDown, "beside 0 others"),
-        (Mutation::ReturnedShardGetsEpoch, "lost for nothing"),
-        (Mutation::PollLimitStays, "no progress"),
-    ] {
-        plant(Some(mutation));
-        assert!(
-            (0..500).any(|seed| simulate(seed).is_err_and(|found| found.contains(finding))),
-            "{finding}"
-        );
+mod stress {
+    use super::*;
+
+    #[test]
+    fn simulation_finds_the_planted_mistakes() {
+        for (mutation, finding) in [
+            (Mutation::ConsumersStepDown, "beside 1 others"),
+            (Mutation::ConsumersStepDown, "beside 0 others"),
+            (Mutation::ReturnedShardGetsEpoch, "lost for nothing"),
+            (Mutation::PollLimitStays, "no progress"),
+        ] {
+            plant(Some(mutation));
+            assert!(
+                (0..500).any(|seed| simulate(seed).is_err_and(|found| found.contains(finding))),
+                "{finding}"
+            );
+        }
     }
 }

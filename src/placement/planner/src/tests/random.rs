@@ -155,32 +155,6 @@ fn check_unavoidable(problem: &Problem) {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 1000, ..ProptestConfig::default() })]
 
-    #[test]
-    fn plan_is_valid_monotonic_and_complete(problem in problem()) {
-        let (plan, after) = settled(&problem);
-        check_unavoidable(&after);
-        let found = crate::plan(&after).unwrap().before;
-        prop_assert_eq!(repairs(&found), repairs(&plan.after));
-        // A cordoned node's share is its current load, so the shares themselves change during the plan.
-        let cordoned = problem.nodes.iter().any(|node| !node.accepts);
-        let mut state = problem;
-        let mut best = potential(&state);
-        for (at, step) in plan.moves.iter().enumerate() {
-            check_allowed(&state, step);
-            state = one(&state, *step);
-            let now = potential(&state);
-            let counts = match step.reason {
-                // The improvement comes with the next move.
-                Motive::Room => continue,
-                Motive::Replicas => !cordoned,
-                Motive::Lost | Motive::Missing | Motive::Drain | Motive::Crowded => true,
-                _ => false,
-            };
-            prop_assert!(now < best || !counts, "move {}: {:?} after {:?}", at, now, best);
-            best = now;
-        }
-        prop_assert_eq!(state, after);
-    }
 
     #[test]
     fn new_group_respects_all_limits(
@@ -243,6 +217,41 @@ proptest! {
         prop_assert_eq!((plan.after.replicas.over, plan.after.replicas.under), (0, 0));
         if racks == 3 {
             prop_assert_eq!(plan.copies(), plan.lower_bound);
+        }
+    }
+}
+
+mod slow {
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 1000, ..ProptestConfig::default() })]
+
+        #[test]
+        fn plan_is_valid_monotonic_and_complete(problem in problem()) {
+            let (plan, after) = settled(&problem);
+            check_unavoidable(&after);
+            let found = crate::plan(&after).unwrap().before;
+            prop_assert_eq!(repairs(&found), repairs(&plan.after));
+            // A cordoned node's share is its current load, so the shares themselves change during the plan.
+            let cordoned = problem.nodes.iter().any(|node| !node.accepts);
+            let mut state = problem;
+            let mut best = potential(&state);
+            for (at, step) in plan.moves.iter().enumerate() {
+                check_allowed(&state, step);
+                state = one(&state, *step);
+                let now = potential(&state);
+                let counts = match step.reason {
+                    // The improvement comes with the next move.
+                    Motive::Room => continue,
+                    Motive::Replicas => !cordoned,
+                    Motive::Lost | Motive::Missing | Motive::Drain | Motive::Crowded => true,
+                    _ => false,
+                };
+                prop_assert!(now < best || !counts, "move {}: {:?} after {:?}", at, now, best);
+                best = now;
+            }
+            prop_assert_eq!(state, after);
         }
     }
 }

@@ -222,21 +222,6 @@ fn runner(cases: u32) -> TestRunner {
     TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha))
 }
 
-#[test]
-fn random_histories_preserve_invariants() {
-    let configured = std::env::var("PROPTEST_CASES").ok();
-    let cases = configured
-        .and_then(|cases| cases.parse().ok())
-        .unwrap_or(CASES);
-    let outcome = runner(cases).run(&steps(), |history| {
-        run(&history);
-        Ok(())
-    });
-    if let Err(failure) = outcome {
-        panic!("{failure}");
-    }
-}
-
 /// The number of histories needed to catch a mutant.
 fn caught(mutation: Mutation) -> Option<u32> {
     let mut runner = runner(1);
@@ -252,12 +237,31 @@ fn caught(mutation: Mutation) -> Option<u32> {
     })
 }
 
-#[test]
-fn every_mutant_is_caught() {
-    std::panic::set_hook(Box::new(|_| {}));
-    let found = Mutation::ALL.map(|mutation| (mutation, caught(mutation)));
-    drop(std::panic::take_hook());
-    println!("{found:?}");
-    let missed: Vec<_> = found.iter().filter(|(_, case)| case.is_none()).collect();
-    assert!(missed.is_empty(), "{missed:?}");
+mod slow {
+    use super::*;
+
+    #[test]
+    fn random_histories_preserve_invariants() {
+        let configured = std::env::var("PROPTEST_CASES").ok();
+        let cases = configured
+            .and_then(|cases| cases.parse().ok())
+            .unwrap_or(CASES);
+        let outcome = runner(cases).run(&steps(), |history| {
+            run(&history);
+            Ok(())
+        });
+        if let Err(failure) = outcome {
+            panic!("{failure}");
+        }
+    }
+
+    #[test]
+    fn every_mutant_is_caught() {
+        std::panic::set_hook(Box::new(|_| {}));
+        let found = Mutation::ALL.map(|mutation| (mutation, caught(mutation)));
+        drop(std::panic::take_hook());
+        println!("{found:?}");
+        let missed: Vec<_> = found.iter().filter(|(_, case)| case.is_none()).collect();
+        assert!(missed.is_empty(), "{missed:?}");
+    }
 }

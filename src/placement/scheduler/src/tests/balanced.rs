@@ -76,31 +76,6 @@ fn grown() -> Fixture {
 }
 
 #[test]
-fn new_brokers_get_their_share_with_minimal_moves() {
-    for changes_of_leader in [false, true] {
-        let mut fixture = grown();
-        let plan = planned(&fixture).expect("two nodes are empty");
-        assert_eq!(plan.lower_bound, 666);
-        fixture.done(Command::Rebalance(plan.clone()));
-        run_to_completion(&mut fixture, |fixture| {
-            fixture.now += STABLE_WAIT;
-            assert!(planned(fixture).is_none() || fixture.state.active_plan(CLUSTER).is_none());
-            if changes_of_leader {
-                // A new Raft leader has only the stored records.
-                fixture.state = State::restore(fixture.state.records()).expect("complete");
-            }
-        });
-        assert_eq!(replicas_moved(&fixture), plan.lower_bound);
-        assert_eq!(planned(&fixture), None, "a second plan finds nothing");
-        for (node, (replicas, leaders)) in (1..).zip(loads(&fixture)) {
-            let share = if node % 3 == 0 { 500 } else { 333 };
-            assert!(replicas.abs_diff(share) <= 1, "node {node} has {replicas}");
-            assert!(leaders.abs_diff(125) <= 3, "node {node} leads {leaders}");
-        }
-    }
-}
-
-#[test]
 fn crowded_rack_is_repaired_by_spread_operators() {
     let mut fixture = Fixture::new(6);
     let group = fixture.group("orders", 60, Policy::default());
@@ -131,55 +106,6 @@ fn crowded_rack_is_repaired_by_spread_operators() {
     assert!(fixture.state.operators().filter(spread).count() > 0);
     fixture.now += STABLE_WAIT;
     assert_eq!(planned(&fixture), None);
-}
-
-#[test]
-fn only_one_plan_is_active_per_cluster() {
-    let mut fixture = grown();
-    let plan = planned(&fixture).expect("two nodes are empty");
-    let Reply::Plan(approved) = fixture.done(Command::StorePlan(plan.clone())) else {
-        panic!("a plan is stored");
-    };
-    let Reply::Plan(own) = fixture.done(Command::Rebalance(plan.clone())) else {
-        panic!("a plan is carried out");
-    };
-    let waits = |rejection| matches!(rejection, Rejection::Waiting(_));
-    assert!(waits(fixture.refused(Command::Rebalance(plan.clone()))));
-    assert!(waits(
-        fixture.refused(Command::ApprovePlan { plan: approved })
-    ));
-    let cancel = Command::CancelPlan { plan: own };
-    assert_eq!(fixture.refused(cancel), Rejection::Automatic);
-    // A drain takes priority over the running plan.
-    fixture.settle(1);
-    let on = true;
-    fixture.done(Command::Drain { node: key(1), on });
-    let state = |fixture: &Fixture| fixture.state.plan(own).expect("stored").state;
-    assert_eq!(state(&fixture), PlanState::Cancelled);
-    fixture.now += STABLE_WAIT;
-    assert_eq!(planned(&fixture), None, "the drain goes first");
-    run_to_completion(&mut fixture, |_| {});
-    assert_eq!(fixture.state.broker_counts(key(1)).replicas, 0);
-    fixture.now += STABLE_WAIT;
-    while let Some(plan) = planned(&fixture) {
-        fixture.done(Command::Rebalance(plan));
-        run_to_completion(&mut fixture, |_| {});
-        fixture.now += STABLE_WAIT;
-    }
-    let least = (2..=8).map(|node| fixture.state.broker_counts(key(node)).replicas);
-    assert!(least.min() > Some(330));
-    let balance = Balance::Manual;
-    let cluster = CLUSTER;
-    fixture.start(9, "c");
-    fixture.now += STABLE_WAIT;
-    let plan = planned(&fixture).expect("an empty node");
-    fixture.done(Command::Rebalance(plan.clone()));
-    fixture.done(Command::SetBalance { cluster, balance });
-    assert!(fixture.state.active_plan(CLUSTER).is_none());
-    assert!(waits(fixture.refused(Command::Rebalance(plan))));
-    run_to_completion(&mut fixture, |_| {});
-    fixture.now += STABLE_WAIT;
-    assert_eq!(planned(&fixture), None, "balancing is manual");
 }
 
 #[test]
@@ -290,5 +216,83 @@ proptest! {
                 fixture.now += STABLE_WAIT;
             }
         }
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn new_brokers_get_their_share_with_minimal_moves() {
+        for changes_of_leader in [false, true] {
+            let mut fixture = grown();
+            let plan = planned(&fixture).expect("two nodes are empty");
+            assert_eq!(plan.lower_bound, 666);
+            fixture.done(Command::Rebalance(plan.clone()));
+            run_to_completion(&mut fixture, |fixture| {
+                fixture.now += STABLE_WAIT;
+                assert!(planned(fixture).is_none() || fixture.state.active_plan(CLUSTER).is_none());
+                if changes_of_leader {
+                    // A new Raft leader has only the stored records.
+                    fixture.state = State::restore(fixture.state.records()).expect("complete");
+                }
+            });
+            assert_eq!(replicas_moved(&fixture), plan.lower_bound);
+            assert_eq!(planned(&fixture), None, "a second plan finds nothing");
+            for (node, (replicas, leaders)) in (1..).zip(loads(&fixture)) {
+                let share = if node % 3 == 0 { 500 } else { 333 };
+                assert!(replicas.abs_diff(share) <= 1, "node {node} has {replicas}");
+                assert!(leaders.abs_diff(125) <= 3, "node {node} leads {leaders}");
+            }
+        }
+    }
+
+    #[test]
+    fn only_one_plan_is_active_per_cluster() {
+        let mut fixture = grown();
+        let plan = planned(&fixture).expect("two nodes are empty");
+        let Reply::Plan(approved) = fixture.done(Command::StorePlan(plan.clone())) else {
+            panic!("a plan is stored");
+        };
+        let Reply::Plan(own) = fixture.done(Command::Rebalance(plan.clone())) else {
+            panic!("a plan is carried out");
+        };
+        let waits = |rejection| matches!(rejection, Rejection::Waiting(_));
+        assert!(waits(fixture.refused(Command::Rebalance(plan.clone()))));
+        assert!(waits(
+            fixture.refused(Command::ApprovePlan { plan: approved })
+        ));
+        let cancel = Command::CancelPlan { plan: own };
+        assert_eq!(fixture.refused(cancel), Rejection::Automatic);
+        // A drain takes priority over the running plan.
+        fixture.settle(1);
+        let on = true;
+        fixture.done(Command::Drain { node: key(1), on });
+        let state = |fixture: &Fixture| fixture.state.plan(own).expect("stored").state;
+        assert_eq!(state(&fixture), PlanState::Cancelled);
+        fixture.now += STABLE_WAIT;
+        assert_eq!(planned(&fixture), None, "the drain goes first");
+        run_to_completion(&mut fixture, |_| {});
+        assert_eq!(fixture.state.broker_counts(key(1)).replicas, 0);
+        fixture.now += STABLE_WAIT;
+        while let Some(plan) = planned(&fixture) {
+            fixture.done(Command::Rebalance(plan));
+            run_to_completion(&mut fixture, |_| {});
+            fixture.now += STABLE_WAIT;
+        }
+        let least = (2..=8).map(|node| fixture.state.broker_counts(key(node)).replicas);
+        assert!(least.min() > Some(330));
+        let balance = Balance::Manual;
+        let cluster = CLUSTER;
+        fixture.start(9, "c");
+        fixture.now += STABLE_WAIT;
+        let plan = planned(&fixture).expect("an empty node");
+        fixture.done(Command::Rebalance(plan.clone()));
+        fixture.done(Command::SetBalance { cluster, balance });
+        assert!(fixture.state.active_plan(CLUSTER).is_none());
+        assert!(waits(fixture.refused(Command::Rebalance(plan))));
+        run_to_completion(&mut fixture, |_| {});
+        fixture.now += STABLE_WAIT;
+        assert_eq!(planned(&fixture), None, "balancing is manual");
     }
 }

@@ -59,71 +59,75 @@ impl Large {
     }
 }
 
-#[test]
-fn million_shards_fail_over_in_small_batches() {
-    assert!(
-        size_of::<Slot>() == 8 && size_of::<Shard>() <= 96,
-        "{}",
-        size_of::<Shard>()
-    );
-    let mut large = Large::new(99);
-    for group in 0..GROUPS {
-        large.group(group, Policy::default());
-    }
-    let led = large.state.broker_counts(key(7)).leaders;
-    assert!(led.abs_diff(GROUPS * SHARDS_MAX / 99) < 100, "{led}");
-    let fenced = large.apply(Command::FenceBroker(large.session(7)));
-    assert!(
-        fenced.changes.len() <= 3,
-        "fencing does not depend on the number of shards"
-    );
-    let mut largest = 0;
-    for _ in 0..100 {
-        if large.state.broker_counts(key(7)).pending_failovers(false) == 0 {
-            break;
-        }
-        let commands = checkers(&large.state, &Observations::default(), 1_000_000);
-        assert!(!commands.is_empty());
-        for command in commands {
-            largest = largest.max(large.apply(command).changes.len());
-        }
-    }
-    assert_eq!(
-        large.state.broker_counts(key(7)).pending_failovers(false),
-        0
-    );
-    assert!(largest <= BATCH_MAX + 2, "{largest}");
-}
+mod stress {
+    use super::*;
 
-/// Times out if placement scans all brokers for each replica.
-#[test]
-fn placement_scales_to_ten_thousand_brokers() {
-    let mut large = Large::new(10_000);
-    for group in 0..GROUPS {
-        large.group(group, Policy::default());
+    #[test]
+    fn million_shards_fail_over_in_small_batches() {
+        assert!(
+            size_of::<Slot>() == 8 && size_of::<Shard>() <= 96,
+            "{}",
+            size_of::<Shard>()
+        );
+        let mut large = Large::new(99);
+        for group in 0..GROUPS {
+            large.group(group, Policy::default());
+        }
+        let led = large.state.broker_counts(key(7)).leaders;
+        assert!(led.abs_diff(GROUPS * SHARDS_MAX / 99) < 100, "{led}");
+        let fenced = large.apply(Command::FenceBroker(large.session(7)));
+        assert!(
+            fenced.changes.len() <= 3,
+            "fencing does not depend on the number of shards"
+        );
+        let mut largest = 0;
+        for _ in 0..100 {
+            if large.state.broker_counts(key(7)).pending_failovers(false) == 0 {
+                break;
+            }
+            let commands = checkers(&large.state, &Observations::default(), 1_000_000);
+            assert!(!commands.is_empty());
+            for command in commands {
+                largest = largest.max(large.apply(command).changes.len());
+            }
+        }
+        assert_eq!(
+            large.state.broker_counts(key(7)).pending_failovers(false),
+            0
+        );
+        assert!(largest <= BATCH_MAX + 2, "{largest}");
     }
-    let carried = (1..=10_000).map(|node| large.state.broker_counts(key(node)).replicas);
-    let (least, most) = carried.fold((u32::MAX, 0), |(least, most), carried| {
-        (least.min(carried), most.max(carried))
-    });
-    assert!(least >= 299 && most <= 301, "{least} to {most}, not 300");
-}
 
-/// Times out if the explanation scans all brokers for each broker.
-#[test]
-fn explain_scales_to_ten_thousand_brokers() {
-    let mut large = Large::new(10_000);
-    let strictness = Strictness::Strict;
-    large.group(
-        0,
-        Policy {
-            strictness,
-            ..Policy::default()
-        },
-    );
-    let group = GroupId(1);
-    for number in 0..100 {
-        let explained = scheduler::explain(&large.state, ShardId { group, number });
-        assert_eq!(explained.expect("just made").nodes.len(), 10_000);
+    /// Times out if placement scans all brokers for each replica.
+    #[test]
+    fn placement_scales_to_ten_thousand_brokers() {
+        let mut large = Large::new(10_000);
+        for group in 0..GROUPS {
+            large.group(group, Policy::default());
+        }
+        let carried = (1..=10_000).map(|node| large.state.broker_counts(key(node)).replicas);
+        let (least, most) = carried.fold((u32::MAX, 0), |(least, most), carried| {
+            (least.min(carried), most.max(carried))
+        });
+        assert!(least >= 299 && most <= 301, "{least} to {most}, not 300");
+    }
+
+    /// Times out if the explanation scans all brokers for each broker.
+    #[test]
+    fn explain_scales_to_ten_thousand_brokers() {
+        let mut large = Large::new(10_000);
+        let strictness = Strictness::Strict;
+        large.group(
+            0,
+            Policy {
+                strictness,
+                ..Policy::default()
+            },
+        );
+        let group = GroupId(1);
+        for number in 0..100 {
+            let explained = scheduler::explain(&large.state, ShardId { group, number });
+            assert_eq!(explained.expect("just made").nodes.len(), 10_000);
+        }
     }
 }

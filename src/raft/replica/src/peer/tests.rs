@@ -18,7 +18,7 @@ use tokio::time::timeout;
 mod fuzz;
 mod hostile;
 pub(super) mod relay;
-mod slow;
+mod stalls;
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 

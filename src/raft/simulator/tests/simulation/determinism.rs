@@ -6,26 +6,6 @@ use simulator::{Plan, SECOND, simulate};
 const SEEDS: u64 = 12;
 
 #[test]
-fn same_seed_gives_same_trace() {
-    for seed in 0..SEEDS {
-        let plan = Plan {
-            duration: 10 * SECOND,
-            keep_text: true,
-            ..Plan::new(seed)
-        };
-        let (first, second) = (simulate(&plan), simulate(&plan));
-        let text = first.trace.expect("the text is kept");
-        assert!(text.len() > 10_000, "seed {seed}: {} bytes", text.len());
-        assert!(
-            second.trace.as_deref() == Some(text.as_str()),
-            "seed {seed} left two traces"
-        );
-        assert_eq!(first.trace_hash, second.trace_hash);
-        assert_eq!(first.counters, second.counters);
-    }
-}
-
-#[test]
 fn keeping_trace_text_does_not_change_the_run() {
     let quiet = Plan {
         duration: 10 * SECOND,
@@ -48,4 +28,28 @@ fn seeds_differ() {
         simulate(&plan).trace_hash
     };
     assert_ne!(hash(1), hash(2));
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn same_seed_gives_same_trace() {
+        for seed in 0..SEEDS {
+            let plan = Plan {
+                duration: 10 * SECOND,
+                keep_text: true,
+                ..Plan::new(seed)
+            };
+            let (first, second) = (simulate(&plan), simulate(&plan));
+            let text = first.trace.expect("the text is kept");
+            assert!(text.len() > 10_000, "seed {seed}: {} bytes", text.len());
+            assert!(
+                second.trace.as_deref() == Some(text.as_str()),
+                "seed {seed} left two traces"
+            );
+            assert_eq!(first.trace_hash, second.trace_hash);
+            assert_eq!(first.counters, second.counters);
+        }
+    }
 }

@@ -272,19 +272,6 @@ fn linearizable_history(seed: u64, clients: u64, operations: u64, keys: u64) -> 
     history
 }
 
-#[test]
-fn long_linearizable_histories_pass() {
-    for (seed, clients, operations, keys) in [
-        (1, 10, 64_000, 50),
-        (2, 10, 6_400, 1),
-        (3, 30, 5_000, 3),
-        (4, 3, 20_000, 1),
-    ] {
-        let history = linearizable_history(seed, clients, operations, keys);
-        assert!(is_linearizable(&history), "seed {seed}");
-    }
-}
-
 /// Makes one read return a value that was certainly overwritten before it started; `None` if there is no such value.
 fn made_stale(history: &[Operation], at: usize) -> Option<Vec<Operation>> {
     let Call::Read { key } = &history[at].call else {
@@ -377,4 +364,21 @@ fn history_round_trips_through_json() {
     let text = serde_json::to_string(&history).unwrap();
     let read: Vec<Operation> = serde_json::from_str(&text).unwrap();
     assert_eq!(read, history);
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn long_linearizable_histories_pass() {
+        for (seed, clients, operations, keys) in [
+            (1, 10, 64_000, 50),
+            (2, 10, 6_400, 1),
+            (3, 30, 5_000, 3),
+            (4, 3, 20_000, 1),
+        ] {
+            let history = linearizable_history(seed, clients, operations, keys);
+            assert!(is_linearizable(&history), "seed {seed}");
+        }
+    }
 }

@@ -46,18 +46,6 @@ fn run_share(next: &AtomicU64, end: u64, totals: &Mutex<Totals>) -> Vec<String> 
 }
 
 #[test]
-fn invariants_hold_in_sample_of_seeds() {
-    let unseen = run_seeds(SAMPLE_SEEDS).unseen();
-    for count in [
-        Count::WritesAcknowledged,
-        Count::TailTorn,
-        Count::BitFlipsDetected,
-    ] {
-        assert!(!unseen.contains(&count), "never seen: {count:?}");
-    }
-}
-
-#[test]
 #[ignore = "takes minutes even when optimized: make test-long"]
 fn invariants_hold_and_every_fault_occurs() {
     let unseen = run_seeds(SEEDS).unseen();
@@ -95,4 +83,20 @@ fn run_seeds(default: u64) -> Counters {
         violations[0]
     );
     counters
+}
+
+mod stress {
+    use super::*;
+
+    #[test]
+    fn invariants_hold_in_sample_of_seeds() {
+        let unseen = run_seeds(SAMPLE_SEEDS).unseen();
+        for count in [
+            Count::WritesAcknowledged,
+            Count::TailTorn,
+            Count::BitFlipsDetected,
+        ] {
+            assert!(!unseen.contains(&count), "never seen: {count:?}");
+        }
+    }
 }

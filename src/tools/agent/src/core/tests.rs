@@ -142,85 +142,6 @@ fn seeds(default: u64) -> std::ops::Range<u64> {
 }
 
 #[test]
-fn one_leader_and_one_copy_remain_through_any_faults() {
-    let mut logs = String::new();
-    for seed in seeds(200) {
-        let mut world = World::new(seed, 1);
-        for _ in 0..6 {
-            let fault = Fault::ALL[world.below(Fault::ALL.len() as u32) as usize];
-            let seconds = 1 + world.below(40);
-            let count = world.hosts.len();
-            let any = world.below(count as u32) as usize;
-            match world.below(4) {
-                0 => (0..count).for_each(|at| world.strike(at, fault, seconds)),
-                1 => world.strike(any, fault, seconds),
-                _ => world.strike(
-                    world
-                        .hosts
-                        .iter()
-                        .position(Host::acts_as_leader)
-                        .unwrap_or(any),
-                    fault,
-                    seconds,
-                ),
-            }
-            if world.below(3) == 0 {
-                world.center.transfer(any as u32 + 1);
-            }
-            let pause = world.below(20);
-            world.run(pause);
-        }
-        world.settle();
-        logs.extend(world.hosts.into_iter().flat_map(|host| host.log));
-    }
-    for reached in [
-        "freezing the program",
-        "the program goes on",
-        "Kill",
-        "stopping the program",
-    ] {
-        assert!(logs.contains(reached), "no seed has reached {reached:?}");
-    }
-}
-
-#[test]
-fn the_last_copy_outlasts_a_fault_of_all_replicas_beyond_every_deadline() {
-    for (seed, fault) in seeds(24).zip(Fault::ALL.into_iter().cycle()) {
-        let mut world = World::new(seed, 1);
-        (0..world.hosts.len()).for_each(|at| world.strike(at, fault, 700));
-        world.center.transfer(2);
-        world.run(700);
-        world.settle();
-    }
-}
-
-#[test]
-fn a_working_leader_outlasts_a_lead_hook_that_fails_when_it_is_repeated() {
-    for seed in seeds(5) {
-        let mut world = World::new(seed, 2);
-        world.strike(0, Fault::LeadFails, 700);
-        world.strike(1, Fault::CutOff, 20);
-        for _ in 0..690 {
-            world.run(1);
-            world.check(
-                world.hosts[0].acts_as_leader(),
-                "the leader has lost its role",
-            );
-        }
-        let (condition, detail) = world.hosts[0].condition();
-        world.check(
-            condition == Condition::Degraded && detail.contains("the lead hook"),
-            "the error is not shown",
-        );
-        world.check(
-            !world.center.shard.isr.contains(&2),
-            "a follower has joined without the program's knowledge",
-        );
-        world.settle();
-    }
-}
-
-#[test]
 fn a_stalled_follower_is_not_ready_and_gets_follow_and_then_offline() {
     for seed in seeds(20) {
         let mut world = World::new(seed, 3);
@@ -294,28 +215,111 @@ fn a_successor_waits_for_a_failsafe_leader_that_has_registered_again() {
     }
 }
 
-/// A leader without a status keeps two frozen replicas in the ISR. If the center missed that they are killed, it would
-/// fence the leader first, and the only copy would no longer be eligible.
-#[test]
-fn frozen_replicas_are_not_killed_while_the_center_cannot_hear_of_it() {
-    let mut kills = std::collections::BTreeSet::new();
-    for seed in seeds(40) {
-        let mut world = World::new(seed, 3);
-        world.center.transfer(2);
-        for (at, successor) in [(1, 3), (2, 1)] {
-            world.run(4);
-            world.strike(at, Fault::StopFails, 100);
-            world.center.transfer(successor);
+mod slow {
+    use super::*;
+
+    #[test]
+    fn one_leader_and_one_copy_remain_through_any_faults() {
+        let mut logs = String::new();
+        for seed in seeds(200) {
+            let mut world = World::new(seed, 1);
+            for _ in 0..6 {
+                let fault = Fault::ALL[world.below(Fault::ALL.len() as u32) as usize];
+                let seconds = 1 + world.below(40);
+                let count = world.hosts.len();
+                let any = world.below(count as u32) as usize;
+                match world.below(4) {
+                    0 => (0..count).for_each(|at| world.strike(at, fault, seconds)),
+                    1 => world.strike(any, fault, seconds),
+                    _ => world.strike(
+                        world
+                            .hosts
+                            .iter()
+                            .position(Host::acts_as_leader)
+                            .unwrap_or(any),
+                        fault,
+                        seconds,
+                    ),
+                }
+                if world.below(3) == 0 {
+                    world.center.transfer(any as u32 + 1);
+                }
+                let pause = world.below(20);
+                world.run(pause);
+            }
+            world.settle();
+            logs.extend(world.hosts.into_iter().flat_map(|host| host.log));
         }
-        world.run(4);
-        world.strike(0, Fault::StatusFails, 100);
-        world.run(20 + seed as u32 % 10);
-        (0..3).for_each(|at| world.strike(at, Fault::LosesCenter, 20));
-        kills.insert(world.hosts.iter().filter(|host| host.position == 0).count());
-        world.settle();
+        for reached in [
+            "freezing the program",
+            "the program goes on",
+            "Kill",
+            "stopping the program",
+        ] {
+            assert!(logs.contains(reached), "no seed has reached {reached:?}");
+        }
     }
-    assert!(
-        kills.contains(&0) && kills.contains(&2),
-        "the center is not lost both before and after the kills"
-    );
+
+    #[test]
+    fn the_last_copy_outlasts_a_fault_of_all_replicas_beyond_every_deadline() {
+        for (seed, fault) in seeds(24).zip(Fault::ALL.into_iter().cycle()) {
+            let mut world = World::new(seed, 1);
+            (0..world.hosts.len()).for_each(|at| world.strike(at, fault, 700));
+            world.center.transfer(2);
+            world.run(700);
+            world.settle();
+        }
+    }
+
+    #[test]
+    fn a_working_leader_outlasts_a_lead_hook_that_fails_when_it_is_repeated() {
+        for seed in seeds(5) {
+            let mut world = World::new(seed, 2);
+            world.strike(0, Fault::LeadFails, 700);
+            world.strike(1, Fault::CutOff, 20);
+            for _ in 0..690 {
+                world.run(1);
+                world.check(
+                    world.hosts[0].acts_as_leader(),
+                    "the leader has lost its role",
+                );
+            }
+            let (condition, detail) = world.hosts[0].condition();
+            world.check(
+                condition == Condition::Degraded && detail.contains("the lead hook"),
+                "the error is not shown",
+            );
+            world.check(
+                !world.center.shard.isr.contains(&2),
+                "a follower has joined without the program's knowledge",
+            );
+            world.settle();
+        }
+    }
+
+    /// A leader without a status keeps two frozen replicas in the ISR. If the center missed that they are killed, it would
+    /// fence the leader first, and the only copy would no longer be eligible.
+    #[test]
+    fn frozen_replicas_are_not_killed_while_the_center_cannot_hear_of_it() {
+        let mut kills = std::collections::BTreeSet::new();
+        for seed in seeds(40) {
+            let mut world = World::new(seed, 3);
+            world.center.transfer(2);
+            for (at, successor) in [(1, 3), (2, 1)] {
+                world.run(4);
+                world.strike(at, Fault::StopFails, 100);
+                world.center.transfer(successor);
+            }
+            world.run(4);
+            world.strike(0, Fault::StatusFails, 100);
+            world.run(20 + seed as u32 % 10);
+            (0..3).for_each(|at| world.strike(at, Fault::LosesCenter, 20));
+            kills.insert(world.hosts.iter().filter(|host| host.position == 0).count());
+            world.settle();
+        }
+        assert!(
+            kills.contains(&0) && kills.contains(&2),
+            "the center is not lost both before and after the kills"
+        );
+    }
 }

@@ -97,27 +97,31 @@ async fn call_opened_before_auth_was_enabled_needs_a_user() {
     }
 }
 
-#[tokio::test]
-async fn call_opened_before_root_was_revoked_is_denied() {
-    let mut guarded = Guarded::start().await;
-    let role = |name: &str| AuthUserGrantRoleRequest {
-        user: "ann".to_owned(),
-        role: name.to_owned(),
-    };
-    let grant = by(&guarded.root, role("root"));
-    bounded(guarded.auth.user_grant_role(grant)).await.unwrap();
-    let channel = guarded.node.channel().await;
-    let opened = open_all(&channel, ROOT, Some(&guarded.ann)).await;
-    let revoke = AuthUserRevokeRoleRequest {
-        name: "ann".to_owned(),
-        role: "root".to_owned(),
-    };
-    let revoke = by(&guarded.root, revoke);
-    bounded(guarded.auth.user_revoke_role(revoke))
-        .await
-        .unwrap();
-    for call in opened {
-        let path = call.path;
-        assert_eq!(error_of(call.finish().await), denied(), "{path}");
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn call_opened_before_root_was_revoked_is_denied() {
+        let mut guarded = Guarded::start().await;
+        let role = |name: &str| AuthUserGrantRoleRequest {
+            user: "ann".to_owned(),
+            role: name.to_owned(),
+        };
+        let grant = by(&guarded.root, role("root"));
+        bounded(guarded.auth.user_grant_role(grant)).await.unwrap();
+        let channel = guarded.node.channel().await;
+        let opened = open_all(&channel, ROOT, Some(&guarded.ann)).await;
+        let revoke = AuthUserRevokeRoleRequest {
+            name: "ann".to_owned(),
+            role: "root".to_owned(),
+        };
+        let revoke = by(&guarded.root, revoke);
+        bounded(guarded.auth.user_revoke_role(revoke))
+            .await
+            .unwrap();
+        for call in opened {
+            let path = call.path;
+            assert_eq!(error_of(call.finish().await), denied(), "{path}");
+        }
     }
 }

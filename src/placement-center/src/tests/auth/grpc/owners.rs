@@ -107,59 +107,63 @@ async fn only_root_acts_for_another_users_owner() {
         .unwrap();
 }
 
-#[tokio::test]
-async fn keys_cannot_be_attached_to_a_lease_holding_another_users_claim() {
-    let mut guarded = Guarded::start().await;
-    let (root, ann) = (guarded.root.clone(), guarded.ann.clone());
-    let auth = &mut guarded.auth;
-    bounded(auth.user_add(by(&root, user("bob", "bob"))))
-        .await
-        .unwrap();
-    let name = "bob".to_owned();
-    bounded(auth.role_add(by(&root, AuthRoleAddRequest { name })))
-        .await
-        .unwrap();
-    let own = grant("bob", Type::Readwrite, "bob/", "bob0");
-    bounded(auth.role_grant_permission(by(&root, own)))
-        .await
-        .unwrap();
-    let role = AuthUserGrantRoleRequest {
-        user: "bob".to_owned(),
-        role: "bob".to_owned(),
-    };
-    bounded(auth.user_grant_role(by(&root, role)))
-        .await
-        .unwrap();
-    let bob = log_in(auth, "bob", "bob").await.unwrap();
-    let create = CreateClusterRequest { cluster: cluster() };
-    let mut placement = guarded.node.placement().await;
-    bounded(placement.create_cluster(by(&root, create)))
-        .await
-        .unwrap();
-    guarded.open_cluster().await;
-    let lease = LeaseGrantRequest { ttl: 600, id: 7 };
-    let mut leases = guarded.node.lease().await;
-    bounded(leases.lease_grant(by(&ann, lease))).await.unwrap();
-    let mut client = guarded.node.coordination().await;
-    bounded(client.acquire(by(&ann, acquire()))).await.unwrap();
+mod slow {
+    use super::*;
 
-    let attached = |key: &'static str| PutRequest {
-        lease: 7,
-        ..put(key, "v")
-    };
-    let mut kv = guarded.node.kv().await;
-    let refused = bounded(kv.put(by(&bob, attached("bob/k")))).await;
-    assert_eq!(error_of(refused), denied());
-    let txn = |operation| TxnRequest {
-        failure: vec![RequestOp {
-            request: Some(operation),
-        }],
-        ..TxnRequest::default()
-    };
-    let inner = txn(request_op::Request::RequestPut(attached("bob/k")));
-    let outer = txn(request_op::Request::RequestTxn(inner));
-    let refused = bounded(kv.txn(by(&bob, outer))).await;
-    assert_eq!(error_of(refused), denied());
-    bounded(kv.put(by(&ann, attached("ann/k")))).await.unwrap();
-    bounded(kv.put(by(&root, attached("k")))).await.unwrap();
+    #[tokio::test]
+    async fn keys_cannot_be_attached_to_a_lease_holding_another_users_claim() {
+        let mut guarded = Guarded::start().await;
+        let (root, ann) = (guarded.root.clone(), guarded.ann.clone());
+        let auth = &mut guarded.auth;
+        bounded(auth.user_add(by(&root, user("bob", "bob"))))
+            .await
+            .unwrap();
+        let name = "bob".to_owned();
+        bounded(auth.role_add(by(&root, AuthRoleAddRequest { name })))
+            .await
+            .unwrap();
+        let own = grant("bob", Type::Readwrite, "bob/", "bob0");
+        bounded(auth.role_grant_permission(by(&root, own)))
+            .await
+            .unwrap();
+        let role = AuthUserGrantRoleRequest {
+            user: "bob".to_owned(),
+            role: "bob".to_owned(),
+        };
+        bounded(auth.user_grant_role(by(&root, role)))
+            .await
+            .unwrap();
+        let bob = log_in(auth, "bob", "bob").await.unwrap();
+        let create = CreateClusterRequest { cluster: cluster() };
+        let mut placement = guarded.node.placement().await;
+        bounded(placement.create_cluster(by(&root, create)))
+            .await
+            .unwrap();
+        guarded.open_cluster().await;
+        let lease = LeaseGrantRequest { ttl: 600, id: 7 };
+        let mut leases = guarded.node.lease().await;
+        bounded(leases.lease_grant(by(&ann, lease))).await.unwrap();
+        let mut client = guarded.node.coordination().await;
+        bounded(client.acquire(by(&ann, acquire()))).await.unwrap();
+
+        let attached = |key: &'static str| PutRequest {
+            lease: 7,
+            ..put(key, "v")
+        };
+        let mut kv = guarded.node.kv().await;
+        let refused = bounded(kv.put(by(&bob, attached("bob/k")))).await;
+        assert_eq!(error_of(refused), denied());
+        let txn = |operation| TxnRequest {
+            failure: vec![RequestOp {
+                request: Some(operation),
+            }],
+            ..TxnRequest::default()
+        };
+        let inner = txn(request_op::Request::RequestPut(attached("bob/k")));
+        let outer = txn(request_op::Request::RequestTxn(inner));
+        let refused = bounded(kv.txn(by(&bob, outer))).await;
+        assert_eq!(error_of(refused), denied());
+        bounded(kv.put(by(&ann, attached("ann/k")))).await.unwrap();
+        bounded(kv.put(by(&root, attached("k")))).await.unwrap();
+    }
 }

@@ -78,28 +78,6 @@ async fn brokers_get_past<T>(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn watches_without_broker_access_keep_no_place() {
-    for has_login in [false, true] {
-        let guarded = Guarded::start_with(one_connection()).await;
-        let token = has_login.then_some(guarded.ann.as_str());
-        brokers_get_past(&guarded.node, Some(&guarded.root), async |client| {
-            client.watch_cluster(request(token, watch(1))).await
-        })
-        .await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn refused_registrations_keep_no_place() {
-    let guarded = Guarded::start_with(one_connection()).await;
-    brokers_get_past(&guarded.node, Some(&guarded.root), async |client| {
-        let registered = client.register_node(by(&guarded.ann, registration(3)));
-        registered.await
-    })
-    .await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn watches_of_the_whole_cluster_keep_no_place_without_logins() {
     let node = Fixture::start_with(one_connection()).await;
     let mut regular = node.kv().await;
@@ -108,22 +86,6 @@ async fn watches_of_the_whole_cluster_keep_no_place_without_logins() {
         client.watch_cluster(watch(0)).await
     })
     .await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn write_outwaits_a_request_with_an_earlier_deadline() {
-    let node = Fixture::start_with(one_connection()).await;
-    let mut regular = node.kv().await;
-    regular.range(range("a", "")).await.unwrap();
-    let mut waiting = node.kv().await;
-    let mut patient = waiting.clone();
-    let mut write = JoinSet::new();
-    write.spawn(async move { patient.put(put("a", "b")).await });
-    let mut hurried = Request::new(range("a", ""));
-    hurried.set_timeout(Duration::from_millis(1500));
-    bounded(waiting.range(hurried)).await.unwrap_err();
-    drop(regular);
-    bounded(write.join_next()).await.unwrap().unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -146,4 +108,46 @@ async fn waiting_write_is_refused_unapplied_when_the_reserve_runs_short() {
     let cause = "etcdserver: too many connections: limits.connections_max is used up";
     assert_eq!(error_of(first), not_applied(Code::Unavailable, cause));
     until(|| metrics.connections_refused.load(Relaxed) > 0).await;
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn watches_without_broker_access_keep_no_place() {
+        for has_login in [false, true] {
+            let guarded = Guarded::start_with(one_connection()).await;
+            let token = has_login.then_some(guarded.ann.as_str());
+            brokers_get_past(&guarded.node, Some(&guarded.root), async |client| {
+                client.watch_cluster(request(token, watch(1))).await
+            })
+            .await;
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn refused_registrations_keep_no_place() {
+        let guarded = Guarded::start_with(one_connection()).await;
+        brokers_get_past(&guarded.node, Some(&guarded.root), async |client| {
+            let registered = client.register_node(by(&guarded.ann, registration(3)));
+            registered.await
+        })
+        .await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn write_outwaits_a_request_with_an_earlier_deadline() {
+        let node = Fixture::start_with(one_connection()).await;
+        let mut regular = node.kv().await;
+        regular.range(range("a", "")).await.unwrap();
+        let mut waiting = node.kv().await;
+        let mut patient = waiting.clone();
+        let mut write = JoinSet::new();
+        write.spawn(async move { patient.put(put("a", "b")).await });
+        let mut hurried = Request::new(range("a", ""));
+        hurried.set_timeout(Duration::from_millis(1500));
+        bounded(waiting.range(hurried)).await.unwrap_err();
+        drop(regular);
+        bounded(write.join_next()).await.unwrap().unwrap().unwrap();
+    }
 }

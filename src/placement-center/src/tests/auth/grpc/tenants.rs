@@ -84,84 +84,6 @@ impl Generator {
     }
 }
 
-#[tokio::test]
-async fn no_response_contains_another_tenants_data() {
-    let guarded = Guarded::start().await;
-    let mut kv = guarded.node.kv().await;
-    let mut native = guarded.node.native().await;
-    let mut generator = Generator(Random::new(1));
-    let mut events = watch_everywhere(&guarded, &mut generator).await;
-    let (mut answered, mut refused) = (0, 0);
-    for round in 0..ROUNDS {
-        // The other tenant writes concurrently.
-        let his = put(
-            format!("{FOREIGN}/{}", round % 5),
-            format!("{FOREIGN}{round}"),
-        );
-        bounded(kv.put(by(&guarded.root, his))).await.unwrap();
-        let response = match generator.0.index(4) {
-            0 => {
-                let request = by(&guarded.ann, generator.range());
-                bounded(kv.range(request))
-                    .await
-                    .map(|received| format!("{received:?}"))
-            }
-            1 => {
-                let request = by(
-                    &guarded.ann,
-                    ListPrefixRequest {
-                        prefix: generator.key(),
-                        ..ListPrefixRequest::default()
-                    },
-                );
-                bounded(native.list_prefix(request))
-                    .await
-                    .map(|received| format!("{received:?}"))
-            }
-            2 => {
-                let request = by(&guarded.ann, generator.range());
-                match bounded(kv.range_stream(request)).await {
-                    Ok(stream) => first(stream.into_inner()).await,
-                    Err(status) => Err(status),
-                }
-            }
-            _ => {
-                let request = by(&guarded.ann, generator.txn(2));
-                bounded(kv.txn(request))
-                    .await
-                    .map(|received| format!("{received:?}"))
-            }
-        };
-        match response {
-            Ok(text) => {
-                assert!(!text.contains(FOREIGN), "round {round}: {text}");
-                answered += 1;
-            }
-            Err(status) => {
-                assert!(!format!("{status:?}").contains(FOREIGN), "{status:?}");
-                refused += 1;
-            }
-        }
-    }
-    println!("{answered} answers, {refused} refusals");
-    assert!(answered > 20 && refused > 20, "{answered}, {refused}");
-    // Seeing this last event shows that all earlier ones were delivered.
-    bounded(kv.put(by(&guarded.ann, put("ann/last", "last"))))
-        .await
-        .unwrap();
-    let seen = bounded(events.join_next()).await.unwrap().unwrap();
-    assert!(seen.contains("last") && !seen.contains(FOREIGN));
-    // None of the other tenant's keys was overwritten or deleted.
-    let kept = bounded(kv.range(by(&guarded.root, range(FOREIGN, "bob-secret0")))).await;
-    let kept = kept.unwrap().into_inner();
-    assert_eq!(kept.count, 5);
-    assert!(
-        kept.kvs
-            .iter()
-            .all(|kv| kv.value.starts_with(FOREIGN.as_bytes()))
-    );
-}
-
 async fn first(mut stream: tonic::Streaming<RangeStreamResponse>) -> Result<String, tonic::Status> {
     let mut all = String::new();
     while let Some(chunk) = bounded(stream.message()).await? {
@@ -210,4 +132,86 @@ async fn watch_everywhere(guarded: &Guarded, generator: &mut Generator) -> JoinS
         seen
     });
     watching
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn no_response_contains_another_tenants_data() {
+        let guarded = Guarded::start().await;
+        let mut kv = guarded.node.kv().await;
+        let mut native = guarded.node.native().await;
+        let mut generator = Generator(Random::new(1));
+        let mut events = watch_everywhere(&guarded, &mut generator).await;
+        let (mut answered, mut refused) = (0, 0);
+        for round in 0..ROUNDS {
+            // The other tenant writes concurrently.
+            let his = put(
+                format!("{FOREIGN}/{}", round % 5),
+                format!("{FOREIGN}{round}"),
+            );
+            bounded(kv.put(by(&guarded.root, his))).await.unwrap();
+            let response = match generator.0.index(4) {
+                0 => {
+                    let request = by(&guarded.ann, generator.range());
+                    bounded(kv.range(request))
+                        .await
+                        .map(|received| format!("{received:?}"))
+                }
+                1 => {
+                    let request = by(
+                        &guarded.ann,
+                        ListPrefixRequest {
+                            prefix: generator.key(),
+                            ..ListPrefixRequest::default()
+                        },
+                    );
+                    bounded(native.list_prefix(request))
+                        .await
+                        .map(|received| format!("{received:?}"))
+                }
+                2 => {
+                    let request = by(&guarded.ann, generator.range());
+                    match bounded(kv.range_stream(request)).await {
+                        Ok(stream) => first(stream.into_inner()).await,
+                        Err(status) => Err(status),
+                    }
+                }
+                _ => {
+                    let request = by(&guarded.ann, generator.txn(2));
+                    bounded(kv.txn(request))
+                        .await
+                        .map(|received| format!("{received:?}"))
+                }
+            };
+            match response {
+                Ok(text) => {
+                    assert!(!text.contains(FOREIGN), "round {round}: {text}");
+                    answered += 1;
+                }
+                Err(status) => {
+                    assert!(!format!("{status:?}").contains(FOREIGN), "{status:?}");
+                    refused += 1;
+                }
+            }
+        }
+        println!("{answered} answers, {refused} refusals");
+        assert!(answered > 20 && refused > 20, "{answered}, {refused}");
+        // Seeing this last event shows that all earlier ones were delivered.
+        bounded(kv.put(by(&guarded.ann, put("ann/last", "last"))))
+            .await
+            .unwrap();
+        let seen = bounded(events.join_next()).await.unwrap().unwrap();
+        assert!(seen.contains("last") && !seen.contains(FOREIGN));
+        // None of the other tenant's keys was overwritten or deleted.
+        let kept = bounded(kv.range(by(&guarded.root, range(FOREIGN, "bob-secret0")))).await;
+        let kept = kept.unwrap().into_inner();
+        assert_eq!(kept.count, 5);
+        assert!(
+            kept.kvs
+                .iter()
+                .all(|kv| kv.value.starts_with(FOREIGN.as_bytes()))
+        );
+    }
 }

@@ -61,47 +61,6 @@ fn cases(
         .collect()
 }
 
-#[tokio::test]
-async fn every_route_admits_exactly_the_users_of_its_rule() {
-    let mut teams = Teams::start().await;
-    let document = teams.ask("", "GET /v1/openapi.json", "").await.json();
-    let paths = document["paths"].as_object().unwrap();
-    assert!(paths.len() > 80);
-    let mut wrong = Vec::new();
-    for (path, methods) in paths {
-        for (method, operation) in methods.as_object().unwrap() {
-            let id = operation["operationId"].as_str().unwrap();
-            let rule = operation_rule(id).unwrap_or_else(|| panic!("{id} has no access rule"));
-            for case @ (_, user, cluster) in cases(
-                id,
-                rule,
-                path.contains("{cluster}") || id == "create_cluster",
-                method == "get",
-            ) {
-                let (target, body) = example(path, operation, case);
-                let status = status_of(
-                    &teams,
-                    user,
-                    &format!("{} {target}", method.to_uppercase()),
-                    &body,
-                )
-                .await;
-                if matches!(status, 401 | 403) == is_allowed(rule, user, cluster) {
-                    wrong.push(format!("{id} as {user} on {cluster}: {status}"));
-                }
-                if id == "log_out" && user != ANONYMOUS {
-                    teams.log_in(user).await;
-                }
-                if matches!(id, "delete_cluster" | "set_cluster_access") {
-                    teams.restore_clusters().await;
-                }
-            }
-        }
-    }
-    assert!(wrong.is_empty(), "{wrong:#?}");
-    teams.node.stop().await;
-}
-
 /// The target and the body of a request.
 pub(super) fn example(
     path: &str,
@@ -164,62 +123,6 @@ pub(super) async fn status_of(teams: &Teams, user: &str, line: &str, body: &str)
         .trim_start_matches("HTTP/1.1 ")
         .parse()
         .unwrap()
-}
-
-#[tokio::test]
-async fn every_rpc_admits_exactly_the_users_of_its_rule() {
-    let mut teams = Teams::start().await;
-    let pool = DescriptorPool::decode(protocol::FILE_DESCRIPTOR_SET).unwrap();
-    let mut wrong = Vec::new();
-    for rpc in Rpc::ALL {
-        let name = rpc.method();
-        let service = pool.get_service_by_name(rpc.service()).unwrap();
-        let input = service
-            .methods()
-            .find(|method| method.name() == name)
-            .unwrap()
-            .input();
-        let names_cluster = filled(&input, (1, "", "own")) != filled(&input, (1, "", "other"));
-        let reads = ["Get", "List", "Watch", "Follow", "Locate", "Explain"]
-            .iter()
-            .any(|verb| name.starts_with(verb));
-        for case @ (_, user, cluster) in cases(name, rpc.rule(), names_cluster, reads) {
-            let is_filled = names_cluster
-                || matches!(
-                    rpc,
-                    Rpc::UserGet
-                        | Rpc::RoleGet
-                        | Rpc::UserAdd
-                        | Rpc::Range
-                        | Rpc::Put
-                        | Rpc::Lock
-                        | Rpc::Campaign
-                );
-            let message = if is_filled {
-                filled(&input, case).encode_to_vec()
-            } else {
-                Vec::new()
-            };
-            let refusal = bounded(call(&teams, rpc, user, message)).await.err();
-            let is_denied = refusal.as_ref().is_some_and(|status| {
-                status.code() == Code::PermissionDenied
-                    || status.message().contains("user name is empty")
-            });
-            if is_denied == is_allowed(rpc.rule(), user, cluster) {
-                wrong.push(format!(
-                    "{name} as {user} on {cluster}: {:?}",
-                    refusal.as_ref().map(Status::message)
-                ));
-            }
-        }
-        match rpc {
-            Rpc::DeleteCluster => teams.restore_clusters().await,
-            Rpc::AuthDisable => teams = teams.restrict().await,
-            _ => {}
-        }
-    }
-    assert!(wrong.is_empty(), "{wrong:#?}");
-    teams.node.stop().await;
 }
 
 /// A message whose numbers and names are the user's own, so that users do not meet in a broker or an instance.
@@ -330,5 +233,106 @@ impl Decoder for Opaque {
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<()>, Status> {
         Ok(<()>::decode(buffer).ok())
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn every_route_admits_exactly_the_users_of_its_rule() {
+        let mut teams = Teams::start().await;
+        let document = teams.ask("", "GET /v1/openapi.json", "").await.json();
+        let paths = document["paths"].as_object().unwrap();
+        assert!(paths.len() > 80);
+        let mut wrong = Vec::new();
+        for (path, methods) in paths {
+            for (method, operation) in methods.as_object().unwrap() {
+                let id = operation["operationId"].as_str().unwrap();
+                let rule = operation_rule(id).unwrap_or_else(|| panic!("{id} has no access rule"));
+                for case @ (_, user, cluster) in cases(
+                    id,
+                    rule,
+                    path.contains("{cluster}") || id == "create_cluster",
+                    method == "get",
+                ) {
+                    let (target, body) = example(path, operation, case);
+                    let status = status_of(
+                        &teams,
+                        user,
+                        &format!("{} {target}", method.to_uppercase()),
+                        &body,
+                    )
+                    .await;
+                    if matches!(status, 401 | 403) == is_allowed(rule, user, cluster) {
+                        wrong.push(format!("{id} as {user} on {cluster}: {status}"));
+                    }
+                    if id == "log_out" && user != ANONYMOUS {
+                        teams.log_in(user).await;
+                    }
+                    if matches!(id, "delete_cluster" | "set_cluster_access") {
+                        teams.restore_clusters().await;
+                    }
+                }
+            }
+        }
+        assert!(wrong.is_empty(), "{wrong:#?}");
+        teams.node.stop().await;
+    }
+
+    #[tokio::test]
+    async fn every_rpc_admits_exactly_the_users_of_its_rule() {
+        let mut teams = Teams::start().await;
+        let pool = DescriptorPool::decode(protocol::FILE_DESCRIPTOR_SET).unwrap();
+        let mut wrong = Vec::new();
+        for rpc in Rpc::ALL {
+            let name = rpc.method();
+            let service = pool.get_service_by_name(rpc.service()).unwrap();
+            let input = service
+                .methods()
+                .find(|method| method.name() == name)
+                .unwrap()
+                .input();
+            let names_cluster = filled(&input, (1, "", "own")) != filled(&input, (1, "", "other"));
+            let reads = ["Get", "List", "Watch", "Follow", "Locate", "Explain"]
+                .iter()
+                .any(|verb| name.starts_with(verb));
+            for case @ (_, user, cluster) in cases(name, rpc.rule(), names_cluster, reads) {
+                let is_filled = names_cluster
+                    || matches!(
+                        rpc,
+                        Rpc::UserGet
+                            | Rpc::RoleGet
+                            | Rpc::UserAdd
+                            | Rpc::Range
+                            | Rpc::Put
+                            | Rpc::Lock
+                            | Rpc::Campaign
+                    );
+                let message = if is_filled {
+                    filled(&input, case).encode_to_vec()
+                } else {
+                    Vec::new()
+                };
+                let refusal = bounded(call(&teams, rpc, user, message)).await.err();
+                let is_denied = refusal.as_ref().is_some_and(|status| {
+                    status.code() == Code::PermissionDenied
+                        || status.message().contains("user name is empty")
+                });
+                if is_denied == is_allowed(rpc.rule(), user, cluster) {
+                    wrong.push(format!(
+                        "{name} as {user} on {cluster}: {:?}",
+                        refusal.as_ref().map(Status::message)
+                    ));
+                }
+            }
+            match rpc {
+                Rpc::DeleteCluster => teams.restore_clusters().await,
+                Rpc::AuthDisable => teams = teams.restrict().await,
+                _ => {}
+            }
+        }
+        assert!(wrong.is_empty(), "{wrong:#?}");
+        teams.node.stop().await;
     }
 }

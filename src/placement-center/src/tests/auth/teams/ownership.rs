@@ -111,39 +111,6 @@ async fn only_its_user_or_an_administrator_acts_for_a_broker() {
 }
 
 #[tokio::test]
-async fn an_instance_without_an_owner_belongs_to_its_user() {
-    let teams = Teams::start().await;
-    for (user, method, cluster, status) in [
-        ("root", "PUT", "open", 200),
-        ("plain", "DELETE", "open", 403),
-        ("plain", "PUT", "open", 403),
-        ("own-admin", "DELETE", "open", 403),
-        ("root", "DELETE", "open", 200),
-        ("plain", "PUT", "open", 200),
-        ("root", "PUT", "open", 200),
-        ("plain", "DELETE", "open", 200),
-        ("own-registry", "PUT", "own", 200),
-        ("own-broker", "DELETE", "own", 403),
-        ("own-admin", "DELETE", "own", 200),
-    ] {
-        let line = format!("{method} /v1/clusters/{cluster}/services/db/instances/one");
-        let response = teams
-            .ask(
-                user,
-                &line,
-                if method == "PUT" {
-                    r#"{"address":"127.0.0.1:1"}"#
-                } else {
-                    ""
-                },
-            )
-            .await;
-        assert_eq!(response.status, status, "{line} as {user}: {response:?}");
-    }
-    teams.node.stop().await;
-}
-
-#[tokio::test]
 async fn lists_and_events_hide_closed_clusters() {
     let teams = Teams::start().await;
     for name in super::CLUSTERS {
@@ -168,137 +135,174 @@ async fn lists_and_events_hide_closed_clusters() {
     teams.node.stop().await;
 }
 
-#[tokio::test]
-async fn closing_spares_running_brokers_unless_forced_and_ends_watches() {
-    let teams = Teams::start().await;
-    let mut client = teams.placement();
-    client
-        .register_node(teams.by("fleet", registration("open", 1)))
-        .await
-        .unwrap();
-    let request = WatchClusterRequest {
-        cluster: cluster("open"),
-        ..WatchClusterRequest::default()
-    };
-    let mut updates = client
-        .watch_cluster(teams.by("plain", request))
-        .await
-        .unwrap()
-        .into_inner();
-    while !bounded(updates.message()).await.unwrap().unwrap().complete {}
+mod slow {
+    use super::*;
 
-    for (cluster, cause) in [
-        ("log:open", "locked out"),
-        ("log:opne", "check the name"),
-        ("open", "KIND:NAME"),
-    ] {
-        let refused = teams
-            .ask(
-                "root",
-                &format!("PUT /v1/clusters/{cluster}/access"),
-                r#"{"closed":true}"#,
-            )
-            .await;
-        assert!(
-            refused.json()["message"].to_string().contains(cause),
-            "{refused:?}"
-        );
-    }
-    teams
-        .change(
-            "PUT /v1/clusters/log:open/access",
-            r#"{"closed":true,"force":true}"#,
-        )
-        .await;
-    teams
-        .change("POST /v1/clusters/log:open/nodes/1/cordon", "")
-        .await;
-    assert!(is_denied(bounded(updates.message()).await));
-    teams.node.stop().await;
-}
-
-/// The one request about a cluster that does not name it.
-#[tokio::test]
-async fn cancelling_an_operator_needs_access_to_its_cluster() {
-    let teams = Teams::start().await;
-    let mut client = teams.placement();
-    for node in [1, 2] {
-        let request = RegisterNodeRequest {
-            node: node.into(),
-            ..registration("other", node)
-        };
-        let epoch = client
-            .register_node(teams.by("root", request))
-            .await
-            .unwrap()
-            .into_inner()
-            .epoch;
-        let session = Some(Session {
-            cluster: cluster("other"),
-            node: node.into(),
-            epoch,
-        });
-        let heartbeat = HeartbeatRequest {
-            session,
-            applied_revision: u64::MAX,
-            ..HeartbeatRequest::default()
-        };
-        bounded(async {
-            loop {
-                let responses = client
-                    .heartbeat(teams.by("root", tokio_stream::once(heartbeat.clone())))
-                    .await;
-                if responses
-                    .unwrap()
-                    .into_inner()
-                    .message()
-                    .await
-                    .unwrap()
-                    .unwrap()
-                    .state()
-                    == NodeState::Serving
-                {
-                    break;
-                }
-            }
-        })
-        .await;
-        if node == 1 {
-            teams
-                .change(
-                    "POST /v1/clusters/other/groups",
-                    r#"{"name":"g","shards":1,"policy":{"replicas":1,"min_isr":1}}"#,
+    #[tokio::test]
+    async fn an_instance_without_an_owner_belongs_to_its_user() {
+        let teams = Teams::start().await;
+        for (user, method, cluster, status) in [
+            ("root", "PUT", "open", 200),
+            ("plain", "DELETE", "open", 403),
+            ("plain", "PUT", "open", 403),
+            ("own-admin", "DELETE", "open", 403),
+            ("root", "DELETE", "open", 200),
+            ("plain", "PUT", "open", 200),
+            ("root", "PUT", "open", 200),
+            ("plain", "DELETE", "open", 200),
+            ("own-registry", "PUT", "own", 200),
+            ("own-broker", "DELETE", "own", 403),
+            ("own-admin", "DELETE", "own", 200),
+        ] {
+            let line = format!("{method} /v1/clusters/{cluster}/services/db/instances/one");
+            let response = teams
+                .ask(
+                    user,
+                    &line,
+                    if method == "PUT" {
+                        r#"{"address":"127.0.0.1:1"}"#
+                    } else {
+                        ""
+                    },
                 )
                 .await;
+            assert_eq!(response.status, status, "{line} as {user}: {response:?}");
         }
+        teams.node.stop().await;
     }
-    teams
-        .change(
-            "POST /v1/clusters/other/shards/g/0/move",
-            r#"{"from":1,"to":2}"#,
-        )
-        .await;
-    let operators = teams
-        .ask("root", "GET /v1/clusters/other/operators", "")
-        .await
-        .json();
-    let cancel = CancelOperatorRequest {
-        id: operators["operators"][0]["id"].as_u64().unwrap(),
-        reason: String::new(),
-    };
-    assert!(is_denied(
+
+    #[tokio::test]
+    async fn closing_spares_running_brokers_unless_forced_and_ends_watches() {
+        let teams = Teams::start().await;
+        let mut client = teams.placement();
         client
-            .cancel_operator(teams.by("own-admin", cancel.clone()))
+            .register_node(teams.by("fleet", registration("open", 1)))
             .await
-    ));
-    teams
-        .change(
-            "PUT /v1/roles/own-admin/clusters/log:other?access=admin",
-            "",
-        )
-        .await;
-    assert!(!is_denied(
-        client.cancel_operator(teams.by("own-admin", cancel)).await
-    ));
-    teams.node.stop().await;
+            .unwrap();
+        let request = WatchClusterRequest {
+            cluster: cluster("open"),
+            ..WatchClusterRequest::default()
+        };
+        let mut updates = client
+            .watch_cluster(teams.by("plain", request))
+            .await
+            .unwrap()
+            .into_inner();
+        while !bounded(updates.message()).await.unwrap().unwrap().complete {}
+
+        for (cluster, cause) in [
+            ("log:open", "locked out"),
+            ("log:opne", "check the name"),
+            ("open", "KIND:NAME"),
+        ] {
+            let refused = teams
+                .ask(
+                    "root",
+                    &format!("PUT /v1/clusters/{cluster}/access"),
+                    r#"{"closed":true}"#,
+                )
+                .await;
+            assert!(
+                refused.json()["message"].to_string().contains(cause),
+                "{refused:?}"
+            );
+        }
+        teams
+            .change(
+                "PUT /v1/clusters/log:open/access",
+                r#"{"closed":true,"force":true}"#,
+            )
+            .await;
+        teams
+            .change("POST /v1/clusters/log:open/nodes/1/cordon", "")
+            .await;
+        assert!(is_denied(bounded(updates.message()).await));
+        teams.node.stop().await;
+    }
+
+    /// The one request about a cluster that does not name it.
+    #[tokio::test]
+    async fn cancelling_an_operator_needs_access_to_its_cluster() {
+        let teams = Teams::start().await;
+        let mut client = teams.placement();
+        for node in [1, 2] {
+            let request = RegisterNodeRequest {
+                node: node.into(),
+                ..registration("other", node)
+            };
+            let epoch = client
+                .register_node(teams.by("root", request))
+                .await
+                .unwrap()
+                .into_inner()
+                .epoch;
+            let session = Some(Session {
+                cluster: cluster("other"),
+                node: node.into(),
+                epoch,
+            });
+            let heartbeat = HeartbeatRequest {
+                session,
+                applied_revision: u64::MAX,
+                ..HeartbeatRequest::default()
+            };
+            bounded(async {
+                loop {
+                    let responses = client
+                        .heartbeat(teams.by("root", tokio_stream::once(heartbeat.clone())))
+                        .await;
+                    if responses
+                        .unwrap()
+                        .into_inner()
+                        .message()
+                        .await
+                        .unwrap()
+                        .unwrap()
+                        .state()
+                        == NodeState::Serving
+                    {
+                        break;
+                    }
+                }
+            })
+            .await;
+            if node == 1 {
+                teams
+                    .change(
+                        "POST /v1/clusters/other/groups",
+                        r#"{"name":"g","shards":1,"policy":{"replicas":1,"min_isr":1}}"#,
+                    )
+                    .await;
+            }
+        }
+        teams
+            .change(
+                "POST /v1/clusters/other/shards/g/0/move",
+                r#"{"from":1,"to":2}"#,
+            )
+            .await;
+        let operators = teams
+            .ask("root", "GET /v1/clusters/other/operators", "")
+            .await
+            .json();
+        let cancel = CancelOperatorRequest {
+            id: operators["operators"][0]["id"].as_u64().unwrap(),
+            reason: String::new(),
+        };
+        assert!(is_denied(
+            client
+                .cancel_operator(teams.by("own-admin", cancel.clone()))
+                .await
+        ));
+        teams
+            .change(
+                "PUT /v1/roles/own-admin/clusters/log:other?access=admin",
+                "",
+            )
+            .await;
+        assert!(!is_denied(
+            client.cancel_operator(teams.by("own-admin", cancel)).await
+        ));
+        teams.node.stop().await;
+    }
 }

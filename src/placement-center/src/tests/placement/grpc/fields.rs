@@ -125,79 +125,83 @@ async fn concurrent_edits_of_single_labels_all_take_effect() {
     );
 }
 
-#[tokio::test]
-async fn a_broker_without_free_memory_gets_no_transferred_or_added_shard() {
-    let rig = Rig::with_brokers(2).await;
-    let mut client = PlacementServiceClient::new(rig.fixture.channel().await);
-    let mut scheduling = SchedulingServiceClient::new(rig.fixture.channel().await);
-    let mut group = CreateGroupRequest {
-        assignment: vec![Copies { nodes: vec![1] }; 2],
-        ..new_group()
-    };
-    group.set_mode(GroupMode::Assignment);
-    client.create_group(group).await.unwrap();
-    let settings = Some(LoadSettings {
-        report_interval_ms: Some(300),
-        ..LoadSettings::default()
-    });
-    scheduling
-        .set_load_settings(SetLoadSettingsRequest {
-            cluster: cluster(),
-            settings,
-        })
-        .await
-        .unwrap();
-    let shards = GroupLoad {
-        group: 1,
-        numbers: vec![0, 1],
-        memory_bytes: vec![30, 30],
-        ..GroupLoad::default()
-    };
-    let placement = &rig.fixture.raft.published.placement;
-    let mut reports = tokio::time::interval(Duration::from_millis(50));
-    bounded(async {
-        while !placement.read(|state| state.is_balanced_by_load(ClusterId(1))) {
-            for (broker, groups) in [(1, vec![shards.clone()]), (2, Vec::new())] {
-                let report = ReportLoadRequest {
-                    session: Some(rig.sessions[&broker].clone()),
-                    capacity: Some(Resources {
-                        memory_bytes: 100,
-                        ..Resources::default()
-                    }),
-                    memory_used_bytes: if broker == 1 { 60 } else { 85 },
-                    groups,
-                    ..ReportLoadRequest::default()
-                };
-                scheduling.report_load(report).await.unwrap();
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_broker_without_free_memory_gets_no_transferred_or_added_shard() {
+        let rig = Rig::with_brokers(2).await;
+        let mut client = PlacementServiceClient::new(rig.fixture.channel().await);
+        let mut scheduling = SchedulingServiceClient::new(rig.fixture.channel().await);
+        let mut group = CreateGroupRequest {
+            assignment: vec![Copies { nodes: vec![1] }; 2],
+            ..new_group()
+        };
+        group.set_mode(GroupMode::Assignment);
+        client.create_group(group).await.unwrap();
+        let settings = Some(LoadSettings {
+            report_interval_ms: Some(300),
+            ..LoadSettings::default()
+        });
+        scheduling
+            .set_load_settings(SetLoadSettingsRequest {
+                cluster: cluster(),
+                settings,
+            })
+            .await
+            .unwrap();
+        let shards = GroupLoad {
+            group: 1,
+            numbers: vec![0, 1],
+            memory_bytes: vec![30, 30],
+            ..GroupLoad::default()
+        };
+        let placement = &rig.fixture.raft.published.placement;
+        let mut reports = tokio::time::interval(Duration::from_millis(50));
+        bounded(async {
+            while !placement.read(|state| state.is_balanced_by_load(ClusterId(1))) {
+                for (broker, groups) in [(1, vec![shards.clone()]), (2, Vec::new())] {
+                    let report = ReportLoadRequest {
+                        session: Some(rig.sessions[&broker].clone()),
+                        capacity: Some(Resources {
+                            memory_bytes: 100,
+                            ..Resources::default()
+                        }),
+                        memory_used_bytes: if broker == 1 { 60 } else { 85 },
+                        groups,
+                        ..ReportLoadRequest::default()
+                    };
+                    scheduling.report_load(report).await.unwrap();
+                }
+                reports.tick().await;
             }
-            reports.tick().await;
-        }
-    })
-    .await;
-    let transfer = TransferLeaderRequest {
-        cluster: cluster(),
-        group: "jobs".to_owned(),
-        to: 2,
-        ..TransferLeaderRequest::default()
-    };
-    let (_, text, _) = error_of(client.transfer_leader(transfer).await);
-    assert!(
-        text.contains("broker 2") && text.contains("memory"),
-        "{text}"
-    );
-    let growth = UpdateGroupRequest {
-        cluster: cluster(),
-        name: "jobs".to_owned(),
-        shards: Some(4),
-        ..UpdateGroupRequest::default()
-    };
-    client.update_group(growth).await.unwrap();
-    let owners: Vec<_> = placement.read(|state| {
-        state
-            .shards(GroupId(1))
-            .iter()
-            .map(|shard| shard.preferred.0)
-            .collect()
-    });
-    assert_eq!(owners, [1; 4]);
+        })
+        .await;
+        let transfer = TransferLeaderRequest {
+            cluster: cluster(),
+            group: "jobs".to_owned(),
+            to: 2,
+            ..TransferLeaderRequest::default()
+        };
+        let (_, text, _) = error_of(client.transfer_leader(transfer).await);
+        assert!(
+            text.contains("broker 2") && text.contains("memory"),
+            "{text}"
+        );
+        let growth = UpdateGroupRequest {
+            cluster: cluster(),
+            name: "jobs".to_owned(),
+            shards: Some(4),
+            ..UpdateGroupRequest::default()
+        };
+        client.update_group(growth).await.unwrap();
+        let owners: Vec<_> = placement.read(|state| {
+            state
+                .shards(GroupId(1))
+                .iter()
+                .map(|shard| shard.preferred.0)
+                .collect()
+        });
+        assert_eq!(owners, [1; 4]);
+    }
 }

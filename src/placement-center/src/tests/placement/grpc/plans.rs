@@ -29,64 +29,6 @@ fn make() -> MakePlanRequest {
 }
 
 #[tokio::test]
-async fn plan_is_created_read_approved_and_cancelled() {
-    let rig = uneven().await;
-    let mut client = rig.client().await;
-    let made = client.make_plan(make()).await.unwrap().into_inner();
-    let (plan, outcome) = (made.plan.unwrap(), made.outcome.unwrap());
-    assert_eq!((outcome.copies, outcome.lower_bound), (2, 2));
-    assert_eq!((plan.state.as_str(), plan.moves_left), ("proposed", 2));
-    let get = GetPlanRequest {
-        cluster: cluster(),
-        id: plan.id,
-    };
-    let kept = client.get_plan(get).await.unwrap().into_inner().plan;
-    let moves = kept.unwrap().moves;
-    assert!(moves.iter().all(|part| part.to == 4 && part.from != 0));
-
-    let other = client.make_plan(make()).await.unwrap().into_inner();
-    let approve = |id| ApprovePlanRequest {
-        cluster: cluster(),
-        id,
-    };
-    client.approve_plan(approve(plan.id)).await.unwrap();
-    let refused = client.approve_plan(approve(other.plan.unwrap().id)).await;
-    let refused = error_of(refused);
-    // The code depends on whether a move has started.
-    assert!(
-        matches!(refused.0, Code::Aborted | Code::FailedPrecondition),
-        "{refused:?}"
-    );
-    let cancel = CancelPlanRequest {
-        cluster: cluster(),
-        id: plan.id,
-    };
-    client.cancel_plan(cancel.clone()).await.unwrap();
-    let text = "it has ended already";
-    let again = error_of(client.cancel_plan(cancel).await);
-    assert_eq!(again, not_applied(Code::FailedPrecondition, text));
-    let revert = RevertPlanRequest {
-        cluster: cluster(),
-        id: plan.id,
-    };
-    let text = "the cluster is rebalanced automatically: set its balance to manual first";
-    let back = error_of(client.revert_plan(revert.clone()).await);
-    assert_eq!(back, not_applied(Code::FailedPrecondition, text));
-    let manual = SetBalanceRequest {
-        cluster: cluster(),
-        balance: Balance::Manual.into(),
-    };
-    client.set_balance(manual).await.unwrap();
-    let text = "invalid: the plan has no moves that can be reverted";
-    let back = error_of(client.revert_plan(revert).await);
-    assert_eq!(back, not_applied(Code::InvalidArgument, text));
-    let list = ListPlansRequest { cluster: cluster() };
-    let plans = client.list_plans(list).await.unwrap().into_inner().plans;
-    let states: Vec<&str> = plans.iter().map(|plan| plan.state.as_str()).collect();
-    assert_eq!(states, ["proposed", "cancelled"]);
-}
-
-#[tokio::test]
 async fn stale_plan_is_rejected() {
     let mut rig = uneven().await;
     let mut client = rig.client().await;
@@ -191,4 +133,66 @@ async fn policy_update_checks_the_expected_policy() {
     let refused = error_of(client.update_group(update(0, 6)).await);
     assert_eq!(refused, not_applied(Code::Aborted, text));
     client.update_group(update(5, 6)).await.unwrap();
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn plan_is_created_read_approved_and_cancelled() {
+        let rig = uneven().await;
+        let mut client = rig.client().await;
+        let made = client.make_plan(make()).await.unwrap().into_inner();
+        let (plan, outcome) = (made.plan.unwrap(), made.outcome.unwrap());
+        assert_eq!((outcome.copies, outcome.lower_bound), (2, 2));
+        assert_eq!((plan.state.as_str(), plan.moves_left), ("proposed", 2));
+        let get = GetPlanRequest {
+            cluster: cluster(),
+            id: plan.id,
+        };
+        let kept = client.get_plan(get).await.unwrap().into_inner().plan;
+        let moves = kept.unwrap().moves;
+        assert!(moves.iter().all(|part| part.to == 4 && part.from != 0));
+
+        let other = client.make_plan(make()).await.unwrap().into_inner();
+        let approve = |id| ApprovePlanRequest {
+            cluster: cluster(),
+            id,
+        };
+        client.approve_plan(approve(plan.id)).await.unwrap();
+        let refused = client.approve_plan(approve(other.plan.unwrap().id)).await;
+        let refused = error_of(refused);
+        // The code depends on whether a move has started.
+        assert!(
+            matches!(refused.0, Code::Aborted | Code::FailedPrecondition),
+            "{refused:?}"
+        );
+        let cancel = CancelPlanRequest {
+            cluster: cluster(),
+            id: plan.id,
+        };
+        client.cancel_plan(cancel.clone()).await.unwrap();
+        let text = "it has ended already";
+        let again = error_of(client.cancel_plan(cancel).await);
+        assert_eq!(again, not_applied(Code::FailedPrecondition, text));
+        let revert = RevertPlanRequest {
+            cluster: cluster(),
+            id: plan.id,
+        };
+        let text = "the cluster is rebalanced automatically: set its balance to manual first";
+        let back = error_of(client.revert_plan(revert.clone()).await);
+        assert_eq!(back, not_applied(Code::FailedPrecondition, text));
+        let manual = SetBalanceRequest {
+            cluster: cluster(),
+            balance: Balance::Manual.into(),
+        };
+        client.set_balance(manual).await.unwrap();
+        let text = "invalid: the plan has no moves that can be reverted";
+        let back = error_of(client.revert_plan(revert).await);
+        assert_eq!(back, not_applied(Code::InvalidArgument, text));
+        let list = ListPlansRequest { cluster: cluster() };
+        let plans = client.list_plans(list).await.unwrap().into_inner().plans;
+        let states: Vec<&str> = plans.iter().map(|plan| plan.state.as_str()).collect();
+        assert_eq!(states, ["proposed", "cancelled"]);
+    }
 }

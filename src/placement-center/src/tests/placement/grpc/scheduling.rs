@@ -153,125 +153,129 @@ async fn reports_are_validated_and_only_the_first_changes_the_state() {
     assert_eq!(revision(), before);
 }
 
-#[tokio::test]
-async fn a_manual_plan_balances_the_reported_load() {
-    let rig = Rig::with_brokers(2).await;
-    let (mut client, mut placement) =
-        (Client::new(rig.fixture.channel().await), rig.client().await);
-    let balance = Balance::Manual.into();
-    placement
-        .set_balance(SetBalanceRequest {
-            cluster: cluster(),
-            balance,
-        })
-        .await
-        .unwrap();
-    client
-        .create_group_with_rules(jobs(Rules::default()))
-        .await
-        .unwrap();
-    let lose = vec![WhatIf {
-        event: Some(what_if::Event::LoseNode(2)),
-    }];
-    let simulation = SimulateRequest {
-        cluster: cluster(),
-        events: lose,
-        spread: 0,
-        with_load: true,
-    };
-    let unmeasured = placement.simulate(simulation.clone()).await.unwrap();
-    assert_eq!(unmeasured.get_ref().load, None);
-    let interval = |report_interval_ms| SetLoadSettingsRequest {
-        cluster: cluster(),
-        settings: Some(LoadSettings {
-            report_interval_ms,
-            ..LoadSettings::default()
-        }),
-    };
-    assert_eq!(
-        error_of(client.set_load_settings(interval(Some(1))).await).0,
-        Code::InvalidArgument
-    );
-    client.set_load_settings(interval(Some(100))).await.unwrap();
+mod slow {
+    use super::*;
 
-    let shards = rig.shards("jobs").await;
-    let first = shards
-        .iter()
-        .filter(|it| it.leader == 1)
-        .map(|it| it.id.unwrap().number);
-    let reports = [
-        report(&rig, 1, first.collect(), vec![40, 20, 20]),
-        report(&rig, 2, vec![], vec![]),
-    ];
-    let (mut reporter, mut pace) = (
-        client.clone(),
-        tokio::time::interval(Duration::from_millis(20)),
-    );
-    let mut send_reports = async || {
-        pace.tick().await;
-        for report in reports.clone() {
-            reporter.report_load(report).await.unwrap();
-        }
-    };
-    let load = bounded(async {
-        loop {
-            send_reports().await;
-            let load = client
-                .get_load(GetLoadRequest {
-                    cluster: cluster(),
-                    limit: 1,
-                })
-                .await;
-            if let Some(load) = Some(load.unwrap().into_inner()).filter(|it| it.by_load) {
-                break load;
-            }
-        }
-    })
-    .await;
-    assert_eq!(
-        (load.peak_permille, load.hottest.len(), load.hottest[0].load),
-        (800, 1, requests(40))
-    );
-    // A long interval keeps the next reports fresh on a busy machine.
-    client
-        .set_load_settings(interval(Some(60_000)))
-        .await
-        .unwrap();
-    for _ in 0..3 {
-        send_reports().await;
-    }
-
-    let lost = placement
-        .simulate(simulation)
-        .await
-        .unwrap()
-        .into_inner()
-        .load
-        .unwrap();
-    assert_eq!(lost.nodes[0].after, requests(80));
-    let made = placement
-        .make_plan(MakePlanRequest {
+    #[tokio::test]
+    async fn a_manual_plan_balances_the_reported_load() {
+        let rig = Rig::with_brokers(2).await;
+        let (mut client, mut placement) =
+            (Client::new(rig.fixture.channel().await), rig.client().await);
+        let balance = Balance::Manual.into();
+        placement
+            .set_balance(SetBalanceRequest {
+                cluster: cluster(),
+                balance,
+            })
+            .await
+            .unwrap();
+        client
+            .create_group_with_rules(jobs(Rules::default()))
+            .await
+            .unwrap();
+        let lose = vec![WhatIf {
+            event: Some(what_if::Event::LoseNode(2)),
+        }];
+        let simulation = SimulateRequest {
             cluster: cluster(),
+            events: lose,
             spread: 0,
+            with_load: true,
+        };
+        let unmeasured = placement.simulate(simulation.clone()).await.unwrap();
+        assert_eq!(unmeasured.get_ref().load, None);
+        let interval = |report_interval_ms| SetLoadSettingsRequest {
+            cluster: cluster(),
+            settings: Some(LoadSettings {
+                report_interval_ms,
+                ..LoadSettings::default()
+            }),
+        };
+        assert_eq!(
+            error_of(client.set_load_settings(interval(Some(1))).await).0,
+            Code::InvalidArgument
+        );
+        client.set_load_settings(interval(Some(100))).await.unwrap();
+
+        let shards = rig.shards("jobs").await;
+        let first = shards
+            .iter()
+            .filter(|it| it.leader == 1)
+            .map(|it| it.id.unwrap().number);
+        let reports = [
+            report(&rig, 1, first.collect(), vec![40, 20, 20]),
+            report(&rig, 2, vec![], vec![]),
+        ];
+        let (mut reporter, mut pace) = (
+            client.clone(),
+            tokio::time::interval(Duration::from_millis(20)),
+        );
+        let mut send_reports = async || {
+            pace.tick().await;
+            for report in reports.clone() {
+                reporter.report_load(report).await.unwrap();
+            }
+        };
+        let load = bounded(async {
+            loop {
+                send_reports().await;
+                let load = client
+                    .get_load(GetLoadRequest {
+                        cluster: cluster(),
+                        limit: 1,
+                    })
+                    .await;
+                if let Some(load) = Some(load.unwrap().into_inner()).filter(|it| it.by_load) {
+                    break load;
+                }
+            }
         })
         .await;
-    let id = made.unwrap().into_inner().plan.unwrap().id;
-    let effect = placement
-        .get_plan(GetPlanRequest {
-            cluster: cluster(),
-            id,
-        })
-        .await
-        .unwrap();
-    let after: Vec<_> = effect
-        .into_inner()
-        .plan
-        .unwrap()
-        .load
-        .unwrap()
-        .nodes
-        .iter()
-        .map(|it| it.after)
-        .collect();
-    assert_eq!(after, [requests(40), requests(40)]);
+        assert_eq!(
+            (load.peak_permille, load.hottest.len(), load.hottest[0].load),
+            (800, 1, requests(40))
+        );
+        // A long interval keeps the next reports fresh on a busy machine.
+        client
+            .set_load_settings(interval(Some(60_000)))
+            .await
+            .unwrap();
+        for _ in 0..3 {
+            send_reports().await;
+        }
+
+        let lost = placement
+            .simulate(simulation)
+            .await
+            .unwrap()
+            .into_inner()
+            .load
+            .unwrap();
+        assert_eq!(lost.nodes[0].after, requests(80));
+        let made = placement
+            .make_plan(MakePlanRequest {
+                cluster: cluster(),
+                spread: 0,
+            })
+            .await;
+        let id = made.unwrap().into_inner().plan.unwrap().id;
+        let effect = placement
+            .get_plan(GetPlanRequest {
+                cluster: cluster(),
+                id,
+            })
+            .await
+            .unwrap();
+        let after: Vec<_> = effect
+            .into_inner()
+            .plan
+            .unwrap()
+            .load
+            .unwrap()
+            .nodes
+            .iter()
+            .map(|it| it.after)
+            .collect();
+        assert_eq!(after, [requests(40), requests(40)]);
+    }
 }

@@ -7,41 +7,6 @@ use tokio::task::JoinSet;
 use tonic::Code;
 
 #[tokio::test]
-async fn a_lock_passes_on_when_its_holder_is_fenced() {
-    let mut rig = Rig::with_brokers(2).await;
-    let mut client = rig.coordination().await;
-    let first = client
-        .acquire(lock(rig.owner(1), 0))
-        .await
-        .unwrap()
-        .into_inner();
-    let refused = client
-        .acquire(lock(rig.owner(2), 0))
-        .await
-        .unwrap()
-        .into_inner();
-    assert!(first.acquired && !refused.acquired);
-    assert_eq!(
-        refused.claim, first.claim,
-        "a failed attempt reports the holder"
-    );
-    let mut waiting = JoinSet::new();
-    let request = lock(rig.owner(2), 3_600_000);
-    waiting.spawn(async move { client.acquire(request).await });
-    rig.kill(1).await;
-    let second = bounded(waiting.join_next()).await.expect("one waits");
-    let second = second.unwrap().unwrap().into_inner();
-    let token = |response: &AcquireResponse| response.claim.as_ref().expect("a claim").token;
-    assert!(second.acquired && token(&second) > token(&first));
-    let stale = rig
-        .coordination()
-        .await
-        .acquire(lock(rig.owner(1), 0))
-        .await;
-    assert_eq!(stale.unwrap_err().code(), Code::FailedPrecondition);
-}
-
-#[tokio::test]
 async fn revoking_a_lease_releases_its_claims() {
     let mut rig = Rig::start().await;
     rig.broker(1).await;
@@ -201,4 +166,43 @@ async fn invalid_requests_are_rejected() {
         Code::NotFound
     );
     assert_eq!(rig.entries(Kind::Lock).await, []);
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_lock_passes_on_when_its_holder_is_fenced() {
+        let mut rig = Rig::with_brokers(2).await;
+        let mut client = rig.coordination().await;
+        let first = client
+            .acquire(lock(rig.owner(1), 0))
+            .await
+            .unwrap()
+            .into_inner();
+        let refused = client
+            .acquire(lock(rig.owner(2), 0))
+            .await
+            .unwrap()
+            .into_inner();
+        assert!(first.acquired && !refused.acquired);
+        assert_eq!(
+            refused.claim, first.claim,
+            "a failed attempt reports the holder"
+        );
+        let mut waiting = JoinSet::new();
+        let request = lock(rig.owner(2), 3_600_000);
+        waiting.spawn(async move { client.acquire(request).await });
+        rig.kill(1).await;
+        let second = bounded(waiting.join_next()).await.expect("one waits");
+        let second = second.unwrap().unwrap().into_inner();
+        let token = |response: &AcquireResponse| response.claim.as_ref().expect("a claim").token;
+        assert!(second.acquired && token(&second) > token(&first));
+        let stale = rig
+            .coordination()
+            .await
+            .acquire(lock(rig.owner(1), 0))
+            .await;
+        assert_eq!(stale.unwrap_err().code(), Code::FailedPrecondition);
+    }
 }

@@ -91,42 +91,45 @@ async fn changes_arrive_once_and_in_order_also_after_resuming() {
     assert_eq!(values(&follow(&mut later, last).await), changes);
 }
 
-#[tokio::test]
-async fn node_filter_excludes_other_entries() {
-    let mut rig = Rig::with_brokers(2).await;
-    let mut client = rig.coordination().await;
-    let filter = Filter {
-        node: 1,
-        ..Filter::default()
-    };
-    let mut updates = watch(&rig, 0, filter).await;
-    let acquired = client
-        .acquire(lock(rig.owner(1), 0))
-        .await
-        .unwrap()
-        .into_inner();
-    let events = follow(&mut updates, acquired.revision).await;
-    assert_eq!(events.len(), 2, "itself and its lock: {events:?}");
-    let unrelated = count(&mut client, 1).await;
-    assert_eq!(
-        follow(&mut updates, unrelated).await,
-        [],
-        "only a progress message"
-    );
-    rig.kill(1).await;
-    let mut received = Vec::new();
-    while received.len() < 2 {
-        received.extend(follow(&mut updates, 0).await);
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn node_filter_excludes_other_entries() {
+        let mut rig = Rig::with_brokers(2).await;
+        let mut client = rig.coordination().await;
+        let filter = Filter {
+            node: 1,
+            ..Filter::default()
+        };
+        let mut updates = watch(&rig, 0, filter).await;
+        let acquired = client
+            .acquire(lock(rig.owner(1), 0))
+            .await
+            .unwrap()
+            .into_inner();
+        let events = follow(&mut updates, acquired.revision).await;
+        assert_eq!(events.len(), 2, "itself and its lock: {events:?}");
+        let unrelated = count(&mut client, 1).await;
+        assert_eq!(
+            follow(&mut updates, unrelated).await,
+            [],
+            "only a progress message"
+        );
+        rig.kill(1).await;
+        let mut received = Vec::new();
+        while received.len() < 2 {
+            received.extend(follow(&mut updates, 0).await);
+        }
+        let is_down = |event: &RegistryEvent| matches!(&event.event, Some(Wire::Set(Entry { entry: Some(entry::Entry::Node(node)) })) if !node.up);
+        let is_free = |event: &RegistryEvent| matches!(&event.event, Some(Wire::Removed(id)) if id.name == "a");
+        assert!(
+            is_down(&received[0]) && is_free(&received[1]),
+            "{received:?}"
+        );
+        assert_eq!(
+            received[0].revision, received[1].revision,
+            "in the same moment"
+        );
     }
-    let is_down = |event: &RegistryEvent| matches!(&event.event, Some(Wire::Set(Entry { entry: Some(entry::Entry::Node(node)) })) if !node.up);
-    let is_free =
-        |event: &RegistryEvent| matches!(&event.event, Some(Wire::Removed(id)) if id.name == "a");
-    assert!(
-        is_down(&received[0]) && is_free(&received[1]),
-        "{received:?}"
-    );
-    assert_eq!(
-        received[0].revision, received[1].revision,
-        "in the same moment"
-    );
 }

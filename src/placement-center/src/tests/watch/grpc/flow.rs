@@ -202,35 +202,6 @@ const FLOOD_EVENTS: usize = 400;
 const FLOOD_VALUE_BYTES: usize = 32 * 1024;
 
 #[tokio::test]
-async fn slow_reader_delays_no_others_and_misses_nothing() {
-    let node = Fixture::start().await;
-    let mut slow = Stream::open(&node).await;
-    slow.create(keys("k", "l")).await;
-    let mut quick = Stream::open(&node).await;
-    quick.create(keys("k", "l")).await;
-    let mut kv = node.kv().await;
-    let value = Bytes::from(vec![b'v'; FLOOD_VALUE_BYTES]);
-    for number in 0..FLOOD_EVENTS {
-        let request = put(format!("k{number}"), value.clone());
-        bounded(kv.put(request)).await.unwrap();
-        let received = quick.events(0).await;
-        assert_eq!(brief(&received[0]).3, number as i64 + 2, "at once");
-    }
-    let figures = node.services.watch.watches.metrics();
-    let load =
-        |counter: &std::sync::atomic::AtomicU64| counter.load(std::sync::atomic::Ordering::Relaxed);
-    assert!(load(&figures.fell_behind) > 0, "the outbox was full");
-    let mut received = 0;
-    while received < FLOOD_EVENTS {
-        for event in slow.events(0).await {
-            assert_eq!(brief(&event).3, received as i64 + 2);
-            received += 1;
-        }
-    }
-    until(|| load(&figures.slow) == 0).await;
-}
-
-#[tokio::test]
 async fn internal_watches_work_without_a_client() {
     let node = Fixture::start().await;
     write(&node, "a", "1").await;
@@ -260,4 +231,38 @@ async fn internal_watches_work_without_a_client() {
         bounded(watch.next()).await.unwrap_err(),
         WatchError::Stopping
     );
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn slow_reader_delays_no_others_and_misses_nothing() {
+        let node = Fixture::start().await;
+        let mut slow = Stream::open(&node).await;
+        slow.create(keys("k", "l")).await;
+        let mut quick = Stream::open(&node).await;
+        quick.create(keys("k", "l")).await;
+        let mut kv = node.kv().await;
+        let value = Bytes::from(vec![b'v'; FLOOD_VALUE_BYTES]);
+        for number in 0..FLOOD_EVENTS {
+            let request = put(format!("k{number}"), value.clone());
+            bounded(kv.put(request)).await.unwrap();
+            let received = quick.events(0).await;
+            assert_eq!(brief(&received[0]).3, number as i64 + 2, "at once");
+        }
+        let figures = node.services.watch.watches.metrics();
+        let load = |counter: &std::sync::atomic::AtomicU64| {
+            counter.load(std::sync::atomic::Ordering::Relaxed)
+        };
+        assert!(load(&figures.fell_behind) > 0, "the outbox was full");
+        let mut received = 0;
+        while received < FLOOD_EVENTS {
+            for event in slow.events(0).await {
+                assert_eq!(brief(&event).3, received as i64 + 2);
+                received += 1;
+            }
+        }
+        until(|| load(&figures.slow) == 0).await;
+    }
 }

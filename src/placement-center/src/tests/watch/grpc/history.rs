@@ -105,24 +105,6 @@ async fn nothing_is_sent_before_a_future_start_revision() {
 }
 
 #[tokio::test]
-async fn long_history_arrives_complete_and_in_order() {
-    let node = Fixture::start().await;
-    node.fill("k", 2500, 10).await;
-    let mut stream = Stream::open(&node).await;
-    stream.create(from(1, keys("k", "l"))).await;
-    let mut next = 2;
-    while next < 2502 {
-        let response = stream.next().await;
-        assert!(response.events.len() <= 1000);
-        assert!(revision(&response) >= 2501);
-        for event in events(&response) {
-            assert_eq!(brief(&event).3, next);
-            next += 1;
-        }
-    }
-}
-
-#[tokio::test]
 async fn idle_watcher_can_resume_after_a_compaction() {
     let node = Fixture::start().await;
     let mut stream = Stream::open(&node).await;
@@ -137,4 +119,26 @@ async fn idle_watcher_can_resume_after_a_compaction() {
     }
     compact(&node, 4, true).await;
     assert_eq!(revision(&stream.next().await), 4);
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn long_history_arrives_complete_and_in_order() {
+        let node = Fixture::start().await;
+        node.fill("k", 2500, 10).await;
+        let mut stream = Stream::open(&node).await;
+        stream.create(from(1, keys("k", "l"))).await;
+        let mut next = 2;
+        while next < 2502 {
+            let response = stream.next().await;
+            assert!(response.events.len() <= 1000);
+            assert!(revision(&response) >= 2501);
+            for event in events(&response) {
+                assert_eq!(brief(&event).3, next);
+                next += 1;
+            }
+        }
+    }
 }

@@ -108,33 +108,6 @@ fn check_seeds(default_count: u64, draw: fn(u64) -> Fleet) {
 }
 
 #[test]
-fn placement_stays_right_in_a_sample_of_seeds() {
-    check_seeds(60, events::draw_fleet);
-}
-
-#[test]
-fn a_failed_replica_does_not_move_leaders_back_and_forth() {
-    for seed in [158, 741, 1_176] {
-        assert_eq!(simulate(seed, events::draw_fleet), Ok(()));
-    }
-}
-
-#[test]
-fn a_copy_that_fails_on_its_target_goes_elsewhere_or_is_blocked() {
-    for seed in [2_851, 3_433, 4_475] {
-        assert_eq!(simulate(seed, events::draw_fleet), Ok(()));
-    }
-}
-
-#[test]
-fn remedies_name_missing_reports_and_the_replica_in_the_preferred_zone() {
-    for seed in [21, 95, 121] {
-        assert_eq!(simulate(seed, events::draw_fleet), Ok(()));
-    }
-    assert_eq!(simulate(196, memory::draw_fleet), Ok(()));
-}
-
-#[test]
 fn no_move_waits_for_the_size_of_a_failed_replica_among_silent_brokers() {
     for seed in [420, 2_180] {
         assert_eq!(simulate(seed, events::draw_fleet), Ok(()));
@@ -152,11 +125,6 @@ fn an_estimated_size_is_not_given_as_a_lack_of_room() {
 }
 
 #[test]
-fn placement_stays_right_with_cpu_and_memory() {
-    check_seeds(40, memory::draw_fleet);
-}
-
-#[test]
 fn a_move_that_ignores_memory_is_found() {
     plant(Some(Mutation::LeadsWithoutMemory));
     let mut violations = (0..200).filter_map(|seed| simulate(seed, memory::draw_fleet).err());
@@ -171,23 +139,63 @@ fn placement_stays_right_in_thousands_of_seeds() {
     check_seeds(500, memory::draw_fleet);
 }
 
-#[test]
-fn every_fault_that_is_put_back_is_found() {
-    let expected = [
-        "a move takes a disk over the watermark",
-        "a greedy search reaches",
-        "possible work is blocked",
-        "progressing without progress",
-        "is above a peak",
-    ];
-    for (mutation, expected) in Mutation::OF_LOAD.into_iter().zip(expected) {
-        plant(Some(mutation));
-        let mut violations =
-            (0..500).filter_map(|seed| Some((seed, simulate(seed, events::draw_fleet).err()?)));
-        let found = violations.find(|(_, violation)| violation.contains(expected));
-        let (seed, _) = found.unwrap_or_else(|| panic!("{mutation:?} survives"));
-        plant(None);
-        assert_eq!(simulate(seed, events::draw_fleet), Ok(()), "{mutation:?}");
-        println!("{mutation:?}: seed {seed}");
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_failed_replica_does_not_move_leaders_back_and_forth() {
+        for seed in [158, 741, 1_176] {
+            assert_eq!(simulate(seed, events::draw_fleet), Ok(()));
+        }
+    }
+
+    #[test]
+    fn a_copy_that_fails_on_its_target_goes_elsewhere_or_is_blocked() {
+        for seed in [2_851, 3_433, 4_475] {
+            assert_eq!(simulate(seed, events::draw_fleet), Ok(()));
+        }
+    }
+
+    #[test]
+    fn remedies_name_missing_reports_and_the_replica_in_the_preferred_zone() {
+        for seed in [21, 95, 121] {
+            assert_eq!(simulate(seed, events::draw_fleet), Ok(()));
+        }
+        assert_eq!(simulate(196, memory::draw_fleet), Ok(()));
+    }
+}
+
+mod stress {
+    use super::*;
+
+    #[test]
+    fn placement_stays_right_in_a_sample_of_seeds() {
+        check_seeds(60, events::draw_fleet);
+    }
+
+    #[test]
+    fn placement_stays_right_with_cpu_and_memory() {
+        check_seeds(40, memory::draw_fleet);
+    }
+
+    #[test]
+    fn every_fault_that_is_put_back_is_found() {
+        let expected = [
+            "a move takes a disk over the watermark",
+            "a greedy search reaches",
+            "possible work is blocked",
+            "progressing without progress",
+            "is above a peak",
+        ];
+        for (mutation, expected) in Mutation::OF_LOAD.into_iter().zip(expected) {
+            plant(Some(mutation));
+            let mut violations =
+                (0..500).filter_map(|seed| Some((seed, simulate(seed, events::draw_fleet).err()?)));
+            let found = violations.find(|(_, violation)| violation.contains(expected));
+            let (seed, _) = found.unwrap_or_else(|| panic!("{mutation:?} survives"));
+            plant(None);
+            assert_eq!(simulate(seed, events::draw_fleet), Ok(()), "{mutation:?}");
+            println!("{mutation:?}: seed {seed}");
+        }
     }
 }

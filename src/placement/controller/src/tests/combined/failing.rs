@@ -38,18 +38,6 @@ fn workers(by_load: bool) -> Fleet {
 }
 
 #[test]
-fn rebalancing_gives_no_shard_to_a_broker_on_which_all_fail() {
-    for by_load in [false, true] {
-        let mut fleet = workers(by_load);
-        run(&mut fleet, 1_200, |_, node| failing_if(node == FIRST));
-        assert_eq!(leaders(&fleet)[0], 0);
-        assert_eq!(fleet.moved.len(), 2, "{:?}", fleet.moved);
-        run(&mut fleet, 3_000, |_, _| ShardState::Ready);
-        assert_eq!(leaders(&fleet), [2; 6]);
-    }
-}
-
-#[test]
 fn shard_that_fails_everywhere_backs_off_and_moves_no_other() {
     for by_load in [false, true] {
         let mut fleet = workers(by_load);
@@ -189,4 +177,20 @@ fn a_broker_that_is_down_is_explained_as_down() {
     let reason = explained.expect("a shard").nodes.remove(0);
     assert_eq!(reason.cannot_lead, Some(Constraint::NotServing));
     assert!(reason.text.starts_with("is down"), "{reason:?}");
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn rebalancing_gives_no_shard_to_a_broker_on_which_all_fail() {
+        for by_load in [false, true] {
+            let mut fleet = workers(by_load);
+            run(&mut fleet, 1_200, |_, node| failing_if(node == FIRST));
+            assert_eq!(leaders(&fleet)[0], 0);
+            assert_eq!(fleet.moved.len(), 2, "{:?}", fleet.moved);
+            run(&mut fleet, 3_000, |_, _| ShardState::Ready);
+            assert_eq!(leaders(&fleet), [2; 6]);
+        }
+    }
 }

@@ -3,13 +3,6 @@
 use super::*;
 use placement_model::unlogged::what_if::WhatIf;
 
-#[test]
-fn shards_are_swapped_between_full_disks_and_full_networks() {
-    for (shards, cold_rate) in [(20, 4 * MB), (60, 20 * MB), (600, 10 * MB)] {
-        swap(shards, cold_rate);
-    }
-}
-
 /// Three brokers have 103 % of their network in use, and three others 85 % of their disks.
 fn swap(shards: u64, cold_rate: u64) {
     let mut fleet = Fleet::new(1);
@@ -160,4 +153,15 @@ fn a_full_disk_is_relieved_into_another_rack_as_simulated() {
     fleet.machine(FIRST).other_disk = percent(80, Resource::Disk);
     fleet.run(60);
     assert!(fleet.peak() <= 850, "{:?}", fleet.utilization());
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn shards_are_swapped_between_full_disks_and_full_networks() {
+        for (shards, cold_rate) in [(20, 4 * MB), (60, 20 * MB), (600, 10 * MB)] {
+            swap(shards, cold_rate);
+        }
+    }
 }

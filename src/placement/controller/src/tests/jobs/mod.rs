@@ -130,22 +130,9 @@ fn check_seeds(default_count: u64) {
 }
 
 #[test]
-fn a_pool_comes_to_rest_in_a_sample_of_seeds() {
-    check_seeds(40);
-}
-
-#[test]
 #[ignore = "takes minutes: make test-long"]
 fn a_pool_comes_to_rest_in_thousands_of_seeds() {
     check_seeds(5_000);
-}
-
-#[test]
-fn a_crash_after_a_long_run_that_goes_unreported_is_found() {
-    plant(Some(Mutation::LateCrashesIgnored));
-    let mut violations = (0..100).filter_map(|seed| World::draw(seed).play().err());
-    assert!(violations.any(|violation| violation.contains("fails: true")));
-    plant(None);
 }
 
 #[test]
@@ -211,13 +198,6 @@ fn a_failing_job_without_another_place_can_recover_during_a_drain() -> Checked {
 }
 
 #[test]
-fn a_rescued_job_is_not_sent_back() -> Checked {
-    [1_174, 2_296]
-        .into_iter()
-        .try_for_each(|seed| World::draw(seed).play())
-}
-
-#[test]
 fn a_displaced_job_tries_the_free_slot_and_does_not_block_its_drain() -> Checked {
     let mut world = World::new(0);
     world.add_worker_with(&[], Some(1));
@@ -258,4 +238,32 @@ fn a_job_that_is_ready_between_its_failures_still_tries_the_other_worker_again()
 #[test]
 fn two_workers_do_not_trade_the_role_of_the_least_used() -> Checked {
     World::draw(1_067).play()
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_crash_after_a_long_run_that_goes_unreported_is_found() {
+        plant(Some(Mutation::LateCrashesIgnored));
+        let mut violations = (0..100).filter_map(|seed| World::draw(seed).play().err());
+        assert!(violations.any(|violation| violation.contains("fails: true")));
+        plant(None);
+    }
+
+    #[test]
+    fn a_rescued_job_is_not_sent_back() -> Checked {
+        [1_174, 2_296]
+            .into_iter()
+            .try_for_each(|seed| World::draw(seed).play())
+    }
+}
+
+mod stress {
+    use super::*;
+
+    #[test]
+    fn a_pool_comes_to_rest_in_a_sample_of_seeds() {
+        check_seeds(40);
+    }
 }

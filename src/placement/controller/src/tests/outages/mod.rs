@@ -53,11 +53,6 @@ fn check_seeds(default_count: u64) {
 }
 
 #[test]
-fn shards_stay_available_in_a_sample_of_seeds() {
-    check_seeds(60);
-}
-
-#[test]
 fn a_copy_that_never_joins_the_isr_is_blocked() {
     assert_eq!(simulate(2_347).err(), None);
 }
@@ -68,32 +63,45 @@ fn shards_stay_available_in_thousands_of_seeds() {
     check_seeds(5_000);
 }
 
-#[test]
-fn every_fault_that_is_put_back_is_found() {
-    for (mutation, expected) in [
-        (Mutation::PositionsIgnored, "discards records of a follower"),
-        (
-            Mutation::HandoverSkipsCatchUp,
-            "discards records of the old leader",
-        ),
-        (Mutation::TiesGoByOrder, "loses committed records"),
-        (Mutation::NeverSuspects, "unavailable for 30"),
-        (Mutation::NeverSuspects, "flaps, and leads again"),
-        (Mutation::NeverSuspects, "lags, and is not named"),
-        (Mutation::FreezeDelaysFences, "unavailable for 10"),
-        (Mutation::ForecastIgnoresMinIsr, "a false forecast"),
-        (Mutation::ElectsSilent, "has no lease"),
-        (
-            Mutation::RestartUnchecked,
-            "planned work has stopped the writes",
-        ),
-    ] {
-        plant(Some(mutation));
-        let found = (0..500)
-            .find(|seed| simulate(*seed).is_err_and(|violation| violation.contains(expected)));
-        let seed = found.unwrap_or_else(|| panic!("{mutation:?} survives: {expected}"));
-        plant(None);
-        assert_eq!(simulate(seed).err(), None, "{mutation:?}");
-        println!("{mutation:?}, {expected}: seed {seed}");
+mod slow {
+    use super::*;
+
+    #[test]
+    fn shards_stay_available_in_a_sample_of_seeds() {
+        check_seeds(60);
+    }
+}
+
+mod stress {
+    use super::*;
+
+    #[test]
+    fn every_fault_that_is_put_back_is_found() {
+        for (mutation, expected) in [
+            (Mutation::PositionsIgnored, "discards records of a follower"),
+            (
+                Mutation::HandoverSkipsCatchUp,
+                "discards records of the old leader",
+            ),
+            (Mutation::TiesGoByOrder, "loses committed records"),
+            (Mutation::NeverSuspects, "unavailable for 30"),
+            (Mutation::NeverSuspects, "flaps, and leads again"),
+            (Mutation::NeverSuspects, "lags, and is not named"),
+            (Mutation::FreezeDelaysFences, "unavailable for 10"),
+            (Mutation::ForecastIgnoresMinIsr, "a false forecast"),
+            (Mutation::ElectsSilent, "has no lease"),
+            (
+                Mutation::RestartUnchecked,
+                "planned work has stopped the writes",
+            ),
+        ] {
+            plant(Some(mutation));
+            let found = (0..500)
+                .find(|seed| simulate(*seed).is_err_and(|violation| violation.contains(expected)));
+            let seed = found.unwrap_or_else(|| panic!("{mutation:?} survives: {expected}"));
+            plant(None);
+            assert_eq!(simulate(seed).err(), None, "{mutation:?}");
+            println!("{mutation:?}, {expected}: seed {seed}");
+        }
     }
 }

@@ -154,28 +154,6 @@ async fn proof_is_valid_for_one_call_on_one_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_connections_are_limited_and_time_out() {
-    let (one, two) = (end(1), end(2));
-    let mut idle = Vec::new();
-    for _ in 0..50 {
-        let mut client = from_elsewhere(&two.address).await;
-        // It may be closed already.
-        let _ = client.write_all(PREFACE).await;
-        idle.push(client);
-    }
-    one.knows(2, &two);
-    one.link_is(|state| *state == LinkState::Connected).await;
-    let mut served = 0;
-    for client in idle {
-        served += u32::from(!closed(client).await.is_empty());
-    }
-    assert_eq!(served, 16, "the limit per address");
-    // An authenticated connection outlives the handshake timeout.
-    one.sender.send_all(vec![heartbeat(1, 2, 1)]);
-    assert_eq!(one.transport.status()[0].dropped, 0);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn data_before_authentication_is_limited() {
     let two = end(2);
     let (http2, origin) = open(&two).await;
@@ -233,28 +211,6 @@ async fn malformed_batch_ends_only_its_call() {
     }
     one.sender.send_all(vec![heartbeat(1, 2, 1)]);
     assert_eq!(received(&mut two).await.len(), 1);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn silent_member_is_noticed_behind_a_proxy() {
-    let (one, two) = (end(1), end(2));
-    let relay = Relay::to(&two.address);
-    relay.route(&one);
-    one.link_is(|state| *state == LinkState::Connected).await;
-    one.request(2, "first").await.expect("a response");
-    // Keepalives hold an idle link open.
-    let failed = one.link_is(|state| *state != LinkState::Connected);
-    assert!(timeout(3 * settings(1).dead_after, failed).await.is_err());
-    relay.stall(true);
-    let (response, ()) = tokio::join!(
-        one.request(2, "second"),
-        one.link_is(
-            |state| matches!(state, LinkState::Failed(reason) if reason.contains("sent nothing"))
-        ),
-    );
-    assert_eq!(response, Err(RequestError::Unknown));
-    relay.stall(false);
-    one.link_is(|state| *state == LinkState::Connected).await;
 }
 
 type Responses = BoxStream<'static, tonic::Result<Batch>>;
@@ -465,5 +421,53 @@ async fn calls_of_an_outdated_member_end_until_it_is_upgraded() {
     two.knows(1, &one);
     for end in [&one, &two] {
         end.link_is(|state| *state == LinkState::Connected).await;
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn idle_connections_are_limited_and_time_out() {
+        let (one, two) = (end(1), end(2));
+        let mut idle = Vec::new();
+        for _ in 0..50 {
+            let mut client = from_elsewhere(&two.address).await;
+            // It may be closed already.
+            let _ = client.write_all(PREFACE).await;
+            idle.push(client);
+        }
+        one.knows(2, &two);
+        one.link_is(|state| *state == LinkState::Connected).await;
+        let mut served = 0;
+        for client in idle {
+            served += u32::from(!closed(client).await.is_empty());
+        }
+        assert_eq!(served, 16, "the limit per address");
+        // An authenticated connection outlives the handshake timeout.
+        one.sender.send_all(vec![heartbeat(1, 2, 1)]);
+        assert_eq!(one.transport.status()[0].dropped, 0);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn silent_member_is_noticed_behind_a_proxy() {
+        let (one, two) = (end(1), end(2));
+        let relay = Relay::to(&two.address);
+        relay.route(&one);
+        one.link_is(|state| *state == LinkState::Connected).await;
+        one.request(2, "first").await.expect("a response");
+        // Keepalives hold an idle link open.
+        let failed = one.link_is(|state| *state != LinkState::Connected);
+        assert!(timeout(3 * settings(1).dead_after, failed).await.is_err());
+        relay.stall(true);
+        let (response, ()) = tokio::join!(
+        one.request(2, "second"),
+        one.link_is(
+            |state| matches!(state, LinkState::Failed(reason) if reason.contains("sent nothing"))
+        ),
+    );
+        assert_eq!(response, Err(RequestError::Unknown));
+        relay.stall(false);
+        one.link_is(|state| *state == LinkState::Connected).await;
     }
 }

@@ -381,55 +381,59 @@ async fn forged_messages_change_nothing_on_a_leader() {
     victim.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn forged_messages_change_nothing_on_a_follower() {
-    let founders = [VICTIM, LEADER, LIAR];
-    let (disk, leaders_disk) = (MemoryDisk::new(), MemoryDisk::new());
-    let wires = Wires::default();
-    let victim = start(VICTIM, &founders, &disk, &wires, false);
-    let leader = start(LEADER, &founders, &leaders_disk, &wires, true);
-    let led = in_time("a leader", victim.handle.leader_known()).await;
-    assert_eq!(led, LEADER, "nobody else campaigns");
-    leader.write(50).await;
-    let index = leader.applied_index();
-    until("the victim follows", || victim.applied_index() >= index).await;
-    // Stop the victim first, so that leadership is not transferred to it.
-    victim.stop().await;
-    leader.stop().await;
-    let seen = wires.seen();
-    let wires = Wires::default();
-    let victim = start(VICTIM, &founders, &disk, &wires, false);
-    // Replay the last heartbeat, so that the victim knows the leader.
-    let is_heartbeat = |message: &&Message| {
-        (message.from(), message.to()) == (LEADER, VICTIM)
-            && message.encode().starts_with(&HEARTBEAT)
-    };
-    let heartbeat = seen.iter().rfind(is_heartbeat);
-    let heartbeat = heartbeat.expect("a leader sends heartbeats").clone();
-    let delivered = victim.inbox.deliver(vec![heartbeat.clone()]).await;
-    delivered.expect("it lives");
-    let led = in_time("a leader", victim.handle.leader_known()).await;
-    assert_eq!(led, LEADER);
-    survives(&victim, &seen).await;
-    // It still answers its leader.
-    drop(wires.seen());
-    let delivered = victim.inbox.deliver(vec![heartbeat]).await;
-    delivered.expect("it lives");
-    until("an answer", || {
-        wires.seen().iter().any(|response| response.to() == LEADER)
-    })
-    .await;
-    let index = victim.applied_index();
-    victim.stop().await;
-    // After a restart from its disk it follows the next leader.
-    let victim = start(VICTIM, &founders, &disk, &wires, false);
-    let leader = start(LEADER, &founders, &leaders_disk, &wires, true);
-    in_time("a leader", leader.handle.leader_known()).await;
-    leader.write(10).await;
-    let wanted = leader.applied_index();
-    assert!(wanted > index);
-    until("the victim follows", || victim.applied_index() >= wanted).await;
-    assert_eq!(victim.stores.1.applied(), leader.stores.1.applied());
-    victim.stop().await;
-    leader.stop().await;
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn forged_messages_change_nothing_on_a_follower() {
+        let founders = [VICTIM, LEADER, LIAR];
+        let (disk, leaders_disk) = (MemoryDisk::new(), MemoryDisk::new());
+        let wires = Wires::default();
+        let victim = start(VICTIM, &founders, &disk, &wires, false);
+        let leader = start(LEADER, &founders, &leaders_disk, &wires, true);
+        let led = in_time("a leader", victim.handle.leader_known()).await;
+        assert_eq!(led, LEADER, "nobody else campaigns");
+        leader.write(50).await;
+        let index = leader.applied_index();
+        until("the victim follows", || victim.applied_index() >= index).await;
+        // Stop the victim first, so that leadership is not transferred to it.
+        victim.stop().await;
+        leader.stop().await;
+        let seen = wires.seen();
+        let wires = Wires::default();
+        let victim = start(VICTIM, &founders, &disk, &wires, false);
+        // Replay the last heartbeat, so that the victim knows the leader.
+        let is_heartbeat = |message: &&Message| {
+            (message.from(), message.to()) == (LEADER, VICTIM)
+                && message.encode().starts_with(&HEARTBEAT)
+        };
+        let heartbeat = seen.iter().rfind(is_heartbeat);
+        let heartbeat = heartbeat.expect("a leader sends heartbeats").clone();
+        let delivered = victim.inbox.deliver(vec![heartbeat.clone()]).await;
+        delivered.expect("it lives");
+        let led = in_time("a leader", victim.handle.leader_known()).await;
+        assert_eq!(led, LEADER);
+        survives(&victim, &seen).await;
+        // It still answers its leader.
+        drop(wires.seen());
+        let delivered = victim.inbox.deliver(vec![heartbeat]).await;
+        delivered.expect("it lives");
+        until("an answer", || {
+            wires.seen().iter().any(|response| response.to() == LEADER)
+        })
+        .await;
+        let index = victim.applied_index();
+        victim.stop().await;
+        // After a restart from its disk it follows the next leader.
+        let victim = start(VICTIM, &founders, &disk, &wires, false);
+        let leader = start(LEADER, &founders, &leaders_disk, &wires, true);
+        in_time("a leader", leader.handle.leader_known()).await;
+        leader.write(10).await;
+        let wanted = leader.applied_index();
+        assert!(wanted > index);
+        until("the victim follows", || victim.applied_index() >= wanted).await;
+        assert_eq!(victim.stores.1.applied(), leader.stores.1.applied());
+        victim.stop().await;
+        leader.stop().await;
+    }
 }

@@ -60,24 +60,6 @@ async fn removed_member_is_dismissed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_member_queue_is_bounded() {
-    let (one, two) = (end(settings(1)), end(settings(2)));
-    one.knows(2, &two);
-    // Nothing drains member 2's inbox: it fills, then the sockets, then member 1's queue.
-    one.link_is(|state| *state == LinkState::Connected).await;
-    let mut sent = 0;
-    while one.transport.status()[0].dropped == 0 {
-        assert!(sent < 10_000_000, "nothing is ever dropped");
-        let batch: Vec<_> = (0..1000).map(|_| heartbeat(1, 2, 1)).collect();
-        sent += batch.len();
-        one.sender.send_all(batch);
-        tokio::task::yield_now().await;
-    }
-    one.transport.shutdown().await;
-    two.transport.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn corrupt_message_is_not_delivered() {
     let (one, mut two) = (end(settings(1)), end(settings(2)));
     let relay = Relay::to(&two.address);
@@ -101,4 +83,26 @@ async fn token_is_never_sent() {
     one.request(2, "a request").await.expect("a response");
     assert!(relay.has_carried(b"a request"));
     assert!(!relay.has_carried(settings(1).token.expose().as_bytes()));
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn slow_member_queue_is_bounded() {
+        let (one, two) = (end(settings(1)), end(settings(2)));
+        one.knows(2, &two);
+        // Nothing drains member 2's inbox: it fills, then the sockets, then member 1's queue.
+        one.link_is(|state| *state == LinkState::Connected).await;
+        let mut sent = 0;
+        while one.transport.status()[0].dropped == 0 {
+            assert!(sent < 10_000_000, "nothing is ever dropped");
+            let batch: Vec<_> = (0..1000).map(|_| heartbeat(1, 2, 1)).collect();
+            sent += batch.len();
+            one.sender.send_all(batch);
+            tokio::task::yield_now().await;
+        }
+        one.transport.shutdown().await;
+        two.transport.shutdown().await;
+    }
 }

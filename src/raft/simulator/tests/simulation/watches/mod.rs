@@ -47,27 +47,6 @@ struct Coverage {
     progress: usize,
 }
 
-#[test]
-fn watchers_receive_the_store_history() {
-    let mut coverage = Coverage::default();
-    for seed in 0..SEEDS {
-        // One thread for the hub and one for the test, so that they really race.
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(2)
-            .enable_time()
-            .build()
-            .expect("a runtime");
-        let run = run(seed, &mut coverage);
-        let ended = runtime.block_on(async { tokio::time::timeout(TIMEOUT, run).await });
-        ended.unwrap_or_else(|_| panic!("seed {seed} does not end"));
-    }
-    println!("{coverage:?}");
-    assert!(coverage.events > 10_000, "{coverage:?}");
-    // How often a watcher falls behind also depends on how busy the machine is.
-    assert!(coverage.fell_behind > 0 && coverage.replays > 100);
-    assert!(coverage.compacted > 20 && coverage.progress > 100);
-}
-
 async fn run(seed: u64, coverage: &mut Coverage) {
     let mut rng = Random::scrambled(seed);
     let tuning = tuning(&mut rng);
@@ -148,5 +127,30 @@ async fn settle(rng: &mut Random, store: &mut Store, clients: &mut [Client]) {
     }
     for client in clients {
         client.finish(store.revision()).await;
+    }
+}
+
+mod stress {
+    use super::*;
+
+    #[test]
+    fn watchers_receive_the_store_history() {
+        let mut coverage = Coverage::default();
+        for seed in 0..SEEDS {
+            // One thread for the hub and one for the test, so that they really race.
+            let runtime = tokio::runtime::Builder::new_multi_thread()
+                .worker_threads(2)
+                .enable_time()
+                .build()
+                .expect("a runtime");
+            let run = run(seed, &mut coverage);
+            let ended = runtime.block_on(async { tokio::time::timeout(TIMEOUT, run).await });
+            ended.unwrap_or_else(|_| panic!("seed {seed} does not end"));
+        }
+        println!("{coverage:?}");
+        assert!(coverage.events > 10_000, "{coverage:?}");
+        // How often a watcher falls behind also depends on how busy the machine is.
+        assert!(coverage.fell_behind > 0 && coverage.replays > 100);
+        assert!(coverage.compacted > 20 && coverage.progress > 100);
     }
 }

@@ -188,10 +188,6 @@ fn run(steps: Vec<Step>) {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    #[test]
-    fn store_matches_model(steps in vec(step(), 1..100)) {
-        run(steps);
-    }
 
     #[test]
     fn batching_does_not_affect_results(commands in vec(command(), 1..60), size in 2..9_usize) {
@@ -201,6 +197,19 @@ proptest! {
         prop_assert_eq!(single, together);
         for family in [CURRENT, HISTORY, REVISION, META] {
             prop_assert_eq!(one_by_one.dump(family), grouped.dump(family));
+        }
+    }
+}
+
+mod slow {
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn store_matches_model(steps in vec(step(), 1..100)) {
+            run(steps);
         }
     }
 }

@@ -100,35 +100,39 @@ fn bad_file_of_a_running_log_costs_only_its_own_records() {
     assert!(hits > STEPS as usize * FAULTS.len());
 }
 
-#[test]
-fn bad_file_after_a_power_loss_costs_only_its_own_records() {
-    let mut hits = 0;
-    for (seed, layout) in seeds(SEEDS).flat_map(|seed| LAYOUTS.map(|layout| (seed, layout))) {
-        let mut run = Run::new(seed, layout, None);
-        for step in 0..STEPS {
-            run.change_some(CHANGES_MAX);
-            let (images, before) = run.sync(|_| Ok(())).unwrap();
-            let acknowledged = (run.disk.state.lock().image(), run.expected.clone());
-            let images = images.into_iter().map(|image| (image, before.clone()));
-            for (image, expected) in images.chain([acknowledged]) {
-                let image = image.after_power_loss(&mut run.random);
-                let names = image.segments();
-                for (name, fault) in names.flat_map(|name| FAULTS.map(|fault| (name, fault))) {
-                    let disk = image.mount();
-                    let expected = fault.hit(&disk, name, run.random.bits(), &expected);
-                    disk.state.lock().is_full = run.random.one_in(4);
-                    let result = run
-                        .recover(disk, &expected)
-                        .and_then(|mut next| go_on(&mut next));
-                    assert_eq!(
-                        result,
-                        Ok(()),
-                        "seed {seed}, {layout:?}, step {step}, {fault:?} {name:?}"
-                    );
-                    hits += 1;
+mod slow {
+    use super::*;
+
+    #[test]
+    fn bad_file_after_a_power_loss_costs_only_its_own_records() {
+        let mut hits = 0;
+        for (seed, layout) in seeds(SEEDS).flat_map(|seed| LAYOUTS.map(|layout| (seed, layout))) {
+            let mut run = Run::new(seed, layout, None);
+            for step in 0..STEPS {
+                run.change_some(CHANGES_MAX);
+                let (images, before) = run.sync(|_| Ok(())).unwrap();
+                let acknowledged = (run.disk.state.lock().image(), run.expected.clone());
+                let images = images.into_iter().map(|image| (image, before.clone()));
+                for (image, expected) in images.chain([acknowledged]) {
+                    let image = image.after_power_loss(&mut run.random);
+                    let names = image.segments();
+                    for (name, fault) in names.flat_map(|name| FAULTS.map(|fault| (name, fault))) {
+                        let disk = image.mount();
+                        let expected = fault.hit(&disk, name, run.random.bits(), &expected);
+                        disk.state.lock().is_full = run.random.one_in(4);
+                        let result = run
+                            .recover(disk, &expected)
+                            .and_then(|mut next| go_on(&mut next));
+                        assert_eq!(
+                            result,
+                            Ok(()),
+                            "seed {seed}, {layout:?}, step {step}, {fault:?} {name:?}"
+                        );
+                        hits += 1;
+                    }
                 }
             }
         }
+        assert!(hits > STEPS as usize * FAULTS.len());
     }
-    assert!(hits > STEPS as usize * FAULTS.len());
 }

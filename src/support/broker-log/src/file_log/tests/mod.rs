@@ -54,25 +54,6 @@ fn edit(path: &Path, text: &str, change: impl FnOnce(&mut [u8])) {
 }
 
 #[test]
-fn conforms_with_rare_and_with_constant_checkpoints() {
-    for checkpoint_bytes in [CHECKPOINT_BYTES, 500] {
-        let open = |directory: &Directory| {
-            let existed = directory.path().join(SUBDIRECTORY).exists();
-            directory.set_clean_shutdown(7)?;
-            let mut log = FileLog::open(directory)?;
-            assert_eq!(has_reported_loss(directory), !existed);
-            log.checkpoint_bytes = checkpoint_bytes;
-            Ok(log)
-        };
-        let value = |number: u64| number.to_string().repeat(number as usize % 7).into();
-        assert_eq!(
-            conformance::check(TempDir::new().unwrap(), open, value),
-            Ok(())
-        );
-    }
-}
-
-#[test]
 fn conformance_finds_a_log_that_forgets() {
     let open = |directory: &Directory| {
         let _ = fs::remove_file(directory.path().join("logs/wal-0"));
@@ -515,5 +496,28 @@ fn seek_ends_near_the_first_late_record_although_times_decrease() {
             .find(|offset| time_at(*offset) >= time_ms)
             .unwrap_or(RECORDS);
         assert!((first.saturating_sub(64)..=first).contains(&log.seek(ONE, 0, time_ms).unwrap()));
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn conforms_with_rare_and_with_constant_checkpoints() {
+        for checkpoint_bytes in [CHECKPOINT_BYTES, 500] {
+            let open = |directory: &Directory| {
+                let existed = directory.path().join(SUBDIRECTORY).exists();
+                directory.set_clean_shutdown(7)?;
+                let mut log = FileLog::open(directory)?;
+                assert_eq!(has_reported_loss(directory), !existed);
+                log.checkpoint_bytes = checkpoint_bytes;
+                Ok(log)
+            };
+            let value = |number: u64| number.to_string().repeat(number as usize % 7).into();
+            assert_eq!(
+                conformance::check(TempDir::new().unwrap(), open, value),
+                Ok(())
+            );
+        }
     }
 }

@@ -61,14 +61,6 @@ fn simulate(seed: u64, skipped: Option<Target>) -> Result<(), String> {
 }
 
 #[test]
-fn power_loss_at_any_step_keeps_acknowledged_changes() {
-    assert_eq!(
-        seeds(SEEDS).try_for_each(|seed| simulate(seed, None)),
-        Ok(())
-    );
-}
-
-#[test]
 fn power_loss_finds_each_missing_sync() {
     for target in [
         Target::WriteAheadLog,
@@ -80,5 +72,17 @@ fn power_loss_finds_each_missing_sync() {
     ] {
         let is_found = (0..10 * SEEDS).any(|seed| simulate(seed, Some(target)).is_err());
         assert!(is_found, "{target:?}");
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn power_loss_at_any_step_keeps_acknowledged_changes() {
+        assert_eq!(
+            seeds(SEEDS).try_for_each(|seed| simulate(seed, None)),
+            Ok(())
+        );
     }
 }

@@ -61,23 +61,6 @@ fn corrupt_wal_batch(log: &FileLog, index: usize) {
 }
 
 #[test]
-fn conforms_when_most_records_are_written_once() {
-    for checkpoint_bytes in [CHECKPOINT_BYTES, 500] {
-        let open = |directory: &Directory| {
-            let mut log = FileLog::opener(WriteOnce::IfNew)(directory)?;
-            log.checkpoint_bytes = checkpoint_bytes;
-            log.large.as_mut().unwrap().large_bytes = 20;
-            Ok(log)
-        };
-        let value = |number: u64| number.to_string().repeat(number as usize % 7).into();
-        assert_eq!(
-            conformance::check(TempDir::new().unwrap(), open, value),
-            Ok(())
-        );
-    }
-}
-
-#[test]
 fn only_small_appends_go_through_the_write_ahead_log() {
     let (_kept, directory, mut log) = new_log();
     log.append(OTHER, &[Record::new(5, 1, "small")]).unwrap();
@@ -290,39 +273,6 @@ fn lost_write_ahead_log_costs_no_more_than_a_checkpoint() {
 }
 
 #[test]
-fn large_batches_wait_for_no_checkpoint_and_take_bounded_memory() {
-    let (_kept, directory, mut log) = new_log();
-    // The checkpoint hangs when it opens this pipe, after it has written the small record to the shard's segment.
-    let pipe = log.path.join("manifest.new");
-    assert!(
-        std::process::Command::new("mkfifo")
-            .arg(&pipe)
-            .status()
-            .unwrap()
-            .success()
-    );
-    log.checkpoint_bytes = 1;
-    log.append(ONE, &[Record::new(5, 1, "small")]).unwrap();
-    log.sync().unwrap();
-    log.checkpoint_bytes = CHECKPOINT_BYTES;
-    let count = 5 * CHECKPOINT_BYTES / LARGE_BYTES;
-    write(&mut log, &vec!["large"; count as usize]);
-    let is_running = !log.checkpoint.as_ref().unwrap().has_ended();
-    let _releasing = fs::File::options()
-        .read(true)
-        .write(true)
-        .open(&pipe)
-        .unwrap();
-    assert!(is_running);
-    assert!(log.shards[&ONE].memory_start() > 10 * count / 2);
-    drop(log);
-    fs::remove_file(pipe).unwrap();
-    log = open(&directory);
-    assert_eq!(log.extent(ONE).offsets, 0..1 + 10 * count);
-    assert_eq!(log.read(ONE, 0, 1).unwrap()[0].value, "small");
-}
-
-#[test]
 fn appends_that_outrun_a_checkpoint_wait_for_room_and_not_in_their_sync() {
     const VALUE_BYTES: usize = 1_000;
     let (_temporary, _directory, mut log) = new_log();
@@ -345,4 +295,58 @@ fn appends_that_outrun_a_checkpoint_wait_for_room_and_not_in_their_sync() {
     drop(opener);
     log.checkpoint.as_ref().unwrap().checkpoint.wait_for(1.0);
     assert!(log.has_room());
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn conforms_when_most_records_are_written_once() {
+        for checkpoint_bytes in [CHECKPOINT_BYTES, 500] {
+            let open = |directory: &Directory| {
+                let mut log = FileLog::opener(WriteOnce::IfNew)(directory)?;
+                log.checkpoint_bytes = checkpoint_bytes;
+                log.large.as_mut().unwrap().large_bytes = 20;
+                Ok(log)
+            };
+            let value = |number: u64| number.to_string().repeat(number as usize % 7).into();
+            assert_eq!(
+                conformance::check(TempDir::new().unwrap(), open, value),
+                Ok(())
+            );
+        }
+    }
+
+    #[test]
+    fn large_batches_wait_for_no_checkpoint_and_take_bounded_memory() {
+        let (_kept, directory, mut log) = new_log();
+        // The checkpoint hangs when it opens this pipe, after it has written the small record to the shard's segment.
+        let pipe = log.path.join("manifest.new");
+        assert!(
+            std::process::Command::new("mkfifo")
+                .arg(&pipe)
+                .status()
+                .unwrap()
+                .success()
+        );
+        log.checkpoint_bytes = 1;
+        log.append(ONE, &[Record::new(5, 1, "small")]).unwrap();
+        log.sync().unwrap();
+        log.checkpoint_bytes = CHECKPOINT_BYTES;
+        let count = 5 * CHECKPOINT_BYTES / LARGE_BYTES;
+        write(&mut log, &vec!["large"; count as usize]);
+        let is_running = !log.checkpoint.as_ref().unwrap().has_ended();
+        let _releasing = fs::File::options()
+            .read(true)
+            .write(true)
+            .open(&pipe)
+            .unwrap();
+        assert!(is_running);
+        assert!(log.shards[&ONE].memory_start() > 10 * count / 2);
+        drop(log);
+        fs::remove_file(pipe).unwrap();
+        log = open(&directory);
+        assert_eq!(log.extent(ONE).offsets, 0..1 + 10 * count);
+        assert_eq!(log.read(ONE, 0, 1).unwrap()[0].value, "small");
+    }
 }

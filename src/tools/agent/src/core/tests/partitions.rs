@@ -241,42 +241,6 @@ fn check(seed: u64) -> Result<bool, String> {
 }
 
 #[test]
-fn failsafe_mode_adds_no_primary_and_loses_no_confirmed_write() {
-    let mut served = 0;
-    let mut failures = Vec::new();
-    for seed in seeds(200) {
-        match check(seed) {
-            Ok(has_served) => served += u64::from(has_served),
-            Err(problem) => failures.push(format!("seed {seed}: {problem}")),
-        }
-    }
-    assert!(failures.is_empty(), "{}", failures.join("\n"));
-    assert!(
-        served > seeds(200).end / 4,
-        "only {served} seeds have used the mode"
-    );
-}
-
-#[test]
-fn failsafe_mode_outlasts_replicas_that_reconnect() -> Result<(), String> {
-    for seed in seeds(20) {
-        let mut world = World::new(seed, Mode::Failsafe)?;
-        let cuts = (0..HOSTS).map(|at| (Time::ZERO, Incident::Cut(Link::Responses(at))));
-        let mut script: Script = cuts.collect();
-        for round in 1..5 {
-            let time = 4 * round * SECOND + time_below(&mut world.random, 1);
-            script.push((time, Incident::Reconnect(world.random.index(HOSTS))));
-        }
-        world.play(&script)?;
-        assert_eq!(
-            world.steps_without_primary, 0,
-            "seed {seed}: the primary has stopped"
-        );
-    }
-    Ok(())
-}
-
-#[test]
 fn move_ends_failsafe_mode_although_the_replica_count_was_raised() -> Result<(), String> {
     for seed in seeds(20) {
         let mut world = World::new(seed, Mode::Failsafe)?;
@@ -288,14 +252,54 @@ fn move_ends_failsafe_mode_although_the_replica_count_was_raised() -> Result<(),
     Ok(())
 }
 
-#[test]
-fn cancelled_move_removes_no_replica_that_the_primary_counts_on() -> Result<(), String> {
-    for (seed, steps) in (0..4).flat_map(|seed| (0..30).map(move |steps| (seed, steps))) {
-        let mut world = World::new(seed, Mode::Failsafe)?;
-        world.center.change(Change::MoveFrom(seed as usize % HOSTS));
-        world.center.change(Change::Replicas(4));
-        world.play(&vec![(STEP * steps, Incident::Change(Change::CancelMove))])?;
-        world.settle()?;
+mod slow {
+    use super::*;
+
+    #[test]
+    fn failsafe_mode_adds_no_primary_and_loses_no_confirmed_write() {
+        let mut served = 0;
+        let mut failures = Vec::new();
+        for seed in seeds(200) {
+            match check(seed) {
+                Ok(has_served) => served += u64::from(has_served),
+                Err(problem) => failures.push(format!("seed {seed}: {problem}")),
+            }
+        }
+        assert!(failures.is_empty(), "{}", failures.join("\n"));
+        assert!(
+            served > seeds(200).end / 4,
+            "only {served} seeds have used the mode"
+        );
     }
-    Ok(())
+
+    #[test]
+    fn failsafe_mode_outlasts_replicas_that_reconnect() -> Result<(), String> {
+        for seed in seeds(20) {
+            let mut world = World::new(seed, Mode::Failsafe)?;
+            let cuts = (0..HOSTS).map(|at| (Time::ZERO, Incident::Cut(Link::Responses(at))));
+            let mut script: Script = cuts.collect();
+            for round in 1..5 {
+                let time = 4 * round * SECOND + time_below(&mut world.random, 1);
+                script.push((time, Incident::Reconnect(world.random.index(HOSTS))));
+            }
+            world.play(&script)?;
+            assert_eq!(
+                world.steps_without_primary, 0,
+                "seed {seed}: the primary has stopped"
+            );
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn cancelled_move_removes_no_replica_that_the_primary_counts_on() -> Result<(), String> {
+        for (seed, steps) in (0..4).flat_map(|seed| (0..30).map(move |steps| (seed, steps))) {
+            let mut world = World::new(seed, Mode::Failsafe)?;
+            world.center.change(Change::MoveFrom(seed as usize % HOSTS));
+            world.center.change(Change::Replicas(4));
+            world.play(&vec![(STEP * steps, Incident::Change(Change::CancelMove))])?;
+            world.settle()?;
+        }
+        Ok(())
+    }
 }

@@ -16,30 +16,6 @@ pub(super) fn narrow() -> TcpListener {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn snapshot_survives_receiver_stall() {
-    let two = end(settings(2));
-    let relay = Relay::to(&two.address);
-    let (parts, mut responses) = connect(1, Purpose::Snapshot, &relay.address).await;
-    relay.stall(true);
-    // The receiver reads all of this chunk before it finds it invalid.
-    let chunk = vec![3; BYTES];
-    assert!(storage::is_last_chunk(&chunk));
-    let sending = async {
-        for part in [heartbeat(1, 2, 1).encode(), chunk.into()] {
-            parts.send(batch::single(part)).await.expect("open");
-        }
-    };
-    let mut transfer =
-        Box::pin(async { tokio::join!(sending, batch::next_single(&mut responses)).1 });
-    let given_up = timeout(3 * settings(1).dead_after, &mut transfer).await;
-    assert!(given_up.is_err(), "{given_up:?}");
-    relay.stall(false);
-    let response = timeout(TIMEOUT, transfer).await.expect("in time");
-    let taken: SnapshotTaken = batch::decode(response.expect("a response")).expect("valid");
-    assert!(taken.refused.contains("checksum"), "{taken:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn blocked_requests_do_not_delay_messages() {
     let (one, mut two) = (end(settings(1)), end(settings(2)));
     one.knows(2, &two);
@@ -84,4 +60,32 @@ async fn large_requests_and_responses_do_not_deadlock() {
     }
     one.transport.shutdown().await;
     two.transport.shutdown().await;
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn snapshot_survives_receiver_stall() {
+        let two = end(settings(2));
+        let relay = Relay::to(&two.address);
+        let (parts, mut responses) = connect(1, Purpose::Snapshot, &relay.address).await;
+        relay.stall(true);
+        // The receiver reads all of this chunk before it finds it invalid.
+        let chunk = vec![3; BYTES];
+        assert!(storage::is_last_chunk(&chunk));
+        let sending = async {
+            for part in [heartbeat(1, 2, 1).encode(), chunk.into()] {
+                parts.send(batch::single(part)).await.expect("open");
+            }
+        };
+        let mut transfer =
+            Box::pin(async { tokio::join!(sending, batch::next_single(&mut responses)).1 });
+        let given_up = timeout(3 * settings(1).dead_after, &mut transfer).await;
+        assert!(given_up.is_err(), "{given_up:?}");
+        relay.stall(false);
+        let response = timeout(TIMEOUT, transfer).await.expect("in time");
+        let taken: SnapshotTaken = batch::decode(response.expect("a response")).expect("valid");
+        assert!(taken.refused.contains("checksum"), "{taken:?}");
+    }
 }
