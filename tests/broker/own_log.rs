@@ -1,4 +1,4 @@
-//! A builder's own log, with only the methods that version 0.5.0 required.
+//! An application's own log, with only the methods that version 0.5.0 required.
 
 use std::io;
 use std::sync::Arc;

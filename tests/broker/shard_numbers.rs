@@ -1,4 +1,4 @@
-//! Builders' logs that cannot store every shard number, and the library's auxiliary logs, whose numbers have the
+//! Applications' logs that cannot store every shard number, and the library's auxiliary logs, whose numbers have the
 //! highest bit set.
 
 use std::io;

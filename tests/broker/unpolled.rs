@@ -1,4 +1,4 @@
-//! A builder's future that is no longer polled, or a call of theirs that never returns, holds up nothing else.
+//! An application's future that is no longer polled, or a call of theirs that never returns, holds up nothing else.
 
 use std::future::ready;
 use std::sync::mpsc;

@@ -113,7 +113,6 @@ impl Brokers {
         process.wait(deadline)
     }
 
-    /// The process of a broker.
     pub fn process(&mut self, node: u32) -> Result<&mut Process> {
         let process = self.processes.get_mut(&node);
         process.with_context(|| format!("there is no broker {node}"))

@@ -66,7 +66,6 @@ impl Default for Plan {
 pub struct RaftStatus {
     /// Whether it considers itself the leader.
     pub leads: bool,
-    /// Its term.
     pub term: u64,
     /// The leader it knows.
     pub leader: Option<u64>,

@@ -14,7 +14,6 @@ use crate::packets::{Host, Packets};
 use crate::process::Process;
 use crate::{Cluster, Ctl, Server, binary, ports, wait};
 
-/// The ids of the brokers.
 pub const NODES: [u32; 3] = [1, 2, 3];
 /// The name of the group.
 pub const GROUP: &str = "orders";
@@ -39,7 +38,6 @@ pub struct Setup {
 #[derive(Debug)]
 pub struct Examples {
     processes: BTreeMap<u32, Process>,
-    /// The center.
     pub center: Cluster,
     setup: Setup,
     /// Each broker's ports for clients and for replication.

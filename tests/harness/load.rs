@@ -81,7 +81,6 @@ impl Plan {
 /// One put as it was sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Write {
-    /// The key.
     pub key: Bytes,
     /// The value. It starts with the key, so that a stored pair can be validated on its own.
     pub value: Bytes,

@@ -97,7 +97,6 @@ impl Process {
         Ok(())
     }
 
-    /// Waits for it to exit.
     pub fn wait(&mut self, deadline: Duration) -> Result<ExitStatus> {
         let what = format!("the end of {}", self.name);
         let child = &mut self.child;

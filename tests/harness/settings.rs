@@ -13,7 +13,6 @@ use crate::server::Options;
 /// A server's membership in a multi-member cluster.
 #[derive(Clone, Debug)]
 pub struct Member {
-    /// The member ID.
     pub node_id: u64,
     /// The cluster token.
     pub token: String,

@@ -13,7 +13,7 @@ use crate::Error;
 pub(crate) const OVERLOADED: &str = "the broker is overloaded, or a replica is not storing records";
 /// The text by which [`Error::is_below_min_isr`] recognizes its cause.
 pub(crate) const BELOW_MIN_ISR: &str = "too few in-sync replicas";
-/// The start of the texts of [`Error::Invalid`] that a later version of the builder's program may not return.
+/// The start of the texts of [`Error::Invalid`] that a later version of the application may not return.
 pub(crate) const NO_MACHINE: &str = "the broker's options have no state machine for this group";
 pub(crate) const NO_ANSWER: &str = "the state machine has no answer to this question";
 const BROKER_STOPPED: &str = "the broker has stopped";
@@ -273,7 +273,7 @@ pub(crate) enum Corruption {
 }
 
 // Neither conversion is a `From`: with a second such impl for `Error`, the compiler could no longer infer the error
-// type of a builder's closure or async block that ends in `Ok(..)`.
+// type of an application's closure or async block that ends in `Ok(..)`.
 impl Unavailable {
     pub(crate) fn error(self) -> Error {
         Error::Unavailable(self.to_string())

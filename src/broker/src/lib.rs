@@ -74,6 +74,8 @@
 //! [`Log`] is the storage, [`StateMachine`] derives a state from a shard, a [`Compactor`] keeps the last record of each
 //! key, [`Producer`] helps your clients, and [`core`] has the rules without the runtime.
 
+#![warn(missing_docs)]
+
 mod cause;
 mod clock;
 mod compaction;

@@ -1,4 +1,4 @@
-//! Runs the builder's code, and other work that may never end, on the [pool](broker_log::pool).
+//! Runs the application's code, and other work that may never end, on the [pool](broker_log::pool).
 
 use std::io;
 use std::ops::{Deref, DerefMut};
@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 
 use crate::Error;
 
-/// Like [`spawn`], for the builder's code, which may expect to be within its own `runtime`.
+/// Like [`spawn`], for the application's code, which may expect to be within its own `runtime`.
 pub(crate) fn spawn_within<T: Send + 'static>(
     runtime: &Handle,
     work: impl FnOnce() -> T + Send + 'static,
@@ -36,7 +36,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
 /// A shutdown waits briefly until all clones of this value are dropped.
 pub(crate) type Unfinished = mpsc::Sender<!>;
 
-/// A value of the builder's, which is dropped on the pool, because its `Drop` may block or panic.
+/// A value of the application's, which is dropped on the pool, because its `Drop` may block or panic.
 pub(crate) struct Offloaded<T: Send + 'static> {
     value: Option<T>,
     runtime: Handle,
@@ -44,7 +44,7 @@ pub(crate) struct Offloaded<T: Send + 'static> {
 }
 
 impl<T: Send + 'static> Offloaded<T> {
-    /// `runtime` is the builder's.
+    /// `runtime` is the application's.
     pub(crate) fn new(value: T, runtime: &Handle, unfinished: Option<Unfinished>) -> Offloaded<T> {
         Offloaded {
             value: Some(value),

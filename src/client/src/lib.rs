@@ -1,6 +1,7 @@
 //! The client of the placement center.
 //!
 #![doc = include_str!("../README.md")]
+#![warn(missing_docs)]
 
 mod backoff;
 pub mod balance;

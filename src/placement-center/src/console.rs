@@ -113,7 +113,6 @@ const FILES: &[(&str, &[u8])] = embed![
     "words.js",
 ];
 
-/// The routes.
 pub(super) fn routes() -> Router {
     Router::new()
         .route("/", get(index))

@@ -11,6 +11,8 @@
 //! `placement::internal`, `placement::peer` and [`PEER_FILE_DESCRIPTOR_SET`] are **not public API**, and may change
 //! in any release.
 
+#![warn(missing_docs)]
+
 #[doc(hidden)]
 pub mod codec;
 mod encoded;

@@ -10,6 +10,8 @@
 //!
 //! This crate knows nothing about Raft messages, protobuf or the meaning of keys.
 
+#![warn(missing_docs)]
+
 mod cursor;
 mod data_dir;
 mod engine;

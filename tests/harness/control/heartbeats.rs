@@ -19,7 +19,6 @@ use crate::load::{Load, Plan};
 use crate::usage::Usage;
 use crate::{Cluster, client, wait};
 
-/// Brokers per connection.
 const BROKERS_PER_CONNECTION: usize = 500;
 /// Duration of each measurement.
 const MEASURED: Duration = Duration::from_secs(10);

@@ -119,7 +119,7 @@ fn malformed(batch: &StoredBatch, cause: &str) -> io::Error {
     io::Error::other(format!("offsets {:?}: {cause}", batch.offsets))
 }
 
-/// The builder's keys of a batch, if their offsets fit it.
+/// The application's keys of a batch, if their offsets fit it.
 fn keys_of(compactor: &dyn Compactor, batch: &StoredBatch) -> io::Result<Vec<RecordKey>> {
     let keys = compactor.keys(batch);
     let keys = keys.map_err(|error| malformed(batch, &error.to_string()))?;
@@ -199,7 +199,7 @@ impl Pass {
         }
     }
 
-    /// Takes the records of a [`Next::Read`]. This calls the builder's code.
+    /// Takes the records of a [`Next::Read`]. This calls the application's code.
     pub(crate) fn take(
         &mut self,
         mut records: Vec<Record>,

@@ -1,4 +1,4 @@
-//! A pass over batches of each kind, and over a builder's mistakes. The simulation covers the rest.
+//! A pass over batches of each kind, and over an application's mistakes. The simulation covers the rest.
 
 use std::io;
 

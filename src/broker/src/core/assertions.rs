@@ -1,4 +1,4 @@
-//! Which builds assert the core's invariants. No assertion may fire on what a peer, a disk or a builder can cause.
+//! Which builds assert the core's invariants. No assertion may fire on what a peer, a disk or an application can cause.
 //!
 //! The simulation is compiled without debug assertions, so `debug_assert!` would not run in it.
 

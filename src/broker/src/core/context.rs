@@ -31,7 +31,7 @@ pub(crate) struct Context {
     /// The stored logs of all replicas.
     pub(crate) storage: Box<dyn Log>,
     pub(crate) compactor: Option<Arc<dyn Compactor>>,
-    /// The [version](crate::Options::version) of the builder's program.
+    /// The [version](crate::Options::version) of the application.
     pub(crate) version: u32,
     /// The shards whose floor the storage has listed at the start, or has been given since.
     pub(crate) floored: BTreeSet<Key>,
@@ -87,7 +87,7 @@ pub(crate) enum UnknownProducers {
 /// How strictly the lag limit applies.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LagPolicy {
-    /// The builder has chosen the limit, so it holds for every follower and any amount of data.
+    /// The application has chosen the limit, so it holds for every follower and any amount of data.
     Fixed,
     /// The limit is the default. A large amount of data gets more time, and an outlier or a crashed follower
     /// leaves the ISR sooner.
@@ -104,7 +104,7 @@ pub(crate) struct Peer {
     pub(crate) is_removed: bool,
     /// The broker may go on leading without a lease, so its followers tell it when they leave.
     pub(crate) serves_without_center: bool,
-    /// The version of the builder's program with which the broker has last registered.
+    /// The version of the application with which the broker has last registered.
     pub(crate) version: u32,
 }
 

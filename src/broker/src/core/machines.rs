@@ -35,7 +35,7 @@ impl Core {
         failing.map(|replica| replica.log.id()).collect()
     }
 
-    /// The highest version of the builder's program that a command of the shard may need.
+    /// The highest version of the application that a command of the shard may need.
     pub(crate) fn common_version(
         &mut self,
         id: ShardId,

@@ -52,7 +52,7 @@ pub(crate) struct Envelope {
     pub(super) updates: Vec<Update>,
     #[prost(message, repeated, tag = "4")]
     pub(super) patches: Vec<Patch>,
-    /// The sender's wall clock. A builder's own driver leaves it out.
+    /// The sender's wall clock. An application's own driver leaves it out.
     #[prost(uint64, optional, tag = "5")]
     pub(super) wall_ms: Option<u64>,
     /// The sender's [`LEVEL`].
@@ -237,7 +237,7 @@ pub(crate) struct Update {
     /// The leader's latest round, which a follower confirms with its next position; 0 before the first.
     #[prost(uint64, tag = "16")]
     pub(super) round: u64,
-    /// The offset before which a builder has deleted the records.
+    /// The offset before which an application has deleted the records.
     #[prost(uint64, tag = "17")]
     pub(super) floor: u64,
     #[prost(message, optional, boxed, tag = "18")]

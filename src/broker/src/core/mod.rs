@@ -1,4 +1,4 @@
-//! The contract of `docs/reference/placement.md` as code, for a builder with a transport of their own. It has no
+//! The contract of `docs/reference/placement.md` as code, for an application with a transport of its own. It has no
 //! clock, thread or socket, and reaches the disk only through its [`Log`].
 //!
 //! A driver passes in layouts, requests, [`Message`]s and the time. After each, it carries out the [`Event`]s, sends
@@ -151,7 +151,7 @@ impl Core {
         }
     }
 
-    /// Makes the lag limit [adaptive](LagPolicy::Adaptive), because the builder has not chosen it.
+    /// Makes the lag limit [adaptive](LagPolicy::Adaptive), because the application has not chosen it.
     pub(crate) fn adapt_lag(&mut self) {
         self.context.lag_policy = LagPolicy::Adaptive;
     }

@@ -1,4 +1,4 @@
-//! The client's side of an append, over the builder's own protocol.
+//! The client's side of an append, over the application's own protocol.
 
 mod queue;
 mod sender;

@@ -20,9 +20,9 @@ pub(crate) enum Operation {
     DeleteBefore = 5,
     /// A query with the question in `payload`.
     Ask = 6,
-    /// The builder's own request, which is for no shard.
+    /// The application's own request, which is for no shard.
     Call = 7,
-    /// A write of a command that needs a version of the builder's program.
+    /// A write of a command that needs a version of the application.
     WriteVersioned = 8,
     /// The version is returned as the offset.
     CommonVersion = 9,

@@ -1,4 +1,4 @@
-//! Requests that one broker sends to another on a builder's behalf: their encoding, and when they are repeated. This
+//! Requests that one broker sends to another on an application's behalf: their encoding, and when they are repeated. This
 //! module does no I/O.
 
 mod message;

@@ -1,13 +1,13 @@
 //! Decides when a relayed request is repeated, and which error its caller gets in the end.
 //!
-//! A write without a sequence of the builder's gets one of a *relay producer*. Such a producer has one write at a time,
+//! A write without a sequence of the application's gets one of a *relay producer*. Such a producer has one write at a time,
 //! and is given up when a write ends in doubt. So a late attempt can only be taken for a repeat of its own write.
 
 use crate::cause::Unavailable;
 use crate::{Error, Sequence};
 use mutants::mutant;
 
-/// The highest bits of a relay producer's id. They keep these ids apart from a builder's among the forgotten ones.
+/// The highest bits of a relay producer's id. They keep these ids apart from an application's among the forgotten ones.
 const PRODUCER_PREFIX: u128 = 0xffff_fffe;
 /// Below its prefix, the id has this many bits of the Unix time in milliseconds, and then as many random ones.
 const PART_BITS: u32 = 48;
@@ -28,7 +28,7 @@ pub(crate) enum Effect {
     Nothing,
     /// A second application changes nothing more.
     Idempotent,
-    /// A write with the builder's sequence.
+    /// A write with the application's sequence.
     Sequenced,
     /// A write with the sequence of a relay producer.
     Numbered,

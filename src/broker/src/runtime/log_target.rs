@@ -1,4 +1,4 @@
-//! The targets of the runtime's log lines. Builders filter by them, so they do not follow the paths of the modules.
+//! The targets of the runtime's log lines. Applications filter by them, so they do not follow the paths of the modules.
 
 pub(super) const CONNECTIONS: &str = "placement_broker::runtime::connections";
 pub(super) const DUTIES: &str = "placement_broker::runtime::duties";

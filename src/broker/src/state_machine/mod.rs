@@ -141,7 +141,7 @@ pub(crate) struct Waiter {
     pub(crate) answer: Box<dyn FnOnce(&mut Applier) + Send>,
 }
 
-/// Runs the builder's state machine of one replica. It does no I/O.
+/// Runs the application's state machine of one replica. It does no I/O.
 pub(crate) struct Applier {
     factory: Factory,
     pub(crate) machine: Box<dyn StateMachine>,
@@ -151,7 +151,7 @@ pub(crate) struct Applier {
     pub(crate) results: Results,
     assembly: Assembly,
     pub(crate) schedule: Schedule,
-    /// The version of the builder's program.
+    /// The version of the application.
     own_version: u32,
     /// The highest version that the applied commands have needed.
     version: u32,

@@ -16,7 +16,6 @@ use storage::Identity;
 /// The cluster that a server belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ClusterOrigin {
-    /// The cluster's id.
     pub(super) cluster_id: u64,
     /// Its initial members.
     pub(super) founders: Vec<u64>,

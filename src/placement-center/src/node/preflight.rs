@@ -44,7 +44,6 @@ pub fn check_listeners(effective: &Effective) -> anyhow::Result<Vec<String>> {
     Ok(warnings)
 }
 
-/// Explains a bind error.
 pub fn explain_bind(error: &BindError) -> anyhow::Error {
     let (key, address) = (error.key, error.address);
     let flag = key.replace(['_', '.'], "-");

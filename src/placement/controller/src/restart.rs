@@ -28,7 +28,6 @@ use turn::{History, PreviousTurn, Stage, TurnProgress, TurnState};
 /// The turn of one broker in a rolling restart.
 #[derive(Clone, Copy, Debug)]
 pub struct Turn {
-    /// The id of the restart.
     pub restart: u64,
     /// The broker's registration from before the restart, which has to end.
     pub broker: Session,

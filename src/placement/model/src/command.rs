@@ -15,7 +15,6 @@ use crate::entity::*;
 /// is already in place.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// Creates a cluster.
     CreateCluster {
         /// Unique within `kind`.
         name: String,
@@ -24,7 +23,6 @@ pub enum Command {
     },
     /// Changes the limits of a cluster.
     SetLimits {
-        /// The cluster.
         cluster: ClusterId,
         /// The complete new limits.
         limits: Limits,
@@ -41,7 +39,6 @@ pub enum Command {
     RequestShutdown(Session),
     /// Removes a broker permanently.
     Unregister {
-        /// The broker.
         node: BrokerKey,
         /// Even if it has replicas, which then count as lost.
         force: bool,
@@ -50,30 +47,24 @@ pub enum Command {
     Forget(Session),
     /// Cordons or uncordons a broker. Uncordoning also lifts a suspicion.
     Cordon {
-        /// The broker.
         node: BrokerKey,
         /// If true, the broker gets no new replicas.
         on: bool,
     },
     /// Starts or stops draining a broker.
     Drain {
-        /// The broker.
         node: BrokerKey,
         /// If true, its replicas are moved away.
         on: bool,
     },
     /// Starts, extends or ends a broker's maintenance. Only one broker per cluster at a time.
     Maintenance {
-        /// The broker.
         node: BrokerKey,
         /// When the maintenance expires; `None` ends it now.
         until: Option<Millis>,
     },
     /// Ends a broker's maintenance if it has expired.
-    ExpireMaintenance {
-        /// The broker.
-        node: BrokerKey,
-    },
+    ExpireMaintenance { node: BrokerKey },
     /// Updates a broker's weight, labels or caps.
     DescribeBroker(Description),
     /// Creates a group and places its shards.
@@ -81,10 +72,7 @@ pub enum Command {
     /// Changes the policy or the rules of a group, or adds shards.
     UpdateGroup(GroupChange),
     /// Removes a group and its shards.
-    DeleteGroup {
-        /// The group.
-        group: GroupId,
-    },
+    DeleteGroup { group: GroupId },
     /// Elects new leaders for at most [`BATCH_MAX`] shards whose leader may no longer lead, highest group priority
     /// first.
     ElectBatch {
@@ -111,7 +99,6 @@ pub enum Command {
     ReportReplica(ReplicaReport),
     /// Transfers leadership to another in-sync replica.
     TransferLeader {
-        /// The shard.
         shard: ShardId,
         /// The new leader; `None` means the preferred replica.
         to: Option<BrokerId>,
@@ -122,9 +109,7 @@ pub enum Command {
     ApproveUnclean(Recovery),
     /// The leader elected by `ApproveUnclean` has truncated its log and is serving.
     Recovered {
-        /// The leader.
         leader: Session,
-        /// The shard.
         shard: ShardId,
         /// The leader epoch that was recovered.
         leader_epoch: u64,
@@ -133,43 +118,28 @@ pub enum Command {
     StartMove(MoveRequest),
     /// Advances an operator.
     StepOperator {
-        /// The operator.
         operator: OperatorId,
         /// Required shard epoch.
         expected: u64,
     },
     /// Cancels an operator and removes the replica that it was adding.
     CancelOperator {
-        /// The operator.
         operator: OperatorId,
         /// Human-readable reason.
         reason: String,
     },
     /// Ends an operator whose deadline has passed.
-    ExpireOperator {
-        /// The operator.
-        operator: OperatorId,
-    },
+    ExpireOperator { operator: OperatorId },
     /// Stores a plan for approval.
     StorePlan(NewPlan),
     /// Activates a plan, if the cluster's layout is unchanged since it was computed.
-    ApprovePlan {
-        /// The plan.
-        plan: PlanId,
-    },
+    ApprovePlan { plan: PlanId },
     /// Starts the next moves of an active plan, as the limits allow.
-    AdvancePlan {
-        /// The plan.
-        plan: PlanId,
-    },
+    AdvancePlan { plan: PlanId },
     /// Cancels a plan. Moves that have started run to completion.
-    CancelPlan {
-        /// The plan.
-        plan: PlanId,
-    },
+    CancelPlan { plan: PlanId },
     /// Switches a cluster between automatic and manual rebalancing.
     SetBalance {
-        /// The cluster.
         cluster: ClusterId,
         /// The new mode.
         balance: Balance,
@@ -188,14 +158,12 @@ pub enum Command {
     },
     /// Gives a cluster its UUID, unless it has one.
     IdentifyCluster {
-        /// The cluster.
         cluster: ClusterId,
         /// Drawn at random by the member that proposes the command.
         uuid: String,
     },
     /// Deletes a cluster and everything in it.
     DeleteCluster {
-        /// The cluster.
         cluster: ClusterId,
         /// Even if it has brokers or groups.
         force: bool,
@@ -206,7 +174,6 @@ pub enum Command {
     ClaimReplicas {
         /// The broker.
         session: Session,
-        /// The shards.
         shards: Vec<ShardId>,
     },
     /// Changes the load settings of a cluster. Even an empty change stores them, which lets the Raft leader propose the
@@ -268,7 +235,6 @@ pub enum Command {
 /// A live replica with every committed record that is to lead, whatever its caps and the group's rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderChoice {
-    /// The shard.
     pub shard: ShardId,
     /// Required shard epoch.
     pub expected: u64,
@@ -281,7 +247,6 @@ pub struct LeaderChoice {
 /// The address of one replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewAddress {
-    /// The shard.
     pub shard: ShardId,
     /// The address is ignored in any other leader epoch: the replica may have left the broker and returned.
     pub leader_epoch: u64,
@@ -314,7 +279,6 @@ pub struct ConfigChange {
 /// An update of a broker's weight, labels or caps. Fields that are `None` stay unchanged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {
-    /// The broker.
     pub node: BrokerKey,
     /// At least 1.
     pub weight: Option<u32>,
@@ -327,9 +291,7 @@ pub struct Description {
 /// A leader's report that a learner has caught up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaReport {
-    /// The leader.
     pub leader: Session,
-    /// The shard.
     pub shard: ShardId,
     /// The leader epoch that the report is about.
     pub leader_epoch: u64,
@@ -342,7 +304,6 @@ pub struct ReplicaReport {
 /// A request to add, replace or remove a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MoveRequest {
-    /// The shard.
     pub shard: ShardId,
     /// Required shard epoch.
     pub expected: u64,
@@ -359,7 +320,6 @@ pub struct MoveRequest {
 /// A plan to be stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewPlan {
-    /// The cluster.
     pub cluster: ClusterId,
     /// See [`Plan::base`].
     pub base: u64,
@@ -389,7 +349,6 @@ pub struct Cursor {
 /// A broker and the epoch that it acts under.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Session {
-    /// The broker.
     pub node: BrokerKey,
     /// See [`Broker::epoch`].
     pub epoch: BrokerEpoch,
@@ -398,7 +357,6 @@ pub struct Session {
 /// What a broker reports when it starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Registration {
-    /// The broker.
     pub node: BrokerKey,
     /// Chosen at random when the process starts.
     pub incarnation: Incarnation,
@@ -433,9 +391,7 @@ pub struct Registration {
 /// A leader's proposal of a new ISR.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrReport {
-    /// The leader.
     pub leader: Session,
-    /// The shard.
     pub shard: ShardId,
     /// The leader epoch that it leads in.
     pub leader_epoch: u64,
@@ -448,7 +404,6 @@ pub struct IsrReport {
 /// A request for an unclean election.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovery {
-    /// The shard.
     pub shard: ShardId,
     /// Shard epoch that the reports are about.
     pub expected: u64,
@@ -465,7 +420,6 @@ pub struct Recovery {
 pub struct LogReport {
     /// The reporting broker.
     pub node: BrokerId,
-    /// Its broker epoch.
     pub node_epoch: BrokerEpoch,
     /// Leader epoch of the last record.
     pub last_epoch: u64,

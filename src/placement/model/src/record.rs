@@ -8,25 +8,17 @@ use crate::entity::*;
 pub enum Key {
     /// The single counters record.
     Counters,
-    /// A cluster.
     Cluster(ClusterId),
     /// Broker configuration.
     Config(ConfigScope),
-    /// A broker.
     Broker(BrokerKey),
-    /// A group.
     Group(GroupId),
-    /// A shard.
     Shard(ShardId),
-    /// An operator.
     Operator(OperatorId),
-    /// A plan.
     Plan(PlanId),
     /// The rebalancing mode of a cluster.
     Balance(ClusterId),
-    /// The identity of a cluster.
     ClusterIdentity(ClusterId),
-    /// The identity of a broker.
     BrokerIdentity(BrokerKey),
     /// The tombstone of a group.
     DeletedGroup(ClusterId, GroupId),
@@ -45,27 +37,18 @@ pub enum Key {
 /// A record: what the state holds under a [`Key`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// The counters.
     Counters(Counters),
-    /// A cluster.
     Cluster(Cluster),
     /// Broker configuration.
     Config(ConfigScope, Config),
-    /// A broker.
     Broker(ClusterId, Broker),
-    /// A group.
     Group(Group),
-    /// A shard.
     Shard(ShardId, Shard),
-    /// An operator.
     Operator(Operator),
-    /// A plan.
     Plan(Plan),
     /// The rebalancing mode of a cluster, if it was ever set.
     Balance(ClusterId, Balance),
-    /// The identity of a cluster.
     ClusterIdentity(ClusterId, ClusterIdentity),
-    /// The identity of a broker.
     BrokerIdentity(BrokerKey, BrokerIdentity),
     /// The tombstone of a group: evidence for brokers that its replicas may be deleted.
     DeletedGroup(ClusterId, GroupId),

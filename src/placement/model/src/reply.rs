@@ -83,15 +83,12 @@ pub enum Rejection {
     /// The broker has registered again since.
     #[error("stale epoch: broker {node} is at epoch {current}")]
     StaleBrokerEpoch {
-        /// The broker.
         node: BrokerId,
-        /// Its current epoch.
         current: BrokerEpoch,
     },
     /// The broker is not serving.
     #[error("broker {node} is not serving: {}", variant_name(liveness))]
     NotServing {
-        /// The broker.
         node: BrokerId,
         /// Its lifecycle state.
         liveness: Liveness,
@@ -102,7 +99,6 @@ pub enum Rejection {
         counted_as(shards, "shard has", "shards have")
     )]
     ElectionsPending {
-        /// The broker.
         node: BrokerId,
         /// Number of shards that have not failed over.
         shards: u32,
@@ -141,9 +137,7 @@ pub enum Rejection {
     /// A constraint rules out the broker.
     #[error("broker {node}: {constraint}")]
     Broker {
-        /// The broker.
         node: BrokerId,
-        /// The constraint.
         constraint: Constraint,
     },
     /// Too few brokers can take a replica.
@@ -194,7 +188,6 @@ pub enum Rejection {
     /// The broker has replicas or a pending handover.
     #[error("broker {node} has {}: drain it first", counted(replicas, "replica"))]
     NotEmpty {
-        /// The broker.
         node: BrokerId,
         /// Its replica count.
         replicas: u32,
@@ -265,22 +258,16 @@ fn variant_name(variant: &impl std::fmt::Debug) -> String {
 /// What was not found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Missing {
-    /// A cluster.
     #[error("cluster {}", .0.0)]
     Cluster(ClusterId),
-    /// A broker.
     #[error("broker {0}")]
     Broker(BrokerId),
-    /// A group.
     #[error("group {}", .0.0)]
     Group(GroupId),
-    /// A shard.
     #[error("shard {0}")]
     Shard(ShardId),
-    /// An operator.
     #[error("operator {}", .0.0)]
     Operator(OperatorId),
-    /// A plan.
     #[error("plan {}", .0.0)]
     Plan(PlanId),
 }
@@ -315,7 +302,6 @@ pub enum Constraint {
     /// Has no replica, or only a learner.
     #[error("has no replica, or only a learner")]
     NoReplica,
-    /// Is not in sync.
     #[error("is not in sync")]
     NotInSync,
     /// Is the leader, and is missing from its own ISR proposal.

@@ -28,7 +28,6 @@ pub(super) struct Assignment<'a> {
     pub(super) spread: CountTable,
 }
 
-/// A shard.
 #[derive(Clone, Copy)]
 struct ShardRow {
     /// Its first slot.

@@ -13,7 +13,6 @@ use crate::{counted, counted_as};
 /// A constraint and the shards that it blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Blocked {
-    /// The constraint.
     pub constraint: Shortage,
     /// Whether the shards have a leader and all their replicas, and lack only a better spread.
     pub is_replicated: bool,

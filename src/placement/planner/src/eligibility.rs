@@ -7,11 +7,9 @@ use super::assignment::Assignment;
 pub(super) enum RejectReason {
     /// It already has a replica of the shard.
     Holds,
-    /// It is down.
     Down,
     /// It is being drained.
     Leaves,
-    /// It is cordoned.
     Cordoned,
     /// Its rack is at the per-rack limit for the shard.
     Rack,
@@ -24,7 +22,6 @@ pub(super) enum RejectReason {
 /// A replica that needs a target node.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TargetQuery {
-    /// Its shard.
     pub(super) shard: usize,
     /// Its current node, if it may stay there. Moves within that node's rack are exempt from the rack limit.
     pub(super) from: Option<u32>,

@@ -15,7 +15,6 @@ pub enum Event {
     AddNode(BrokerInput),
     /// The weight of a node changes.
     Weigh {
-        /// The node.
         node: u32,
         /// Its new weight.
         weight: u32,

@@ -5,7 +5,6 @@
 pub enum Motive {
     /// The shard had no leader.
     Leaderless,
-    /// Its leader is down.
     LeaderDown,
     /// Its leader is being drained.
     LeaderLeaves,

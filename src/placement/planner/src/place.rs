@@ -15,7 +15,6 @@ use crate::{counted, counted_as};
 /// A candidate node with its current load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BrokerForGroup {
-    /// The node.
     pub node: BrokerInput,
     /// Replicas hosted.
     pub replicas: u32,

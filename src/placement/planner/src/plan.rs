@@ -13,9 +13,7 @@ use super::score::{Score, lower_bound, score};
 /// anywhere. The caller limits how many run concurrently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlannedMove {
-    /// The shard.
     pub shard: u32,
-    /// The change.
     pub change: Change,
     /// Why it is made.
     pub reason: Motive,
@@ -63,7 +61,6 @@ pub struct Solution {
 pub struct Stale {
     /// Index of the first move that does not apply.
     pub at: usize,
-    /// Its shard.
     pub shard: u32,
 }
 

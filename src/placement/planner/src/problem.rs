@@ -86,7 +86,6 @@ pub struct GroupInput {
 /// One replica of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replica {
-    /// Its node.
     pub node: u32,
     /// Whether it has all acknowledged records, so that it may lead and be copied from.
     pub in_sync: bool,
@@ -111,7 +110,6 @@ pub struct ShardInput<'a> {
     pub replicas: &'a [Replica],
     /// The node that leads, one of the replicas.
     pub leader: Option<u32>,
-    /// Its group.
     pub group: u32,
     /// Which moves are allowed.
     pub hold: Hold,
@@ -212,7 +210,6 @@ pub struct Problem {
     pub nodes: Vec<BrokerInput>,
     /// The groups, which shards refer to by index.
     pub groups: Vec<GroupInput>,
-    /// The shards.
     pub shards: Shards,
     /// Rebalancing settings.
     pub tuning: Tuning,
@@ -226,24 +223,13 @@ pub enum Invalid {
     Nodes(usize),
     /// A weight is out of range. To empty a node, drain it instead of giving it weight 0.
     #[error("node {node}: weight {weight} is not within 1..={WEIGHT_MAX}")]
-    Weight {
-        /// The node.
-        node: usize,
-        /// Its weight.
-        weight: u32,
-    },
+    Weight { node: usize, weight: u32 },
     /// A rack number out of range.
     #[error("node {node}: rack {rack} is not below the number of nodes")]
-    Rack {
-        /// The node.
-        node: usize,
-        /// Its rack.
-        rack: u32,
-    },
+    Rack { node: usize, rack: u32 },
     /// A group's replica count is out of range.
     #[error("group {group}: {replicas} replicas are not within 1..={REPLICAS_MAX}")]
     Replicas {
-        /// The group.
         group: usize,
         /// Its replica count.
         replicas: u32,
@@ -251,7 +237,6 @@ pub enum Invalid {
     /// A shard of a group that does not exist.
     #[error("shard {shard}: there is no group {group}")]
     UnknownGroup {
-        /// The shard.
         shard: usize,
         /// The group it names.
         group: u32,
@@ -259,7 +244,6 @@ pub enum Invalid {
     /// A replica on a node that does not exist.
     #[error("shard {shard}: there is no node {node}")]
     UnknownNode {
-        /// The shard.
         shard: usize,
         /// The node it names.
         node: u32,
@@ -267,17 +251,13 @@ pub enum Invalid {
     /// Two replicas of a shard on one node.
     #[error("shard {shard}: node {node} holds it twice")]
     Duplicate {
-        /// The shard.
         shard: usize,
         /// The node that is named twice.
         node: u32,
     },
     /// A shard has more than [`REPLICAS_MAX`] replicas.
     #[error("shard {shard}: more than {REPLICAS_MAX} replicas")]
-    Crowd {
-        /// The shard.
-        shard: usize,
-    },
+    Crowd { shard: usize },
     /// An event names an unknown node.
     #[error("there is no node {node}")]
     NoNode {
@@ -293,7 +273,6 @@ pub enum Invalid {
     /// A leader that holds no replica.
     #[error("shard {shard}: leader {node} holds no replica of it")]
     Leader {
-        /// The shard.
         shard: usize,
         /// The leader.
         node: u32,

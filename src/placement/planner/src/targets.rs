@@ -65,7 +65,6 @@ fn clamp(value: u128) -> u32 {
 pub(super) struct BrokerCapacity {
     /// Index of the node.
     pub(super) node: usize,
-    /// Its weight.
     pub(super) weight: u32,
     /// Its cap.
     pub(super) max: u32,

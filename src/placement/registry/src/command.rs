@@ -13,7 +13,6 @@ pub enum Command {
     Acquire(ClaimRequest),
     /// Releases a claim, or leaves its queue.
     Release {
-        /// The cluster.
         cluster: ClusterId,
         /// The kind of claim.
         purpose: Purpose,
@@ -28,7 +27,6 @@ pub enum Command {
     Register(Registration),
     /// Removes an instance from its service.
     Unregister {
-        /// The cluster.
         cluster: ClusterId,
         /// The service name.
         service: String,
@@ -39,7 +37,6 @@ pub enum Command {
     },
     /// Sets the health check and protection threshold of a service.
     SetService {
-        /// The cluster.
         cluster: ClusterId,
         /// The service name.
         name: String,
@@ -52,7 +49,6 @@ pub enum Command {
     ReportHealth(HealthReport),
     /// Adds to a counter.
     Add {
-        /// The cluster.
         cluster: ClusterId,
         /// The counter's name.
         name: String,
@@ -63,7 +59,6 @@ pub enum Command {
     },
     /// Broadcasts a message to all brokers of a cluster.
     Publish {
-        /// The cluster.
         cluster: ClusterId,
         /// The message's subject.
         subject: String,
@@ -74,20 +69,15 @@ pub enum Command {
     },
     /// A broker acknowledges a broadcast.
     Acknowledge {
-        /// The cluster.
         cluster: ClusterId,
-        /// The broker.
         node: BrokerId,
-        /// The broker's epoch.
         epoch: BrokerEpoch,
-        /// The broadcast id.
         broadcast: u64,
         /// The broker's result.
         ack: Ack,
     },
     /// Starts a rolling restart.
     StartRestart {
-        /// The cluster.
         cluster: ClusterId,
         /// The brokers in restart order; empty means all serving brokers.
         nodes: Vec<BrokerId>,
@@ -96,18 +86,14 @@ pub enum Command {
     },
     /// Advances a rolling restart, once the current broker is serving again and the cluster is healthy.
     Proceed {
-        /// The cluster.
         cluster: ClusterId,
-        /// The restart id.
         restart: u64,
         /// The broker that has restarted.
         node: BrokerId,
     },
     /// Stops a rolling restart.
     StopRestart {
-        /// The cluster.
         cluster: ClusterId,
-        /// The restart id.
         restart: u64,
         /// Why it is stopped.
         reason: String,
@@ -116,7 +102,6 @@ pub enum Command {
     Expire,
     /// Like `StartRestart`, but the first broker's turn begins with a `Proceed` that names it. Data format 3.
     QueueRestart {
-        /// The cluster.
         cluster: ClusterId,
         /// As in `StartRestart`.
         nodes: Vec<BrokerId>,
@@ -127,16 +112,13 @@ pub enum Command {
     },
     /// Like `Proceed`, after the current broker was forgotten and another worker has taken its place. Data format 3.
     ProceedReplaced {
-        /// The cluster.
         cluster: ClusterId,
-        /// The restart id.
         restart: u64,
         /// The broker that was replaced.
         node: BrokerId,
     },
     /// Like `QueueRestart`, with a soak time of its own. Data format 5.
     QueueRestartWithSoak {
-        /// The cluster.
         cluster: ClusterId,
         /// As in `StartRestart`.
         nodes: Vec<BrokerId>,
@@ -150,7 +132,6 @@ pub enum Command {
 /// A request to acquire a claim.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClaimRequest {
-    /// The cluster.
     pub cluster: ClusterId,
     /// The kind of claim.
     pub purpose: Purpose,
@@ -167,7 +148,6 @@ pub struct ClaimRequest {
 /// A request to register a service instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Registration {
-    /// The cluster.
     pub cluster: ClusterId,
     /// The service name.
     pub service: String,
@@ -197,7 +177,6 @@ pub struct Registration {
 /// A change of an instance's health, as found by its checks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HealthReport {
-    /// The cluster.
     pub cluster: ClusterId,
     /// The service name.
     pub service: String,

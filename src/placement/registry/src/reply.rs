@@ -18,7 +18,6 @@ pub struct Outcome {
 pub struct Event {
     /// Revision of the change; changes of one command may share it.
     pub revision: u64,
-    /// The entry's key.
     pub entry_key: EntryKey,
     /// The previous value; `None` if the entry was created.
     pub before: Option<Arc<Entry>>,
@@ -81,15 +80,12 @@ pub enum Rejection {
     /// The entry or owner does not exist.
     #[error("there is no {0}")]
     Unknown(String),
-    /// The broker is not serving.
     #[error("broker {0} is not serving")]
     NotServing(BrokerId),
     /// The broker has registered again since.
     #[error("stale epoch: broker {node} is at epoch {current}")]
     StaleNode {
-        /// The broker.
         node: BrokerId,
-        /// Its current epoch.
         current: BrokerEpoch,
     },
     /// Another owner has an instance with this id.

@@ -83,7 +83,6 @@ impl State {
         }
     }
 
-    /// The brokers of a cluster.
     pub fn presences(&self, cluster: ClusterId) -> impl Iterator<Item = (BrokerId, Presence)> {
         let entries = self.entries_from(cluster, Bound::Included(Key::Broker(BrokerId(0))));
         entries.map_while(|(entry_key, entry)| match (&entry_key.key, &**entry) {

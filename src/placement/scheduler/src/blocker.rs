@@ -1,5 +1,4 @@
 //! Why work cannot proceed, as facts. `wording` turns them into a reason and a remedy.
-#![expect(missing_docs, reason = "the variants describe their fields")]
 
 use crate::load::Unknown;
 use crate::targets::Obstacle;

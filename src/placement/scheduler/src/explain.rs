@@ -25,7 +25,6 @@ pub struct Explanation {
 /// One broker's relation to a shard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reason {
-    /// The broker.
     pub node: BrokerId,
     /// Its replica, if it has one.
     pub replica: Option<Slot>,

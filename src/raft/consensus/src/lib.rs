@@ -74,6 +74,8 @@
 //!
 //! raft-rs types never leave this crate. The state machine interprets commands, and `storage` makes bytes durable.
 
+#![warn(missing_docs)]
+
 mod config;
 mod control;
 mod error;

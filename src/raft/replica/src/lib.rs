@@ -8,6 +8,8 @@
 //!
 //! Members talk gRPC, and authenticate each other with the [`ClusterToken`].
 
+#![warn(missing_docs)]
+
 mod replica;
 
 mod host;

@@ -75,7 +75,6 @@ pub enum Count {
     PowerFailedEverywhere,
     /// Disk I/O errors.
     DeviceErrors,
-    /// Full disks.
     DiskFull,
     /// Writes with a long delay.
     SlowWrites,
@@ -85,7 +84,6 @@ pub enum Count {
     Paused,
     /// Nodes whose ticks were too fast or too slow.
     TicksOffRate,
-    /// Jumps of a wall clock.
     WallClockJumps,
     /// Membership changes that took effect.
     MembersChanged,
@@ -119,7 +117,6 @@ pub enum Count {
     CrashAtInstall,
     /// Voters kept down or partitioned after the fault phase, until the rest had served.
     VotersKeptOffline,
-    /// Watches started.
     WatchesStarted,
     /// Watches resumed after a reconnect or crash.
     WatchesResumed,
@@ -137,7 +134,6 @@ pub enum Count {
     WatchReplays,
     /// Snapshots installed on a node with active watchers.
     WatchedInstalls,
-    /// Leases granted.
     LeasesGranted,
     /// Leases that expired.
     LeasesExpired,

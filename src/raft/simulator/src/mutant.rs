@@ -55,7 +55,6 @@ pub enum Mutant {
 }
 
 impl Mutant {
-    /// All mutants.
     pub const ALL: [Mutant; 24] = [
         Mutant::VoteNotSynced,
         Mutant::LazySync,

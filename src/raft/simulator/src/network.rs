@@ -121,7 +121,6 @@ impl Network {
         }
     }
 
-    /// Ends the partition.
     pub(crate) fn end_partition(&mut self) {
         for link in self.links.iter_mut().flatten() {
             link.cut = None;

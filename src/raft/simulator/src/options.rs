@@ -114,9 +114,7 @@ pub struct Options {
     pub monitors: usize,
     /// Watch limits, set low so that a short run reaches every path.
     pub watch: Tuning,
-    /// The network.
     pub network: NetworkOptions,
-    /// The disks.
     pub disk: DiskOptions,
     /// Mean time to apply a batch.
     pub apply_mean: Micros,

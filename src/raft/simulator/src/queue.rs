@@ -7,7 +7,6 @@ pub type Micros = u64;
 
 /// A millisecond.
 pub const MILLI: Micros = 1_000;
-/// A second.
 pub const SECOND: Micros = 1_000_000;
 
 /// Pending events.

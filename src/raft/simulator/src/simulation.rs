@@ -36,13 +36,11 @@ impl Plan {
 /// The outcome of a run.
 #[derive(Debug)]
 pub struct Outcome {
-    /// The seed.
     pub seed: u64,
     /// The first invariant violation. A panic counts as one.
     pub violation: Option<Violation>,
     /// Coverage counters.
     pub counters: Counters,
-    /// Hash of the trace.
     pub trace_hash: u64,
     /// The trace as text, if requested.
     pub trace: Option<String>,

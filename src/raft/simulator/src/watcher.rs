@@ -163,7 +163,6 @@ impl Watcher {
         self.quiet > QUIET_MAX
     }
 
-    /// Handles a notice.
     pub(crate) fn handle_notice(&mut self, notice: &Notice) -> Result<NoticeKind, Broken> {
         let before = self.next;
         let kind = self.read(notice);

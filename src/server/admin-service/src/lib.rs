@@ -1,10 +1,5 @@
 //! The server's administration, monitoring and registry.
 
-#![allow(
-    missing_docs,
-    reason = "items are public only for the other crates of the server"
-)]
-
 pub mod auth;
 pub mod dns;
 pub mod logging;

@@ -11,7 +11,6 @@ const READ_BYTES: usize = 1 << 20;
 /// A backup that has passed [`check`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Intact {
-    /// The header.
     pub header: AnyHeader,
     /// SHA-256 of the contents.
     pub digest: [u8; DIGEST_BYTES],

@@ -201,7 +201,6 @@ pub struct Reader<R> {
 /// A fully verified backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Verified {
-    /// The header.
     pub header: Header,
     /// The log position of its state.
     pub applied: Applied,

@@ -2,11 +2,6 @@
 //! bootstrapped from it. [`mod@file`] defines the format, [`mod@restore`] builds a data directory from it, and
 //! [`Series`] keeps those of one directory.
 
-#![allow(
-    missing_docs,
-    reason = "items are public only for the server and placement-ctl"
-)]
-
 mod check;
 mod destination;
 pub mod file;

@@ -40,7 +40,6 @@ pub struct Plan {
 /// What was restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Restored {
-    /// The backup.
     pub backup: Verified,
     /// The new cluster.
     pub cluster_id: u64,
@@ -68,7 +67,6 @@ pub enum RestoreError {
     Io {
         /// The operation that failed.
         operation: &'static str,
-        /// Its path.
         path: PathBuf,
         /// The cause.
         #[source]

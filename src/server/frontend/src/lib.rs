@@ -5,11 +5,6 @@
 //!
 //! An `async fn` or a generic function is compiled with its caller, so hot code leaves this crate only boxed.
 
-#![allow(
-    missing_docs,
-    reason = "items are public only for the other crates of the server"
-)]
-
 pub mod audit;
 pub mod auth;
 pub mod concurrency;

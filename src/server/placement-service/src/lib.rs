@@ -4,11 +4,6 @@
 //! messages and call the same method. A method that reads takes a `view`, which converts an entity while the state is
 //! locked, so nothing is copied twice.
 
-#![allow(
-    missing_docs,
-    reason = "items are public only for the other crates of the server"
-)]
-
 pub mod brokers;
 pub mod clusters;
 pub mod consumers;

@@ -8,11 +8,6 @@
 //! * An enum in a response is [`Open`].
 //! * A request field that some release lacks is left out unless it is set.
 
-#![expect(
-    missing_docs,
-    reason = "a field whose name says everything has no description in the OpenAPI document"
-)]
-
 mod fields;
 mod open;
 

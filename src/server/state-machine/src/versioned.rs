@@ -13,12 +13,10 @@ pub enum DecodeError {
     /// Written by another version.
     #[error("unknown version {0:?}")]
     Version(Option<u8>),
-    /// Corrupt.
     #[error("{0}")]
     Corrupt(String),
 }
 
-/// Encodes a value.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
     encode_in(value, Vec::with_capacity(64))
 }

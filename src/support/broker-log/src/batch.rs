@@ -4,7 +4,7 @@
 //! The value of that record is a [`Header`], followed by `(length: u32, value)*`, all in big-endian. In place of
 //! the values that compaction has removed stands their count, with the highest bit set.
 //!
-//! A command that needs a version of the builder's program is stored as a malformed chunk of a snapshot, whose
+//! A command that needs a version of the application is stored as a malformed chunk of a snapshot, whose
 //! timestamp is that version. Release 0.7.0 then stops applying the log, whereas it would apply an unknown kind of
 //! batch.
 
@@ -79,7 +79,7 @@ pub struct Appended {
 /// What the values of a batch are. The discriminant is stored in the batch's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub enum Content {
-    /// A builder's records.
+    /// An application's records.
     Records = 0,
     /// A command for the shard's state machine.
     Command = 1,
@@ -102,7 +102,7 @@ pub struct Header {
     timestamp_ms: Option<u64>,
     /// The sequence, if the append is idempotent.
     pub sequence: Option<Sequence>,
-    /// The version of the builder's program that a command needs; 0 if any will do.
+    /// The version of the application that a command needs; 0 if any will do.
     pub version: u32,
 }
 
@@ -224,7 +224,7 @@ impl NewBatch {
         self.bytes.get(start..).unwrap_or_default()
     }
 
-    /// Marks a command as needing at least this version of the builder's program.
+    /// Marks a command as needing at least this version of the application.
     #[doc(hidden)]
     pub fn needing(mut self, version: u32) -> NewBatch {
         if self.header.version == 0 && version > 0 {

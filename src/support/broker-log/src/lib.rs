@@ -1,8 +1,10 @@
 //! The storage of the broker library `placement-broker`: records, batches, the trait [`Log`] and its implementation in
 //! files. It knows nothing of replication.
 //!
-//! Builders use the items at the root of this crate, which `placement-broker` re-exports as its public API. Their
+//! Applications use the items at the root of this crate, which `placement-broker` re-exports as its public API. Their
 //! hidden members and the other modules serve that crate alone, and may change in any release.
+
+#![warn(missing_docs)]
 
 pub mod auxiliary;
 pub mod batch;

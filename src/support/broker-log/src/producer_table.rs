@@ -50,7 +50,7 @@ pub struct ProducerTable {
     /// How many offsets the table has not seen, because their records were lost.
     #[doc(hidden)]
     pub missing: u64,
-    /// The offset of the first command that has needed each version of the builder's program.
+    /// The offset of the first command that has needed each version of the application.
     rises: BTreeMap<u32, u64>,
     /// The producers of the batches that [`ProducerTable::commit`] has yet to pass, by offset.
     unsettled: BTreeMap<u64, u128>,
@@ -152,7 +152,7 @@ impl ProducerTable {
         self.commit(committed);
     }
 
-    /// The highest version of the builder's program that a command has needed.
+    /// The highest version of the application that a command has needed.
     #[doc(hidden)]
     pub fn program_version(&self) -> u32 {
         self.rises.keys().next_back().copied().unwrap_or(0)

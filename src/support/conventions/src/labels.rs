@@ -2,7 +2,7 @@
 
 /// The broker goes on leading without a lease, as long as the replicas of its shards confirm its leadership.
 pub const SERVES_WITHOUT_CENTER: &str = "serves-without-center";
-/// The version that a builder has declared for a broker's program.
+/// The version that an application has declared for itself.
 pub const PROGRAM_VERSION: &str = "declared-version";
 /// The name of the listener at which the brokers of the library replicate. Without it, they use the default address.
 pub const REPLICATION_LISTENER: &str = "replication";

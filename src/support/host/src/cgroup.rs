@@ -17,7 +17,6 @@ pub struct Cgroups {
 /// A memory limit, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct Memory {
-    /// The limit.
     pub limit: u64,
     /// What counts against it, without the page cache.
     pub used: Option<u64>,

@@ -2,7 +2,6 @@
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-/// The path of a cluster.
 pub fn cluster_path(name: &str) -> String {
     format!("/v1/clusters/{}", segment(name))
 }

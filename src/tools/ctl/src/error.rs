@@ -70,7 +70,6 @@ pub enum Error {
     /// A member should not be restarted now.
     #[error("member {member} should not be restarted now: {reasons}")]
     RestartUnsafe {
-        /// The member's id.
         member: u64,
         /// Why a restart is unsafe.
         reasons: String,
@@ -248,7 +247,6 @@ pub enum Error {
     ImportOther {
         /// The source cluster of that import.
         cluster_id: u64,
-        /// Its prefix.
         prefix: String,
     },
     /// The source holds an import checkpoint, so it is probably the center itself.

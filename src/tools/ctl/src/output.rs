@@ -34,7 +34,6 @@ pub struct Output {
     format: Option<Format>,
     terminal: bool,
     no_headers: bool,
-    /// `--yes`.
     pub assumes_yes: bool,
     /// Set by `watch`: each result replaces the previous one, under this title.
     title: Option<String>,

@@ -43,7 +43,6 @@ pub struct Profile {
     pub cacert: Option<PathBuf>,
     /// Client certificate.
     pub cert: Option<PathBuf>,
-    /// Its key.
     pub key: Option<PathBuf>,
     /// User name. The password belongs in `password_file`.
     pub user: Option<String>,
@@ -133,7 +132,6 @@ impl Profiles {
         Ok(profiles)
     }
 
-    /// The profile of this name.
     pub fn named(&self, name: &str, path: &Path) -> Result<Profile, Error> {
         self.profiles.get(name).cloned().ok_or_else(|| {
             let known = self.profiles.keys().map(String::as_str);

@@ -65,9 +65,7 @@ async fn connect(connector: &Connector) -> Result<Channel, String> {
 /// Whether a request writes, in which case a lost response leaves its outcome unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// It reads.
     Read,
-    /// It writes.
     Write,
 }
 

@@ -1,4 +1,4 @@
-//! A builder's deletion of the records before an offset. It raises the log's floor, which every update carries.
+//! An application's deletion of the records before an offset. It raises the log's floor, which every update carries.
 //!
 //! The deletion is complete once every replica that the center may elect has synced that floor. A follower joins the
 //! ISR only with the leader's floor, so no failover brings a deleted record back.

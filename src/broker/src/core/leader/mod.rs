@@ -8,8 +8,8 @@
 //! | `positions` | whether a follower's log matches, and how far |
 //! | `commit` | the commit offset |
 //! | `snapshots` | the chunks of a state machine's snapshot |
-//! | `versions` | which version of the builder's program the shard's commands may need |
-//! | `deletions` | a builder's deletion of the first records |
+//! | `versions` | which version of the application the shard's commands may need |
+//! | `deletions` | an application's deletion of the first records |
 //! | `compaction` | how far the replicas clean their logs, and when tombstones go |
 //! | `rounds` | commits and answers that a lease does not cover |
 //! | `isr`, `proposals` | who is in sync, and the reports to the center |

@@ -1,4 +1,4 @@
-//! Decides which version of the builder's program a shard's commands may need.
+//! Decides which version of the application a shard's commands may need.
 //!
 //! A shard's version *rises* with the first command that needs a higher one. These checks keep that from making a
 //! replica fail. Safety does not rest on them: a replica applies no command that is too new for it.

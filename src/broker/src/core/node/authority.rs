@@ -1,9 +1,9 @@
-//! What entitles a broker's leaders to serve. That follows from the lease and the builder's options alone.
+//! What entitles a broker's leaders to serve. That follows from the lease and the application's options alone.
 
 use super::lease::{Lease, LeaseOptions, Leases};
 use mutants::mutant;
 
-/// What excludes that a leader has a successor.
+/// How a leader knows that it still leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Authority {
     /// The lease holds, and suffices.

@@ -31,7 +31,7 @@ impl Lease {
     }
 }
 
-/// The builder's choices from which, with the lease, the [authority](super::authority) of leaders follows.
+/// The application's choices from which, with the lease, the [authority](super::authority) of leaders follows.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct LeaseOptions {
     /// Leaders serve during a [`Lease::Outage`].

@@ -54,7 +54,7 @@ pub(crate) enum Change {
 
 #[derive(Default)]
 pub(crate) struct Silences {
-    /// The builder's limit; `None` unless this broker watches for silence.
+    /// The application's limit; `None` unless this broker watches for silence.
     pub(crate) limit_ms: Option<u64>,
     neighbors: BTreeMap<u32, Neighbor>,
     /// The time for which this broker has run and could have heard its neighbors. All times here are on this clock.

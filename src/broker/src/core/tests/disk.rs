@@ -124,7 +124,7 @@ pub(super) struct Platter {
     pub(super) durable: BTreeMap<Key, Stored>,
     unsynced: Vec<(Key, Change)>,
     pub(super) is_full: bool,
-    /// Whether the log lacks stored commit offsets, repairs and batches, as a builder's own log may.
+    /// Whether the log lacks stored commit offsets, repairs and batches, as an application's own log may.
     pub(super) is_basic: bool,
     /// Whether the log supports no compaction.
     pub(super) lacks_compaction: bool,

@@ -1,4 +1,4 @@
-//! Brokers of several versions of the builder's program, which are upgraded, rolled back and given replicas in any
+//! Brokers of several versions of the application, which are upgraded, rolled back and given replicas in any
 //! order, while clients send commands of the new versions.
 
 use std::collections::BTreeMap;

@@ -110,7 +110,7 @@ pub(super) struct World {
     pub(super) noise: u64,
     /// The chance in a thousand that a broker gets an append in a step.
     pub(super) load: u64,
-    /// Whether brokers report the states of their shards, which is optional for a builder who drives the core.
+    /// Whether brokers report the states of their shards, which is optional for an application that drives the core.
     pub(super) reports_shards: bool,
     pub(super) value_bytes: usize,
     pub(super) is_elastic: bool,
@@ -311,7 +311,7 @@ impl World {
         };
         self.machine(node).is_wiped = false;
         let disk = self.machine(node).disk.clone();
-        // A basic log stands for a builder's own driver too.
+        // A basic log stands for an application's own driver too.
         let has_runtime = !disk.0.lock().is_basic;
         let mut core = Core::new(member, Box::new(disk), LAG_MS);
         core.set_version(release.version());

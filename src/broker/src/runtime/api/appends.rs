@@ -1,4 +1,4 @@
-//! Appends, on their way between the builder's tasks and the driver.
+//! Appends, on their way between the application's tasks and the driver.
 
 use std::sync::Arc;
 use std::time::Duration;

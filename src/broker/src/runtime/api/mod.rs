@@ -1,4 +1,4 @@
-//! The calls of [`Broker`]. They run on the builder's tasks, and reach the core through the driver's queues.
+//! The calls of [`Broker`]. They run on the application's tasks, and reach the core through the driver's queues.
 
 mod appender;
 mod appends;
@@ -51,7 +51,7 @@ pub(super) struct Handle {
     pub(super) peek_permits: Option<Arc<Semaphore>>,
     /// Whether the broker [fails over fast](crate::Options::fail_over_fast).
     pub(super) sends_beats: bool,
-    /// A channel that closes once the builder's servers are to finish their requests; see [`Broker::stopping`].
+    /// A channel that closes once the application's servers are to finish their requests; see [`Broker::stopping`].
     pub(super) serving: watch::Receiver<()>,
     pub(super) connections: mpsc::Sender<std::net::TcpStream>,
     pub(super) view: ClusterView,

@@ -1,4 +1,4 @@
-//! The calls with which a builder changes and reads the state of a shard.
+//! The calls with which an application changes and reads the state of a shard.
 
 use std::any::{Any, type_name};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -17,7 +17,7 @@ use crate::runtime::driver::state::State;
 use crate::state_machine::{Applier, Binding};
 use crate::{Appended, Error, NewBatch, Sequence, ShardId, StateMachine};
 
-/// What the builder's options say of the program.
+/// What the application's options say of the program.
 pub(crate) struct Program {
     pub(crate) version: u32,
     pub(crate) machines: Vec<Binding>,

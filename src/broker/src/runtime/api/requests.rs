@@ -1,4 +1,4 @@
-//! The queues between the builder's tasks and the driver, with their limits.
+//! The queues between the application's tasks and the driver, with their limits.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ pub(crate) struct Requests {
     pub(super) queued_bytes: Arc<Semaphore>,
     pub(super) disk_reads: Arc<DiskReads>,
     pub(super) turns: Arc<Semaphore>,
-    /// The runtime on which the broker was started. A builder may poll its requests on threads without a runtime.
+    /// The runtime on which the broker was started. An application may poll its requests on threads without a runtime.
     pub(super) runtime: tokio::runtime::Handle,
 }
 

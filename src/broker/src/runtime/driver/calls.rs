@@ -32,7 +32,7 @@ impl Calls {
         CALLS_MAX - self.0.capacity()
     }
 
-    /// Queues a function for a builder's future. That future may stop being polled, so it must not wait for room: the
+    /// Queues a function for an application's future. That future may stop being polled, so it must not wait for room: the
     /// room that is set aside for it would be lost to all others.
     pub(crate) fn try_send(
         &self,
@@ -64,7 +64,7 @@ impl Calls {
         result.await.map_err(|_| stopped())
     }
 
-    /// Like [`Calls::call`], for a builder's future; see [`Calls::try_send`].
+    /// Like [`Calls::call`], for an application's future; see [`Calls::try_send`].
     pub(crate) async fn request<T: Send + 'static>(
         &self,
         function: impl FnOnce(&mut State) -> T + Send + 'static,

@@ -18,7 +18,7 @@ const LINES_PER_SECOND: u32 = 20;
 const QUEUED_LINES_MAX: usize = 1_024;
 
 pub(crate) struct Journal {
-    /// The queue of the thread that calls the builder's logger, which may block.
+    /// The queue of the thread that calls the application's logger, which may block.
     lines: SyncSender<(Level, String)>,
     /// The names of the groups, by id.
     names: HashMap<u32, String>,

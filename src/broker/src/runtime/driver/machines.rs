@@ -1,4 +1,4 @@
-//! Runs the state machines. Each replica has a task on the driver's thread, which calls the builder's code on the
+//! Runs the state machines. Each replica has a task on the driver's thread, which calls the application's code on the
 //! [pool].
 
 use std::collections::HashMap;
@@ -165,13 +165,13 @@ impl Task {
         self.began.elapsed().as_millis() as u64
     }
 
-    /// Returns a function that has a value of the builder's dropped on the pool.
+    /// Returns a function that has a value of the application's dropped on the pool.
     fn offloader<T: Send + 'static>(&self) -> impl FnOnce(T) -> Offloaded<T> + use<T> {
         let (runtime, unfinished) = (self.driver.outside.clone(), self.driver.unfinished.clone());
         move |value| Offloaded::new(value, &runtime, Some(unfinished))
     }
 
-    /// Runs the builder's code on the pool, and reports the replica as failing if the call is stuck.
+    /// Runs the application's code on the pool, and reports the replica as failing if the call is stuck.
     async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,

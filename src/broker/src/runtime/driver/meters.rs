@@ -1,4 +1,4 @@
-//! The counters and histograms that the driver and the builder's calls share.
+//! The counters and histograms that the driver and the application's calls share.
 
 use std::time::Duration;
 

@@ -54,7 +54,7 @@ pub(crate) struct Driver {
     pub(crate) view: ClusterView,
     calls: Calls,
     machines: Vec<Binding>,
-    /// The version of the builder's program.
+    /// The version of the application.
     version: u32,
     /// The caller's runtime, which has the connections to the center.
     pub(crate) outside: tokio::runtime::Handle,
@@ -80,7 +80,7 @@ pub(crate) struct Driver {
     sync_began: Notify,
 }
 
-/// The builder's options that concern the driver.
+/// The application's options that concern the driver.
 pub(crate) struct DriverOptions {
     /// For how long the broker serves without the center, if at all.
     pub(crate) outage_limit: Option<Duration>,
@@ -158,7 +158,7 @@ impl Driver {
     /// is due.
     pub(crate) fn with<T>(&self, call: impl FnOnce(&mut State) -> T) -> T {
         let state = &mut *self.state.lock();
-        // After a panic in any task, such as in the builder's log, every other task fails too.
+        // After a panic in any task, such as in the application's log, every other task fails too.
         assert!(
             !std::mem::replace(&mut state.is_poisoned, true),
             "the log or the core has panicked"

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::core::Lease;
 
-/// A broker's lease, with the builder's limit for serving without it.
+/// A broker's lease, with the application's limit for serving without it.
 #[derive(Clone)]
 pub(crate) struct Tenure {
     lease: LeadershipLease,

@@ -125,7 +125,7 @@ impl Driver {
             () = self.has_new_upstreams.notified() => true,
         } {
             let began = Instant::now();
-            // The excerpt is a copy, because the log may block, and the builder's tasks need the view's lock.
+            // The excerpt is a copy, because the log may block, and the application's tasks need the view's lock.
             let excerpt = view.excerpt(version);
             let layout = &excerpt.layout;
             // A member of the center that lags shows a state from before this broker's registration.

@@ -1,4 +1,4 @@
-//! What the options have a broker keep up: its internal groups, and the builder's task for each shard that it leads.
+//! What the options have a broker keep up: its internal groups, and the application's task for each shard that it leads.
 
 use std::collections::{HashMap, HashSet};
 use std::panic::AssertUnwindSafe;
@@ -99,7 +99,7 @@ pub(super) async fn follow_leaderships(broker: Broker, task: LeaderTask) -> Resu
     }
 }
 
-/// Starts the builder's task once the shard serves, and again after each failure.
+/// Starts the application's task once the shard serves, and again after each failure.
 async fn lead(broker: Broker, shard: ShardId, start: Start) {
     let mut restart_backoff = RESTART_BACKOFF;
     loop {

@@ -1,4 +1,4 @@
-//! The options with which a builder starts a broker.
+//! The options with which an application starts a broker.
 
 use std::fmt::Display;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! The builder's servers, which run beside a broker and end with it.
+//! The application's servers, which run beside a broker and end with it.
 
 use std::any::{Any, type_name};
 use std::fmt::Display;

@@ -22,7 +22,7 @@ use crate::{Directory, Error};
 
 /// How long a shutdown waits for the driver to close the log.
 const CLOSE_TIME: Duration = Duration::from_secs(30);
-/// How long a shutdown waits for the appends in flight, and then again for the builder's servers.
+/// How long a shutdown waits for the appends in flight, and then again for the application's servers.
 const FINISH_TIME: Duration = Duration::from_secs(5);
 /// How long a broker keeps running once no append waits for it. In this time, clients get their last responses and
 /// learn of the new leaders, and records in flight arrive.

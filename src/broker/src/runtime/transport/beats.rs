@@ -1,5 +1,5 @@
 //! Sends the beats by which neighbors know that this process runs. Beats have a thread and connections of their own, so
-//! that they wait for no disk, no records and no code of the builder.
+//! that they wait for no disk, no records and no code of the application.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;

@@ -18,7 +18,6 @@ impl Rig {
         self.fixture.coordination().await
     }
 
-    /// A broker as an owner.
     fn owner(&self, node: u32) -> Owner {
         let epoch = self.sessions[&node].epoch;
         Owner {

@@ -7,7 +7,6 @@ use crate::entity::*;
 /// A group to create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewGroup {
-    /// The cluster.
     pub cluster: ClusterId,
     /// Unique within the cluster.
     pub name: String,
@@ -43,7 +42,6 @@ pub enum Origin {
 /// An update of a group. Fields that are `None` stay unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupChange {
-    /// The group.
     pub group: GroupId,
     /// The complete new policy.
     pub policy: Option<Policy>,
@@ -79,9 +77,7 @@ impl GroupChange {
 /// A leader has stopped appending, and every replica that could succeed it has exactly its log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SealReport {
-    /// The leader.
     pub leader: super::Session,
-    /// The shard.
     pub shard: ShardId,
     /// The epoch in which it leads.
     pub leader_epoch: u64,

@@ -93,7 +93,6 @@ pub struct TargetCheck<'a> {
     state: &'a State,
     /// The shard's group.
     pub group: &'a Group,
-    /// The shard.
     pub shard: &'a Shard,
     /// Replicas per domain, excluding the one that leaves.
     per_domain: BTreeMap<FailureDomain<'a>, u32>,

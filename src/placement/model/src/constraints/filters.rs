@@ -69,7 +69,6 @@ static NO_RULES: Rules = Rules {
 /// What the filters know about a broker.
 #[derive(Clone, Copy)]
 pub struct Candidate<'a> {
-    /// The broker.
     pub broker: &'a Broker,
     pub(crate) rules: &'a Rules,
     /// What its caps leave.

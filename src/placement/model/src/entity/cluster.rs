@@ -76,7 +76,6 @@ pub enum Balance {
 /// The brokers that a configuration applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConfigScope {
-    /// The cluster.
     pub cluster: ClusterId,
     /// One broker, whose values override the cluster's; `None` means all brokers.
     pub node: Option<BrokerId>,

@@ -8,7 +8,6 @@ use super::{ClusterId, GroupId, GroupOptions, Millis};
 pub struct Group {
     /// See [`GroupId`].
     pub id: GroupId,
-    /// Its cluster.
     pub cluster: ClusterId,
     /// Unique in its cluster.
     pub name: String,

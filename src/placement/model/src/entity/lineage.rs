@@ -14,7 +14,6 @@ pub struct KeyRange {
 /// What a shard of an elastic group has besides its replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lineage {
-    /// Its keys.
     pub range: KeyRange,
     /// Its nearest ancestors that are not deleted. They have lower numbers.
     pub parents: Vec<u32>,

@@ -69,7 +69,6 @@ impl Default for LoadSettings {
 /// A change of the load settings; omitted fields are unchanged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
-#[expect(missing_docs, reason = "the fields are those of `LoadSettings`")]
 pub struct LoadSettingsChange {
     pub enabled: Option<bool>,
     pub low_watermark_percent: Option<u32>,

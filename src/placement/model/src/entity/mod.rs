@@ -82,7 +82,6 @@ pub struct BrokerId(pub u32);
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct BrokerKey {
-    /// Its cluster.
     pub cluster: ClusterId,
     /// Its id within the cluster.
     pub node: BrokerId,
@@ -108,7 +107,6 @@ pub struct GroupId(pub u32);
 /// A shard of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ShardId {
-    /// Its group.
     pub group: GroupId,
     /// Its number in the group, from 0. Only an elastic group has gaps.
     pub number: u32,

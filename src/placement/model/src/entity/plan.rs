@@ -9,7 +9,6 @@ use utoipa::ToSchema;
 pub struct Plan {
     /// See [`PlanId`].
     pub id: PlanId,
-    /// The cluster.
     pub cluster: ClusterId,
     /// The [`Cluster::layout`](super::Cluster::layout) that it was computed on.
     pub base: u64,
@@ -19,7 +18,6 @@ pub struct Plan {
     pub lower_bound: u64,
     /// When it was stored.
     pub created: Millis,
-    /// Its state.
     pub state: PlanState,
     /// The moves started so far, in order; needed to revert the plan.
     pub started: Vec<StartedMove>,
@@ -28,7 +26,6 @@ pub struct Plan {
 /// A move that has been started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StartedMove {
-    /// The move.
     pub plan_move: Move,
     /// The shard's leader before the move.
     pub leader: Option<BrokerId>,
@@ -39,7 +36,6 @@ pub struct StartedMove {
 pub enum Move {
     /// Moves a replica between brokers.
     Replica {
-        /// The shard.
         shard: ShardId,
         /// The source broker.
         from: BrokerId,
@@ -48,7 +44,6 @@ pub enum Move {
     },
     /// Transfers leadership to an in-sync replica.
     Leader {
-        /// The shard.
         shard: ShardId,
         /// The new leader.
         to: BrokerId,

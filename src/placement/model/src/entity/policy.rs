@@ -86,7 +86,6 @@ pub enum Unclean {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = PolicyChange)]
 #[serde(default, deny_unknown_fields)]
-#[expect(missing_docs, reason = "the fields are those of `Policy`")]
 pub struct PolicyPatch {
     #[schema(minimum = 1)]
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -32,7 +32,6 @@ pub struct Shard {
 // Without padding, the `Option` in every shard is eight bytes smaller.
 #[repr(Rust, packed(4))]
 pub struct Leader {
-    /// The broker.
     pub node: BrokerId,
     /// Its broker epoch; a later incarnation does not inherit the leadership.
     pub epoch: BrokerEpoch,

@@ -43,7 +43,6 @@ impl Identities {
 }
 
 impl State {
-    /// The identity of a cluster.
     pub fn cluster_identity(&self, id: ClusterId) -> Option<&ClusterIdentity> {
         self.identities.clusters.get(&id)
     }

@@ -71,7 +71,6 @@ pub struct State {
 /// A broker and its derived load.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerEntry {
-    /// The broker.
     pub node: Broker,
     /// What it holds and leads.
     pub broker_counts: BrokerCounts,
@@ -106,7 +105,6 @@ impl State {
             .filter(|cluster| cluster.id != ClusterId::CONSUMERS)
     }
 
-    /// A cluster.
     pub fn cluster(&self, id: ClusterId) -> Option<&Cluster> {
         self.clusters.get(&id)
     }
@@ -132,7 +130,6 @@ impl State {
         self.nodes.iter().map(|(key, entry)| (*key, &entry.node))
     }
 
-    /// A broker.
     pub fn broker(&self, key: BrokerKey) -> Option<&Broker> {
         self.nodes.get(&key).map(|entry| &entry.node)
     }
@@ -149,7 +146,6 @@ impl State {
         self.groups.values().map(|entry| &entry.group)
     }
 
-    /// A group.
     pub fn group(&self, id: GroupId) -> Option<&Group> {
         self.groups.get(&id).map(|entry| &entry.group)
     }
@@ -159,7 +155,6 @@ impl State {
         Some(self.group(id.group)?.cluster)
     }
 
-    /// The group of this name.
     pub fn group_named(&self, cluster: ClusterId, name: &str) -> Option<&Group> {
         self.group(*self.names.get(&(cluster, name.to_owned()))?)
     }
@@ -216,7 +211,6 @@ impl State {
         list.iter_from(list.find(first).unwrap_or_else(|index| index))
     }
 
-    /// A shard.
     pub fn shard(&self, id: ShardId) -> Option<&Shard> {
         let list = self.shard_list(id.group);
         list.shards.get(list.find(id.number).ok()?)
@@ -253,7 +247,6 @@ impl State {
         self.operators.values()
     }
 
-    /// An operator.
     pub fn operator(&self, id: OperatorId) -> Option<&Operator> {
         self.operators.get(&id)
     }
@@ -278,7 +271,6 @@ impl State {
         self.plans.values()
     }
 
-    /// A plan.
     pub fn plan(&self, id: PlanId) -> Option<&Plan> {
         self.plans.get(&id)
     }

@@ -3,7 +3,6 @@
 use super::shard_set::ShardSet;
 use crate::entity::*;
 
-/// The unhealthy shards.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub(crate) struct UnhealthyShards {
     /// See `State::unhealthy_shards`.

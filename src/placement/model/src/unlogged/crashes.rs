@@ -23,7 +23,6 @@ pub struct CrashReport {
     pub reporter: Session,
     /// The reporter neither acknowledges nor confirms a leadership that those peers have lost up to this revision.
     pub revision: u64,
-    /// The peers.
     pub crashed: Vec<CrashedPeer>,
 }
 

@@ -12,9 +12,7 @@ use utoipa::ToSchema;
 /// A change that keeps concurrent changes to other fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PartialUpdate {
-    /// Of a broker.
     Broker(BrokerKey, BrokerEdit),
-    /// Of a cluster's limits.
     Limits(ClusterId, LimitsChange),
 }
 
@@ -38,7 +36,6 @@ pub struct BrokerEdit {
 /// A change of a cluster's limits; omitted fields are unchanged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
-#[expect(missing_docs, reason = "the fields are those of `Limits`")]
 pub struct LimitsChange {
     pub node_in: Option<u32>,
     pub node_out: Option<u32>,

@@ -110,9 +110,7 @@ impl Readiness {
 /// A shard that does not work on one broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unready {
-    /// The shard.
     pub shard: ShardId,
-    /// The broker.
     pub node: BrokerId,
     /// Whether the broker is the shard's leader.
     pub leads: bool,

@@ -37,7 +37,6 @@ pub struct Load {
 pub struct HeartbeatAck {
     /// How long the broker may lead, counted from when it sent the heartbeat. With 0, the broker must not lead.
     pub lease_ms: u64,
-    /// The broker's state.
     pub state: BrokerLifecycle,
     /// Number of shards that the broker leads.
     pub leaders: u32,
@@ -50,7 +49,6 @@ pub struct HeartbeatAck {
 pub struct LastHeartbeat {
     /// Time since the broker's session was last renewed, in milliseconds.
     pub silent_ms: u64,
-    /// The heartbeat.
     pub heartbeat: Heartbeat,
 }
 

@@ -64,7 +64,6 @@ pub struct Summary {
 /// The load of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerUsage {
-    /// The broker.
     pub node: BrokerId,
     /// The state of its reports.
     pub reports: Freshness,
@@ -79,9 +78,7 @@ pub struct BrokerUsage {
 /// A shard with its load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HotShard {
-    /// The shard.
     pub shard: ShardId,
-    /// Its leader.
     pub leader: BrokerId,
     /// Its load on the leader.
     pub load: Resources,
@@ -96,7 +93,6 @@ pub struct HotShard {
 /// The part that load plays in a shard's placement.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoadExplanation {
-    /// The shard's load.
     pub load: ShardLoad,
     /// Whether it exceeds the capacity of every broker that may hold it.
     pub too_hot: bool,

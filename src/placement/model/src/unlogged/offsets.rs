@@ -77,7 +77,6 @@ pub struct Offsets {
 /// The end of a replica's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogEnd {
-    /// The shard.
     pub shard: ShardId,
     /// Leader epoch in which the shard is leaderless.
     pub leader_epoch: u64,

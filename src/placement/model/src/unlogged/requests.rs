@@ -1,9 +1,5 @@
 //! Requests that create and change groups. gRPC, REST and `placement-ctl` all build these, and their serde form is the
 //! body of the REST request. A field that some release lacks is left out unless it is set.
-#![expect(
-    missing_docs,
-    reason = "a field whose name says everything has no description in the OpenAPI document"
-)]
 
 use crate::entity::{BrokerId, GroupId, GroupMode, PolicyPatch, Rules, is_default};
 use serde::{Deserialize, Serialize};

@@ -23,7 +23,6 @@ pub struct Broadcast {
 /// The status of a broadcast at one broker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
-    /// The broker.
     pub node: BrokerId,
     /// Its acknowledgement, if it has sent one.
     pub ack: Option<Ack>,

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 /// One incarnation of a process, as it reports itself. A later process with the same address, PID or owner differs.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Identity {
-    /// Its address.
     pub address: String,
     /// Its PID and start time.
     pub process: Process,

@@ -30,7 +30,6 @@ pub enum Owner {
 /// The full key of an entry: its cluster and its key within that cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct EntryKey {
-    /// The cluster.
     pub cluster: ClusterId,
     /// The key within the cluster.
     pub key: Key,
@@ -54,11 +53,9 @@ pub enum Key {
     Broker(BrokerId),
     /// A name, lock or election.
     Claim(Purpose, String),
-    /// A service.
     Service(String),
     /// An instance, by service name and instance id.
     Instance(String, String),
-    /// A counter.
     Counter(String),
     /// A broadcast. The id is assigned by the registry and never reused.
     Broadcast(u64),
@@ -71,7 +68,6 @@ pub enum Key {
 pub enum Purpose {
     /// A unique name, for discovery.
     Name,
-    /// A lock.
     Lock,
     /// Leadership of an election.
     Election,
@@ -84,13 +80,11 @@ pub enum Entry {
     Presence(Presence),
     /// A name, lock or election.
     Claim(Claim),
-    /// A service.
     Service(Service),
     /// An instance of a service.
     Instance(Instance),
     /// A counter. Not stored while it is 0.
     Counter(i64),
-    /// A broadcast.
     Broadcast(Broadcast),
     /// A rolling restart.
     Restart(Restart),
@@ -99,7 +93,6 @@ pub enum Entry {
 /// Whether a broker is alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Presence {
-    /// The broker's epoch.
     pub epoch: BrokerEpoch,
     /// Whether it is serving, and so may own entries.
     pub up: bool,

@@ -41,7 +41,6 @@ pub enum RestartMode {
 pub enum RestartState {
     /// A broker is restarting.
     Running {
-        /// The broker.
         node: BrokerId,
         /// Its epoch before the restart.
         epoch: BrokerEpoch,

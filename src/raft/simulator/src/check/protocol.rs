@@ -24,7 +24,6 @@ pub(super) struct MemberRecord {
     terms: Vec<u64>,
     /// The highest term in which it voted or acknowledged entries.
     term: u64,
-    /// Its current term.
     current_term: u64,
     committed: u64,
     applied: u64,

@@ -20,20 +20,15 @@ pub struct Operation {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Call {
     /// Reads a key.
-    Read {
-        /// The key.
-        key: String,
-    },
+    Read { key: String },
     /// Writes a key, or deletes it.
     Write {
-        /// The key.
         key: String,
         /// The new value; `None` deletes.
         value: Option<String>,
     },
     /// Writes a key if it has the expected value.
     Swap {
-        /// The key.
         key: String,
         /// The value it must have; `None`: it must not exist.
         expected: Option<String>,

@@ -12,7 +12,6 @@ pub use history::{Call, Operation, Response};
 use history::Partition;
 use search::search;
 
-/// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CheckResult {
     /// Some order of the operations explains every response.

@@ -17,16 +17,13 @@ pub struct Version {
     pub create_revision: i64,
     /// Changes since creation.
     pub version: i64,
-    /// Its value.
     pub value: Vec<u8>,
 }
 
 /// A change of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// Its revision.
     pub revision: i64,
-    /// The key.
     pub key: Vec<u8>,
     /// The new version; `None` for a delete.
     pub now: Option<Version>,
@@ -34,7 +31,6 @@ pub struct Change {
     pub before: Option<Version>,
 }
 
-/// The options of a watch.
 #[derive(Clone, Debug, Default)]
 pub struct WatchOptions {
     /// First key.
@@ -65,7 +61,6 @@ pub enum Delivery {
 /// The full history of one watcher.
 #[derive(Clone, Debug, Default)]
 pub struct WatchHistory {
-    /// Its options.
     pub options: WatchOptions,
     /// The responses it received, in order.
     pub received: Vec<Delivery>,
@@ -74,7 +69,6 @@ pub struct WatchHistory {
 /// A violated rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broken {
-    /// The rule.
     pub rule: &'static str,
     /// How it was violated.
     pub how: String,

@@ -13,7 +13,6 @@ use state_machine::machine::Reply;
 
 /// Mean time between a response and the next request.
 const PAUSE_MEAN: u64 = 400 * MILLI;
-/// Request timeout.
 const REQUEST_TIMEOUT: u64 = 5 * SECOND;
 /// Mean time between two polls of a monitor.
 const POLL_MEAN: u64 = 200 * MILLI;

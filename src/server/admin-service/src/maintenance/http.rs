@@ -16,7 +16,6 @@ use std::time::Duration;
 
 const MEDIA_TYPE: &str = "application/octet-stream";
 
-/// The route.
 pub fn routes() -> Api<Http<MaintenanceService>> {
     let text = "Downloads a backup that includes every acknowledged write. Needs a leader.";
     let about = about("get_backup", text).returns_any(200, MEDIA_TYPE);

@@ -51,7 +51,6 @@ impl Freshness {
     }
 }
 
-/// The response stream of `Snapshot`.
 pub type BackupStream = Pin<Box<dyn Stream<Item = Result<SnapshotResponse, Status>> + Send>>;
 
 /// A message from the thread that reads the state.

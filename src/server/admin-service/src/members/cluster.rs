@@ -37,11 +37,8 @@ const SURVEY_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Cluster administration on one member.
 pub struct Cluster {
-    /// This member's id.
     pub node_id: u64,
-    /// The cluster's id.
     pub cluster_id: u64,
-    /// The cluster's name.
     pub cluster_name: String,
     /// The consensus group.
     pub handle: Handle<Reply>,

@@ -7,7 +7,6 @@ use frontend::audit::AuditEntry;
 use frontend::error::admin::AdminError;
 use serde::{Deserialize, Serialize};
 
-/// A request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Request {
@@ -22,7 +21,6 @@ pub(super) enum Request {
     Check(MemberRef),
 }
 
-/// A response.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Response {

@@ -21,7 +21,6 @@ const LIMIT: Parameter = Parameter::new(
     "Maximum number of entries. Default: 200.",
 );
 
-/// The route.
 pub fn routes() -> Api<Shared> {
     let text = "Lists the audit entries of all members, newest first.";
     let about = about("list_audit", text).query(&[LIMIT]);

@@ -22,7 +22,6 @@ const SECTIONS: [(&str, &str); 6] = [
 /// Top-level keys that, like `[log]`, configure the process; the node does not know their values.
 const PROCESS_KEYS: [&str; 2] = ["cluster_token_file", "insecure_listen"];
 
-/// The route.
 pub fn routes() -> Api<Shared> {
     let text = "Shows this member's configuration, with the key names of the configuration file.";
     let mut about = about("get_config", text);

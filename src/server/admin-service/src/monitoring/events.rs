@@ -49,7 +49,6 @@ const SINCE: Parameter = Parameter::new(
     "Send the retained events after this id, or all for 0, and end the stream.",
 );
 
-/// The route.
 pub fn routes() -> Api<Shared> {
     let text = "Streams cluster events as server-sent events. The stream stays open.";
     let about = about("follow_events", text)

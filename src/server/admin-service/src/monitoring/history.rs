@@ -114,7 +114,6 @@ impl History {
     }
 }
 
-/// The routes.
 pub fn routes() -> Api<Shared> {
     Api::section("node").get(
         "/v1/status/history",

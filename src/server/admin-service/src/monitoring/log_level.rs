@@ -29,7 +29,6 @@ pub trait LogLevel: AuditLog {
     }
 }
 
-/// The routes.
 pub fn routes() -> Api<Shared> {
     let path = "/v1/log-level";
     let change = "Changes this member's log level. A restart restores the configured level.";

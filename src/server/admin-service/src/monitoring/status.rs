@@ -23,7 +23,6 @@ const ALL: Parameter = Parameter::new(
     "Returns a short status of every member. Takes as long as the slowest member.",
 );
 
-/// The routes.
 pub fn routes() -> Api<Shared> {
     Api::section("node")
         .get(

@@ -47,10 +47,6 @@ pub struct Key {
 
 /// The type of a key: how it is parsed, its range and its field. `set` receives only validated values.
 #[derive(Clone, Copy, Debug)]
-#[allow(
-    missing_docs,
-    reason = "every field is a bound or the accessor of the setting"
-)]
 pub enum Kind {
     /// A number in a range; the field may hold it in another unit.
     Whole {

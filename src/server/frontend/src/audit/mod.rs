@@ -39,7 +39,6 @@ pub trait Failure: Display {
     /// Whether the change has taken effect.
     fn outcome(&self) -> Outcome;
 
-    /// As [`is_denial`].
     fn is_denial(&self) -> bool;
 }
 

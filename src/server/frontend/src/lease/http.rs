@@ -34,7 +34,6 @@ const KEYS: Parameter = Parameter::new(
 /// The state of the handlers.
 type Shared = Http<LeaseService>;
 
-/// The routes.
 pub fn routes() -> Api<Shared> {
     let path = "/v1/leases/{lease}";
     Api::section("leases")

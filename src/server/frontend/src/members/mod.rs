@@ -60,7 +60,6 @@ pub trait Admin: Send + Sync + 'static {
     fn negotiated(&self, _member: u64) -> Option<Negotiated> {
         None
     }
-    /// This member's status.
     fn status(&self) -> AdminFuture<'_, NodeStatus>;
     /// Every member's status, or the reason why it is unavailable.
     fn status_all(&self) -> AdminFuture<'_, Vec<(MemberView, Result<NodeStatus, String>)>>;

@@ -36,13 +36,10 @@ use tokio_util::sync::CancellationToken;
 /// This member's identity, as clients see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The cluster's id.
     pub cluster_id: u64,
-    /// This member's id.
     pub node_id: u64,
     /// This member's display name.
     pub alias: String,
-    /// The cluster's name.
     pub cluster_name: String,
     /// This member's client URLs.
     pub client_urls: Vec<String>,

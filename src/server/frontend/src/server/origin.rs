@@ -166,7 +166,6 @@ impl Cors {
         matches!(self, Cors::Preflight(_))
     }
 
-    /// Adds the CORS response headers.
     pub(crate) fn add_cors_headers<B>(&self, response: &mut Response<B>) {
         let headers = response.headers_mut();
         let (Cors::Allowed(origin) | Cors::Preflight(origin)) = self else {

@@ -35,7 +35,6 @@ use std::sync::atomic::AtomicU64;
 use waiting::PendingHandshakes;
 use warnings::Warnings;
 
-/// The log target for TLS.
 const LOG_TARGET: &str = "tls";
 
 /// TLS counters since startup.

@@ -28,13 +28,10 @@ pub struct Validity {
 /// A certificate's position in its validity period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Expiry {
-    /// Valid.
     Valid,
     /// Not valid yet; a clock may be wrong.
     NotYetValid,
-    /// Expires soon.
     ExpiresSoon,
-    /// Expired.
     Expired,
 }
 

@@ -49,7 +49,6 @@ const QUERY: &[Parameter] = &[KEY, PREFIX, FROM];
 /// The state of the handlers.
 type Shared = Http<WatchService>;
 
-/// The route.
 pub fn routes() -> Api<Shared> {
     let text = "Streams the changes of a key, a prefix or all keys as server-sent events. Each is JSON whose field \
                 `event` is `created` (first), `put`, `delete` or `error` (last).";

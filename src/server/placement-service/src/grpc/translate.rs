@@ -181,7 +181,6 @@ fn incarnation_digest(incarnation: Incarnation) -> Bytes {
     Bytes::copy_from_slice(&digest[..size_of::<Incarnation>()])
 }
 
-/// Adds the broker's last heartbeat.
 pub(crate) fn add_contact(node: &mut v1::Node, contact: &LastHeartbeat) {
     node.last_contact_ms = Some(narrow(contact.silent_ms));
     node.applied_revision = contact.heartbeat.applied_revision;

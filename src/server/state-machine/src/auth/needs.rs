@@ -35,7 +35,6 @@ pub enum AccessRequest<'a> {
     Range(&'a Bytes, &'a [u8]),
     /// A transaction served without going through the log.
     Txn(&'a TxnRequest),
-    /// A watch.
     Watch(&'a Keys),
     /// A lease renewal.
     Renewal(i64),

@@ -14,7 +14,6 @@ pub const CONSUMER_SCOPE: char = '\n';
 
 /// What a user may do in a cluster of brokers. Each level includes those before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[expect(missing_docs, reason = "docs/guides/teams.md describes the levels")]
 pub enum ClusterAccess {
     #[default]
     None,

@@ -15,7 +15,6 @@ pub enum AlarmKind {
 }
 
 impl AlarmKind {
-    /// All kinds.
     pub const ALL: [AlarmKind; 2] = [AlarmKind::Nospace, AlarmKind::Corrupt];
 
     /// The kind of this protobuf type; `None` for `NONE` and unknown numbers.

@@ -25,7 +25,6 @@ const CANCEL_CHECK_ROWS: u32 = 1024;
 /// A history hash and the revisions it covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HistoryHash {
-    /// The hash.
     pub hash: u32,
     /// The last revision included.
     pub hashed_revision: i64,

@@ -32,7 +32,6 @@ pub struct PageRequest {
 pub struct Page {
     /// The revision that was read. Request later pages at the same revision.
     pub read_at: i64,
-    /// The keys.
     pub kvs: Vec<KeyValue>,
     /// Whether the range has more keys.
     pub more: bool,

@@ -31,7 +31,6 @@ pub struct ReplayRequest {
 pub enum Interest {
     /// Nothing.
     Skip,
-    /// An event.
     Event,
     /// An event with the previous version.
     WithPrevious,

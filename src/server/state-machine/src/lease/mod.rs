@@ -46,7 +46,6 @@ pub struct LeaseInfo {
 /// A lease's remaining time, to be written to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
-    /// The lease.
     pub lease: LeaseRef,
     /// 0 means the full TTL, which clears the checkpoint.
     pub remaining_ms: u64,

@@ -70,7 +70,6 @@ const fn families() -> [Family; FAMILIES_COUNT] {
 pub struct StateReaders {
     /// Key-value store statistics.
     pub kv: Arc<kv::KvReader>,
-    /// The leases.
     pub leases: Arc<lease::LeaseReader>,
     /// The members of the center.
     pub members: Arc<members::MembersReader>,

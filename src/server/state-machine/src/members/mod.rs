@@ -32,7 +32,6 @@ pub const FAMILIES: &[Family] = &[MEMBERS];
 pub const ADDRESS_BYTES_MAX: usize = 300;
 /// Maximum URLs per member: one per network, with room to spare.
 pub const CLIENT_URLS_MAX: usize = 8;
-/// Bytes of an instance id.
 pub const INSTANCE_BYTES: usize = 16;
 
 /// The context of the membership change that leaves a single member after a permanent loss of quorum.

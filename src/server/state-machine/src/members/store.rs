@@ -16,11 +16,9 @@ const REMOVED: u8 = b'r';
 /// Raft's membership after a change.
 #[derive(Clone, Copy, Debug)]
 pub struct Configuration<'a> {
-    /// Voters.
     pub voters: &'a [u64],
     /// Voters that leave once the joint change completes.
     pub outgoing: &'a [u64],
-    /// Learners.
     pub learners: &'a [u64],
 }
 

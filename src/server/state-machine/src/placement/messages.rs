@@ -1,6 +1,5 @@
 //! Requests about brokers that a follower forwards to the Raft leader, and the responses. They are never stored.
 //! `controller/calls.rs` in the crate `placement-service` describes each request, and binds it to its response.
-#![expect(missing_docs, reason = "the table of calls describes them")]
 
 use placement_model::entity::{
     BrokerId, ClusterId, Domain, GroupId, LoadEffect, Millis, Resources, ShardId,

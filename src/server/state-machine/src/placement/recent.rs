@@ -19,11 +19,9 @@ const RESERVE_ABOVE: usize = 4_096;
 pub enum Subject {
     /// Broker configuration.
     Config(ConfigScope),
-    /// A broker.
     Broker(BrokerKey),
     /// A group. Its deletion implies the deletion of its shards.
     Group(GroupId),
-    /// A shard.
     Shard(ShardId),
 }
 

@@ -40,7 +40,6 @@ pub struct Part {
     pub reset: bool,
     /// The last part of its snapshot or batch of changes.
     pub complete: bool,
-    /// The payload.
     pub told: Payload,
 }
 
@@ -49,7 +48,6 @@ pub struct Part {
 pub enum Payload {
     /// Entries of a snapshot.
     State(Vec<(EntryKey, Arc<Entry>)>),
-    /// Changes.
     Changes(Vec<Event>),
 }
 

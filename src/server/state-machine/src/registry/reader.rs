@@ -81,7 +81,6 @@ impl RegistryReader {
         (done, inner.state.counters(), events)
     }
 
-    /// Replaces the state.
     pub(super) fn replace(&self, state: State) {
         let fresh = Inner::new(state);
         let fresh = if mutant!(HistoryKept) {

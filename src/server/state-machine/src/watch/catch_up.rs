@@ -36,7 +36,6 @@ pub(super) struct Step {
     pub(super) tuning: Tuning,
 }
 
-/// The result of a step.
 #[derive(Debug)]
 pub(super) struct StepResult {
     /// Each watcher, and whether any event matched it.

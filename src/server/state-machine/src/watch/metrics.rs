@@ -23,7 +23,6 @@ pub struct WatchMetrics {
     pub replays: AtomicU64,
 }
 
-/// Increments a counter.
 pub(super) fn increment(counter: &AtomicU64) {
     counter.fetch_add(1, Relaxed);
 }

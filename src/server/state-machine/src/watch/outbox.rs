@@ -18,7 +18,6 @@ use std::task::{Context, Poll, Waker};
 pub enum Notice {
     /// The watcher was created. It receives events after `revision`, or from its requested start.
     Created {
-        /// Its id.
         watch_id: i64,
         /// The latest revision at registration.
         revision: i64,
@@ -30,7 +29,6 @@ pub enum Notice {
         /// The reason.
         refusal: Rejection,
     },
-    /// Events.
     Events(Batch),
     /// All events up to `revision` have been delivered to the watcher or stream.
     Progress {
@@ -41,7 +39,6 @@ pub enum Notice {
     },
     /// The watcher has ended.
     Canceled {
-        /// Its id.
         watch_id: i64,
         /// The reason.
         cause: Cause,
@@ -122,7 +119,6 @@ impl Revisions {
 }
 
 impl Batch {
-    /// The events.
     pub fn events(&self) -> impl Iterator<Item = &Event> {
         let revisions = match &self.revisions {
             Revisions::One(revision) => std::slice::from_ref(revision),

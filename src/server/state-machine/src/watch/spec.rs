@@ -64,7 +64,6 @@ impl Keys {
 /// The parameters of a watcher.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Spec {
-    /// The keys.
     pub keys: Keys,
     /// First revision; 0 means the one after the latest at registration.
     pub start: i64,

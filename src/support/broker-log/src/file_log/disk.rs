@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-/// Builders filter the lines by this target, which has the name of the crate that they depend on.
+/// Applications filter the lines by this target, which has the name of the crate that they depend on.
 pub(super) const LOG_TARGET: &str = "placement_broker::file_log";
 
 /// Logs the error of a segment's file that the log works around.

@@ -18,7 +18,7 @@ use super::{FileLog, SUBDIRECTORY, Shards, apply};
 use crate::storage::is_full;
 use crate::{Directory, ShardId};
 
-/// Builders filter the lines by this target, which has the name of the crate that they depend on.
+/// Applications filter the lines by this target, which has the name of the crate that they depend on.
 const LOG_TARGET: &str = "placement_broker::file_log::recovery";
 
 /// With this many segments, a whole manifest adds a fifth to the bytes of a checkpoint, which is worth a warning.

@@ -10,7 +10,7 @@ use crate::Appended;
 
 /// The version of the table's encoding, which is its first byte.
 const VERSION: u8 = 1;
-/// The encoding of a table whose commands have needed a version of the builder's program.
+/// The encoding of a table whose commands have needed a version of the application.
 const VERSION_WITH_RISES: u8 = 2;
 
 impl ProducerTable {

@@ -10,9 +10,7 @@ use std::str::FromStr;
 /// A broker id or alias.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BrokerName {
-    /// An id.
     Id(u32),
-    /// An alias.
     Alias(String),
 }
 

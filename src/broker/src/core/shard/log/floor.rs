@@ -1,4 +1,4 @@
-//! The *floor* of a log: the offset before which a builder has deleted the records.
+//! The *floor* of a log: the offset before which an application has deleted the records.
 //!
 //! A storage deletes only whole batches, and may keep more. So clients read from the floor on, wherever the stored
 //! records begin. The storage keeps the floor as the start of a second, empty log, which needs no new format.

@@ -193,7 +193,7 @@ impl ReplicaLog {
         context.storage.producers(self.id).is_some()
     }
 
-    /// The highest version of the builder's program that a command of the shard has needed.
+    /// The highest version of the application that a command of the shard has needed.
     pub(crate) fn version(&self, context: &Context) -> u32 {
         let table = context.storage.producers(self.id);
         table.map_or(0, |table| table.program_version())

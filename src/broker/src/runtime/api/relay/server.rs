@@ -1,4 +1,4 @@
-//! The receiving side of relayed requests. Each becomes the call that a builder on this broker would make, and so is
+//! The receiving side of relayed requests. Each becomes the call that an application on this broker would make, and so is
 //! admitted like that.
 
 use std::panic::AssertUnwindSafe;

@@ -137,7 +137,7 @@ impl SafeStop {
         if self.machines.is_empty() {
             return BTreeSet::new();
         }
-        // The builder's functions must not run under the lock of the view.
+        // The application's functions must not run under the lock of the view.
         let layout = broker.0.view.layout();
         let groups = layout.groups.values();
         let names = Vec::from_iter(groups.map(|group| (group.id, group.name.clone())));

@@ -1,6 +1,6 @@
 //! A TCP relay between two members that can stall, record and alter their traffic, and helpers for raw sockets.
 
-use super::slow::narrow;
+use super::stalls::narrow;
 use super::{End, TIMEOUT};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

@@ -47,7 +47,6 @@ const RANGE_END: Parameter = Parameter::new(
     "The exclusive end of the range that starts at `key`.",
 );
 
-/// The routes.
 pub fn routes() -> Api<Shared> {
     let (role, permissions) = ("/v1/roles/{role}", "/v1/roles/{role}/permissions");
     Api::section("users")

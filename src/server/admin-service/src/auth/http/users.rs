@@ -22,7 +22,6 @@ const HINT_USER: &str =
 const HINT_PASSWORD: &str = "send {\"password\": \"...\"}; an empty one disables password login";
 const HINT_ACCESS: &str = "send {\"restricted\": true}";
 
-/// The routes.
 pub fn routes() -> Api<Shared> {
     let (user, role) = ("/v1/users/{user}", "/v1/users/{user}/roles/{role}");
     Api::section("users")

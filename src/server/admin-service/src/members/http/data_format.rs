@@ -11,7 +11,6 @@ use storage::{FORMAT_MAX, FORMAT_MIN};
 
 const HINT: &str = "send {\"format\": 5}";
 
-/// The routes.
 pub(super) fn routes() -> Api<Shared> {
     Api::section("members").put(
         "/v1/data-format",

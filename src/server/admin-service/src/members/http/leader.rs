@@ -13,7 +13,6 @@ use rest_types::members::{Leader, Target, Transfer, Transferred};
 
 const HINT: &str = "send {\"to\": \"node-2\"}, {\"to\": 2}, or no body";
 
-/// The routes.
 pub(super) fn routes() -> Api<Shared> {
     Api::section("members")
         .get(

@@ -37,7 +37,6 @@ use tls::tls;
 /// After this time, a scrape is served as if it had no login.
 const LOGIN_TIME: Duration = Duration::from_secs(2);
 
-/// The route.
 pub fn routes() -> Api<Shared> {
     let text = "Returns this member's metrics in the Prometheus text format.";
     let about = about("get_metrics", text).returns_any(200, "text/plain");

@@ -21,7 +21,6 @@ const HEAD_BYTES_MAX: usize = 16 * 1024;
 /// Maximum size of a gRPC health response.
 const HEALTH_BYTES_MAX: usize = 1024;
 
-/// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct CheckResult {
     /// Whether the check passed.

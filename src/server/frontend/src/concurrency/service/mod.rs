@@ -53,9 +53,7 @@ pub struct Bid {
 /// An entry at the head of its queue. If dropped before [`QueueHead::keep`], the client is gone and the entry is
 /// removed.
 pub struct QueueHead {
-    /// Its key.
     pub key: Bytes,
-    /// Its lease.
     pub lease: i64,
     /// The entry's create revision.
     pub created: i64,

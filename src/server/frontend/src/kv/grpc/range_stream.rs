@@ -24,7 +24,6 @@ const CHUNK_KEYS_MAX: usize = 1000;
 /// 4 MiB that clients accept.
 const CHUNK_BYTES_MAX: usize = 1024 * 1024;
 
-/// The response stream of `RangeStream`.
 pub type ChunkStream = Streamed<RangeStreamResponse>;
 
 /// The state of a stream between chunks.

@@ -81,7 +81,6 @@ pub(super) const LIST: &[Parameter] = &[PREFIX, LIMIT, AFTER, KEYS_ONLY, REVISIO
 /// The state of the handlers.
 type Shared = Http<KvService>;
 
-/// The routes.
 pub fn routes() -> Api<Shared> {
     let path = "/v1/kv/{*key}";
     Api::section("keys")

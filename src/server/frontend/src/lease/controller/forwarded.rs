@@ -15,7 +15,6 @@ pub(crate) const IDS_MAX: usize = 1024;
 /// Time limit for handling a request. Callers also have their own deadlines.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Encodes a request.
 pub fn encode_request(ids: &[i64], renew: bool) -> Bytes {
     let request = LeasesAsked {
         ids: ids.to_vec(),

@@ -79,7 +79,6 @@ pub const TABLE: [(&str, &str, &str); 52] = [
 pub(super) struct Route {
     /// The RPC's gRPC path.
     pub(super) rpc: PathAndQuery,
-    /// Its messages.
     pub(super) messages: Messages,
 }
 

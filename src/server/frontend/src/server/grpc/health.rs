@@ -20,7 +20,6 @@ fn is_known(service: &str) -> bool {
     service.is_empty() || Rpc::ALL.iter().any(|rpc| rpc.service() == service)
 }
 
-/// The service.
 #[derive(Clone)]
 pub(super) struct HealthService {
     raft: Arc<Raft>,

@@ -14,7 +14,6 @@ const EXTENSION_MAX: Duration = Duration::from_secs(24 * 3600);
 pub struct TimeoutExtension(Arc<AtomicU64>);
 
 impl TimeoutExtension {
-    /// The extension of a request.
     pub fn of(request: &Request) -> TimeoutExtension {
         let known = request.extensions().get::<TimeoutExtension>();
         known.cloned().unwrap_or_default()

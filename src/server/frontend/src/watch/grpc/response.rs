@@ -33,7 +33,6 @@ impl Responses {
         }
     }
 
-    /// The next response.
     pub(super) fn next(&mut self) -> Option<WatchResponse> {
         if self.ready.len() == 1 {
             self.charge = None;

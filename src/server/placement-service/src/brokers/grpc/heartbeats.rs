@@ -17,7 +17,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use tonic::{Code, Status, Streaming};
 
-/// The response stream of `Heartbeat`.
 pub type Heartbeats = Pin<Box<dyn Stream<Item = Result<HeartbeatResponse, Status>> + Send>>;
 
 /// One broker's heartbeat stream. It has no task of its own: the connection polls it when it can send.

@@ -18,7 +18,6 @@ pub struct ListRequest {
 /// A page of watchers, ordered by stream and id, with totals for all watchers.
 #[derive(Clone, Debug, Default)]
 pub struct WatcherList {
-    /// The watchers.
     pub watchers: Vec<WatcherView>,
     /// Whether more watchers follow.
     pub more: bool,

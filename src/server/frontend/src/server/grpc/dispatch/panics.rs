@@ -41,7 +41,6 @@ pub struct PanicGuardBody {
 }
 
 impl PanicGuardBody {
-    /// Wraps the body of `response`.
     pub fn wrap(frontend: Arc<Frontend>, response: Response<Body>) -> Response<Body> {
         response.map(|body| {
             let body = Some(body);
