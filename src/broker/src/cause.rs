@@ -163,7 +163,7 @@ impl HiddenData {
         })
     }
 
-    /// The same decision for one of the `lost` group's shards that the center lacks. No group can serve that.
+    /// Decides like `of` for a shard of the `lost` group that the center lacks. No group can serve such a shard.
     pub(crate) fn of_missing_shard(lost: &LostGroup, namesake: Option<u32>) -> Option<HiddenData> {
         let needs_all_shards = true;
         HiddenData::of(lost, namesake, needs_all_shards)

@@ -21,7 +21,7 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    /// For a client with this many members.
+    /// Creates the backoff for a client with this many members.
     pub(crate) fn new(members: usize) -> Backoff {
         Backoff {
             members,

@@ -5,9 +5,9 @@ use tonic::Code;
 /// Whether a failed request took effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It had no effect and never will have.
+    /// The request had no effect and never will have.
     NotApplied,
-    /// It may have taken effect, or may still do so. Read before writing again.
+    /// The request may have taken effect, or may still do so. Read before writing again.
     Unknown,
 }
 

@@ -14,7 +14,7 @@ pub(crate) enum RetryDecision {
     LogInAgain,
     /// No effect; another member or a later retry may succeed.
     NotApplied,
-    /// It may have had an effect.
+    /// The request may have had an effect.
     Unknown,
 }
 
@@ -78,7 +78,7 @@ pub(crate) fn not_applied(status: &Status) -> RetryDecision {
     }
 }
 
-/// For errors inside a pipeline, which have no retry metadata.
+/// Classifies an error without retry metadata, such as one inside a pipeline, by its code and text.
 fn classify_by_text(status: &Status) -> RetryDecision {
     let says = |text: &str| status.message().contains(text);
     match status.code() {

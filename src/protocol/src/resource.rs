@@ -18,12 +18,12 @@ macro_rules! resources {
             /// All resources that this version knows.
             pub const ALL: &[Resource] = &[$(Resource::$variant),*];
 
-            /// Its name in the center's responses, such as `disk`.
+            /// The resource's name in the center's responses, such as `disk`.
             pub fn name(self) -> &'static str {
                 [$($name),*][self as usize]
             }
 
-            /// Its name with its unit, such as `disk_bytes`.
+            /// The resource's name with its unit, such as `disk_bytes`.
             pub fn field(self) -> &'static str {
                 [$(stringify!($field)),*][self as usize]
             }

@@ -31,7 +31,7 @@ pub enum Error {
     PathRefused {
         /// The path that was given.
         path: PathBuf,
-        /// What is wrong with it.
+        /// What is wrong with the path.
         problem: String,
     },
     /// A file operation in the data directory failed.

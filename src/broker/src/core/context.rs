@@ -173,7 +173,7 @@ impl Context {
         }
     }
 
-    /// What entitles this broker's leaders to serve, as of the driver's last report of the lease.
+    /// The authority by which this broker's leaders serve, as of the driver's last report of the lease.
     pub(crate) fn authority(&self) -> Authority {
         self.leases.authority()
     }

@@ -34,7 +34,7 @@ impl Core {
         self.context.crashes.crashed().collect()
     }
 
-    /// The same peers, as far as the center counts them as live.
+    /// The crashed peers that the center still counts as live.
     pub(crate) fn crashed_members(&self) -> Vec<IsrMember> {
         let members = self.context.crashes.crashed_members();
         let live = members.filter(|peer| self.context.peer(peer.node).is_live_in(peer.epoch));

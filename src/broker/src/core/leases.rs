@@ -19,7 +19,7 @@ pub(crate) struct Answer<T> {
     pub(crate) ticket: Option<u64>,
 }
 
-/// What a request has read.
+/// The result of a read, which may depend on this broker still being the leader.
 pub(crate) trait Observation {
     /// Whether it says where the log ends, which a successor could have changed.
     fn shows_end(&self) -> bool {

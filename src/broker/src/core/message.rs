@@ -218,7 +218,7 @@ pub(crate) struct Update {
     /// For a learner: the size of the leader's log.
     #[prost(uint64, tag = "10")]
     pub(super) log_bytes: u64,
-    /// For a learner: what the leader has appended in this epoch.
+    /// For a learner: the bytes that the leader has appended in this epoch.
     #[prost(uint64, tag = "11")]
     pub(super) appended_bytes: u64,
     /// The leader's first offset.

@@ -21,7 +21,7 @@ const BACKOFF_MAX: Duration = Duration::from_millis(250);
 /// How long an attempt still waits after the leader has changed. A deposed leader still acknowledges the records that
 /// its successor commits. One that the center has replaced for its silence gets no such time.
 const DEPOSED_GRACE: Duration = Duration::from_secs(1);
-/// The same for an attempt with a sequence, which is safe to repeat.
+/// Replaces `DEPOSED_GRACE` for an attempt with a sequence, which is safe to repeat.
 const IDEMPOTENT_GRACE: Duration = Duration::from_millis(100);
 /// An idempotent producer times its attempts out so that this many fit into a record's time.
 const ATTEMPTS_MIN: u32 = 3;

@@ -88,7 +88,7 @@ pub(crate) struct Response {
     records: Vec<Entry>,
     #[prost(bool, tag = "7")]
     is_last: bool,
-    /// With a failure, the version of the responding broker's program.
+    /// The version of the responding broker's program, if the response is a failure.
     #[prost(uint32, tag = "8")]
     pub(crate) version: u32,
 }

@@ -94,7 +94,7 @@ impl OwnedShard {
         &self.0.group
     }
 
-    /// Its number in the group, from 0.
+    /// The shard's number in its group, from 0.
     pub fn number(&self) -> u32 {
         self.0.id.number
     }

@@ -14,10 +14,10 @@ const CRASHED_MAX: usize = 1_024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CrashedPeer {
-    /// That broker's registration.
+    /// The peer's registration.
     pub member: IsrMember,
-    /// It commits nothing and gives no answer about the end of a log without this broker, in the shards whose ISR has
-    /// this broker. The center may then start a successor before its lease has expired.
+    /// Whether the peer commits nothing and gives no answer about the end of a log without this broker, in the shards
+    /// whose ISR has this broker. The center may then start a successor before the peer's lease has expired.
     pub always_confirms: bool,
 }
 

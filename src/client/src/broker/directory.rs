@@ -62,7 +62,7 @@ impl DataDirectory {
         }
     }
 
-    /// What identifies the lock of this directory.
+    /// The identity of this directory's lock.
     pub(super) fn place(&self) -> Option<String> {
         self.0.place()
     }

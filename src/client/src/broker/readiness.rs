@@ -23,9 +23,9 @@ pub struct CopyProgress {
     pub shard: ShardId,
     /// The size of the learner's log.
     pub copied_bytes: u64,
-    /// That of its leader's.
+    /// The size of the leader's log.
     pub total_bytes: u64,
-    /// What the leader appends, if that is known.
+    /// The rate at which the leader appends, if that is known.
     pub write_bytes_per_second: Option<u64>,
 }
 

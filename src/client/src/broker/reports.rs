@@ -49,7 +49,7 @@ pub struct TimeLookup {
     pub shard: ShardId,
     /// The Unix time.
     pub time_ms: u64,
-    /// For the broker to fill in.
+    /// The offset that was found, which the broker fills in.
     pub offset: Option<u64>,
 }
 

@@ -16,7 +16,7 @@ pub fn key_hash(key: impl AsRef<[u8]>) -> u64 {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct KeyRange {
-    /// Of the shard.
+    /// The shard's number.
     pub number: u32,
     /// The lowest [`key_hash`].
     pub first: u64,
@@ -32,26 +32,27 @@ pub struct KeyRanges(Arc<[KeyRange]>);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Phase {
-    /// It takes records.
+    /// The shard takes records.
     #[default]
     Open,
-    /// Its leader refuses appends, and [reports its end](crate::broker::Broker::seal_shard). It may open again.
+    /// The shard's leader refuses appends, and [reports its end](crate::broker::Broker::seal_shard). The shard may open
+    /// again.
     Sealing,
-    /// Its children have its keys.
+    /// The shard's children have taken over its keys.
     Sealed,
 }
 
-/// What a shard of an elastic group has besides its replicas.
+/// The keys and ancestry of a shard of an elastic group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Lineage {
-    /// Its keys.
+    /// The shard's keys.
     pub range: KeyRange,
-    /// Its nearest ancestors that are not deleted. They have lower numbers, and the earlier records of its keys.
+    /// The shard's nearest undeleted ancestors. They have lower numbers, and the earlier records of its keys.
     pub parents: Vec<u32>,
-    /// Whether it takes records.
+    /// Whether the shard takes records.
     pub phase: Phase,
-    /// The offset after its last record, once its leader has reported that.
+    /// The offset after the shard's last record, once its leader has reported that.
     pub end: Option<u64>,
 }
 

@@ -63,9 +63,10 @@ pub struct ConsumedShard {
 pub struct ShardChanges {
     /// All shards to read now.
     pub shards: Vec<ConsumedShard>,
-    /// Those of them that are new since the last call, or that an administrator has reset.
+    /// The shards in `shards` that are new since the last call, or that an administrator has reset.
     pub gained: Vec<ConsumedShard>,
-    /// Those of the last call that are to stop. Their next holders wait for the next call, so commit them now.
+    /// The shards of the last call that must no longer be read. Their next holders wait for the next call, so commit
+    /// them now.
     pub lost: Vec<ConsumedShard>,
 }
 
@@ -336,7 +337,7 @@ impl ConsumedShard {
         &self.session.identities[self.topic].group
     }
 
-    /// Its number in the group.
+    /// The shard's number in its group.
     pub fn number(&self) -> u32 {
         self.key.0
     }

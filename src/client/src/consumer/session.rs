@@ -19,7 +19,7 @@ use crate::{Client, Error, random};
 /// Short, so that a member of the center that hangs does not cost the lease.
 const HEARTBEAT_TIME: Duration = Duration::from_secs(2);
 const HOST_NAME_FILE: &str = "/proc/sys/kernel/hostname";
-/// Of one request.
+/// The most groups in a subscription, and the most offsets in one request.
 const PARTS_MAX: usize = 1_000;
 
 #[derive(Debug)]
@@ -51,7 +51,7 @@ fn error_of(failure: ConsumerFailure) -> Error {
 }
 
 impl Session {
-    /// With `is_numbered`, the alias tells the subscriptions of one process apart.
+    /// Creates a session. With `is_numbered`, the alias tells the subscriptions of one process apart.
     pub(super) fn new(
         client: Client,
         subscription: Subscription,

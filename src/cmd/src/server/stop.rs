@@ -11,6 +11,6 @@ pub struct Stop {
     pub requested: CancellationToken,
     /// The running node must shut down.
     pub due: CancellationToken,
-    /// What must finish between the two, while a node with `set.safe_stop` runs.
+    /// The safe stop that must finish between `requested` and `due`, while a node with `set.safe_stop` runs.
     pub delay: Mutex<Option<SafeStop>>,
 }

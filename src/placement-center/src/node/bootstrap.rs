@@ -17,7 +17,7 @@ use storage::Identity;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ClusterOrigin {
     pub(super) cluster_id: u64,
-    /// Its initial members.
+    /// The cluster's initial members.
     pub(super) founders: Vec<u64>,
     /// Whether this server joins an existing cluster.
     pub(super) joining: bool,

@@ -43,13 +43,13 @@ pub(crate) struct Report {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ServerState {
-    /// Its volume is empty, and it leaves the bootstrap to the server at the address `first`.
+    /// The server's volume is empty, and it leaves the bootstrap to the server at the address `first`.
     Empty { first: String },
-    /// It has data, but does not help the quorum now.
+    /// The server has data, but does not help the quorum now.
     Unready,
-    /// It passes `/readyz`.
+    /// The server passes `/readyz`.
     Ready,
-    /// It passes `/readyz`, and stops once the quorum can spare it.
+    /// The server passes `/readyz`, and stops once the quorum can spare it.
     Stopping,
 }
 

@@ -129,7 +129,7 @@ struct Sockets {
     log_level: Arc<dyn LogLevel>,
     tls: Tls,
     jwt: Option<Jwt>,
-    /// What clients wait for, with the settings of the peer port.
+    /// The lookout for an earlier center, which clients wait for, and the settings of the peer port.
     lookout: Option<(Lookout, peer::Settings)>,
 }
 

@@ -10,15 +10,15 @@ pub(super) const ELECTION_TIME: Duration = Duration::from_secs(10);
 /// What is known of another server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Peer {
-    /// It has proved the token, has an empty volume, and agrees on which server bootstraps.
+    /// The server has proved the token, has an empty volume, and agrees on which server bootstraps.
     Empty,
     /// Like `Empty`, but it has backups of the cluster.
     BackedUp,
-    /// It is a voter with a quorum.
+    /// The server is a voter with a quorum.
     Ready,
-    /// It is a voter with a quorum, and has been sent SIGTERM.
+    /// The server is a voter with a quorum, and has been sent SIGTERM.
     Stopping,
-    /// It does not serve or does not respond, so it may have data.
+    /// The server does not serve or does not respond, so it may have data.
     Unknown,
 }
 

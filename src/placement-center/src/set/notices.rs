@@ -1,5 +1,5 @@
-//! What containers exchange outside the peer port, with those that cannot use inquiries: probes, the chart's prune Job
-//! and a restore have no cluster token. No notice can make a server bootstrap a cluster.
+//! Notices that containers exchange outside the peer port, for those that cannot use inquiries: probes, the chart's
+//! prune Job and a restore have no cluster token. No notice can make a server bootstrap a cluster.
 
 use super::SetMember;
 use bytes::Bytes;

@@ -11,7 +11,7 @@ const PLAN_INTERVAL_MS: Millis = 300_000;
 /// A plan with more than this many moves per broker is not small, and is never held back.
 const MOVES_PER_BROKER_MAX: usize = 2;
 
-/// What a cluster's groups were when it was last planned.
+/// A summary of a cluster's groups when the cluster was last planned.
 #[derive(Debug, Default)]
 pub(super) struct Churn {
     /// The highest group id. Ids rise, so fewer groups up to this id mean that a group was deleted.

@@ -153,7 +153,8 @@ impl<H: Host> Core<H> {
         drop(ended);
     }
 
-    /// What is known in the current term. Work that keeps the result while the term ends changes nothing in the next.
+    /// The controller's memory of the current term. Work that keeps the result while the term ends changes nothing in
+    /// the next.
     fn memory(&self) -> Arc<TermMemory> {
         Arc::clone(&self.memory.lock())
     }

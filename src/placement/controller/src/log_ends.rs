@@ -40,7 +40,7 @@ struct ReportedEnds {
     reports: Vec<LogReport>,
     /// When each broker's report arrived.
     received: BTreeMap<BrokerId, u64>,
-    /// What brokers know in place of an end, which is 0 in their reports.
+    /// The bounds that brokers have reported in place of a log end, which is then 0 in `reports`.
     bounds: BTreeMap<BrokerId, Bound>,
 }
 

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 /// replicas in the previous attempt. In the second half of the attempts, such brokers get none.
 const REPLANS_MAX: usize = 6;
 
-/// What plans have to leave out because of failing shards.
+/// The brokers and jobs that plans have to leave out because of failing shards.
 pub(super) struct Exclusions {
     /// The avoided brokers, which plans give nothing. A broker that a failing shard has left only seems to have room.
     pub brokers: BTreeSet<BrokerId>,

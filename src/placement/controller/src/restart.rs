@@ -82,7 +82,7 @@ impl fmt::Display for RestartFailure {
     }
 }
 
-/// What shows whether a cluster's new version works.
+/// The evidence that shows whether a cluster's new version works.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Monitoring {
     /// No broker has reported on a shard during the restart, so a soak could find nothing.
@@ -328,8 +328,8 @@ impl Restart {
         !self.rollout.is_tested() || !matches!(self.phase, Phase::Soaking(_) | Phase::Passed)
     }
 
-    /// What is kept of a restart that has ended. That does not remove a bad version, so the controller keeps the
-    /// restart while a job that may run the new version does not work.
+    /// Marks the restart as ended, and returns it if it must be kept. Ending does not remove a bad version, so the
+    /// controller keeps the restart while a job that may run the new version does not work.
     pub fn end(mut self, health: &ClusterHealth, evidence: Evidence<'_>) -> Option<Restart> {
         self.has_ended = true;
         self.rollout.failing_job(health, evidence).map(|_| self)

@@ -362,7 +362,7 @@ pub struct Registration {
     pub incarnation: Incarnation,
     /// Human-readable name.
     pub alias: String,
-    /// Its addresses: at most 8, each at most 256 bytes.
+    /// The broker's addresses: at most 8, each at most 256 bytes.
     pub addresses: Vec<String>,
     /// See [`Broker::listeners`].
     pub listeners: BTreeMap<String, String>,
@@ -372,7 +372,7 @@ pub struct Registration {
     pub compares_logs: bool,
     /// See [`Broker::seals_shards`].
     pub seals_shards: bool,
-    /// Its location and other labels.
+    /// The broker's location and other labels.
     pub labels: Labels,
     /// Initial weight, at least 1. Ignored if the broker is already known; `DescribeBroker` changes it.
     pub weight: u32,
@@ -382,7 +382,7 @@ pub struct Registration {
     pub clean_shutdown_of: Option<BrokerEpoch>,
     /// Further details of the process.
     pub run: Run,
-    /// Its data directory and its user, if it presents them.
+    /// The broker's data directory and user, if it presents them.
     pub identity: Option<Box<IdentityClaim>>,
     /// See [`Broker::is_ephemeral`]. The id in `node` is then ignored.
     pub is_ephemeral: bool,

@@ -31,7 +31,7 @@ pub enum Reply {
     Registered {
         /// The broker epoch, to be sent with every later request.
         epoch: BrokerEpoch,
-        /// Its lifecycle state.
+        /// The broker's lifecycle state.
         liveness: Liveness,
     },
     /// The broker may stop once both are zero.
@@ -90,7 +90,7 @@ pub enum Rejection {
     #[error("broker {node} is not serving: {}", variant_name(liveness))]
     NotServing {
         node: BrokerId,
-        /// Its lifecycle state.
+        /// The broker's lifecycle state.
         liveness: Liveness,
     },
     /// The broker cannot serve until its failover is complete.
@@ -189,7 +189,7 @@ pub enum Rejection {
     #[error("broker {node} has {}: drain it first", counted(replicas, "replica"))]
     NotEmpty {
         node: BrokerId,
-        /// Its replica count.
+        /// The number of replicas on the broker.
         replicas: u32,
     },
     /// Too few in-sync replicas would remain.
@@ -275,7 +275,7 @@ pub enum Missing {
 /// A constraint that rules out a broker as a leader, ISR member or replica target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Constraint {
-    /// Not registered.
+    /// The broker is not registered.
     #[error("unknown")]
     Unknown,
     /// Registered, fenced or removed.
@@ -316,7 +316,7 @@ pub enum Constraint {
     /// Has reached its leader cap.
     #[error("is at its leader cap")]
     LeaderCap,
-    /// Its rack, zone or host already has its share of the replicas.
+    /// The broker's rack, zone or host already has its share of the replicas.
     #[error("its rack, zone or host has enough replicas")]
     Domain,
     /// The leader is recovering from an unclean election, and stays the only ISR member until it is done.
@@ -325,19 +325,19 @@ pub enum Constraint {
     /// Registered as an observer.
     #[error("is hidden")]
     Hidden,
-    /// It lacks a label that the group requires, or has one that the group forbids.
+    /// The broker lacks a label that the group requires, or has one that the group forbids.
     #[error("has labels that the group's rules do not allow")]
     Labels,
-    /// It would take the lead out of the group's preferred zones.
+    /// The broker would take the leadership out of the group's preferred zones.
     #[error("is outside the group's preferred zones")]
     LeaderZone,
-    /// Its disk is above the low watermark, or would be.
+    /// The broker's disk is above the low watermark, or would be.
     #[error("has no room below the low disk watermark")]
     DiskFull,
-    /// It is suspect, so it gets only what no other broker can take.
+    /// The broker is suspect, so it gets only what no other broker can take.
     #[error("is suspect")]
     Suspect,
-    /// It stores no replicas.
+    /// The broker stores no replicas.
     #[error("is a worker without data")]
     Ephemeral,
     /// The group is elastic, and the broker cannot seal a log.

@@ -14,7 +14,7 @@ pub const TARGET_RATE: &str = "placement.target_rate";
 pub const MERGE_AFTER: &str = "placement.merge_after_ms";
 
 const DEFAULT_MERGE_AFTER_MS: Millis = 600_000;
-/// Of a rate or a time, so that their products cannot overflow.
+/// The highest value of a rate or a time, so that their products cannot overflow.
 const VALUE_MAX: u64 = 1_000_000_000_000;
 
 /// The parsed settings of an elastic group.

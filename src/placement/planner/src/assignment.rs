@@ -30,7 +30,7 @@ pub(super) struct Assignment<'a> {
 
 #[derive(Clone, Copy)]
 struct ShardRow {
-    /// Its first slot.
+    /// The shard's first slot.
     start: u32,
     group: u32,
     leader: u32,
@@ -45,7 +45,7 @@ struct ShardRow {
 struct ReplicaRow {
     node: u32,
     shard: u32,
-    /// Its index in `hosted`.
+    /// The replica's index in `hosted`.
     position: u32,
     /// Whether the replica may lead.
     in_sync: bool,

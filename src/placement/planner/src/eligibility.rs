@@ -5,17 +5,17 @@ use super::assignment::Assignment;
 /// Why a node cannot take a replica of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum RejectReason {
-    /// It already has a replica of the shard.
+    /// The node already has a replica of the shard.
     Holds,
     Down,
-    /// It is being drained.
+    /// The node is being drained.
     Leaves,
     Cordoned,
-    /// Its rack is at the per-rack limit for the shard.
+    /// The node's rack is at the per-rack limit for the shard.
     Rack,
     /// The node's host has more replicas of the shard than the one where the replica may stay.
     Host,
-    /// It is at its replica cap.
+    /// The node is at its replica cap.
     Full,
 }
 
@@ -23,7 +23,7 @@ pub(super) enum RejectReason {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TargetQuery {
     pub(super) shard: usize,
-    /// Its current node, if it may stay there. Moves within that node's rack are exempt from the rack limit.
+    /// The replica's current node, if it may stay there. Moves within that node's rack are exempt from the rack limit.
     pub(super) from: Option<u32>,
     /// Whether to ignore the rack limit.
     pub(super) any_rack: bool,

@@ -12,7 +12,7 @@ pub struct FailoverLoad {
     pub survivor: u32,
     /// Shards that it would lead.
     pub leaders: u32,
-    /// That count in thousandths of its fair share.
+    /// `leaders` in thousandths of the survivor's fair share.
     pub thousandths: u64,
     /// The most shards that one failure leaves leaderless.
     pub leaderless: u32,

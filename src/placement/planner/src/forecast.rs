@@ -16,7 +16,7 @@ pub enum Event {
     /// The weight of a node changes.
     Weigh {
         node: u32,
-        /// Its new weight.
+        /// The node's new weight.
         weight: u32,
     },
 }

@@ -6,9 +6,9 @@ pub enum Motive {
     /// The shard had no leader.
     Leaderless,
     LeaderDown,
-    /// Its leader is being drained.
+    /// The shard's leader is being drained.
     LeaderLeaves,
-    /// Its leader is outside the group's preferred zones.
+    /// The shard's leader is outside the group's preferred zones.
     LeaderZone,
     /// The shard has fewer replicas than its group asks for.
     Missing,

@@ -17,9 +17,9 @@ const SLACK: u128 = 250;
 pub struct Owner {
     /// A stable id, unlike its index, which changes as other owners join and leave.
     pub id: u32,
-    /// Its share relative to the others; 0 owns nothing.
+    /// The owner's share relative to the others; 0 owns nothing.
     pub weight: u32,
-    /// Its failure domain.
+    /// The owner's failure domain.
     pub rack: u32,
 }
 

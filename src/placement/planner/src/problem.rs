@@ -17,13 +17,13 @@ pub const UNLIMITED: u32 = u32::MAX;
 pub struct BrokerInput {
     /// Share relative to other nodes, `1..=WEIGHT_MAX`.
     pub weight: u32,
-    /// Its rack, zone or other failure domain. Any number below the number of nodes.
+    /// The node's rack, zone or other failure domain. Any number below the number of nodes.
     pub rack: u32,
     /// The node's machine, if it shares one. A plan keeps as few replicas of a shard there as the racks allow.
     pub host: Option<u32>,
-    /// Its replica cap, or [`UNLIMITED`].
+    /// The node's replica cap, or [`UNLIMITED`].
     pub replicas_max: u32,
-    /// Its leader cap. Availability comes first, so an election may exceed it.
+    /// The node's leader cap. Availability comes first, so an election may exceed it.
     pub leaders_max: u32,
     /// False while cordoned: it keeps its replicas and takes no new ones.
     pub accepts: bool,
@@ -231,7 +231,7 @@ pub enum Invalid {
     #[error("group {group}: {replicas} replicas are not within 1..={REPLICAS_MAX}")]
     Replicas {
         group: usize,
-        /// Its replica count.
+        /// The group's replica count.
         replicas: u32,
     },
     /// A shard of a group that does not exist.

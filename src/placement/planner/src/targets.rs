@@ -66,7 +66,7 @@ pub(super) struct BrokerCapacity {
     /// Index of the node.
     pub(super) node: usize,
     pub(super) weight: u32,
-    /// Its cap.
+    /// The node's cap.
     pub(super) max: u32,
 }
 

@@ -98,7 +98,7 @@ pub enum Command {
         /// Why it is stopped.
         reason: String,
     },
-    /// Only expires what is due, as every command does first.
+    /// Expires what is due, as every command does first, and does nothing else.
     Expire,
     /// Like `StartRestart`, but the first broker's turn begins with a `Proceed` that names it. Data format 3.
     QueueRestart {

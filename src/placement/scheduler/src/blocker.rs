@@ -162,7 +162,7 @@ pub enum Absence {
     OutOfSync,
 }
 
-/// What removes an obstacle of a broker.
+/// An action that removes an obstacle of a broker.
 #[derive(Clone, Copy, Debug)]
 pub enum Fix {
     Free(BrokerId, Resource),

@@ -26,7 +26,7 @@ pub struct Explanation {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reason {
     pub node: BrokerId,
-    /// Its replica, if it has one.
+    /// The broker's replica of the shard, if it has one.
     pub replica: Option<Slot>,
     /// Why it cannot become leader. Set only for brokers with a replica.
     pub cannot_lead: Option<Constraint>,
@@ -328,7 +328,7 @@ fn describe_operator(operator: &Operator) -> String {
     format!("operator {}: {why}", operator.id.0)
 }
 
-/// What keeps a shard from a broker with these labels. A rule outlasts an outage, a drain or a cap.
+/// The constraint that keeps a shard from a broker with these labels. A rule outlasts an outage, a drain or a cap.
 pub(crate) fn cause_by_rules(rules: &Rules, constraint: Constraint, labels: &Labels) -> Constraint {
     use Constraint::*;
     match constraint {

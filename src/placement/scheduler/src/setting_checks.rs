@@ -5,7 +5,7 @@ use placement_model::scaling::{MAX_SHARDS, MERGE_AFTER, MIN_SHARDS, TARGET_RATE}
 use placement_model::{COPY_RATE, MOVES_PAUSED, RESTART_SOAK, Rejection, UNLIMITED};
 use placement_model::{OWN_SETTINGS, PENDING_MIN_ISR, STATE_MACHINE};
 
-/// What the names of the center's own settings begin with.
+/// The prefix of the names of the center's own settings.
 const PREFIX: &str = "placement.";
 /// The center sets it for groups of Redis servers. A program may write back what it has read.
 const ENFORCED_MIN_ISR: &str = "placement.enforced_min_isr";

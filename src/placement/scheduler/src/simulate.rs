@@ -273,7 +273,7 @@ impl Simulator {
     }
 }
 
-/// Only the label of one kind of failure domain.
+/// Labels that have only `label`, for one kind of failure domain.
 pub(crate) fn domain_labels(domain: Domain, label: &str) -> Labels {
     let mut labels = Labels::default();
     *match domain {

@@ -104,8 +104,8 @@ pub fn planner_inputs_of(
         .collect()
 }
 
-/// Those of the [`planner_inputs`] that [`PlannerInput::new`] does not cover: for the groups
-/// spread over `domain` that have rules or are assignment groups.
+/// The [`planner_inputs`] that [`PlannerInput::new`] does not cover: for the groups spread over `domain` that have
+/// rules or are assignment groups.
 pub fn planner_inputs_with_options(
     state: &State,
     id: ClusterId,

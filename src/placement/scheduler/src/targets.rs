@@ -38,11 +38,11 @@ pub enum Obstacle {
 /// Whether a change of leader can wait for a broker with room.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Urgency {
-    /// It goes only to a broker that measures its memory and has room.
+    /// The leadership goes only to a broker that measures its memory and has room.
     Relief,
-    /// It goes to no broker that lacks room.
+    /// The leadership goes to no broker that lacks room.
     Planned,
-    /// It prefers a broker with room.
+    /// The leadership goes to a broker with room if possible.
     Failover,
     /// The shard fails where it is, so it prefers a broker with room, but also tries a suspect.
     Rescue,
@@ -64,7 +64,7 @@ impl Obstacle {
 
 /// Why a replica has no target.
 pub enum NoTarget {
-    /// It waits for moves that use up the cluster's limits.
+    /// The replica waits for moves that use up the cluster's limits.
     Busy,
     /// What rules out each broker, or makes the replica wait for it.
     Blocked(Vec<(BrokerId, Obstacle)>),
@@ -347,7 +347,7 @@ impl<'a> Targets<'a> {
         Some(to)
     }
 
-    /// What `apply` does not check about a move of a plan.
+    /// The obstacle to a move of a plan, among those that `apply` does not check.
     pub(crate) fn move_obstacle(&self, step: Move) -> Option<(BrokerId, Obstacle)> {
         match step {
             Move::Replica { shard, from, to } => {

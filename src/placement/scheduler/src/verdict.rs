@@ -18,7 +18,7 @@ pub struct Signs {
     pub unheard_ms: Option<Millis>,
     /// Whether the broker has crashed by all signs.
     pub has_crashed: bool,
-    /// What follows from the reports of its peers, if one of them misses the broker.
+    /// What follows from the reports of the broker's peers, if one of them misses it.
     pub peers: Option<PeerSign>,
 }
 

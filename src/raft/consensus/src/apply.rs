@@ -84,7 +84,7 @@ pub(crate) struct Apply<S: StateMachine> {
     pub(crate) applied: Applied,
     pub(crate) shared: Arc<Shared>,
     pub(crate) unclaimed: Arc<Unclaimed<S::Reply>>,
-    /// Only used to clear the log when a snapshot is installed.
+    /// The log, which is used only to clear it when a snapshot is installed.
     pub(crate) log: LogStore,
 }
 

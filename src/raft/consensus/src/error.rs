@@ -9,16 +9,16 @@ use std::time::Duration;
 /// Why a proposal failed. Each variant states whether the command was applied.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum ProposeError {
-    /// Not applied; retry later on this member.
+    /// The command was not applied; retry later on this member.
     #[error("too many requests in flight")]
     Overloaded,
-    /// Not applied; retry on the leader.
+    /// The command was not applied; retry on the leader.
     #[error("not the leader")]
     NotLeader {
         /// The current leader, if known.
         leader: Option<u64>,
     },
-    /// Not applied, never will be.
+    /// The command was not applied, and never will be.
     #[error("command of {bytes} bytes exceeds {bytes_max}")]
     TooLarge {
         /// Size of the refused command.
@@ -26,7 +26,7 @@ pub enum ProposeError {
         /// Largest size admitted.
         bytes_max: usize,
     },
-    /// Not applied: another entry overwrote it in the log.
+    /// The command was not applied: another entry overwrote it in the log.
     #[error("leadership lost before the command was committed")]
     Superseded {
         /// The current leader, if known.

@@ -28,9 +28,9 @@ pub(crate) enum Reference {
     /// This machine's.
     #[default]
     Own,
-    /// That of the cluster, which is not known yet.
+    /// The cluster's clock, which is not known yet.
     Awaited,
-    /// That of the cluster, as last reported.
+    /// The cluster's clock, as last reported.
     Reported(ClockReading),
 }
 

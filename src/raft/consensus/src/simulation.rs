@@ -68,9 +68,9 @@ pub fn position(record: &Record) -> Result<Position, CodecError> {
 /// The message fields that invariant checkers need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MessageSummary {
-    /// Its type.
+    /// The message's type.
     pub kind: Kind,
-    /// Its term.
+    /// The message's term.
     pub term: u64,
     /// For an append, the index before its entries; for an append response, the matched index.
     pub index: u64,

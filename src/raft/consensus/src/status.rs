@@ -24,7 +24,7 @@ pub enum Role {
 pub struct Status {
     /// ID of this member.
     pub node_id: u64,
-    /// Its role.
+    /// This member's role.
     pub role: Role,
     /// The leader of the term, once known.
     pub leader: Option<u64>,
@@ -160,7 +160,7 @@ const SLOW_BUCKET: usize = 10;
 /// Histogram of sync durations with etcd's buckets: 1 ms doubling to 8.192 s, and infinity.
 #[derive(Debug, Default)]
 pub struct SyncHistogram {
-    /// Not cumulative; the last one is infinity.
+    /// The count of each bucket, not cumulative. The last bucket has no upper bound.
     counts: [AtomicU64; SYNC_BUCKETS + 1],
     sum_micros: AtomicU64,
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use consensus::ProposeError;
 
 const REPLY: u8 = 0;
-/// Not applied; can be retried on the next leader.
+/// The command was not applied, and can be retried on the next leader.
 const NOT_APPLIED: u8 = 1;
 const OVERLOADED: u8 = 2;
 const TOO_LARGE: u8 = 3;

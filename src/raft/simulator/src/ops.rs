@@ -27,9 +27,9 @@ pub(crate) enum OpResult {
     },
     /// The lease's lifetime after a renewal, or that it has ended.
     Renewed(TimeToLive),
-    /// It had no effect and never will.
+    /// The operation had no effect and never will.
     NotApplied,
-    /// It may have taken effect, or may still do so.
+    /// The operation may have taken effect, or may still do so.
     Unknown,
 }
 

@@ -29,9 +29,9 @@ pub(crate) struct Peer {
     /// Number of bids so far. Each uses a new holder id, so leftovers of an earlier bid are not mistaken for it.
     bids: u64,
     claim: Option<ClaimAttempt>,
-    /// Its broker session, and whether it is serving.
+    /// The process's broker session, and whether it is serving.
     broker: Option<(Session, bool)>,
-    /// Its previous session, which a long-stalled part of the process may still use.
+    /// The previous broker session, which a long-stalled part of the process may still use.
     earlier: Option<Session>,
     /// The latest broadcast that it knows of.
     broadcast: u64,
@@ -42,7 +42,7 @@ pub(crate) struct Peer {
 struct ClaimAttempt {
     purpose: Purpose,
     holder: Holder,
-    /// It has started to release the claim, and retries until that is acknowledged.
+    /// The process has started to release the claim, and retries until that is acknowledged.
     is_leaving: bool,
 }
 

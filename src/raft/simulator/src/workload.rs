@@ -16,7 +16,7 @@ use test_random::Random;
 pub(crate) enum Freshness {
     Linearizable,
     Serializable,
-    /// Not older than what this client has seen.
+    /// The result is not older than what this client has seen.
     Session,
 }
 

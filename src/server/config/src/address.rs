@@ -8,11 +8,11 @@ use super::Config;
 /// A member's advertised addresses, each as `host:port`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Advertised {
-    /// For other members.
+    /// The address for other members.
     pub peer: String,
-    /// For gRPC clients.
+    /// The address for gRPC clients.
     pub client: String,
-    /// For HTTP clients.
+    /// The address for HTTP clients.
     pub http: String,
 }
 

@@ -20,7 +20,7 @@ pub struct TlsConfig {
 pub struct TlsFiles {
     /// This member's certificate, with any intermediates.
     pub cert: Option<PathBuf>,
-    /// Its private key.
+    /// The private key of `cert`.
     pub key: Option<PathBuf>,
     /// Trusted CAs. If set, the other side must present a certificate.
     pub ca: Option<PathBuf>,

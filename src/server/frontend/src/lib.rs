@@ -1,4 +1,4 @@
-//! What every request passes through, and the store's features. It is optimized in every build.
+//! The path that every request takes, and the store's features. This crate is optimized in every build.
 //!
 //! A feature has a service, which validates requests and builds commands, under `grpc` and `http` adapters that only
 //! decode and encode. Services reach the replicated state through [`raft`]. [`server`] knows no feature.

@@ -112,7 +112,8 @@ fn troubled(
     }
 }
 
-/// Only the leader counts leases that have expired and are not fenced.
+/// Writes the gauges of unresponsive brokers and unhealthy shards. Only the leader counts leases that have expired and
+/// are not fenced.
 fn availability(
     page: &mut Page,
     placement: &PlacementReader,

@@ -4,7 +4,7 @@
 use crate::Result;
 use frontend::error::ServiceError;
 
-/// What ends a word or a string in a shell or a configuration file, apart from white space.
+/// The characters that end a word or a string in a shell or a configuration file, apart from white space.
 const DELIMITERS: [char; 11] = ['"', '\'', '`', '\\', '$', ';', '|', '<', '>', '(', ')'];
 
 /// Checks the address of a broker.

@@ -172,7 +172,7 @@ impl NodeStatus {
     }
 }
 
-/// What a connected link reports as its protocol.
+/// The protocol name that a connected link reports.
 pub const LINK_PROTOCOL: &str = "grpc";
 
 /// The protocol of a member's link to another member.

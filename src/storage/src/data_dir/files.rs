@@ -22,7 +22,7 @@ const OTHERS: u32 = 0o007;
 const OTHERS_WRITE: u32 = 0o002;
 const ROOT: u32 = 0;
 
-/// What file systems, storage appliances and deployment tools put into a volume that is otherwise empty.
+/// The entries that file systems, storage appliances and deployment tools put into a volume that is otherwise empty.
 const VOLUME_ENTRIES: [&str; 7] = [
     "lost+found",
     ".snapshot",

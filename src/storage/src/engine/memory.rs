@@ -18,7 +18,7 @@ type EngineResult<T> = std::result::Result<T, EngineError>;
 /// Contents of all column families at one moment. Clones share the tables.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Image {
-    /// With about a dozen column families, scanning a vector is faster than a map.
+    /// The table of each column family. With about a dozen of them, scanning a vector is faster than a map.
     tables: Vec<(Family, Arc<Table<Bytes>>)>,
 }
 

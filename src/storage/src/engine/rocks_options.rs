@@ -20,8 +20,8 @@ pub(crate) enum Profile {
     },
 }
 
-/// Also the size of a WAL file. All WAL files are preallocated on open, which takes a moment. Tests open
-/// a log a thousand times, and with smaller files also reach their reuse sooner.
+/// The size of the log's write buffer, and so of a WAL file. All WAL files are preallocated on open, which takes a
+/// moment. Tests open a log a thousand times, and with smaller files also reach their reuse sooner.
 pub(super) fn log_write_buffer_bytes() -> usize {
     if cfg!(debug_assertions) || std::env::var_os("PLACEMENT_TEST_SMALL_WAL").is_some() {
         2 << 20
@@ -59,7 +59,7 @@ const BUFFER_BLOOM_RATIO: f64 = 0.01;
 /// A scan that skips this many tombstones (one or two milliseconds of work) triggers a flush, which is needed to drop
 /// them. Queues, locks and elections delete keys just before the ones they read.
 const SCANNED_DELETES_MAX: usize = 10_000;
-/// For the same reason, a table file is compacted early if half the entries in a window of this size are tombstones.
+/// A table file is compacted early if half the entries in a window of this size are tombstones, which slow scans down.
 const DELETES_WINDOW: usize = SCANNED_DELETES_MAX;
 /// Size of the first level below 0, and of the files that a compaction writes, where keys are written in order.
 const ASCENDING_LEVEL_BYTES: u64 = 8 << 20;

@@ -10,7 +10,7 @@ use std::borrow::Cow;
 /// Pending writes. `None` is a delete.
 #[derive(Default)]
 pub(super) struct Overlay {
-    /// With a handful of column families, scanning a vector is faster than a map.
+    /// The table of each column family. With a handful of them, scanning a vector is faster than a map.
     families: Vec<(Family, Table<Option<Bytes>>)>,
     bytes: usize,
 }

@@ -18,12 +18,12 @@ pub struct Cgroups {
 #[derive(Clone, Copy, Debug)]
 pub struct Memory {
     pub limit: u64,
-    /// What counts against it, without the page cache.
+    /// The memory that counts against the limit, without the page cache.
     pub used: Option<u64>,
 }
 
 impl Cgroups {
-    /// Those of this process; none on a system without cgroups.
+    /// The cgroups of this process; none on a system without cgroups.
     pub fn own() -> Cgroups {
         Cgroups {
             root: "/sys/fs/cgroup".into(),

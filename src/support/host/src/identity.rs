@@ -88,8 +88,8 @@ impl IdentityFile {
         self.update(|stored| stored.last_epoch = 0)
     }
 
-    /// What identifies the lock of this directory: the machine's boot, the device and the inode. Two processes cannot
-    /// hold it at once, unless the machine was cloned with its memory.
+    /// The identity of this directory's lock: the machine's boot, the device and the inode. Two processes cannot hold
+    /// the lock at once, unless the machine was cloned with its memory.
     pub fn place(&self) -> Option<String> {
         let (boot, metadata) = (
             fs::read_to_string(BOOT_ID).ok()?,

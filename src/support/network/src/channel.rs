@@ -46,8 +46,8 @@ pub trait Renewal: std::fmt::Debug + Send + Sync {
     fn current(&self) -> io::Result<ClientConfig>;
 }
 
-/// With TLS 1.3 a server rejects a client certificate after the client has finished its handshake. By then the
-/// connection belongs to hyper, which drops the cause, so it is recorded here.
+/// The record of the connections that a server has rejected. With TLS 1.3 a server rejects a client certificate after
+/// the client has finished its handshake. By then the connection belongs to hyper, which drops the cause.
 #[derive(Debug, Default)]
 struct Rejections {
     /// Why the server rejected a connection; cleared when it accepts one.
@@ -57,7 +57,8 @@ struct Rejections {
 }
 
 impl Connector {
-    /// For `host:port`. `time` limits the TCP connection and the TLS handshake, each, but not the name lookup.
+    /// Creates a connector for `host:port`. `time` limits the TCP connection and the TLS handshake, each, but not the
+    /// name lookup.
     pub fn new(address: &str, time: Duration) -> Connector {
         Connector {
             address: address.to_owned(),

@@ -11,7 +11,7 @@ pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// The Prometheus metric type.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
-    /// Only grows, from zero at start.
+    /// A value that only grows, from zero at start.
     Counter,
     /// Goes up and down.
     Gauge,

@@ -327,7 +327,7 @@ impl Config {
         self.driver()?.launch.options.sentinel.listen
     }
 
-    /// What the core needs.
+    /// The settings that the core needs.
     pub fn settings(&self) -> Settings {
         Settings {
             timing: self.timing.clone(),

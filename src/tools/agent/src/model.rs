@@ -12,5 +12,5 @@ pub(crate) mod sample;
 pub(crate) mod timing;
 pub(crate) mod values;
 
-/// Of the configuration, certificates and passwords.
+/// The largest size of a file with the configuration, a certificate or a password.
 pub const FILE_BYTES_MAX: u64 = 16 << 20;

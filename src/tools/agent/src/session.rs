@@ -42,7 +42,7 @@ use tokio::time::{Instant, sleep};
 
 /// Calls to the center about single shards that are in flight. They share a connection with the heartbeats.
 const CALLS_MAX: usize = 64;
-/// With thousands of shards a pass over them takes long. The pause after one is this many times as long.
+/// The pause after a pass over the shards is this many times as long as the pass, which is slow with thousands of them.
 const PAUSE_FACTOR: u32 = 2;
 
 /// What the tasks of one registration share.

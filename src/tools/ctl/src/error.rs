@@ -219,7 +219,7 @@ pub enum Error {
     Backup {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// What is wrong with the backup.
         source: FileError,
     },
     /// A backup was not restored.

@@ -16,7 +16,7 @@ pub struct Progress {
     /// `None` if stderr is not a terminal.
     bar: Option<ProgressBar>,
     last_line: Instant,
-    /// What follows the percentage.
+    /// The text that follows the percentage.
     detail: String,
 }
 

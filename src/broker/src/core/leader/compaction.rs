@@ -27,7 +27,7 @@ impl Position {
     }
 }
 
-/// What a follower has to know of the leader's marks and target.
+/// The part of the leader's marks and target that a follower has to know.
 pub(super) fn gist(log: &ReplicaLog) -> (Option<u64>, u64, u64) {
     let marks = log.marks();
     (log.compaction.target, marks.horizon, marks.expired)
@@ -78,7 +78,7 @@ impl Leader {
 }
 
 impl Leading<'_> {
-    /// What an update says about compaction, unless neither log has ever had to do with that.
+    /// The compaction order for an update to `node`; `None` if compaction has never concerned either log.
     pub(super) fn compaction_order(&self, node: u32) -> Option<Box<CompactionOrder>> {
         let (marks, target) = (self.log.marks(), self.log.compaction.target);
         let has_marks = |progress: &Progress| progress.position.marks.is_some();

@@ -10,7 +10,7 @@ use mutants::mutant;
 /// Crashed or silent followers leave only if the ISR keeps this many members, so that the leader still has a successor.
 const MEMBERS_WITH_SUCCESSOR: usize = 2;
 
-/// What the decision needs to know of the leader and its shard.
+/// The facts about the leader and its shard on which a change of the ISR is decided.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LeaderStatus {
     pub(crate) min_isr: usize,
@@ -36,7 +36,7 @@ pub(crate) enum Listing {
     NotReplica,
 }
 
-/// What the decision needs to know of one follower.
+/// The facts about one follower on which a change of the ISR is decided.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FollowerStatus {
     pub(crate) node: u32,

@@ -43,7 +43,7 @@ pub(crate) struct Admission {
     short_until_ms: u64,
 }
 
-/// What one broker has yet to store of the admitted appends.
+/// The admitted appends that one broker has yet to store.
 #[derive(Clone, Copy, Default)]
 struct Backlog {
     bytes: u64,

@@ -1,4 +1,4 @@
-//! What entitles a broker's leaders to serve. That follows from the lease and the application's options alone.
+//! How a broker's leaders know that they may serve. That follows from the lease and the application's options alone.
 
 use super::lease::{Lease, LeaseOptions, Leases};
 use mutants::mutant;

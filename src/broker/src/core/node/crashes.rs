@@ -25,7 +25,7 @@ pub(crate) struct Crashes {
 #[derive(Clone, Copy, Default)]
 struct Run {
     epoch: u64,
-    /// What its messages have said; false before the first.
+    /// Whether the peer's last message said that it always confirms; false before the first message.
     always_confirms: bool,
     has_crashed: bool,
 }

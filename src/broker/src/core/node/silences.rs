@@ -22,7 +22,7 @@ const ELAPSED_MS_MAX: u64 = 2 * SCAN_MS;
 const PAUSE_MS_MAX: u64 = 4_000;
 /// After a pause, a neighbor's limit is this many times as long as that pause.
 const RAISED_LIMIT_FACTOR: u64 = 2;
-/// For how long after its last pause a neighbor has that limit.
+/// How long a neighbor keeps its raised limit after its last pause.
 const RAISED_LIMIT_LIFETIME_MS: u64 = 600_000;
 
 /// How well a broker is heard.
@@ -75,7 +75,7 @@ struct Neighbor {
     limit_ms: Option<u64>,
     /// When the neighbor's next beat is due, going by all that has arrived.
     arrival_due_ms: u64,
-    /// The same, going by what the neighbor has sent while it heard this broker.
+    /// When the neighbor's next beat is due, going only by what it has sent while it heard this broker.
     beat_due_ms: u64,
     presence: Presence,
     /// The limit that a pause has raised, and until when it holds.

@@ -329,7 +329,7 @@ impl Replica {
         }
     }
 
-    /// What to tell a former leader, which this replica does not follow.
+    /// The message that tells a former leader that this replica does not follow it.
     pub(super) fn departure(&self, context: &mut Context) -> Departure {
         // In a handover, the state in effect is not one of the center's.
         let is_calling = self.leader().is_some()

@@ -59,7 +59,7 @@ enum CatchUp {
     Done,
 }
 
-/// What a replica does in its shard, as far as that decides when its state machine has caught up.
+/// A replica's place in the ISR, which decides when its state machine has caught up.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum IsrStatus {
     Leader,

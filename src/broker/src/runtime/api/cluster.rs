@@ -1,4 +1,4 @@
-//! What a broker needs beyond its own shards: all topics, and new ones.
+//! Access to the cluster beyond a broker's own shards: the view of all topics, and the creation of new ones.
 
 use std::time::Duration;
 

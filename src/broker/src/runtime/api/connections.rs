@@ -21,7 +21,7 @@ const RESERVED: u64 = 64;
 /// The file descriptors that clients leave free for each broker of the cluster: two lanes and the relayed requests, in
 /// each direction.
 const RESERVED_PER_BROKER: u64 = 6;
-/// The same for the beats of a broker that fails over fast.
+/// The further file descriptors that clients leave free for the beats of each broker, if this broker fails over fast.
 const RESERVED_FOR_BEATS: u64 = 2;
 /// When descriptors are short on a shared port, this many connections at a time get [`PEEK_TIME`] to show that they
 /// come from another broker.

@@ -14,7 +14,7 @@ use crate::{Error, ShardId};
 
 /// How often the lease is checked, besides at its end and with each layout.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The same while the broker may be fenced.
+/// How often the lease is checked while the broker may be fenced.
 const FENCED_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// After a pause of this length that has outlasted the lease, the center may have fenced the broker.
 const PAUSE_MIN: Duration = Duration::from_secs(2);

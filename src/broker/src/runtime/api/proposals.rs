@@ -17,7 +17,7 @@ use crate::runtime::driver::state::State;
 use crate::state_machine::{Applier, Binding};
 use crate::{Appended, Error, NewBatch, Sequence, ShardId, StateMachine};
 
-/// What the application's options say of the program.
+/// The version and the state machines of the broker's program, from the application's options.
 pub(crate) struct Program {
     pub(crate) version: u32,
     pub(crate) machines: Vec<Binding>,

@@ -29,7 +29,7 @@ const PAUSE_MIN: Duration = Duration::from_micros(300);
 /// A shard, and an offset in it.
 type Place = (ShardId, u64);
 
-/// What follows a job before the next one gets its turn.
+/// Whether a pause follows a job before the next job gets its turn.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Pace {
     NoPause,

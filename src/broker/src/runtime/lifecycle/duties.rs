@@ -1,4 +1,5 @@
-//! What the options have a broker keep up: its internal groups, and the application's task for each shard that it leads.
+//! The duties that the options give a broker: its internal groups, and the application's task for each shard that it
+//! leads.
 
 use std::collections::{HashMap, HashSet};
 use std::panic::AssertUnwindSafe;

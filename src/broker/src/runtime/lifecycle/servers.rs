@@ -89,7 +89,7 @@ impl Running {
     }
 }
 
-/// What to log about the output of a server. `Running::with_server` was released for any output, so this function can
+/// The log message for the output of a server. `Running::with_server` was released for any output, so this function can
 /// only try the usual types.
 fn describe_end<T: 'static>(output: &T, is_early: bool) -> Option<String> {
     fn as_result<E: Display + 'static>(output: &dyn Any) -> Option<Result<(), String>> {

@@ -32,7 +32,7 @@ pub enum AvoidedBy {
     Both,
 }
 
-/// What counts against a broker that is suspect or on probation.
+/// The symptom and probation of a broker that is suspect or on probation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Suspected {
     /// The worst symptom whose probation has not ended.

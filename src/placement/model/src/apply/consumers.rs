@@ -17,7 +17,7 @@ const POOL: ClusterId = ClusterId::CONSUMERS;
 /// Leaves room for the topic's id.
 const NAME_BYTES_MAX: usize = 200;
 const MEMBERS_MAX: usize = 1_000;
-/// Of one topic. Its deletion changes all of their shards in one command.
+/// The most consumer groups of one topic. The topic's deletion changes all of their shards in one command.
 const GROUPS_MAX: usize = 10_000;
 pub(crate) const CONSUMED_SHARDS_MAX: usize = 1_000_000;
 

@@ -201,7 +201,7 @@ impl Edit<'_> {
         Ok(Reply::Group(id))
     }
 
-    /// Not `edit_shard`: no broker has seen these shards, so no handover is needed.
+    /// Marks added shards as unverified. It bypasses `edit_shard`: no broker has seen them, so no handover is needed.
     fn unverify_added(&mut self, group: GroupId, numbers: std::ops::Range<u32>) {
         for id in numbers.map(|number| ShardId { group, number }) {
             if let Some(mut shard) = self.state.shard(id).cloned() {

@@ -15,7 +15,7 @@ pub struct NewConsumer {
     pub name: String,
     /// Random, so that a retry adds no second member.
     pub incarnation: u128,
-    /// For people.
+    /// The member's human-readable name.
     pub alias: String,
     /// Where the consumer group starts if it is new, by shard number.
     pub offsets: BTreeMap<u32, u64>,
@@ -65,6 +65,6 @@ pub struct OffsetCommit {
     pub incarnation: u128,
     /// The epoch in which it holds the shard.
     pub epoch: u64,
-    /// Of the next record to read.
+    /// The offset of the next record to read.
     pub offset: u64,
 }

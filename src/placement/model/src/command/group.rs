@@ -10,13 +10,13 @@ pub struct NewGroup {
     pub cluster: ClusterId,
     /// Unique within the cluster.
     pub name: String,
-    /// Its replication policy.
+    /// The group's replication policy.
     pub policy: Policy,
     /// Number of shards, from 1 to [`SHARDS_MAX`](super::SHARDS_MAX).
     pub shards: u32,
     /// The replicas of each shard, leader first; `None` lets the planner choose.
     pub assignment: Option<Vec<Vec<BrokerId>>>,
-    /// Its mode and rules.
+    /// The group's mode and rules.
     pub options: GroupOptions,
     /// Where its data comes from.
     pub origin: Origin,
@@ -30,7 +30,7 @@ pub struct NewGroup {
 /// Where the data of a new group comes from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Origin {
-    /// Its shards start empty.
+    /// The group's shards start empty.
     #[default]
     Empty,
     /// This broker has the data. It leads every shard, and the other replicas are copied from it.

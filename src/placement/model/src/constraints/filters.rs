@@ -9,7 +9,7 @@
 use crate::entity::*;
 use crate::reply::Constraint;
 
-/// What a broker is asked to be for a shard.
+/// The role for which a broker is considered in a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Duty {
     /// A holder of its data.
@@ -20,7 +20,7 @@ pub enum Duty {
     Owner,
 }
 
-/// What a filter means for a duty.
+/// How strictly a filter applies to a duty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Force {
     Off,
@@ -29,7 +29,7 @@ pub(super) enum Force {
     Hard,
 }
 
-/// Its name, its force for each [`Duty`], and whether it rejects a candidate.
+/// A filter's name, its force for each [`Duty`], and the function that says whether it rejects a candidate.
 struct Filter(Constraint, [Force; 3], fn(&Candidate<'_>) -> bool);
 
 #[rustfmt::skip]
@@ -71,7 +71,7 @@ static NO_RULES: Rules = Rules {
 pub struct Candidate<'a> {
     pub broker: &'a Broker,
     pub(crate) rules: &'a Rules,
-    /// What its caps leave.
+    /// The room that the broker's caps leave.
     pub spare: Spare,
     /// Whether the shard needs a disk, and that of the broker is above a watermark.
     pub(crate) is_disk_full: bool,
@@ -88,11 +88,11 @@ pub struct Candidate<'a> {
 #[derive(Clone, Copy, Default)]
 pub struct Relation {
     pub(crate) has_replica: bool,
-    /// It leads the shard.
+    /// The broker leads the shard.
     pub leads: bool,
-    /// It has no replica, or only a learner.
+    /// The broker has no replica, or only a learner.
     pub(crate) lacks_data: bool,
-    /// Its replica is not in sync.
+    /// The broker's replica is not in sync.
     pub lags: bool,
     /// The spread is strict, and the broker's failure domain has its share of the replicas.
     pub(crate) breaks_spread: bool,
@@ -100,7 +100,7 @@ pub struct Relation {
     pub is_led_in_zone: bool,
 }
 
-/// What the caps of a broker leave; negative above a cap.
+/// The room that the caps of a broker leave; negative above a cap.
 #[derive(Clone, Copy, Debug)]
 pub struct Spare {
     /// The number of further replicas.
@@ -113,7 +113,7 @@ impl Spare {
     /// More than any count, and far from overflowing.
     const UNLIMITED: i64 = i64::MAX / 2;
 
-    /// What `caps` leave of a broker with these counts.
+    /// The room that `caps` leave on a broker with these counts.
     pub fn of(caps: Caps, replicas: u32, leaders: u32) -> Spare {
         let left =
             |cap: Option<u32>, count| cap.map_or(Spare::UNLIMITED, i64::from) - i64::from(count);

@@ -10,11 +10,11 @@ use std::cmp::Ordering;
 pub struct Rank {
     /// Why it is suspect.
     pub(crate) symptom: Option<Symptom>,
-    /// Only a failover may choose it.
+    /// Only a failover may choose the broker.
     pub is_last_resort: bool,
     /// The shard would take it above a low watermark, which also only a failover may do.
     pub lacks_room: bool,
-    /// It would lead outside the group's preferred zones.
+    /// The broker would lead outside the group's preferred zones.
     pub is_outside_zones: bool,
     /// The highest utilization that the shard would raise.
     pub utilization: u64,
@@ -44,7 +44,8 @@ impl Rank {
 }
 
 impl Candidate<'_> {
-    /// Its rank as the next leader or owner, if it has `leaders` now. `None` if not even a failover may choose it.
+    /// The broker's rank as the next leader or owner, if it leads `leaders` shards now. `None` if not even a failover
+    /// may choose it.
     #[inline(always)]
     pub fn rank(&self, duty: Duty, leaders: u32) -> Option<Rank> {
         let objection = self.objection(duty);

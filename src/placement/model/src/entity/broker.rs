@@ -28,23 +28,23 @@ pub struct Broker {
     pub seals_shards: bool,
     /// The consumer group of a member of [`ClusterId::CONSUMERS`](super::ClusterId::CONSUMERS).
     pub consumes: Option<super::GroupId>,
-    /// Its location and other labels.
+    /// The broker's location and other labels.
     pub labels: Labels,
-    /// Its share of the load relative to other brokers. At least 1; typically 100.
+    /// The broker's share of the load relative to other brokers. At least 1; typically 100.
     pub weight: u32,
     /// Limits on its replicas and leaderships.
     pub caps: Caps,
-    /// Its lifecycle state.
+    /// The broker's lifecycle state.
     pub liveness: Liveness,
     /// When `liveness` last changed.
     pub since: Millis,
     /// Gets no new replicas.
     pub cordoned: bool,
-    /// Its replicas are being moved away.
+    /// The broker's replicas are being moved away.
     pub draining: bool,
     /// In controlled shutdown: gives up its leaderships and leaves the ISRs.
     pub stopping: bool,
-    /// Its previous incarnation did not shut down cleanly, so its logs may have lost records.
+    /// The broker's previous incarnation did not shut down cleanly, so its logs may have lost records.
     pub unclean: bool,
     /// Under maintenance until this time: it leads nothing, and its replicas are not replaced.
     pub maintenance: Option<Millis>,
@@ -61,7 +61,7 @@ pub struct Broker {
 /// What a broker process reports about itself in addition to its incarnation.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Run {
-    /// Its PID; 0 if not reported.
+    /// The PID; 0 if not reported.
     pub process_id: u32,
     /// When the process started.
     pub started: Millis,
@@ -78,7 +78,7 @@ pub enum Liveness {
     Registered,
     /// May lead and follow.
     Serving,
-    /// Its lease has expired. It may not lead or be in an ISR.
+    /// The broker's lease has expired. It may not lead or be in an ISR.
     Fenced,
     /// Removed permanently; the record stays until its last replica is replaced.
     Removed,
@@ -187,7 +187,7 @@ impl Broker {
         self.may_lead() && !self.cordoned
     }
 
-    /// Its label for a kind of failure domain; `None` if it is a domain of its own.
+    /// The broker's label for a kind of failure domain; `None` if the broker is a domain of its own.
     pub fn domain(&self, domain: Domain) -> Option<&str> {
         let label = match domain {
             Domain::Host => &self.labels.host,

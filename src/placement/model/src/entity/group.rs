@@ -11,16 +11,16 @@ pub struct Group {
     pub cluster: ClusterId,
     /// Unique in its cluster.
     pub name: String,
-    /// Its replication policy.
+    /// The group's replication policy.
     pub policy: Policy,
-    /// Its mode and rules.
+    /// The group's mode and rules.
     pub options: GroupOptions,
     /// Opaque to the center, and sent to the brokers.
     pub settings: super::Config,
     /// The first and the end of the shard numbers that an elastic group may have used after a restored backup was
     /// taken.
     pub lost_numbers: (u32, u32),
-    /// Only a consumer group has it, from data format 5 on. Without it, commands apply as in version 0.5.0.
+    /// The settings of a consumer group, from data format 5 on. Without them, commands apply as in version 0.5.0.
     pub consumption: Option<Consumption>,
 }
 
@@ -29,7 +29,7 @@ pub struct Group {
 pub struct Consumption {
     /// A member that does not poll for this long is evicted, if another can take over.
     pub poll_limit: Millis,
-    /// It is deleted after this long without members.
+    /// The consumer group is deleted after this long without members.
     pub expiry: Option<Millis>,
     /// When it last lost all members, or had its settings changed.
     pub used: Millis,

@@ -18,7 +18,7 @@ pub struct ClusterIdentity {
 pub struct BrokerIdentity {
     /// The id of its data directory; empty if it presented none.
     pub directory: String,
-    /// It syncs every record before it acknowledges it.
+    /// The broker syncs every record before it acknowledges it.
     pub durable: bool,
     /// The last epoch that served. A directory with an earlier epoch is an outdated copy.
     pub served_epoch: BrokerEpoch,

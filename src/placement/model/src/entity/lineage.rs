@@ -11,11 +11,11 @@ pub struct KeyRange {
     pub last: u64,
 }
 
-/// What a shard of an elastic group has besides its replicas.
+/// The keys and ancestry of a shard of an elastic group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lineage {
     pub range: KeyRange,
-    /// Its nearest ancestors that are not deleted. They have lower numbers.
+    /// The shard's nearest ancestors that are not deleted. They have lower numbers.
     pub parents: Vec<u32>,
     /// The range that was split to get this one.
     pub split_from: Option<KeyRange>,
@@ -34,7 +34,7 @@ pub struct Lineage {
 /// Whether a shard takes records. The shards that are not sealed cover each hash exactly once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// It takes records.
+    /// The shard takes records.
     Open,
     /// Since this time its leader refuses appends, and is to report the end.
     Sealing(Millis, Box<Reshard>),
@@ -49,7 +49,7 @@ pub struct Reshard {
     pub parents: Vec<u32>,
     /// How many shards share their keys evenly afterwards.
     pub children: u32,
-    /// For people.
+    /// The human-readable reason for the change.
     pub reason: String,
 }
 
@@ -103,7 +103,7 @@ impl Lineage {
         matches!(self.phase, Phase::Sealed(_))
     }
 
-    /// Its end, once that is final.
+    /// The offset at which the shard ends, once that is final.
     pub fn sealed_end(&self) -> Option<u64> {
         self.end.filter(|_| self.is_sealed())
     }

@@ -115,7 +115,7 @@ pub enum Watermark {
 }
 
 impl Watermark {
-    /// Its name in the APIs and in metric labels.
+    /// The watermark's name in the APIs and in metric labels.
     pub fn name(self) -> &'static str {
         match self {
             Watermark::None => "none",

@@ -83,7 +83,7 @@ pub struct BrokerId(pub u32);
 )]
 pub struct BrokerKey {
     pub cluster: ClusterId,
-    /// Its id within the cluster.
+    /// The broker's id within the cluster.
     pub node: BrokerId,
 }
 
@@ -108,7 +108,7 @@ pub struct GroupId(pub u32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ShardId {
     pub group: GroupId,
-    /// Its number in the group, from 0. Only an elastic group has gaps.
+    /// The shard's number in the group, from 0. Only an elastic group has gaps.
     pub number: u32,
 }
 

@@ -26,12 +26,12 @@ macro_rules! resources {
             /// All resources, in the order of their discriminants.
             pub const ALL: [Resource; Resource::COUNT] = [$(Resource::$variant),*];
 
-            /// Its name in the APIs and in metric labels.
+            /// The resource's name in the APIs and in metric labels.
             pub const fn name(self) -> &'static str {
                 [$(stringify!($name)),*][self as usize]
             }
 
-            /// Its name for people.
+            /// The resource's human-readable name.
             pub const fn title(self) -> &'static str {
                 [$($title),*][self as usize]
             }

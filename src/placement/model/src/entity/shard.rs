@@ -33,7 +33,7 @@ pub struct Shard {
 #[repr(Rust, packed(4))]
 pub struct Leader {
     pub node: BrokerId,
-    /// Its broker epoch; a later incarnation does not inherit the leadership.
+    /// The leader's broker epoch; a later incarnation does not inherit the leadership.
     pub epoch: BrokerEpoch,
 }
 
@@ -55,7 +55,7 @@ pub struct Handover {
 pub struct ReplicaAddress {
     /// The broker epoch. A later run may use the port for another shard.
     pub epoch: BrokerEpoch,
-    /// Of the report that it came with, since a retry can overtake a report.
+    /// The sequence number of the report that carried the address, since a retry can overtake a report.
     pub sequence: u64,
     /// `host:port`; empty if it was withdrawn.
     pub address: String,
@@ -66,9 +66,9 @@ pub struct ReplicaAddress {
 pub struct Slot {
     /// The broker that hosts it.
     pub node: BrokerId,
-    /// Its role in the replica set.
+    /// The replica's role in the replica set.
     pub role: Role,
-    /// Its ISR status.
+    /// The replica's ISR status.
     pub sync: InSync,
 }
 

@@ -10,13 +10,13 @@ use std::collections::BTreeSet;
 /// A consumer group, while the state is locked.
 #[derive(Clone, Copy, Debug)]
 pub struct ConsumerGroup<'a> {
-    /// Its assignment group.
+    /// The id of the consumer group's assignment group.
     pub id: GroupId,
     /// The group that it reads.
     pub topic: &'a Group,
     /// Unique for that topic.
     pub name: &'a str,
-    /// Its settings.
+    /// The consumer group's settings.
     pub consumption: Consumption,
 }
 
@@ -41,7 +41,7 @@ impl ConsumerGroup<'_> {
 }
 
 impl Session {
-    /// That of a consumer group's member.
+    /// The session of a consumer group's member.
     pub fn of_consumer(member: &Broker) -> Session {
         Session {
             node: BrokerKey {

@@ -78,7 +78,7 @@ impl State {
             .is_some()
     }
 
-    /// Those of [`State::handovers_from`] that wait for nothing else.
+    /// The shards of [`State::handovers_from`] whose handover does not also wait for a comparison of logs.
     pub fn plain_handovers_from(
         &self,
         leader: Session,

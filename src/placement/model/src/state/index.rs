@@ -164,7 +164,7 @@ impl State {
     }
 }
 
-/// What decides when consumers read an elastic shard: its parents and its end.
+/// The parents and the end of an elastic shard, which decide when consumers read it.
 fn position(shard: &Shard) -> Option<(&[u32], Option<u64>)> {
     let lineage = shard.lineage.as_ref()?;
     Some((&lineage.parents, lineage.sealed_end()))

@@ -72,7 +72,7 @@ pub struct State {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerEntry {
     pub node: Broker,
-    /// What it holds and leads.
+    /// The counts of what the broker holds and leads.
     pub broker_counts: BrokerCounts,
 }
 

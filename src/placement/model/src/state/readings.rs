@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 /// By shard number. Only an elastic topic has `blocking` and `due` ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Readings {
-    /// With their owners, and with the holders that have yet to release them.
+    /// The claimed shards, each with its owner, and with any holder that has yet to release it.
     pub(crate) claimed: BTreeSet<(BrokerId, u32)>,
-    /// Those that are unfinished, or have such an ancestor.
+    /// The shards that are unfinished, or have an unfinished ancestor.
     blocking: BTreeSet<u32>,
     due: BTreeSet<u32>,
 }

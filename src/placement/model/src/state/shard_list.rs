@@ -15,11 +15,11 @@ pub(crate) struct ShardList {
 /// Derived from the shards that have a lineage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ElasticIndex {
-    /// Those that are not sealed, by their first hash.
+    /// The shards that are not sealed, by their first hash.
     pub(super) open: BTreeMap<u64, u32>,
     /// Sorted, by parent.
     pub(super) children: BTreeMap<u32, Vec<u32>>,
-    /// Only replicas and leaders.
+    /// Each broker's counts in these shards. Only replicas and leaders are counted.
     pub(super) loads: BTreeMap<BrokerId, BrokerCounts>,
 }
 

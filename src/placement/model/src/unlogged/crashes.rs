@@ -33,6 +33,6 @@ pub struct CrashedPeer {
     pub node: BrokerId,
     /// The epoch of its registration.
     pub epoch: BrokerEpoch,
-    /// It commits and answers nothing without the reporter, in the shards whose ISR has the reporter.
+    /// The peer commits and answers nothing without the reporter, in the shards whose ISR has the reporter.
     pub always_confirms: bool,
 }

@@ -23,7 +23,7 @@ pub struct Intent {
     pub unit: String,
     /// The constraint that blocks it, why it was cancelled, what a rolling restart is waiting for, or a caveat.
     pub reason: Option<String>,
-    /// What an administrator can do about that.
+    /// What an administrator can do about `reason`.
     pub remedy: Option<String>,
     /// Set while it copies replicas, if the brokers report on that or copies are limited.
     pub copy: Option<CopyStatus>,
@@ -86,7 +86,7 @@ pub enum IntentState {
 
 /// What keeps work from proceeding. Its `Display` is the reason. Members exchange an [`Intent`] with both as text.
 pub trait Blocks: std::fmt::Display {
-    /// What an administrator can do about it.
+    /// What an administrator can do to unblock the work.
     fn remedy(&self) -> String;
 }
 

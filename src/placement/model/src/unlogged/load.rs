@@ -5,12 +5,12 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
-/// What a broker reports.
+/// A broker's load report.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// What it can sustain; 0 for a resource that it does not measure.
+    /// What the broker can sustain; 0 for a resource that it does not measure.
     pub capacity: Resources,
-    /// What is used of each size, by anything; 0 for the rates.
+    /// The total usage of each size, whatever causes it; 0 for the rates.
     pub used: Resources,
     /// The load that each replica puts on it.
     pub shards: Vec<(ShardId, Resources)>,
@@ -33,7 +33,7 @@ pub enum Freshness {
 }
 
 impl Freshness {
-    /// Its name in the APIs and in metric labels.
+    /// The name of this freshness in the APIs and in metric labels.
     pub fn name(self) -> &'static str {
         match self {
             Freshness::Fresh => "fresh",
@@ -69,7 +69,7 @@ pub struct BrokerUsage {
     pub reports: Freshness,
     /// The highest watermark that its disk or its memory is above.
     pub watermark: Watermark,
-    /// What it can sustain; 0 if it did not say.
+    /// What the broker can sustain; 0 if it did not say.
     pub capacity: Resources,
     /// The sizes that it reported, and the smoothed rates of its shards.
     pub used: Resources,
@@ -80,7 +80,7 @@ pub struct BrokerUsage {
 pub struct HotShard {
     pub shard: ShardId,
     pub leader: BrokerId,
-    /// Its load on the leader.
+    /// The shard's load on its leader.
     pub load: Resources,
     /// The resource of the leader that it uses most.
     pub resource: Resource,

@@ -12,7 +12,7 @@ pub enum WhatIf {
     LoseDomain(String),
     /// A broker is added. In the result, added brokers follow the existing ones in event order.
     AddNode {
-        /// Its domain label; empty makes it a domain of its own.
+        /// The new broker's domain label; empty makes it a domain of its own.
         label: String,
         /// See [`Weight`](crate::entity::Broker::weight).
         weight: u32,

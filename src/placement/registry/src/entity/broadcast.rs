@@ -24,7 +24,7 @@ pub struct Broadcast {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
     pub node: BrokerId,
-    /// Its acknowledgement, if it has sent one.
+    /// The broker's acknowledgement, if it has sent one.
     pub ack: Option<Ack>,
 }
 

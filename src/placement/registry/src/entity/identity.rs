@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Identity {
     pub address: String,
-    /// Its PID and start time.
+    /// The PID and start time of the process.
     pub process: Process,
     /// Chosen at random when the process starts; 0 if not reported.
     pub incarnation: Incarnation,

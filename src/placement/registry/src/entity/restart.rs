@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 /// A rolling restart: each broker stops and comes back before the next one starts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restart {
-    /// Its progress.
     pub state: RestartState,
     /// Brokers that have restarted.
     pub done: Vec<BrokerId>,
@@ -27,12 +26,12 @@ pub struct Restart {
 /// How a rolling restart treats the brokers. Data format 3 has a boolean here, which the first two variants encode as.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestartMode {
-    /// It watches each for the soak time of the cluster.
+    /// The restart watches each broker for the soak time of the cluster.
     #[default]
     Watched,
-    /// It watches none, and stops them even if shards then refuse writes. Data format 3.
+    /// The restart watches no broker, and stops each even if shards then refuse writes. Data format 3.
     Forced,
-    /// It watches each for this time. Data format 5.
+    /// The restart watches each broker for this time. Data format 5.
     Soak(Millis),
 }
 
@@ -42,7 +41,7 @@ pub enum RestartState {
     /// A broker is restarting.
     Running {
         node: BrokerId,
-        /// Its epoch before the restart.
+        /// The broker's epoch before the restart.
         epoch: BrokerEpoch,
         /// When its restart began.
         since: Millis,
@@ -51,7 +50,7 @@ pub enum RestartState {
     Done,
     /// Stopped early, for this reason.
     Stopped(String),
-    /// It waits until its first broker can be stopped. Data format 3.
+    /// The restart waits until its first broker can be stopped. Data format 3.
     Queued,
 }
 

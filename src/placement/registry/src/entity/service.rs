@@ -59,7 +59,7 @@ pub enum Probe {
 /// The health of an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Health {
-    /// Not determined yet.
+    /// The health has not been determined yet.
     Initial,
     /// Passing its checks, or not checked at all.
     Healthy,
@@ -76,13 +76,12 @@ pub struct Instance {
     pub owner: Option<Owner>,
     /// `host:port`, or empty.
     pub address: String,
-    /// Its share of traffic relative to the other instances.
+    /// The instance's share of traffic relative to the other instances.
     pub weight: u8,
     /// Application-defined metadata.
     pub metadata: BTreeMap<String, String>,
     /// The process behind it.
     pub process: Process,
-    /// Its current health.
     pub health: Health,
     /// Output of the check that last changed `health`.
     pub seen: String,
@@ -102,7 +101,7 @@ pub struct Instance {
 /// An operating system process, as it reports itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Process {
-    /// Its PID.
+    /// The PID.
     pub id: u32,
     /// When it started.
     pub started: Millis,

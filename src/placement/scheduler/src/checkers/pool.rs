@@ -23,7 +23,7 @@ struct Pool<'a, 't> {
     cluster: ClusterId,
     observed: &'a Observations,
     targets: &'a mut Targets<'t>,
-    /// What the caps of each live broker leave, once it has stopped the shards that it has lost.
+    /// The room that the caps of each live broker leave, once it has stopped the shards that it has lost.
     rooms: BTreeMap<BrokerId, i64>,
     /// The shards for which this call has no plans yet. Filled on first use.
     owned: Option<BTreeMap<BrokerId, Owned>>,

@@ -107,7 +107,7 @@ impl IntentContext<'_> {
         Some(Blocker::SuspectCopy { shard, suspect })
     }
 
-    /// What removes an obstacle. A broker that was full counts as full until it reports on its usage again.
+    /// The action that removes an obstacle. A broker that was full counts as full until it reports on its usage again.
     pub(super) fn fix(&self, node: BrokerId, obstacle: Obstacle) -> Option<Fix> {
         let lacking = match obstacle {
             Obstacle::Constraint(Constraint::DiskFull) => Some(Resource::Disk),

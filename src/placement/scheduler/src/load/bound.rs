@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 /// How far above the bound a plan stops, in percent of it. The last percent would cost many moves.
 const SLACK_PERCENT: u32 = 1;
 
-/// What the brokers can achieve.
+/// The bounds on the utilization that the brokers can achieve.
 pub(super) struct Bound {
     /// The lower bound on the highest utilization.
     pub(super) lowest: u64,
@@ -135,9 +135,9 @@ impl Bound {
 /// The utilization of a broker that is worth aiming for.
 #[derive(Clone, Copy)]
 pub(super) struct Goals {
-    /// With replica moves.
+    /// The goal for replica moves.
     pub(super) copies: Resources,
-    /// With changes that copy nothing. Never higher.
+    /// The goal for changes that copy nothing. It is never higher than `copies`.
     pub(super) transfers: Resources,
 }
 

@@ -20,7 +20,7 @@ const FAILURES_MAX: usize = 256;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Counted {
-    /// Of replicated groups.
+    /// The replicas of replicated groups.
     Replicas,
     /// Including owners.
     Leaders,

@@ -32,7 +32,7 @@ struct Booked {
     leaving: Resources,
 }
 
-/// What a broker has now.
+/// A broker's current usage and counts.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Tally {
     used: Resources,
@@ -115,7 +115,7 @@ impl<'a> Ledger<'a> {
         }
     }
 
-    /// What the leadership of a shard adds to the broker that takes it over.
+    /// The load that the leadership of a shard adds to the broker that takes it over.
     pub(crate) fn leadership(&self, shard: ShardId) -> Resources {
         let load = self.load(shard);
         match self.state.options(shard.group).mode {

@@ -224,7 +224,7 @@ impl<'a> Model<'a> {
                 .is_blind_to(shift.to as usize, shift.shard as usize, self.added(shift))
     }
 
-    /// What a shift adds to its target.
+    /// The load that a shift adds to its target.
     #[inline]
     pub(super) fn added(&self, shift: Shift) -> Resources {
         let given = self.load_on(shift.shard, shift.from);
@@ -418,7 +418,7 @@ impl ModelBroker {
         clearly_below(self.headrooms[size as usize].low?).checked_sub(self.used[size])
     }
 
-    /// Its utilization with the load `used`; 0 for the resources that this does not raise.
+    /// The broker's utilization with the load `used`; 0 for the resources that this load does not raise.
     #[inline]
     pub(super) fn raised(&self, used: Resources) -> Resources {
         let raised = Resources::from_fn(|it| used[it] * u64::from(used[it] > self.used[it]));

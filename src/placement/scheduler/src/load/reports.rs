@@ -35,7 +35,7 @@ pub(super) struct Reported {
     pub(super) readings: Vec<Reading>,
 }
 
-/// What is used of each size according to one report.
+/// The usage of each size according to one report.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reading {
     pub(super) used: Resources,

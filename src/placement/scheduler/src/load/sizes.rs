@@ -33,9 +33,9 @@ pub(super) struct Space {
     confirmed: u64,
     /// The part of that which no replica accounts for, and which no move can free.
     pub(super) other: u64,
-    /// What its replicas use now.
+    /// The bytes that the broker's replicas use now.
     replicas: u64,
-    /// What they will add once they have caught up or grown back, as far as that is known.
+    /// The bytes that the replicas will add once they have caught up or grown back, as far as that is known.
     incoming: u64,
     /// The size of the replicas that stay. The broker may not have deleted the others yet.
     assigned: u64,
@@ -45,7 +45,7 @@ pub(super) struct Space {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Room {
     Bytes(u64),
-    /// It is not measured, and is not expected to be.
+    /// The size is not measured, and is not expected to be.
     #[default]
     Unlimited,
     Unknown(Unknown),
@@ -124,7 +124,7 @@ impl Space {
         self.low(settings).midpoint(self.high(settings))
     }
 
-    /// Its usage once the moves under way are complete.
+    /// The broker's usage once the moves under way are complete.
     fn remaining(&self) -> u64 {
         self.other.saturating_add(self.assigned)
     }
@@ -135,7 +135,7 @@ impl Space {
         self.assigned = self.assigned.saturating_add(size);
     }
 
-    /// What it must give away to be relieved.
+    /// The bytes that the broker must give away to be relieved.
     pub(super) fn excess(&self, settings: &LoadSettings) -> u64 {
         self.remaining().saturating_sub(self.relieved(settings))
     }
@@ -185,7 +185,7 @@ impl BrokerLoad {
         matches!(self.reports, Freshness::Missing | Freshness::Stale) && !self.is_starting
     }
 
-    /// What no replica accounts for.
+    /// The usage that no replica accounts for.
     pub(super) fn other(&self) -> Resources {
         Resources::from_fn(|resource| self.space(resource).other)
     }

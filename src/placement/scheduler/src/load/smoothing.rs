@@ -73,7 +73,7 @@ struct Rates {
 /// What has been measured of a shard.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Measured {
-    /// Of a replica, in bytes; `None` while no in-sync replica has a recent report.
+    /// The size of a replica, in bytes; `None` while no in-sync replica has a recent report.
     pub(super) size: Option<u64>,
     /// Whether the rates of its leader were ever reported.
     pub(super) has_rates: bool,

@@ -17,13 +17,13 @@ pub enum StepError {
     /// Peers do not send this message type, or this version does not handle it.
     #[error("messages of type {0} are not accepted from peers")]
     Kind(i32),
-    /// It is for another member.
+    /// The message is for another member.
     #[error("the message is for node {0}")]
     Receiver(u64),
     /// The sender is 0, this member, a non-member, or not the leader when it has to be.
     #[error("the message claims to be from node {0}")]
     Sender(u64),
-    /// Its term is missing or too far ahead.
+    /// The message's term is missing or too far ahead.
     #[error("the message claims term {0}")]
     Term(u64),
     /// An index is out of range.

@@ -17,7 +17,7 @@ pub(crate) struct Waiter<R> {
 
 /// What the caller of a command expects.
 pub(super) enum Caller {
-    /// Only the reply from this member.
+    /// The caller expects only the reply from this member.
     Plain,
     /// A [`Completion`], and that the guard lives until this member has decided the command.
     Tracking { _guard: Option<Box<dyn Any + Send>> },

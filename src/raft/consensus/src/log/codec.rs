@@ -24,7 +24,7 @@ pub(crate) const STAMP: &str = "stamp";
 /// Log data that cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum CodecError {
-    /// Not a protobuf of the expected type.
+    /// The bytes are not a protobuf of the expected type.
     #[error("decode {what}")]
     Decode {
         /// What was expected.

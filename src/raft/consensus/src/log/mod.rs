@@ -52,7 +52,8 @@ impl From<LogError> for raft::Error {
     }
 }
 
-/// What raft-rs may still read for one follower. It does not say for whom it reads, so the position tells.
+/// How much raft-rs may still read for one follower. raft-rs does not say for which follower it reads, so the position
+/// identifies it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SendBudget {
     /// The first entry that the follower has not been sent.

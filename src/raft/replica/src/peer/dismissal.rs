@@ -8,14 +8,14 @@ use tokio::sync::watch;
 /// Why a server must shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dismissal {
-    /// It was removed. It may not know, because members that have applied the change stop sending to it, possibly
-    /// before it received the change.
+    /// The server was removed. It may not know, because members that have applied the change stop sending to it,
+    /// possibly before it received the change.
     Removed,
-    /// Its id belongs, or belonged, to a member with another data directory: its disk was wiped, or it never was that
-    /// member. Alternatively, the sender's state diverged in a forced recovery; a server whose own state shows that may
-    /// keep running.
+    /// The server's id belongs, or belonged, to a member with another data directory: its disk was wiped, or it never
+    /// was that member. Alternatively, the sender's state diverged in a forced recovery; a server whose own state shows
+    /// that may keep running.
     OtherInstance,
-    /// It runs on an older copy of the member's data directory, or the member runs twice.
+    /// The server runs on an older copy of the member's data directory, or the member runs twice.
     OlderIncarnation,
 }
 

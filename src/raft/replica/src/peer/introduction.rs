@@ -25,17 +25,17 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Reaction {
-    /// It belongs to the cluster that this server would bootstrap.
+    /// The member belongs to the cluster that this server would bootstrap.
     Accepted,
-    /// It belongs to that cluster, and rejects this server for good.
+    /// The member belongs to the cluster that this server would bootstrap, and rejects this server for good.
     Dismissed(Dismissal),
-    /// It runs with another cluster id, as the reason of its refusal says.
+    /// The member runs with another cluster id, as the reason of its refusal says.
     OtherCluster(String),
-    /// It runs with another cluster token, and so does not reveal its cluster.
+    /// The member runs with another cluster token, and so does not reveal its cluster.
     OtherToken,
-    /// It runs with incompatible TLS settings, as the reason says, and so does not reveal its cluster.
+    /// The member runs with incompatible TLS settings, as the reason says, and so does not reveal its cluster.
     OtherTls(String),
-    /// It has not responded, or not said which cluster it belongs to.
+    /// The member has not responded, or not said which cluster it belongs to.
     Unknown,
 }
 

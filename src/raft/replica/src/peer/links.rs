@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 pub struct LinkStatus {
     /// The member at the other end.
     pub node_id: u64,
-    /// Its address.
+    /// The address of the member at the other end.
     pub address: String,
     /// The state of the link.
     pub state: LinkState,

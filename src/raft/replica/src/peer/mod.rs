@@ -76,7 +76,7 @@ pub type Answer = Pin<Box<dyn Future<Output = Bytes> + Send>>;
 /// Why a peer's handshake is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandshakeRejection {
-    /// For the logs of both sides.
+    /// The reason for the rejection, for the logs of both sides.
     pub reason: String,
     /// If set, the peer gets a signed notice to shut down; otherwise it may retry.
     pub dismissal: Option<Dismissal>,

@@ -16,11 +16,11 @@ const OVERFLOW_PERIOD: Duration = Duration::from_secs(60);
 /// The claimed identity of a refused peer. Members of several clusters may share a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Caller {
-    /// Its source address.
+    /// The caller's source address.
     pub(super) address: IpAddr,
-    /// Its claimed member id; 0 if the handshake failed earlier.
+    /// The member id that the caller claims; 0 if the handshake failed earlier.
     pub(super) node: u64,
-    /// Its claimed cluster id; 0 likewise.
+    /// The cluster id that the caller claims; 0 if the handshake failed earlier.
     pub(super) cluster: u64,
 }
 

@@ -24,13 +24,13 @@ const IN_FLIGHT_MAX: usize = 16_384;
 /// Why a request got no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
-    /// Not sent: there is no connection.
+    /// The request was not sent: there is no connection.
     #[error("the member cannot be reached")]
     NotSent,
-    /// Not sent: the queue is full.
+    /// The request was not sent: the queue is full.
     #[error("too many requests are queued for the member")]
     Overloaded,
-    /// It may have arrived.
+    /// The request may have arrived.
     #[error("the connection broke before the response")]
     Unknown,
 }

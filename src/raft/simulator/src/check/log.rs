@@ -19,7 +19,7 @@ pub(super) struct Entry {
     pub(super) term: u64,
     pub(super) digest: u64,
     pub(super) chain: u64,
-    /// It was committed in this term or an earlier one.
+    /// The entry was committed in this term or an earlier one.
     committed_in: u64,
     pub(super) ops: Vec<OpId>,
     pub(super) replies: Vec<Reply>,

@@ -29,7 +29,7 @@ pub(super) struct MemberRecord {
     applied: u64,
     /// The term it led when last observed.
     leads: Option<u64>,
-    /// Its voter configuration when last observed.
+    /// The node's voter configuration when last observed.
     pub(super) quorum: Quorum,
     /// The read index request that started its current turn.
     pub(super) read_request: Option<ReadIndexRequest>,

@@ -55,7 +55,7 @@ pub enum Response {
     Swapped(bool),
     /// The values read.
     Values(Vec<Option<String>>),
-    /// It was not applied and never will be.
+    /// The operation was not applied and never will be.
     NotApplied,
 }
 
@@ -93,7 +93,7 @@ pub(super) enum Step {
 /// An operation of a partition.
 #[derive(Clone, Debug)]
 pub(super) struct PartitionOp {
-    /// Its index in the history.
+    /// The operation's index in the history.
     pub(super) number: usize,
     pub(super) invoked: u64,
     pub(super) returned: Option<u64>,

@@ -27,7 +27,7 @@ pub(super) struct RegistryController {
     generation: u64,
     trials: HealthCheckSchedule,
     running: Vec<DueCheck>,
-    /// Its commands that are still in flight.
+    /// The controller's commands that are still in flight.
     pending: Vec<OpId>,
 }
 

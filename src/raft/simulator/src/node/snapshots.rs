@@ -17,7 +17,7 @@ use storage::{Snapshot, SnapshotStage, StagedSnapshot};
 pub(crate) enum Received {
     /// More chunks are expected.
     More,
-    /// That was the last chunk, and the snapshot was accepted or is not needed.
+    /// The last chunk has arrived, and the snapshot was accepted or is not needed.
     Whole,
     /// The snapshot was rejected.
     Refused,

@@ -47,7 +47,7 @@ fn position_of(past: &StoreHistory, event: &Change) -> Option<usize> {
     Some(first + rest.position(|change| change.key == event.key)?)
 }
 
-/// Only matching events are delivered.
+/// Checks that only matching events are delivered.
 fn filter(_: &StoreHistory, watched: &WatchHistory) -> Result<(), String> {
     match events(watched).find(|event| !watched.options.wants(event)) {
         Some(event) => Err(format!("{event:?} was delivered to {:?}", watched.options)),

@@ -30,7 +30,7 @@ pub(super) struct Hosts {
 #[derive(Clone)]
 struct Lookup {
     started: Instant,
-    /// It holds the previous result until the lookup ends, which closes the channel.
+    /// The channel holds the previous result until the lookup ends, which closes it.
     addresses_rx: watch::Receiver<Vec<IpAddr>>,
 }
 

@@ -29,7 +29,7 @@ pub enum Transport {
     Tcp,
 }
 
-/// What a query needs the targets of.
+/// The subject whose targets a query needs.
 pub enum Subject {
     /// The members are the name servers of the zone.
     Members,
@@ -39,7 +39,7 @@ pub enum Subject {
 /// Where a replica or an instance is reached.
 pub struct Target {
     host: Host,
-    /// For a host name, this is empty until the name is resolved.
+    /// The target's IP addresses. A host name has none until it is resolved.
     pub(super) addresses: Vec<IpAddr>,
     port: u16,
     weight: u16,

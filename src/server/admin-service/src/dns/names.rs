@@ -30,7 +30,7 @@ pub enum Resource {
 
 pub(super) enum Meaning {
     Apex,
-    /// It has no records, but names below it may. NXDOMAIN would deny those too (RFC 8020).
+    /// The name has no records, but names below it may. NXDOMAIN would deny those too (RFC 8020).
     Interior,
     Address(IpAddr),
     Resource(ClusterName, Resource),

@@ -33,7 +33,7 @@ const PATH_PLACEHOLDER: &str = "${log_path}";
 /// Whether files are opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Only check that they could be opened.
+    /// Only check that the files could be opened.
     Check,
     /// Create directories and files.
     Open,

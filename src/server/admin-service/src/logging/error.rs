@@ -31,7 +31,7 @@ pub enum Error {
         name: String,
         /// The appender's name.
         appender: String,
-        /// What is wrong with it.
+        /// What is wrong with the appender.
         reason: String,
     },
     /// A logger is already installed: a bug in the caller.

@@ -58,7 +58,7 @@ fn keys(section: &'static str) -> impl Iterator<Item = Key> {
         .flat_map(Key::spellings)
 }
 
-/// Of a secret, the response shows only whether it is set.
+/// The name of a key's field in the response. The field of a secret shows only whether it is set.
 fn field_name(key: &Key) -> String {
     match key.kind {
         Kind::Token { .. } => format!("{}_set", key.leaf()),

@@ -37,11 +37,11 @@ const ETCD_PREFIX: &str = "etcdserver: ";
 /// Whether a failed request took effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It had no effect and never will.
+    /// The request had no effect and never will.
     NotApplied,
-    /// It may have been applied, now or later; read before retrying.
+    /// The request may have been applied, now or later; read before retrying.
     Unknown,
-    /// It was applied, but a follow-up step failed.
+    /// The request was applied, but a follow-up step failed.
     Applied,
 }
 
@@ -71,7 +71,7 @@ pub enum ServiceError {
     Invalid(&'static str),
     /// The request does not say enough to be carried out.
     Unclear {
-        /// What is open.
+        /// What the request leaves unclear.
         message: String,
         /// How to settle it.
         hint: String,

@@ -1,4 +1,4 @@
-//! What one request holds of the budget, and how the code that serves it finds its account.
+//! A request's account with the memory budget, and how the code that serves the request finds it.
 
 use super::response::{Delivery, Outgoing};
 use super::{Budget, Level};

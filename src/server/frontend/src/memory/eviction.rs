@@ -71,7 +71,8 @@ impl Budget {
         samples.collect()
     }
 
-    /// What slow clients may hold while others wait. Up to this, the wait ends when the requests in progress do.
+    /// The bytes that slow clients may hold while others wait. Up to this amount, the wait ends when the requests in
+    /// progress do.
     fn slow_bytes_max(&self) -> usize {
         let share = self.limit / SLOW_FRACTION;
         match self.reservations.try_lock() {
@@ -80,8 +81,8 @@ impl Budget {
         }
     }
 
-    /// What a connection has taken of an evicted response is freed only by reading it or by closing the connection,
-    /// which also fails its other requests. So that is the last resort.
+    /// Closes the connections of evicted responses. What a connection has taken of such a response is freed only by
+    /// reading it or by closing the connection, which also fails its other requests. So this is the last resort.
     fn close_connections(&self, accounts: &[Arc<Account>]) {
         let evicted = accounts.iter().filter(|it| it.is_evicted.load(Relaxed));
         if evicted.clone().map(|it| it.drawn()).sum::<usize>() > self.limit / 8 {

@@ -20,7 +20,7 @@ pub struct Client {
     /// Common name of the verified client certificate, if any. Used as the user name unless the request carries a token
     /// or a password.
     pub certificate_name: Option<ClientName>,
-    /// What a revocation list knows that certificate by.
+    /// The id by which a revocation list names the client certificate.
     pub certificate_id: Option<Arc<str>>,
 }
 
@@ -32,7 +32,8 @@ pub struct Caller {
     pub rule: Rule,
     /// Where the request came from.
     pub client: Client,
-    /// What its writes are conditional on. A malformed fence fails only the writes that it would cover.
+    /// The fence on which the caller's writes are conditional. A malformed fence fails only the writes that it would
+    /// cover.
     pub fence: Result<Option<Fence>, ServiceError>,
     /// Whether its changes of keys go into the audit log.
     pub audits_keys: bool,

@@ -6,7 +6,8 @@ use protocol::etcdserverpb::*;
 use state_machine::machine::Reply;
 use std::any::type_name;
 
-/// What some variants of the reply enum `R` hold. Another crate may implement it only with a type of its own as `Owner`.
+/// A value that some variants of the reply enum `R` hold. Another crate may implement this trait only with a type of
+/// its own as `Owner`.
 pub trait FromReply<R, Owner = ()>: Sized {
     /// `None` if `reply` belongs to another kind of request.
     ///

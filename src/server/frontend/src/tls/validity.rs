@@ -8,8 +8,8 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 /// leaves time for a manual one.
 const LAST_SHARE: i64 = 10;
 
-/// Also warn this long before a CA or intermediate certificate expires ahead of the member's own: replacing it means
-/// reissuing every certificate.
+/// How long before a CA or intermediate certificate expires a warning is given, if it expires ahead of the member's
+/// own. Replacing it means reissuing every certificate.
 const ISSUER_WARNING_SECONDS: i64 = 30 * 24 * 3600;
 
 /// A validity period, in Unix seconds.
@@ -29,7 +29,7 @@ pub struct Validity {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Expiry {
     Valid,
-    /// Not valid yet; a clock may be wrong.
+    /// The certificate is not valid yet; a clock may be wrong.
     NotYetValid,
     ExpiresSoon,
     Expired,

@@ -62,7 +62,7 @@ pub(crate) struct WatchOptions {
     pub(crate) cluster: ClusterId,
     /// The revision to resume after; 0 starts with a snapshot.
     pub(crate) after: u64,
-    /// Only shards with a replica on this broker.
+    /// Limits the watch to the shards with a replica on this broker.
     pub(crate) only: Option<BrokerId>,
     pub(crate) includes_elastic: bool,
     /// Whether it gets [`OWN_SETTINGS`]. A broker that does not know them may pass them on to a program that refuses

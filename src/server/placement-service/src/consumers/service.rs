@@ -39,7 +39,7 @@ pub struct Held<T> {
     pub topic: GroupId,
     /// See [`placement_model::entity::Consumption::missed`].
     pub missed: Option<u32>,
-    /// For [`Consumers::renew`].
+    /// The heartbeat to pass to [`Consumers::renew`].
     pub heartbeat: Heartbeat,
     pub shards: Vec<T>,
 }

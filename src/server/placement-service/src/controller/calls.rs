@@ -113,7 +113,7 @@ calls! {
     /// `complete`.
     readiness: ReadinessWithRuns(cluster: ClusterId, complete: bool) -> Readiness(readiness: Readiness)
         = leader.readiness(*cluster, *complete).await?, or Readiness::default();
-    /// Only members of 0.8.0 send this, when [`readiness`] has no response.
+    /// Readiness without the runs. Only members of 0.8.0 send this call, when [`readiness`] has no response.
     readiness_without_runs: Readiness(cluster: ClusterId, complete: bool) -> Readiness(readiness: Readiness)
         = Readiness { runs: Default::default(), ..leader.readiness(*cluster, *complete).await? };
     lost_shards: LostShards(cluster: ClusterId) -> Readiness(reported: Readiness)
@@ -121,7 +121,7 @@ calls! {
 
     report_offsets: ReportOffsets(session: Session, offsets: Offsets) -> Lookups(lookups: Lookups)
         = core.record_extents(*session, offsets.clone())?;
-    /// Only members of 0.8.0 send this, in place of [`report_offsets`].
+    /// Only members of 0.8.0 send this call, in place of [`report_offsets`].
     report_extents: ReportExtents(session: Session, extents: Extents) -> Reported
         = core.record_extents(*session, Offsets { extents: extents.clone(), ..Offsets::default() }).map(drop)?;
     offsets: Offsets(shard: ShardId) -> Offsets(offsets: Offsets) = core.offsets(*shard)?, or Offsets::default();

@@ -1,4 +1,4 @@
-//! What blocks work beyond the scheduler's knowledge: rolling restarts, and shards that the brokers report as failing.
+//! Blockers of work that the scheduler does not know: rolling restarts, and shards that the brokers report as failing.
 
 use placement_model::entity::BrokerId;
 use placement_model::unlogged::intents::{Blocks, Intent};

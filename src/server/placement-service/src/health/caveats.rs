@@ -1,4 +1,5 @@
-//! What accepted work leaves undone or puts at risk. An operator has chosen it, so it is no problem of health.
+//! Caveats: what accepted work leaves undone or puts at risk. An operator has chosen that work, so a caveat is not a
+//! health problem.
 
 use super::domains::noun;
 use super::problems::brokers;
@@ -26,8 +27,8 @@ pub(crate) fn left_out(state: &State, cluster: ClusterId, restart: &Restart) -> 
     ))
 }
 
-/// What a broker's drain costs, if it empties a failure domain without which some group no longer outlasts the loss
-/// of another.
+/// The caveat of a broker's drain, if the drain empties a failure domain without which some group no longer outlasts
+/// the loss of another.
 pub(crate) fn drain_caveat(state: &State, key: BrokerKey) -> Option<String> {
     let drained = state.broker(key)?;
     let mut groups = state.groups().filter(|group| group.cluster == key.cluster);

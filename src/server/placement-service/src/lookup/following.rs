@@ -35,10 +35,10 @@ pub struct Update<T> {
     pub reset: bool,
     /// See [`State::fixed_shard_count`].
     pub shards: u32,
-    /// With `reset`, those of an elastic group.
+    /// The key ranges of an elastic group's shards; empty unless `reset` is set.
     pub ranges: Vec<(u32, KeyRange)>,
     pub leaders: Vec<T>,
-    /// With `leaders`, the [`silent_brokers`].
+    /// The [`silent_brokers`]; empty if `leaders` is.
     pub silent: Vec<BrokerId>,
     pub next: Position,
 }
@@ -180,7 +180,7 @@ pub(crate) async fn await_change(placement: &Placement, after: u64, end: Instant
     placement.raft.draining.run_until_cancelled(waiting).await;
 }
 
-/// What may have changed the leaders of some groups.
+/// The changes that may have affected the leaders of some groups.
 #[derive(Default)]
 pub(crate) struct Changes {
     /// Created, changed or deleted, whether followed or not.

@@ -47,7 +47,7 @@ pub struct Located<'a> {
 pub struct Replica<'a> {
     pub broker: BrokerId,
     pub address: Option<Cow<'a, str>>,
-    /// It is in the ISR, and its broker serves.
+    /// The replica is in the ISR, and its broker serves.
     pub is_in_sync: bool,
 }
 

@@ -20,7 +20,7 @@ pub enum ShardProblem {
     Stalled,
     /// A broker reports this state, and none a worse one.
     Reported(ShardState),
-    /// It differs from its policy in the replicated state, which knows nothing of leases.
+    /// The shard differs from its policy in the replicated state, which knows nothing of leases.
     Unhealthy,
 }
 

@@ -207,7 +207,7 @@ impl ShardReports<'_> {
         self.leader.ask(calls::offsets(id)).await
     }
 
-    /// What has been reported so far.
+    /// What the brokers have reported about their shards so far.
     pub async fn get(self, cluster: &ClusterName) -> Result<Readiness> {
         let cluster = self.store.known_cluster(cluster).await?;
         self.leader.readiness(cluster, false).await

@@ -25,7 +25,7 @@ const HANDOVER_WAIT: Duration = Duration::from_secs(1);
 pub struct Selection {
     pub group: Option<String>,
     pub after: Option<Cursor>,
-    /// Only shards with a replica on this broker.
+    /// Selects only the shards with a replica on this broker.
     pub broker: Option<BrokerId>,
     pub problem: Option<ShardProblem>,
 }

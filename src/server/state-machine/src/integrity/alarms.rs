@@ -23,7 +23,7 @@ impl AlarmKind {
         kinds.find(|kind| kind.wire() as i32 == number)
     }
 
-    /// Its protobuf type.
+    /// The protobuf type of this kind of alarm.
     pub fn wire(self) -> AlarmType {
         match self {
             AlarmKind::Nospace => AlarmType::Nospace,
@@ -37,7 +37,6 @@ impl AlarmKind {
 pub struct Alarm {
     /// The member it is about; 0 for all members.
     pub member_id: u64,
-    /// What it reports.
     pub kind: AlarmKind,
 }
 

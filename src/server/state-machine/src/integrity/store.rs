@@ -66,7 +66,7 @@ impl Store {
         Ok(())
     }
 
-    /// What readers share with this store.
+    /// The reader of this store's published state.
     pub fn published(&self) -> Arc<IntegrityReader> {
         Arc::clone(&self.published)
     }

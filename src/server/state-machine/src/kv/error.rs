@@ -9,7 +9,7 @@ use storage::Family;
 pub(super) struct Corruption {
     /// The column family of the record.
     pub(super) family: Family,
-    /// What is wrong with it.
+    /// What is wrong with the record.
     pub(super) reason: &'static str,
 }
 

@@ -18,7 +18,7 @@ use storage::Read;
 const ROW_COPIES: usize = 3;
 /// A deleted key is part of its current row, its last version, its tombstone and its change.
 const ROWS_PER_DELETE: usize = 4;
-/// What each copy of such a row costs beyond its key, as measured with 200,000 short keys.
+/// The bytes that each copy of a deleted key's row costs beyond the key, as measured with 200,000 short keys.
 const ROW_OVERHEAD_BYTES: usize = 72;
 /// A leased key also has a row under its lease, and is in the list of keys to delete.
 const ROWS_PER_LEASED_DELETE: usize = ROWS_PER_DELETE + 2;
@@ -38,7 +38,7 @@ pub fn lease_end_bytes(keys: usize, key_bytes: usize) -> usize {
 pub struct Footprint {
     /// One copy of its response.
     pub returned_bytes: usize,
-    /// What every member holds while it applies the write.
+    /// The memory that every member holds while it applies the write.
     pub applied_bytes: usize,
 }
 

@@ -17,15 +17,15 @@ pub struct Members {
 pub enum Admission {
     /// Accepted.
     Admitted,
-    /// It was removed from the cluster.
+    /// The peer was removed from the cluster.
     Removed,
     /// The id belongs to a former member that was removed by force or had another data directory. The peer may still be
     /// a member of some other cluster.
     FormerId,
-    /// Its data directory differs from that of the member with this id: its disk was wiped, or two servers share the
-    /// id.
+    /// The peer's data directory differs from that of the member with this id: its disk was wiped, or two servers share
+    /// the id.
     OtherInstance,
-    /// Its data directory is an older copy of the member's.
+    /// The peer's data directory is an older copy of the member's.
     OlderIncarnation,
 }
 

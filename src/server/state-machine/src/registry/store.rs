@@ -36,7 +36,7 @@ impl Store {
         })
     }
 
-    /// What readers share with this store.
+    /// The reader of this store's published state.
     pub fn published(&self) -> Arc<RegistryReader> {
         Arc::clone(&self.published)
     }

@@ -60,7 +60,7 @@ pub enum Cause {
     },
     /// The store could not be read. The cause is logged.
     Unreadable,
-    /// Its events of one revision do not fit in memory.
+    /// The watcher's events of one revision do not fit in memory.
     Oversized(Oversized),
 }
 

@@ -47,7 +47,7 @@ impl Blobs {
         self.files > SMALL_FILES_MAX as u64 + bytes / SMALL_FILE_BYTES as u64
     }
 
-    /// What a step writes if the oldest files hold no garbage.
+    /// The bytes that a step writes if the oldest files hold no garbage.
     fn step_bytes_max(self) -> u64 {
         let bytes = self.live_bytes + self.garbage_bytes;
         self.live_bytes.min(bytes / self.steps())

@@ -86,7 +86,7 @@ impl RocksEngine {
         Ok(())
     }
 
-    /// What an optional compaction may write.
+    /// The bytes that an optional compaction may write.
     pub(super) fn spare_disk_bytes(&self) -> u64 {
         let free_bytes = (self.free_disk_bytes)(&self.path);
         free_bytes
@@ -145,7 +145,8 @@ impl RocksEngine {
     }
 }
 
-/// With a limit on open files, RocksDB reads the counts of only a few more files after each flush or compaction.
+/// Whether RocksDB has read a table file's counts. With a limit on open files, it reads those of only a few more files
+/// after each flush or compaction.
 pub(super) fn is_counted(table: &LiveFile) -> bool {
     table.num_entries > 0
 }

@@ -22,7 +22,8 @@ const LINGER: Duration = Duration::from_millis(500);
 /// While the write-ahead log grows through this range, counted in checkpoints, appends are admitted only as the running
 /// checkpoint advances. That bounds the memory.
 const ADMISSION_BRAKE: Range<f64> = 1.0..3.0;
-/// The same for the syncs. The log gets this far only if its checkpoint has stalled, or its driver admits everything.
+/// While the write-ahead log grows through this range, counted in checkpoints, syncs proceed only as the running
+/// checkpoint advances. The log gets this far only if its checkpoint has stalled, or its driver admits everything.
 const SYNC_BRAKE: Range<f64> = 3.0..5.0;
 
 impl FileLog {

@@ -132,7 +132,7 @@ impl SegmentFile {
     }
 }
 
-/// What precedes the value of a record in a segment.
+/// The header that precedes the value of a record in a segment.
 pub(super) type RecordHeader = [u8; HEADER_BYTES];
 
 /// The header of the record at `offset`.
@@ -182,7 +182,7 @@ pub(super) struct CorruptRange {
     pub(super) position: u64,
 }
 
-/// What a walk over a segment takes for one record, by the lengths and spans that it finds.
+/// One step of a walk over a segment: what the walk takes to be one record, by the lengths and spans that it finds.
 pub(super) struct Step {
     pub(super) offsets: Range<u64>,
     pub(super) positions: Range<u64>,

@@ -28,8 +28,8 @@ use crate::{ShardId, pool};
 /// A shard is written once if that keeps this many bytes out of one batch of the write-ahead log. Below that, the
 /// segment's own sync costs more than the second write.
 pub(super) const LARGE_BYTES: u64 = 64 << 10;
-/// That holds for the shard with the most bytes. Each further one in the same sync needs this many times as much,
-/// because many syncs cost much CPU time, even side by side.
+/// `LARGE_BYTES` holds for the shard with the most bytes. Each further shard in the same sync needs this many times as
+/// much, because many syncs cost much CPU time, even side by side.
 const CROWDED_FACTOR: u64 = 4;
 /// Writing a shard once also writes its earlier small appends, for which all commits of that sync wait. They may have
 /// this many times the large size, plus as much as the shard's large batches among them.

@@ -144,7 +144,8 @@ impl Config {
         })
     }
 
-    /// What `--check-config` also rejects. Earlier versions have started with these, so a start only warns.
+    /// The mistakes that only `--check-config` rejects. Earlier versions have started with these, so a start only
+    /// warns.
     pub fn mistakes(&self) -> Vec<String> {
         let mut mistakes = Vec::from_iter(self.address_mistake());
         mistakes.extend(self.ignored.iter().cloned());

@@ -36,7 +36,7 @@ pub struct Proposal {
 
 #[derive(Debug)]
 struct Follower {
-    /// Its node epoch. Progress does not carry over to another run.
+    /// The follower's node epoch. Progress does not carry over to another run.
     epoch: u64,
     /// The leader's position that it has to reach next, and when the leader was there.
     target: u64,

@@ -41,7 +41,7 @@ pub enum Event {
 
 #[derive(Debug)]
 pub enum ProgramEvent {
-    /// Its guard has frozen it at the end of the lease.
+    /// The program's guard has frozen it at the end of the lease.
     LeaseEnded,
     /// [`Action::Freeze`] is done.
     Frozen,
@@ -49,7 +49,7 @@ pub enum ProgramEvent {
     Failed(Failure),
     /// The agent is about to exit, and asks the center to hand its shards over.
     Exiting,
-    /// It leads nothing from now on.
+    /// The program leads nothing from now on.
     GivenUp,
     /// An administrator wants it thawed, although it may lead beside a successor.
     ThawForced,
@@ -102,9 +102,9 @@ pub enum Level {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     Kill,
-    /// It leads nothing, and goes on running.
+    /// The program leads nothing, and goes on running.
     Keep,
-    /// It may still lead, and is not the agent's to kill.
+    /// The program may still lead, and is not the agent's to kill.
     Abandon,
 }
 

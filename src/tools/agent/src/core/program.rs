@@ -1,4 +1,4 @@
-//! What a fault costs the program as a whole.
+//! How the agent treats the whole program after a fault.
 //!
 //! A program without replicas is killed for any fault. One with replicas reports the fault, and the center decides
 //! whether another leader would help. If it then does not stop leading, a durable one is killed. Any other is frozen,
@@ -38,11 +38,11 @@ pub(super) struct Program {
 enum Run {
     #[default]
     Running,
-    /// It is frozen as soon as its hooks have been cut off.
+    /// The program is frozen as soon as its hooks have been cut off.
     Halting,
     Freezing,
     Frozen,
-    /// It has had SIGTERM.
+    /// The program has been sent SIGTERM.
     Terminating,
     Ended,
 }

@@ -22,11 +22,11 @@ pub enum Role {
 pub enum Condition {
     Ready,
     Starting,
-    /// It serves in its role, with a fault that another leader would not cure.
+    /// The replica serves in its role, with a fault that another leader would not cure.
     #[serde(rename = "failing")]
     Degraded,
     Failing,
-    /// It has no role until an administrator acts, and another leader would not help.
+    /// The replica has no role until an administrator acts, and another leader would not help.
     #[serde(rename = "failing")]
     Blocked,
 }
@@ -41,7 +41,7 @@ impl Condition {
     }
 }
 
-/// What a leader repeats until the shard's state shows the effect.
+/// A report that a leader repeats until the shard's state shows the effect.
 #[derive(Debug)]
 pub enum LeaderReport {
     Recovered,

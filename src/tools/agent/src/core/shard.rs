@@ -80,7 +80,7 @@ enum Phase {
     Hook(Attempt),
     StoppingProgram(Attempt),
     Offline(Attempt),
-    /// With the error of the `offline` hook.
+    /// The program is starting again. The error is that of the `offline` hook, if it failed.
     StartingProgram(Attempt, Option<crate::model::hook::HookError>),
     StartingProcess(Goal),
     StoppingProcess,

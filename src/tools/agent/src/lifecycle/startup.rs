@@ -1,4 +1,4 @@
-//! What comes before a session: ending the roles of earlier ones, and registering.
+//! The steps before a session: ending the roles of earlier sessions, and registering.
 
 use crate::config::Config;
 use crate::core::Held;

@@ -45,9 +45,9 @@ pub struct Assignment {
 /// Another broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Its node epoch.
+    /// The peer's node epoch.
     pub epoch: u64,
-    /// Its first address, or empty.
+    /// The peer's first address, or empty.
     pub address: String,
     /// Whether it may be in an ISR.
     pub is_live: bool,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 const DELAY_FIRST: Duration = Duration::from_millis(50);
 
-/// For hooks.
+/// The backoff for quick retries, such as those of hooks.
 pub const SHORT_BACKOFF: Backoff = Backoff::new(DELAY_FIRST, Duration::from_secs(2));
-/// For restarts of a program.
+/// The backoff for slow retries, such as the restarts of a program.
 pub const LONG_BACKOFF: Backoff = Backoff::new(DELAY_FIRST, Duration::from_secs(30));

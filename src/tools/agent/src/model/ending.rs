@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// How a command has ended. Displays as the predicate of a sentence.
 #[derive(Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum Ending {
-    /// With its wait status.
+    /// The command has exited with this wait status.
     #[error("ended with {}", ExitStatus::from_raw(*.0))]
     Exited(i32),
     /// The command has succeeded, and left processes behind.

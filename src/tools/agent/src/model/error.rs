@@ -21,7 +21,7 @@ pub enum Error {
          cluster, which a closed cluster requires (`placement-ctl team add`)"
     )]
     Access(placement_client::Error),
-    /// Only another configuration helps.
+    /// The center has refused a request as invalid, so only another configuration helps.
     #[error(transparent)]
     Inadmissible(placement_client::Error),
     #[error("the registration has ended: {0}")]

@@ -38,9 +38,9 @@ pub struct ShardStatus {
     pub has_data: Option<bool>,
     /// The end of its log.
     pub position: Option<u64>,
-    /// With a `position` of 0: [`Bound::AtLeast`].
+    /// The offset for [`Bound::AtLeast`], if `position` is 0.
     pub position_at_least: Option<u64>,
-    /// With a `position` of 0: [`Bound::AtMost`].
+    /// The offset for [`Bound::AtMost`], if `position` is 0.
     pub position_at_most: Option<u64>,
     /// The leader epoch of its last record.
     pub epoch: u64,

@@ -4,9 +4,9 @@
 use super::assignment::ShardName;
 use serde_json::{Map, Value};
 
-/// What every command gets.
+/// The names of the values that every command gets.
 pub const BROKER: &[&str] = &["cluster", "node", "address", "data", "config_file"];
-/// What a command about one shard also gets.
+/// The names of the values that a command about one shard also gets.
 pub const SHARD: &[&str] = &["shard", "group", "number", "epoch"];
 
 /// Values by name.

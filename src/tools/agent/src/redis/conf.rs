@@ -21,7 +21,7 @@ pub(super) struct Line {
 
 #[derive(Debug)]
 pub(super) struct Conf {
-    /// With those of included files in place of each `include`.
+    /// The file's lines, with those of included files in place of each `include`.
     pub(super) lines: Vec<Line>,
     /// The file itself, and those that it includes.
     pub(super) files: Vec<PathBuf>,

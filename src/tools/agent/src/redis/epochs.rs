@@ -49,7 +49,8 @@ impl Position {
     }
 }
 
-/// What outlasts a restart, like Kafka's leader epoch checkpoint. Version 0.4.0 reads and writes the first two fields.
+/// The epochs that outlast a restart, like Kafka's leader epoch checkpoint. Version 0.4.0 reads and writes the first
+/// two fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default)]
 pub(super) struct Checkpoint {

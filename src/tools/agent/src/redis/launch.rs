@@ -65,7 +65,7 @@ impl Options {
     }
 }
 
-/// Its methods block on the disk.
+/// The options and paths with which the server is started. The methods block on the disk.
 #[derive(Debug)]
 pub struct Launch {
     pub options: Options,
@@ -207,7 +207,7 @@ impl Launch {
         }
     }
 
-    /// What is probably wrong, but need not be.
+    /// The settings that are probably wrong, but need not be.
     pub fn mistakes(&self) -> Vec<String> {
         let Ok(conf) = self.conf() else {
             return Vec::new();

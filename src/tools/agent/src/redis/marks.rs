@@ -21,7 +21,7 @@ pub(super) struct Part {
     pub(super) created: Option<SystemTime>,
 }
 
-/// What makes offsets comparable.
+/// The history within which offsets are comparable.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub(super) struct History {
     pub(super) part: Part,

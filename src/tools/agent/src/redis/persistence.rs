@@ -11,7 +11,7 @@ use std::time::SystemTime;
 /// The room that a log needs beyond its first copy of the data.
 const MARGIN_BYTES: u64 = 1 << 20;
 
-/// What asks for the log.
+/// Whether the user or the driver asks for the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
     /// `redis.conf` has `appendonly yes`.

@@ -32,11 +32,11 @@ use topology::{Evidence, Instance, Topology};
 /// Every process of an application keeps one or two. Beyond this, or half of the agent's files, the oldest is closed.
 const CONNECTIONS_MAX: u64 = 10_000;
 const REQUEST_BYTES_MAX: u64 = 16 << 10;
-/// For the TLS handshake, for each command before the login, and for a client to take a reply.
+/// The time limit for the TLS handshake, for each command before the login, and for a client to take a reply.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A question during a handover waits this long for the successor, which spares the application an error.
 const HANDOVER_WAIT: Duration = Duration::from_secs(1);
-/// For a server to accept a connection.
+/// How long a server may take to accept a connection.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 

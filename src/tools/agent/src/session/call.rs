@@ -32,7 +32,7 @@ pub struct Call<'a> {
     kind: Kind,
     values: Values,
     pub limit: Duration,
-    /// Its processes are killed when this ends.
+    /// The hook's processes are killed when this lease ends.
     pub lease: Option<&'a Lease>,
     /// Gets the last line of its output.
     pub progress: Option<&'a RefCell<String>>,

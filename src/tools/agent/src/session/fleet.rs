@@ -23,7 +23,7 @@ type Values = BTreeMap<String, String>;
 /// The values of `placement-ctl broker config`, on their way to the program.
 #[derive(Debug, Default)]
 pub struct BrokerConfig {
-    /// With their version; `None` before the first layout.
+    /// The wanted values with their version; `None` before the first layout.
     wanted: watch::Sender<Option<(u64, Values)>>,
     applied: Cell<u64>,
     first_write: SetOnce<()>,

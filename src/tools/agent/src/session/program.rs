@@ -21,11 +21,11 @@ use tokio::time::{sleep, timeout};
 #[derive(Clone, Copy, Debug)]
 pub struct Grace {
     pub idle: Duration,
-    /// For as long as it is seen to save.
+    /// The limit that applies while the program is seen to save.
     pub saving: Duration,
 }
 
-/// Its current run. Dropping this ends it.
+/// The current run of the program. Dropping this value ends the run.
 #[derive(Debug, Default)]
 pub struct Program {
     running: RefCell<Option<Rc<Guarded>>>,

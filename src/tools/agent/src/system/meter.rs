@@ -21,7 +21,7 @@ pub struct Usage {
 #[derive(Debug)]
 pub struct Measurement {
     pub capacity: Usage,
-    /// What anything uses of that memory; `None` if only the shards count.
+    /// The total usage of the memory in `capacity`, whatever causes it; `None` if only the shards count.
     pub memory_used_bytes: Option<u64>,
     /// The shards that have a process.
     pub shards: BTreeMap<ShardName, Usage>,

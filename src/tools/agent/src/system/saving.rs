@@ -19,7 +19,7 @@ pub struct Saving {
     data: PathBuf,
     /// The files that were open for writing before SIGTERM.
     usual: BTreeSet<PathBuf>,
-    /// Of the newest file at the last look.
+    /// The modification time of the newest file at the last check.
     modified: Option<SystemTime>,
 }
 

@@ -23,7 +23,7 @@ const CA_ID_BYTES: usize = 4;
 /// A certificate authority.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    /// Its certificate, PEM.
+    /// The CA's certificate, as PEM.
     cert: String,
 }
 
@@ -105,7 +105,7 @@ impl Authority {
         })
     }
 
-    /// Its private key.
+    /// The CA's private key, as PEM.
     pub fn key_pem(&self) -> String {
         self.issuer.key().serialize_pem()
     }

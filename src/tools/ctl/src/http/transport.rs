@@ -81,8 +81,8 @@ struct Encrypted {
 }
 
 impl Encrypted {
-    /// With TLS 1.3 a server rejects a client certificate after the handshake, and a write can fail before its alert
-    /// is read.
+    /// Explains an I/O error. With TLS 1.3 a server rejects a client certificate after the handshake, and a write can
+    /// fail before its alert is read.
     fn failure(&mut self, error: io::Error) -> Error {
         use io::ErrorKind::{BrokenPipe, ConnectionReset};
         let StreamOwned { conn, sock } = &mut self.stream;

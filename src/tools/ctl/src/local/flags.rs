@@ -31,7 +31,7 @@ impl Flags {
         }))
     }
 
-    /// Only the owner can read the file, because a flag may hold the cluster token.
+    /// Saves the flags in a file that only its owner can read, because a flag may hold the cluster token.
     pub fn save(&self, path: &Path) -> io::Result<()> {
         let kept = self
             .each()

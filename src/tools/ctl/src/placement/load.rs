@@ -13,7 +13,8 @@ use super::ClusterApi;
 use crate::http::response::Response;
 use crate::tables::{cell, facts};
 
-/// These have a column even if nothing reports them. Scripts see no other column until its resource is reported.
+/// The resources that have a column even if nothing reports them. Scripts see no other column until its resource is
+/// reported.
 const ALWAYS_SHOWN: [Resource; 4] = [
     Resource::Disk,
     Resource::BytesIn,

@@ -22,7 +22,7 @@ const FAILOVER_WINDOW: Duration = Duration::from_secs(300);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Health {
     Healthy,
-    /// It responds, but cannot serve.
+    /// The member responds, but cannot serve.
     NoLeader,
     Silent,
 }

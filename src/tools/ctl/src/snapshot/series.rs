@@ -63,7 +63,7 @@ fn report(removed: &[PathBuf]) {
 #[derive(Serialize)]
 struct Scanned {
     path: String,
-    /// It is absent if the file is not an intact backup.
+    /// The backup in the file; `None` if the file is not an intact backup.
     backup: Option<View>,
 }
 

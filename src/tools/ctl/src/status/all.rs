@@ -33,7 +33,7 @@ pub fn failure(report: &MemberStatus) -> Option<String> {
     })
 }
 
-/// What makes no progress on a member that responds.
+/// The description of what has stalled on a member that responds.
 pub fn stall(report: &MemberStatus) -> Option<String> {
     report.status.as_ref()?.stall.as_deref().map(printable)
 }

@@ -27,7 +27,7 @@ pub(crate) struct Compaction {
     pub(crate) lifetime_ms: Option<u64>,
     /// The offset up to which the leader has the replicas clean their logs; `None` while it allows no pass.
     pub(crate) target: Option<u64>,
-    /// What the last pass has dealt with.
+    /// The goal of the last pass.
     pub(crate) done: Goal,
     /// Since when a pass is due.
     pub(crate) due_since_ms: Option<u64>,
@@ -117,7 +117,8 @@ impl ReplicaLog {
         self.compaction.generation
     }
 
-    /// What the marks promise of the records. Those of a read that began under another value may not keep it.
+    /// The marks `clean` and `purged`. The records of a read that began under other values may not be as clean as the
+    /// marks now promise.
     pub(crate) fn cleanliness(&self) -> (u64, u64) {
         (self.marks().clean, self.marks().purged)
     }

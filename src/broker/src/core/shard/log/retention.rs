@@ -15,7 +15,7 @@ use crate::core::node::settings::Settings;
 /// the distance between two marks.
 const MARKS_PER_RETENTION: u64 = 4;
 
-/// What a log needs to let records expire.
+/// The state from which a log decides which records expire.
 #[derive(Default)]
 pub(super) struct Expiry {
     /// The group's retention; `None` if all records are kept.

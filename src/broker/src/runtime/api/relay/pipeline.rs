@@ -28,7 +28,7 @@ pub(crate) struct Pipeline {
     queue: Mutex<Option<VecDeque<(NewBatch, Receipt)>>>,
 }
 
-/// What is left of a batch while it is written.
+/// The parts of a batch that stay with its appender while the batch is written.
 struct Receipt {
     span: u64,
     slot: AppenderSlot,

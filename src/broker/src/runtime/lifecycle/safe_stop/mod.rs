@@ -26,7 +26,7 @@ use decide::{Announcements, Blockers, Center, Facts, Need, Waiter};
 
 /// The start of all names that brokers announce.
 const NAME_PREFIX: &str = "placement.broker/";
-/// What follows the prefix, before the broker's id.
+/// The part of an announced name between `NAME_PREFIX` and the id of a broker that wants to stop.
 const STOPPING: &str = "stopping/";
 const REBUILDING: &str = "rebuilding/";
 

@@ -159,7 +159,7 @@ impl Ledger<'_> {
         sampled.is_some_and(BrokerLoad::is_silent)
     }
 
-    /// What is above the high watermark: the broker, the size, and the time at which it crossed.
+    /// The sizes that are above the high watermark, each with its broker and the time at which it crossed.
     pub(crate) fn full(&self) -> impl Iterator<Item = (BrokerId, Resource, Millis)> {
         let disks = self
             .state

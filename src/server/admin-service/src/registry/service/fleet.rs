@@ -1,4 +1,4 @@
-//! What concerns all brokers of a cluster: counters, broadcasts and rolling restarts.
+//! Operations on all brokers of a cluster: counters, broadcasts and rolling restarts.
 
 use super::{Registry, or_default};
 use frontend::audit::{audit_change, wording};

@@ -41,7 +41,7 @@ pub(super) struct Permits {
     reserve: Arc<Semaphore>,
 }
 
-/// What one open connection holds.
+/// The permits that one open connection holds.
 pub(super) struct Seat {
     permit: OwnedSemaphorePermit,
     regular: Arc<Semaphore>,

@@ -98,7 +98,7 @@ pub struct Dispatch {
     gateway: Gateway,
     /// The client of the connection that this clone serves.
     client: Arc<Client>,
-    /// That connection's activity.
+    /// The activity of the connection that this clone serves.
     streams: Arc<Streams>,
     /// Set if that connection is beyond the limits.
     standby: Option<Arc<Standby>>,

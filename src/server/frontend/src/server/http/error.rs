@@ -88,7 +88,7 @@ impl ApiError {
         &self.message
     }
 
-    /// What to do about it.
+    /// What the caller can do about the error.
     pub fn hint(&self) -> &str {
         &self.hint
     }

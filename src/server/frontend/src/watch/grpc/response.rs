@@ -20,7 +20,8 @@ const EVENT_FRAME_BYTES: usize = 6;
 pub(super) struct Responses {
     raft: Arc<Raft>,
     ready: VecDeque<WatchResponse>,
-    /// For the fragments in `ready`, which wait for the client. A single response is encoded at once.
+    /// The memory charged for the fragments in `ready`, which wait for the client. A single response is encoded at
+    /// once.
     charge: Option<Charge>,
 }
 

@@ -32,15 +32,15 @@ pub struct WatcherList {
 /// One watcher.
 #[derive(Clone, Debug)]
 pub struct WatcherView {
-    /// Its stream's number on this member.
+    /// The number of the watcher's stream on this member.
     pub stream: u64,
-    /// Its id in that stream.
+    /// The watcher's id in its stream.
     pub watch_id: i64,
     /// The watched keys.
     pub keys: Keys,
     /// The first revision that its client has not consumed.
     pub next: i64,
-    /// Its lag behind the latest revision.
+    /// The watcher's lag behind the latest revision.
     pub lag: i64,
     /// Whether it receives each revision as it is committed.
     pub is_synced: bool,

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// A request to create a watcher.
 #[derive(Debug)]
 pub(crate) struct CreateRequest {
-    /// Its id within the stream; `None` lets the hub choose.
+    /// The watcher's id within the stream; `None` lets the hub choose.
     pub(crate) watch_id: Option<i64>,
     /// The watch parameters, or an earlier rejection to report in order.
     pub(crate) spec: Result<Spec, Rejection>,

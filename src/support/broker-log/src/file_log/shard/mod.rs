@@ -48,7 +48,7 @@ pub(crate) struct StoredShard {
     pub(super) based_start: u64,
     #[prost(uint64, tag = "9")]
     pub(super) based_end: u64,
-    /// Only a manifest of format 5 has this field.
+    /// The shard's compaction marks. Only a manifest of format 5 has this field.
     #[prost(message, optional, tag = "10")]
     pub(super) marks: Option<CompactionMarks>,
 }
@@ -87,7 +87,7 @@ pub(super) struct ShardLog {
     /// When an unreadable file was last examined again.
     pub(super) rechecked: Option<Instant>,
     pub(super) marks: CompactionMarks,
-    /// What the last retention allows the segments of a rewrite.
+    /// The limits that the last retention sets for the segments of a rewrite.
     pub(super) segment_limits: SegmentLimits,
 }
 

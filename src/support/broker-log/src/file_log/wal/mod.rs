@@ -175,7 +175,7 @@ impl Wal {
         }
     }
 
-    /// What deletes the garbage of the synced batches.
+    /// The deleter for the garbage of the synced batches.
     pub(super) fn deleter(&self) -> Deleter {
         self.writer.lock().deleter.clone()
     }

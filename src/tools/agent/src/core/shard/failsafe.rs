@@ -27,7 +27,7 @@ const ABSENCE_MAX: Duration = Duration::from_secs(1);
 /// The leader's side.
 #[derive(Debug, Default)]
 pub(super) struct Support {
-    /// Its recent positions, each with a time at which it had no more than that.
+    /// The leader's recent positions, each with a time at which it had no more than that.
     marks: VecDeque<(Time, u64)>,
     /// By the follower's address.
     acknowledged: BTreeMap<String, Acknowledged>,
@@ -62,7 +62,7 @@ pub(super) struct Promise {
     /// `None`: any, because an earlier registration has made the promise.
     to: Option<(u32, Peer)>,
     until: Time,
-    /// It may have received more since the last status.
+    /// The follower may have received more from this leader since the last status.
     is_attached: bool,
     position: Option<u64>,
 }

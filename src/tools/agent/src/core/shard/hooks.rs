@@ -13,7 +13,7 @@ pub(super) struct Attempt {
     kind: Kind,
     goal: Goal,
     started: Time,
-    /// It is the `stop` of a leader.
+    /// The hook is the `stop` of a leader.
     ends_leadership: bool,
     was_offline: bool,
     /// Since when the shard has had another role.

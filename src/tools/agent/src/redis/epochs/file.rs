@@ -21,7 +21,7 @@ pub struct File {
 
 #[derive(Debug, Default)]
 struct State {
-    /// What the last write had.
+    /// The checkpoint of the last write.
     content: Checkpoint,
     writing: Option<JoinHandle<io::Result<()>>>,
     has_failed: bool,

@@ -27,7 +27,8 @@ pub(super) fn discards(conf: &Conf) -> bool {
     sigterm_flags(conf).iter().any(|flag| flag == "nosave")
 }
 
-/// What that choice costs. The driver's own append-only file does not make up for it, since it may be given up.
+/// A warning if the user's choice not to save can lose data. The driver's own append-only file does not make up for
+/// that choice, since it may be given up.
 pub(super) fn mistake(conf: &Conf) -> Option<String> {
     (discards(conf) && !conf.is("appendonly", "yes")).then(|| {
         format!(

@@ -20,14 +20,14 @@ use std::time::Duration;
 
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(10);
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;
-/// What every version logs after its start, in lower case.
+/// The text that every version of Redis logs after its start, in lower case.
 const READY: &str = "ready to accept connections";
 /// Keeps a trial off the network, and its log on standard output.
 const ISOLATION: &str = "port 0\nunixsocket trial.sock\nloglevel notice\nsyslog-enabled no\n";
 
 /// What a run has printed.
 enum Outcome<T> {
-    /// What was made of the line that was waited for.
+    /// The result of handling the awaited line.
     Found(T),
     /// All lines up to its exit.
     Exited(Vec<String>),
@@ -42,7 +42,7 @@ impl Launch {
         Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
     }
 
-    /// What would stop the server at its start.
+    /// The problems that would stop the server at its start.
     pub fn try_out(&self) -> Vec<String> {
         let Ok(conf) = self.conf() else {
             return Vec::new();

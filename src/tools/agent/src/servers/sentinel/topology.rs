@@ -10,7 +10,7 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Evidence {
     Lease,
-    /// Only for its own server, which every possible successor still follows.
+    /// The agent has evidence only for its own server, which every possible successor still follows.
     Followers,
     #[default]
     None,

@@ -27,8 +27,8 @@ use tokio::net::UnixStream;
 use tokio::signal::unix::{self, SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
-/// These get no SIGTERM, and exit with their child. `su` and `runuser` would kill it after two seconds, and `timeout`
-/// would send it a second SIGTERM, which many programs take as the order to skip their cleanup.
+/// Wrapper commands that get no SIGTERM, and exit with their child. `su` and `runuser` would kill the child after two
+/// seconds, and `timeout` would send it a second SIGTERM, which many programs take as the order to skip their cleanup.
 const WRAPPERS: [&str; 3] = ["su", "runuser", "timeout"];
 
 /// A frozen process that could not be traced is stopped again within this time after a SIGCONT.
@@ -77,7 +77,7 @@ struct Guard {
     is_orphaned: bool,
     repeats_signal: bool,
     is_terminating: bool,
-    /// What it takes to outlive the agent; only for a program that serves all shards.
+    /// What the guard needs to outlive the agent; set only for a program that serves all shards.
     setup: Option<AgentSetup>,
     /// Set while an orphan that leads nothing exits.
     saving: Option<Saving>,

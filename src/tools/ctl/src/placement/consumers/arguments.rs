@@ -121,7 +121,8 @@ pub(super) struct AllTopics<'a> {
 }
 
 impl Name {
-    /// With `--all-topics`, a topic may stand before the name, so that the flag can be added to any command line.
+    /// The scope that the arguments name. With `--all-topics`, a topic may stand before the name, so that the flag can
+    /// be added to any command line.
     pub(super) fn scope(&self) -> Scope<'_> {
         let group = &self.group;
         match &self.name {

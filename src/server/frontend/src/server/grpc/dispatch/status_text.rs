@@ -5,7 +5,7 @@ use super::GRPC_MESSAGE;
 use http::{HeaderMap, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode, percent_encode};
 
-/// What gRPC requires to be escaped, besides bytes that are not ASCII.
+/// The bytes that gRPC requires to be escaped, besides those that are not ASCII.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
 /// Removes needless escapes from the status message among `headers`, which may be trailers.

@@ -101,7 +101,7 @@ impl<S: Clone + Send + Sync + 'static> Api<S> {
         self.route(Method::DELETE, path, delete(handler), about)
     }
 
-    /// Not generic over the handler, so that it is not compiled once for each route.
+    /// Adds a route. The function is not generic over the handler, so that it is not compiled once for each route.
     fn route(
         mut self,
         method: Method,
