@@ -136,8 +136,8 @@ mod slow {
         let disks = small_disks(&directory)?;
         let (fleet, client) = Fleet::start(directory.path())?;
         fleet.center.ctl().run("broker cordon 4")?;
-        // Just past the first checkpoint, after which the second file of the write-ahead log has to grow. The free space
-        // is checked at every third of these records, so the next ones are admitted.
+        // Just past the first checkpoint, after which the second file of the write-ahead log has to grow. The free
+        // space is checked at every third of these records, so the next ones are admitted.
         for _ in 0..19 {
             wait::until("a write", DEADLINE, || client.write(LARGE_RECORD_BYTES))?;
         }

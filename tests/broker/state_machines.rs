@@ -333,8 +333,8 @@ mod slow {
 
     #[test]
     fn state_that_has_shrunk_frees_its_disk() -> Result<()> {
-        /// The segment that has the small snapshot stays, with the large records before the snapshot. How many those are
-        /// depends on when the earlier snapshots began.
+        /// The segment that has the small snapshot stays, with the large records before the snapshot. How many those
+        /// are depends on when the earlier snapshots began.
         const SEGMENT_MIB: u64 = 16 + 2;
         let store = Store::start()?;
         store.put(0..60, MIB)?;

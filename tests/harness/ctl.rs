@@ -65,7 +65,8 @@ impl Ctl {
         self
     }
 
-    /// Runs the copy in `directory`, with its subdirectory `home` as the only environment, and optionally as another user.
+    /// Runs the copy in `directory`, with its subdirectory `home` as the only environment, and optionally as another
+    /// user.
     pub fn installed(mut self, directory: &Path, user: Option<u32>) -> Self {
         self.installation = Some(Installation {
             directory: directory.to_owned(),

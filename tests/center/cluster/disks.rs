@@ -126,8 +126,8 @@ mod slow {
         Ok(())
     }
 
-    /// RocksDB stalls writes while a flush lags. If that flush fails for lack of space, a writer that waits inside RocksDB
-    /// is woken only when there is space again.
+    /// RocksDB stalls writes while a flush lags. If that flush fails for lack of space, a writer that waits inside
+    /// RocksDB is woken only when there is space again.
     #[tokio::test(flavor = "multi_thread")]
     #[ignore = "needs root and loop devices: make test"]
     async fn member_exits_when_its_disk_fills_during_a_write_stall() -> Result<()> {

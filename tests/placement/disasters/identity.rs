@@ -109,7 +109,8 @@ mod slow {
         rig.brokers.check(GROUP).map(drop)
     }
 
-    /// After the backup a group is created, and every replica of the older group moves to brokers that were added since.
+    /// After the backup a group is created, and every replica of the older group moves to brokers that were added
+    /// since.
     #[test]
     fn a_center_from_an_older_backup_loses_no_record() -> Result<()> {
         let mut rig = Rig::start(1, 3, 6, &[])?;

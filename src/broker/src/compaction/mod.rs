@@ -1,4 +1,5 @@
-//! Compaction by key: what an application supplies, and the [pass](Pass) over one log. The core decides when a pass runs.
+//! Compaction by key: what an application supplies, and the [pass](Pass) over one log. The core decides when a pass
+//! runs.
 
 mod key_map;
 mod pass;

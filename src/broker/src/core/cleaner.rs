@@ -1,5 +1,5 @@
-//! Runs the [passes](Pass) of all replicas of a broker, one at a time. Each step that reads, calls the application's code
-//! or writes is a job for another thread.
+//! Runs the [passes](Pass) of all replicas of a broker, one at a time. Each step that reads, calls the application's
+//! code or writes is a job for another thread.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};

@@ -9,7 +9,8 @@ use host::kubernetes::is_service_variable;
 
 const PREFIX: &str = "PLACEMENT_BROKER_";
 
-/// A flag's parser that first checks the environment. Only a parser sees the whole command, with the application's flags.
+/// A flag's parser that first checks the environment. Only a parser sees the whole command, with the application's
+/// flags.
 #[derive(Clone)]
 pub(super) struct Checking<P>(pub(super) P);
 

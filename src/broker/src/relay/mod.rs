@@ -1,5 +1,5 @@
-//! Requests that one broker sends to another on an application's behalf: their encoding, and when they are repeated. This
-//! module does no I/O.
+//! Requests that one broker sends to another on an application's behalf: their encoding, and when they are repeated.
+//! This module does no I/O.
 
 mod message;
 mod retries;

@@ -1,7 +1,7 @@
 //! Decides when a relayed request is repeated, and which error its caller gets in the end.
 //!
-//! A write without a sequence of the application's gets one of a *relay producer*. Such a producer has one write at a time,
-//! and is given up when a write ends in doubt. So a late attempt can only be taken for a repeat of its own write.
+//! A write without a sequence of the application's gets one of a *relay producer*. Such a producer has one write at a
+//! time, and is given up when a write ends in doubt. So a late attempt can only be taken for a repeat of its own write.
 
 use crate::cause::Unavailable;
 use crate::{Error, Sequence};

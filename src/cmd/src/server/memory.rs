@@ -26,8 +26,8 @@ const FRUGAL_ALLOCATOR: [(&str, &str); 2] = [
     ("MIMALLOC_PAGE_RECLAIM_ON_FREE", "-1"),
 ];
 
-/// In a small cgroup, replaces this process by itself with [`FRUGAL_ALLOCATOR`], except for the variables that are
-/// set. mimalloc configures the main thread's heap before `main`, too early for its API. Call this before anything else.
+/// In a small cgroup, replaces this process by itself with [`FRUGAL_ALLOCATOR`], except for the variables that are set.
+/// mimalloc configures the main thread's heap before `main`, too early for its API. Call this before anything else.
 pub fn configure_allocator() {
     let limit = cgroup_limit().unwrap_or(usize::MAX);
     let purge_delay = if limit <= TINY_LIMIT_MAX { "0" } else { "10" };

@@ -83,7 +83,8 @@ enum Cause {
 
 impl RunningMember {
     /// Starts a server on bound listeners: validates the configuration, locks and opens the data directory, starts
-    /// consensus and serves. Returns once requests are accepted; [`RunningMember::ready`] waits until they can be served.
+    /// consensus and serves. Returns once requests are accepted; [`RunningMember::ready`] waits until they can be
+    /// served.
     ///
     /// # Errors
     /// The step that failed. Nothing keeps running then, and the directory is unlocked.

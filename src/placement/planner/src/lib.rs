@@ -5,9 +5,9 @@
 //!
 //! This planner balances counts; `load` has the one for measured load. It first gives each broker a share by its
 //! weight, within its cap and what its rack may hold (`targets`). It then makes the moves that are due anyway:
-//! elections, lost replicas, the rack spread and drains (`repair`, `hosts`). Replicas go from brokers above their share to those
-//! below it (`balance`), through a third broker if no direct move is allowed (`chain`). Leaderships come last, because
-//! they copy nothing (`leaders`, `groups`).
+//! elections, lost replicas, the rack spread and drains (`repair`, `hosts`). Replicas go from brokers above their share
+//! to those below it (`balance`), through a third broker if no direct move is allowed (`chain`). Leaderships come last,
+//! because they copy nothing (`leaders`, `groups`).
 //!
 //! For example, three equal brokers in one rack hold 12 shards of two replicas, and a fourth joins. The share falls
 //! from 8 replicas to 6, so each old broker gives two to the new one: six copies, which is also the lower bound. The

@@ -1,8 +1,8 @@
 //! The names of a shard's *auxiliary logs* in the storage: its *floor*, whose start marks a deletion, and its
 //! *staged log*, which receives a copy that is to replace the shard's own log.
 //!
-//! An application's storage may keep fewer than 32 bits of a shard's number. So it is asked about such a name only if it has
-//! listed that name or opted in, or if the shard needs that log.
+//! An application's storage may keep fewer than 32 bits of a shard's number. So it is asked about such a name only if
+//! it has listed that name or opted in, or if the shard needs that log.
 
 use crate::{Log, ShardId};
 

@@ -1,7 +1,7 @@
 //! The threads for work that may never end: the application's code, and calls to a disk that may be sick.
 //!
-//! A runtime waits for its blocking threads when it is dropped, so one stuck call on the application's runtime would keep
-//! the process from exiting. This pool is never dropped.
+//! A runtime waits for its blocking threads when it is dropped, so one stuck call on the application's runtime would
+//! keep the process from exiting. This pool is never dropped.
 
 use std::sync::LazyLock;
 

@@ -81,7 +81,8 @@ impl Fetched {
 /// The reads that the driver has yet to take.
 #[derive(Default)]
 pub(crate) struct BackgroundReads {
-    /// Whether the driver runs such reads. An application's own driver does not, so its core reads on the calling thread.
+    /// Whether the driver runs such reads. An application's own driver does not, so its core reads on the calling
+    /// thread.
     pub(crate) is_enabled: bool,
     pub(crate) queued: Vec<Read>,
     /// The shards with a job that hangs.

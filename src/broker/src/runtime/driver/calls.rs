@@ -32,8 +32,8 @@ impl Calls {
         CALLS_MAX - self.0.capacity()
     }
 
-    /// Queues a function for an application's future. That future may stop being polled, so it must not wait for room: the
-    /// room that is set aside for it would be lost to all others.
+    /// Queues a function for an application's future. That future may stop being polled, so it must not wait for room:
+    /// the room that is set aside for it would be lost to all others.
     pub(crate) fn try_send(
         &self,
         function: impl FnOnce(&mut State) + Send + 'static,

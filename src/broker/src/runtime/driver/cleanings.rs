@@ -29,7 +29,8 @@ type Job = Box<dyn FnOnce() + Send>;
 pub(super) struct Worker(Arc<Mutex<Option<mpsc::SyncSender<Job>>>>);
 
 impl Worker {
-    /// Runs a step within the application's `runtime`, and passes its result to the core. The last sync ended at `synced`.
+    /// Runs a step within the application's `runtime`, and passes its result to the core. The last sync ended at
+    /// `synced`.
     pub(super) async fn run(self, step: Cleaning, synced: Instant, calls: Calls, runtime: Handle) {
         let is_busy = synced.elapsed() < BUSY_TIME && !step.is_urgent;
         let thread = self.0.lock().take().unwrap_or_else(|| {

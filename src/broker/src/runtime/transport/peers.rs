@@ -181,7 +181,8 @@ async fn serve_http2(
         result = &mut serving => return Ok(result?),
         () = is_relay.notified() => {}
     }
-    // Relayed requests are decrypted and decoded on the application's runtime, so that they do not delay the replication.
+    // Relayed requests are decrypted and decoded on the application's runtime, so that they do not delay the
+    // replication.
     let mut moved = JoinSet::new();
     moved.spawn_on(serving, &transport.driver.outside);
     moved.join_next().await;

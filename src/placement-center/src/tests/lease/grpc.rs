@@ -335,7 +335,8 @@ mod slow {
             bounded(kv.put(put("k", "v"))).await.expect("written");
             seen_remaining.insert(published.deadlines().len());
         }
-        // Writes complete between the batches. If they waited for all, they would see only the first and the last count.
+        // Writes complete between the batches. If they waited for all, they would see only the first and the last
+        // count.
         assert!(seen_remaining.len() > 4, "{seen_remaining:?}");
     }
 }

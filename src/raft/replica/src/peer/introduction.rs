@@ -56,7 +56,8 @@ pub async fn introduce(
     }))
 }
 
-/// [Contacts](contact) the other initial members concurrently, each for at most `time`, until one dismisses this server.
+/// [Contacts](contact) the other initial members concurrently, each for at most `time`, until one dismisses this
+/// server.
 ///
 /// Initial members that start together contact each other, so connections to `listener` are closed immediately
 /// meanwhile rather than left waiting.

@@ -1,4 +1,5 @@
-//! Users, roles and authentication: logins, passwords and signed tokens. Permissions are checked in `state_machine::auth`.
+//! Users, roles and authentication: logins, passwords and signed tokens. Permissions are checked in
+//! `state_machine::auth`.
 
 pub mod authenticate;
 mod clusters;

@@ -1,4 +1,5 @@
-//! The key-value store's APIs: etcd's KV service, the native service and REST. The semantics are in `state_machine::kv`.
+//! The key-value store's APIs: etcd's KV service, the native service and REST. The semantics are in
+//! `state_machine::kv`.
 
 mod admission;
 mod audit;

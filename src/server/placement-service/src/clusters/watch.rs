@@ -75,7 +75,8 @@ struct Watcher {
     revisions: watch::Receiver<u64>,
     copy_limiters: watch::Receiver<BTreeMap<BrokerKey, BrokerEpoch>>,
     auth: Arc<AuthReader>,
-    /// The users by which the peer keys were sent. `None` at first, when a client that resumes has keys by unknown ones.
+    /// The users by which the peer keys were sent. `None` at first, when a client that resumes has keys by unknown
+    /// ones.
     users: Option<Arc<auth::State>>,
     options: WatchOptions,
     stage: Stage,

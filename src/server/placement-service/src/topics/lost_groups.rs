@@ -19,8 +19,8 @@ const REPORT_POLL: Duration = Duration::from_millis(50);
 /// For how long the first report of a broker is awaited. A broker that sends none must not keep groups from being made.
 const FIRST_REPORT_MS: Millis = 10_000;
 
-/// A restore skips [`state_machine::bump::IDS`] ids. So a group whose id is this far above that of a lost one was created after the
-/// restore, and is not another lost one that was recovered.
+/// A restore skips [`state_machine::bump::IDS`] ids. So a group whose id is this far above that of a lost one was
+/// created after the restore, and is not another lost one that was recovered.
 const RESTORE_GAP_MIN: u32 = state_machine::bump::IDS / 2;
 
 /// The groups that brokers report as lost, by what has become of them.
@@ -117,8 +117,8 @@ pub(crate) async fn check_not_lost(
     }
 }
 
-/// Checks that recovering `id` as the `wanted` group hides no data that brokers have kept under its name and another id.
-/// The check waits for no report, because a group may be recovered before its brokers run.
+/// Checks that recovering `id` as the `wanted` group hides no data that brokers have kept under its name and another
+/// id. The check waits for no report, because a group may be recovered before its brokers run.
 pub(crate) async fn check_recovered_id(
     store: Store<'_>,
     leader: Leader<'_>,

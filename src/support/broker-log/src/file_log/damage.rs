@@ -127,8 +127,8 @@ impl Place {
         result
     }
 
-    /// Overwrites the records of a corrupt `range` from this place on with `records`. Only corrupt bytes are written, so
-    /// a crash during the repair corrupts nothing more.
+    /// Overwrites the records of a corrupt `range` from this place on with `records`. Only corrupt bytes are written,
+    /// so a crash during the repair corrupts nothing more.
     fn repair(
         self,
         range: &CorruptRange,

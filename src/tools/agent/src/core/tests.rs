@@ -297,8 +297,8 @@ mod slow {
         }
     }
 
-    /// A leader without a status keeps two frozen replicas in the ISR. If the center missed that they are killed, it would
-    /// fence the leader first, and the only copy would no longer be eligible.
+    /// A leader without a status keeps two frozen replicas in the ISR. If the center missed that they are killed, it
+    /// would fence the leader first, and the only copy would no longer be eligible.
     #[test]
     fn frozen_replicas_are_not_killed_while_the_center_cannot_hear_of_it() {
         let mut kills = std::collections::BTreeSet::new();

@@ -1,7 +1,7 @@
 //! Requests for shards that another broker leads, and the application's own calls between brokers.
 //!
-//! Each request runs as a task on the application's runtime, so a future that is not polled holds no permit. It travels on
-//! a connection of its own to the replication port, so that no commit waits behind it.
+//! Each request runs as a task on the application's runtime, so a future that is not polled holds no permit. It travels
+//! on a connection of its own to the replication port, so that no commit waits behind it.
 
 mod attempts;
 mod connections;

@@ -1,5 +1,5 @@
-//! The receiving side of relayed requests. Each becomes the call that an application on this broker would make, and so is
-//! admitted like that.
+//! The receiving side of relayed requests. Each becomes the call that an application on this broker would make, and so
+//! is admitted like that.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Weak};

@@ -1,8 +1,8 @@
 //! Admits the connections of the gRPC listener, so that no other client can keep a broker from its lease.
 //!
 //! Only its requests show who has opened a connection. So one beyond the limits is accepted into a reserve, in which it
-//! serves only what a broker needs. Once it has carried a request with `broker` access, it stays. Otherwise it waits for
-//! a regular permit, and is closed if the reserve runs short first.
+//! serves only what a broker needs. Once it has carried a request with `broker` access, it stays. Otherwise it waits
+//! for a regular permit, and is closed if the reserve runs short first.
 
 use super::standby::{Excess, Standby, Standing};
 use crate::tls::warnings::Warnings;

@@ -8,8 +8,8 @@ use crate::lease::LeaseRef;
 use std::cmp::Reverse;
 
 impl Deadlines {
-    /// Ends this member's `term`, and returns the time that was left for up to `count_max` leases from the id `from` on.
-    /// Empty if the deadlines of that term are not known here.
+    /// Ends this member's `term`, and returns the time that was left for up to `count_max` leases from the id `from`
+    /// on. Empty if the deadlines of that term are not known here.
     pub fn hand_over(
         &mut self,
         term: u64,

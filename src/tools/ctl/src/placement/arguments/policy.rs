@@ -48,7 +48,8 @@ pub struct Rules {
     pub leader_zones: Vec<String>,
 }
 
-/// A flag's help with the default of a new group. Clap must not apply that default, since an update keeps what it omits.
+/// A flag's help with the default of a new group. Clap must not apply that default, since an update keeps what it
+/// omits.
 fn help<T: Serialize>(text: &str, field: impl Fn(entity::Policy) -> T) -> String {
     let default = serde_json::json!(field(entity::Policy::default())).to_string();
     format!("{text} [default: {}]", default.trim_matches('"'))
