@@ -57,7 +57,7 @@ use placement_model::unlogged::offsets::LogEnd;
 use placement_model::unlogged::settings::Settings;
 use placement_model::{LogReport, Missing, Rejection, Session, State};
 use scheduler::DownBrokers;
-use scheduler::verdict::{PeerSign, Signs};
+use scheduler::verdict::Signs;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use term::TermMemory;
@@ -243,8 +243,8 @@ impl<H: Host> Core<H> {
         for session in crashes.crashed(cluster) {
             signs.entry(session).or_default().has_crashed = true;
         }
-        for session in crashes.silences.silent(cluster) {
-            signs.entry(session).or_default().peers = Some(PeerSign::Confirmed);
+        for (session, sign) in crashes.silences.signs(cluster) {
+            signs.entry(session).or_default().peers = Some(sign);
         }
         signs.retain(|_, signs| signs.verdict().is_unresponsive);
         let lease = |session| ExpiredLease {

@@ -46,6 +46,7 @@ struct Case {
     disputed_at: Option<Millis>,
     /// Set while the signs suffice.
     evidence: Option<CrashEvidence>,
+    sign: PeerSign,
     /// When the signs began to suffice, and when the broker's shards were last searched.
     searches: Option<(Millis, Millis)>,
     takeover: Takeover,
@@ -96,6 +97,7 @@ impl Silences {
                 reported_at: now,
                 disputed_at: None,
                 evidence: None,
+                sign: PeerSign::Unconfirmed,
                 searches: None,
                 takeover: Takeover::default(),
             });
@@ -122,28 +124,26 @@ impl Silences {
                 (_, true) => Some(CrashEvidence::CutOff),
                 _ => None,
             };
-            let sign = if case.evidence == Some(CrashEvidence::Silent) {
+            case.sign = if case.evidence == Some(CrashEvidence::Silent) {
                 PeerSign::Confirmed
             } else if is_disputed && state.crash_evidence(key) == Some(CrashEvidence::CutOff) {
                 PeerSign::CutOff
             } else {
                 PeerSign::Unconfirmed
             };
-            signs.insert(key, sign);
+            signs.insert(key, case.sign);
             self.cases.insert(key, case);
         }
         signs
     }
 
-    /// The brokers of a cluster that were silent to a peer and to the center in the last pass.
-    pub(crate) fn silent(&self, cluster: ClusterId) -> impl Iterator<Item = Session> {
-        let cases = self.cases.iter().filter(move |(key, case)| {
-            key.cluster == cluster && case.evidence == Some(CrashEvidence::Silent)
-        });
-        cases.map(|(&node, case)| Session {
-            node,
-            epoch: case.epoch,
-        })
+    /// What the reports on a cluster's brokers meant in the last pass.
+    pub(crate) fn signs(&self, cluster: ClusterId) -> impl Iterator<Item = (Session, PeerSign)> {
+        let cases = self
+            .cases
+            .iter()
+            .filter(move |(key, _)| key.cluster == cluster);
+        cases.map(|(&node, &Case { epoch, sign, .. })| (Session { node, epoch }, sign))
     }
 
     /// The commands for the brokers that [`Silences::evaluate`] has found, and for those whose silence has ended.
