@@ -1,7 +1,11 @@
 """The marks by which `tests/harness/parallel.py` selects tests."""
 
+from typing import TypeVar
 
-def slow(test):
+Test = TypeVar("Test")
+
+
+def slow(test: Test) -> Test:
     """Leaves a test of more than about two seconds to `make stress-test`."""
-    test.is_slow = True
+    vars(test)["is_slow"] = True
     return test

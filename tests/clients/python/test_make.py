@@ -143,14 +143,13 @@ class Total(unittest.TestCase):
         self.assertEqual(self.total(f"{command} test_passes"), (0, "total: 1 passed, 0 failed, 0 skipped"))
         self.assertEqual(self.total(f"{command} test_typo"), (1, "total: 0 passed, 0 failed, 0 skipped"))
 
-    def test_a_listed_python_test_runs_in_exactly_one_of_two_runs(self) -> None:
+    def test_a_python_test_runs_in_exactly_one_of_two_runs(self) -> None:
         directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        methods = "    def test_slow(self): self.fail()\n    def test_quick(self): pass"
+        methods = "    def test_a(self): self.fail()\n    test_a.is_slow = True\n    def test_b(self): pass"
         (directory / "test_both.py").write_text(f"import unittest\nclass Case(unittest.TestCase):\n{methods}")
         command = shlex.join([sys.executable, str(ROOT / "tests/harness/parallel.py"), str(directory)])
-        listed = "^test_both.test_slow"
-        self.assertEqual(self.total(f"{command} --without {listed}"), (0, "total: 1 passed, 0 failed, 0 skipped"))
-        self.assertEqual(self.total(f"{command} --only {listed}"), (1, "total: 0 passed, 1 failed, 0 skipped"))
+        self.assertEqual(self.total(f"{command} --speed quick"), (0, "total: 1 passed, 0 failed, 0 skipped"))
+        self.assertEqual(self.total(f"{command} --speed slow"), (1, "total: 0 passed, 1 failed, 0 skipped"))
 
     def test_the_suites_run_side_by_side(self) -> None:
         pipe = Path(self.enterContext(tempfile.TemporaryDirectory())) / "pipe"

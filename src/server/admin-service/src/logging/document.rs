@@ -57,15 +57,19 @@ impl Document {
     }
 
     fn parse(name: &str, text: &str) -> Result<Document, Error> {
+        let mut document = Document {
+            name: name.to_owned(),
+            text: text.to_owned(),
+            appenders: BTreeMap::new(),
+        };
+        // The whole format comes first, because its errors name a misspelled field.
+        document.at_level(LevelFilter::Info)?;
         let invalid = |error| invalid(name, text, &error);
         // Only an untyped mapping rejects a name that appears twice. A map keeps the last entry.
         yaml_serde::from_str::<yaml_serde::Value>(text).map_err(invalid)?;
         let Appenders { appenders } = yaml_serde::from_str(text).map_err(invalid)?;
-        Ok(Document {
-            name: name.to_owned(),
-            text: text.to_owned(),
-            appenders,
-        })
+        document.appenders = appenders;
+        Ok(document)
     }
 
     /// The loggers, with `level` in place of the placeholder.
@@ -153,7 +157,5 @@ fn build(
 
 /// Fuzz entry point for the logging configuration.
 pub fn fuzz_document(text: &str) {
-    if let Ok(document) = Document::parse("fuzzed.yaml", text) {
-        drop(document.at_level(LevelFilter::Info));
-    }
+    drop(Document::parse("fuzzed.yaml", text));
 }
