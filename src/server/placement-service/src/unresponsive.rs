@@ -11,7 +11,7 @@ use scheduler::DownBrokers;
 
 use crate::controller::Controller;
 
-/// The brokers of one cluster that the [verdict](scheduler::Verdict::is_unresponsive) of the Raft leader calls
+/// The brokers of one cluster that the [verdict](scheduler::verdict::Verdict) of the Raft leader calls
 /// unresponsive.
 #[derive(Debug)]
 pub struct UnresponsiveBrokers {

@@ -89,16 +89,20 @@ resources! {
     BytesIn: bytes_in, "in", BytesPerSecond;
     /// Outbound network bandwidth, in bytes per second.
     BytesOut: bytes_out, "out", BytesPerSecond;
+    /// Requests per second.
     Requests: requests, "requests", PerSecond;
     /// CPU time, in thousandths of a core.
     Cpu: cpu, "CPU", Millicores;
+    /// Memory, in bytes.
     Memory: memory, "memory", Bytes;
 }
 
 /// The unit of a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
+    /// Bytes.
     Bytes,
+    /// Bytes per second.
     BytesPerSecond,
     /// Events per second.
     PerSecond,
