@@ -17,7 +17,7 @@ use placement_model::unlogged::health::Readiness;
 use placement_model::unlogged::liveness::{Heartbeat, HeartbeatAck, LastHeartbeat};
 use placement_model::{LogReport, Rejection};
 use state_machine::machine::decode_reply;
-use state_machine::placement::messages::{BrokerRequest, BrokerResponse};
+use state_machine::placement::messages::{BrokerRequest, BrokerResponse, ReadinessQuery};
 use state_machine::placement::{decode_peer_message, encode_peer_message};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -92,7 +92,8 @@ impl Leader<'_> {
     /// What the brokers report about their shards. A new leader waits for their first reports if the result must be
     /// `complete`.
     pub(crate) async fn readiness(self, cluster: ClusterId, complete: bool) -> Result<Readiness> {
-        self.ask(calls::readiness(cluster, complete)).await
+        self.ask(calls::readiness(ReadinessQuery { cluster, complete }))
+            .await
     }
 
     /// Lets the leader propose a partial update, and returns its revision.

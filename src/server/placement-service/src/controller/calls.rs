@@ -20,7 +20,7 @@ use placement_model::unlogged::what_if::WhatIf;
 use placement_model::{LogReport, NewPlan, Rejection, Session};
 use state_machine::machine::encode_reply;
 use state_machine::placement::messages::{
-    BrokerRequest, BrokerResponse, LoadRequest, LoadResponse,
+    BrokerRequest, BrokerResponse, LoadRequest, LoadResponse, ReadinessQuery,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -109,13 +109,11 @@ calls! {
     /// Records a broker's report on its shards. A partial one is not recorded before a full one.
     report_shards: ReportShards(session: Session, report: ShardReport)
         -> ShardsReported(is_recorded: Result<bool, Rejection>) = leader.record_shards(*session, report)?;
-    /// What the brokers report about their shards. A new leader waits for their first reports if the result must be
-    /// `complete`.
-    readiness: ReadinessWithRuns(cluster: ClusterId, complete: bool) -> Readiness(readiness: Readiness)
-        = leader.readiness(*cluster, *complete).await?, or Readiness::default();
+    readiness: ReadinessWithRuns(query: ReadinessQuery) -> Readiness(readiness: Readiness)
+        = leader.readiness(query.cluster, query.complete).await?, or Readiness::default();
     /// Readiness without the runs. Only members of 0.8.0 send this call, when [`readiness`] has no response.
-    readiness_without_runs: Readiness(cluster: ClusterId, complete: bool) -> Readiness(readiness: Readiness)
-        = Readiness { runs: Default::default(), ..leader.readiness(*cluster, *complete).await? };
+    readiness_without_runs: Readiness(query: ReadinessQuery) -> Readiness(readiness: Readiness)
+        = Readiness { runs: Default::default(), ..leader.readiness(query.cluster, query.complete).await? };
     lost_shards: LostShards(cluster: ClusterId) -> Readiness(reported: Readiness)
         = leader.await_reports().await.and_then(|()| core.lost_shards(*cluster))?;
 

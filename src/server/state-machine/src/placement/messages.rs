@@ -26,8 +26,8 @@ pub enum BrokerRequest {
     ExpiredLeases(ClusterId),
     Load(LoadRequest),
     ReportShards(Session, ShardReport),
-    Readiness(ClusterId, bool),
-    ReadinessWithRuns(ClusterId, bool),
+    Readiness(ReadinessQuery),
+    ReadinessWithRuns(ReadinessQuery),
     ReportExtents(Session, Extents),
     Extents(BTreeSet<GroupId>),
     ReportOffsets(Session, Offsets),
@@ -49,6 +49,14 @@ pub enum BrokerRequest {
     GroupSizes(ClusterId, Vec<GroupId>),
     TakesUpdates,
     Update(Box<PartialUpdate>, Vec<u8>),
+}
+
+/// Asks what the brokers of a cluster report about their shards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReadinessQuery {
+    pub cluster: ClusterId,
+    /// Makes a new leader wait for the brokers' first reports.
+    pub complete: bool,
 }
 
 /// The response to a [`BrokerRequest`].

@@ -133,6 +133,7 @@ structs! {
     MoveRequest { shard, expected, kind, from, to, plan };
     NewPlan { cluster, base, moves, lower_bound };
     Cursor { priority, shard };
+    ReadinessQuery { cluster, complete };
     Session { node, epoch };
     Registration {
         node, incarnation, alias, addresses, labels, weight, caps, clean_shutdown_of; run
@@ -279,8 +280,8 @@ enums! {
     CrashSign { 0 Disconnected(sessions), 1 Restarted(session), 2 Reported(report), 3 Silent(report) }
     BrokerRequest {
         0 Heartbeats(heartbeats), 1 Contacts(cluster), 2 ReportLogEnds(session, logs), 3 LogEnds(id),
-        4 ExpiredLeases(cluster), 5 Load(request), 6 ReportShards(session, report), 7 Readiness(cluster, complete),
-        8 @ 3 TakesUpdates, 9 @ 3 Update(update, signature), 10 @ 4 ReadinessWithRuns(cluster, complete),
+        4 ExpiredLeases(cluster), 5 Load(request), 6 ReportShards(session, report), 7 Readiness(query),
+        8 @ 3 TakesUpdates, 9 @ 3 Update(update, signature), 10 @ 4 ReadinessWithRuns(query),
         11 @ 4 ReportExtents(session, extents), 12 @ 4 Extents(groups),
         13 @ 4 ScalingStatus(id), 14 @ 4 NewerBytes(cluster, id),
         15 @ 5 ReportOffsets(session, offsets), 16 @ 5 Offsets(id), 17 @ 5 Polls(heartbeats, polls),

@@ -205,3 +205,20 @@ fn a_commit_needs_format_4_and_does_not_compete_with_failovers() {
     let priority = |command| crate::machine::priority(&crate::machine::encode_placement(&command));
     assert_ne!(priority(commit), priority(Command::Preempt(shard, 1)));
 }
+
+#[test]
+fn requests_for_readiness_have_their_released_bytes() {
+    use crate::placement::messages::{BrokerRequest, ReadinessQuery};
+    let query = ReadinessQuery {
+        cluster: placement_model::entity::ClusterId(3),
+        complete: true,
+    };
+    for (request, tag) in [
+        (BrokerRequest::Readiness(query), 7),
+        (BrokerRequest::ReadinessWithRuns(query), 10),
+    ] {
+        // The last byte ends the fields.
+        let encoded = encode_peer_message(&request);
+        assert!(encoded.ends_with(&[tag, 3, 1, 0]), "{encoded:?}");
+    }
+}
