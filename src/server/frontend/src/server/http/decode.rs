@@ -74,11 +74,26 @@ pub(super) async fn parse_query(
     mut request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
-    if request.uri().query().is_some() {
+    if let Some(text) = request.uri().query() {
+        if !request.method().is_safe() {
+            refuse_blank_flags(text, &known)?;
+        }
         let query = Query::parse(request.uri(), &known)?;
         request.extensions_mut().insert(query);
     }
     Ok(next.run(request).await)
+}
+
+/// Refuses `all=`, which a script sends for `all=$UNSET`, and which must not delete everything.
+fn refuse_blank_flags(query: &str, known: &[Parameter]) -> Result<(), ApiError> {
+    let blank = Vec::from_iter(query.split('&').filter_map(|pair| pair.strip_suffix('=')));
+    let mut flags = known
+        .iter()
+        .filter(|known| matches!(known.values, Values::Flag));
+    match flags.find(|flag| blank.contains(&flag.name)) {
+        Some(flag) => Err(invalid_value(*flag, b"", "true or false".to_owned())),
+        None => Ok(()),
+    }
 }
 
 /// The decoded query of one request. As an extractor, it holds only parameters that the route's description names.
@@ -297,6 +312,23 @@ mod tests {
             Query::parse(&uri("/x?raw=maybe&consistency=strong"), &known).expect("known names");
         assert!(query.flag(RAW).is_err());
         assert!(query.serializable().is_err());
+    }
+
+    #[test]
+    fn flag_of_a_change_needs_a_value_after_its_equals_sign() {
+        for (text, is_accepted) in [
+            ("raw", true),
+            ("raw=true", true),
+            ("prefix=", true),
+            ("raw=", false),
+            ("prefix=a&raw=", false),
+        ] {
+            assert_eq!(
+                refuse_blank_flags(text, &[PREFIX, RAW]).is_ok(),
+                is_accepted,
+                "{text}"
+            );
+        }
     }
 
     #[test]

@@ -240,7 +240,10 @@ fn parameters(operation: &Operation) -> Vec<Value> {
             "description": parameter.text,
             "schema": parameter.values.schema(),
         });
-        if location == "query" && matches!(parameter.values, Values::Flag) {
+        if location == "query"
+            && operation.method.is_safe()
+            && matches!(parameter.values, Values::Flag)
+        {
             shape["allowEmptyValue"] = json!(true);
         }
         shape
