@@ -213,12 +213,12 @@ fn requests_for_readiness_have_their_released_bytes() {
         cluster: placement_model::entity::ClusterId(3),
         complete: true,
     };
-    for (request, tag) in [
-        (BrokerRequest::Readiness(query), 7),
-        (BrokerRequest::ReadinessWithRuns(query), 10),
+    // Only the later request has the tagged form, in which a zero ends the fields.
+    for (request, end) in [
+        (BrokerRequest::Readiness(query), &[7, 3, 1][..]),
+        (BrokerRequest::ReadinessWithRuns(query), &[10, 3, 1, 0]),
     ] {
-        // The last byte ends the fields.
         let encoded = encode_peer_message(&request);
-        assert!(encoded.ends_with(&[tag, 3, 1, 0]), "{encoded:?}");
+        assert!(encoded.ends_with(end), "{encoded:?}");
     }
 }
