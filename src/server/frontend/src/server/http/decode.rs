@@ -8,8 +8,8 @@ use super::reference::{Parameter, Values};
 use axum::extract::{FromRequestParts, Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
-use http::Uri;
 use http::request::Parts;
+use http::{Method, Uri};
 use percent_encoding::percent_decode;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -74,26 +74,11 @@ pub(super) async fn parse_query(
     mut request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
-    if let Some(text) = request.uri().query() {
-        if !request.method().is_safe() {
-            refuse_blank_flags(text, &known)?;
-        }
-        let query = Query::parse(request.uri(), &known)?;
+    if request.uri().query().is_some() {
+        let query = Query::parse_for(request.method(), request.uri(), &known)?;
         request.extensions_mut().insert(query);
     }
     Ok(next.run(request).await)
-}
-
-/// Refuses `all=`, which a script sends for `all=$UNSET`, and which must not delete everything.
-fn refuse_blank_flags(query: &str, known: &[Parameter]) -> Result<(), ApiError> {
-    let blank = Vec::from_iter(query.split('&').filter_map(|pair| pair.strip_suffix('=')));
-    let mut flags = known
-        .iter()
-        .filter(|known| matches!(known.values, Values::Flag));
-    match flags.find(|flag| blank.contains(&flag.name)) {
-        Some(flag) => Err(invalid_value(*flag, b"", "true or false".to_owned())),
-        None => Ok(()),
-    }
 }
 
 /// The decoded query of one request. As an extractor, it holds only parameters that the route's description names.
@@ -113,6 +98,12 @@ impl<S: Sync> FromRequestParts<S> for Query {
 impl Query {
     /// Parses `name=value` pairs (`+` is a space, as in forms); only `known` ones, each at most once.
     pub fn parse(uri: &Uri, known: &[Parameter]) -> Result<Query, ApiError> {
+        Query::parse_for(&Method::GET, uri, known)
+    }
+
+    /// Like [`Query::parse`]. A `method` that changes something also refuses a flag such as `all=`, which a script
+    /// sends for `all=$UNSET`, and which must not delete everything.
+    fn parse_for(method: &Method, uri: &Uri, known: &[Parameter]) -> Result<Query, ApiError> {
         let mut values = BTreeMap::new();
         for pair in uri
             .query()
@@ -122,7 +113,7 @@ impl Query {
         {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let name = String::from_utf8_lossy(&decode(name)?).into_owned();
-            if !known.iter().any(|known| known.name == name) {
+            let Some(parameter) = known.iter().find(|known| known.name == name) else {
                 let names: Vec<&str> = known.iter().map(|known| known.name).collect();
                 let hint = match known {
                     [] => "this route takes no parameters".to_owned(),
@@ -132,6 +123,10 @@ impl Query {
                     format!("unknown parameter {name:?}"),
                     hint,
                 ));
+            };
+            let is_blank = value.is_empty() && pair.ends_with('=');
+            if is_blank && matches!(parameter.values, Values::Flag) && !method.is_safe() {
+                return Err(invalid_value(*parameter, b"", "true or false".to_owned()));
             }
             let value = decode(&value.replace('+', " "))?;
             if values.insert(name.clone(), value).is_some() {
@@ -321,13 +316,16 @@ mod tests {
             ("raw=true", true),
             ("prefix=", true),
             ("raw=", false),
+            ("%72aw=", false),
             ("prefix=a&raw=", false),
         ] {
+            let (uri, known) = (uri(&format!("/x?{text}")), [PREFIX, RAW]);
             assert_eq!(
-                refuse_blank_flags(text, &[PREFIX, RAW]).is_ok(),
+                Query::parse_for(&Method::DELETE, &uri, &known).is_ok(),
                 is_accepted,
                 "{text}"
             );
+            assert!(Query::parse(&uri, &known).is_ok(), "a read of {text}");
         }
     }
 
