@@ -1,7 +1,6 @@
-//! The values whose meaning brokers and the center share: labels, the details of a replica's status, records of
-//! crashes, bounds of a log's end, and the syntax of a group's settings.
-//! One side writes them and the other reads them, across versions, so their
-//! forms never change.
+//! The values and rules that brokers, clients and the center share: labels, the details of a replica's status, records
+//! of crashes, refusals, bounds of a log's end, and the syntax of a group's settings. One side writes a value and the
+//! other reads it, across versions, so its form never changes.
 
 pub mod bound;
 pub mod compaction;

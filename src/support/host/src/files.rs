@@ -9,7 +9,7 @@ use std::path::Path;
 /// `mode`. A caller that needs the new content to outlast a power failure syncs the directory afterwards.
 ///
 /// # Errors
-/// Those of the file system and of `write`. The old file is then unchanged.
+/// When the file system or `write` fails. The old file is then unchanged.
 pub fn replace(
     path: &Path,
     mode: u32,

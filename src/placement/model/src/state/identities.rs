@@ -127,7 +127,7 @@ impl State {
         let is_empty = claim.cluster_uuid.is_empty() && !claim.has_replicas;
         let is_newer = self
             .broker(key)
-            .is_some_and(|it| claim.last_epoch > it.epoch);
+            .is_some_and(|broker| claim.last_epoch > broker.epoch);
         let recorded = match own {
             "" => String::new(),
             own => format!(", whose directory is {own}"),

@@ -18,7 +18,7 @@ impl State {
         let (options, cluster) = (self.options(group.id), group.cluster);
         let labels = |node| {
             self.broker(BrokerKey { cluster, node })
-                .map(|it| &it.labels)
+                .map(|broker| &broker.labels)
         };
         let mut nodes = shard.slots().iter().map(|slot| slot.node);
         match nodes.find(|node| labels(*node).is_some_and(|it| !options.rules.allows(it))) {

@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 pub struct Creation {
     pub name: String,
     pub shards: u32,
-    /// Its shards can be split and merged.
+    /// Whether the group's shards can be split and merged.
     #[serde(default, skip_serializing_if = "is_default")]
     pub elastic: bool,
     pub policy: Option<PolicyPatch>,

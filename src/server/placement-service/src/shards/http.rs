@@ -189,9 +189,9 @@ pub(crate) fn add_readiness(shard: &mut ShardView, readiness: &Readiness) {
     shard.restarts = shard
         .id
         .and_then(|id| readiness.runs.restarts.get(&id).copied());
-    shard.detail = worst.map(|it| match it.detail.to_string().as_str() {
-        "" => format!("broker {}", it.node),
-        detail => format!("broker {}: {detail}", it.node),
+    shard.detail = worst.map(|report| match report.detail.to_string().as_str() {
+        "" => format!("broker {}", report.node),
+        detail => format!("broker {}: {detail}", report.node),
     });
 }
 
