@@ -339,6 +339,12 @@ tests:
         values: "1x20"
       - series: 'placement_consumer_warning{consumer="busier", warning="none"}'
         values: "0x20"
+      - series: 'placement_consumer_lag_records{consumer="external"}'
+        values: "0+9x20"
+      - series: 'placement_consumer_members{consumer="external"}'
+        values: "0x20"
+      - series: 'placement_consumer_warning{consumer="external", warning="growing"}'
+        values: "1x20"
       - series: 'placement_consumer_warning{consumer="late", warning="skipped"}'
         values: "_x19 1 1"
       - series: 'placement_consumer_warning{consumer="gone", warning="abandoned"}'
@@ -352,6 +358,8 @@ tests:
         eval_time: 20m
         exp_samples:
           - labels: '{alertname="PlacementConsumerLagGrows", consumer="slow"}'
+            value: 1
+          - labels: '{alertname="PlacementConsumerLagGrows", consumer="external"}'
             value: 1
           - labels: '{alertname="PlacementConsumerLosesRecords", consumer="late"}'
             value: 1

@@ -333,7 +333,7 @@ groups:
         expr: |
           min by (job, kind, cluster, group, consumer) (min_over_time(placement_consumer_lag_records[5m]))
             > min by (job, kind, cluster, group, consumer) (min_over_time(placement_consumer_lag_records[5m] offset 5m))
-          and on (job, kind, cluster, group, consumer) placement_consumer_members > 0
+          unless on (job, kind, cluster, group, consumer) placement_consumer_warning{warning="abandoned"}
           unless max by (job, kind, cluster, group, consumer) (max_over_time(placement_consumer_warning[5m])) == 0
         for: 10m
         labels:
@@ -370,7 +370,7 @@ groups:
       - alert: PlacementConsumerGroupAbandoned
         expr: |
           max by (job, kind, cluster, group, consumer) (
-            placement_consumer_lag_records > 0 and placement_consumer_members == 0
+            placement_consumer_warning{warning="abandoned"}
           )
         for: 10m
         labels:

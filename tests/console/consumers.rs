@@ -187,6 +187,27 @@ fn consumer_group_is_deleted_once_it_has_no_members() -> Result<()> {
     Ok(())
 }
 
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn offsets_are_imported_into_a_new_consumer_group() -> Result<()> {
+    let fixture = Fixture::start()?;
+    let browser = Browser::open(&fixture.url()?)?;
+    browser.go("consumers")?;
+    browser.click("Import offsets")?;
+    browser.fill("name", "billing")?;
+    browser.fill("offsets", "orders,1,-1")?;
+    browser.click("Store offsets")?;
+    browser.sees(&["Line 1 is not topic,partition,offset"])?;
+    browser.fill("offsets", "orders,1,0")?;
+    browser.click("Store offsets")?;
+    browser.sees(&["Offsets in orders", "stored without a membership"])?;
+    assert_eq!(
+        fixture.get(&format!("{FLEET}/consumers/billing/offsets"))?["offsets"],
+        json!([{ "group": "orders", "shard": 1, "offset": 0 }])
+    );
+    browser.ensure_no_errors(None)
+}
+
 fn warned(id: u32, name: &str, topic: &str, warning: &str, lag: Option<u64>) -> Value {
     let member = json!({ "id": id, "alias": "web-1", "shards": 1, "last_poll_ms": 5, "lag": lag });
     json!({ "id": id, "name": name, "group": topic, "members": [member], "lag": lag, "warning": warning })

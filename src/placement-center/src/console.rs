@@ -65,6 +65,7 @@ const FILES: &[(&str, &[u8])] = embed![
     "pages/folders.js",
     "pages/forecast.js",
     "pages/groups.js",
+    "pages/import.js",
     "pages/interventions.js",
     "pages/key.js",
     "pages/keys.js",

@@ -13,6 +13,8 @@ from ._errors import DeposedError, InvalidError
 from ._fork import check_process
 from ._keys import Condition, Operation, TxnResult, transact
 from ._load import NO_CAPACITY, Resources
+from ._member import Metadata
+from ._offsets import ConsumerOffsets
 from ._pb.placement.v1 import shards_pb2 as pb
 from ._pb.placement.v1.placement_pb2 import Session, ShardId
 from ._runtime import log, now
@@ -68,6 +70,13 @@ class Shard:
         self, when: Sequence[Condition] = (), then: Sequence[Operation] = (), otherwise: Sequence[Operation] = ()
     ) -> TxnResult:
         """Like `Client.txn`. If it can write, it raises `DeposedError` once the next owner may have started."""
+        return transact(self._transport, self._fence(), when, then, otherwise)
+
+    def consumer_offsets(self, name: str) -> ConsumerOffsets:
+        """Like `Client.consumer_offsets`, but `store` raises `DeposedError` once the next owner may have started."""
+        return ConsumerOffsets(self._transport, self._session.cluster, name, self._fence())
+
+    def _fence(self) -> Metadata:
         cluster = self._session.cluster
         name = f"{cluster.kind}/{cluster.name}"
         if not name.isascii():
@@ -75,8 +84,7 @@ class Shard:
             name = "/" + quote(name)
         session = f"{name}/{self._session.node}/{self._session.epoch}"
         shard = f"{quote(self.group, safe='')}/{self.number}/{self.epoch}"
-        fence = ("placement-session", session), ("placement-shard", shard)
-        return transact(self._transport, fence, when, then, otherwise)
+        return ("placement-session", session), ("placement-shard", shard)
 
     def publish(self, address: str) -> None:
         """Has lookups return this HOST:PORT for the shard. Until then they return no address."""

@@ -139,5 +139,12 @@ class Consumers(unittest.TestCase):
         refusal = 'lacks consume access to cluster "worker:main", and to its consumer group "audit"'
         self.assertRaisesRegex(RefusedError, refusal, client.consume, "orders", "audit")
         self.assertRaisesRegex(RefusedError, refusal, client.subscribe, ["orders"], "audit")
+        client.consumer_offsets("billing-us").store({("orders", 0): 4})
+        self.assertRaisesRegex(RefusedError, refusal, client.consumer_offsets("audit").store, {("orders", 0): 4})
+        self.assertRaisesRegex(RefusedError, refusal, client.consumer_offsets("audit").get)
+        as_bob = "--user bob:secret --cluster worker:main consumer"
+        center.ctl(f"{as_bob} import billing-us -", "orders,0,5")
+        self.assertEqual(center.ctl(f"{as_bob} export billing-us"), "orders,0,5\n")
+        self.assertIn("lacks consume access", center.run_ctl(f"{as_bob} import audit -", "orders,0,5").stderr)
         center.ctl("role revoke-cluster billing worker:main --consumer-group billing-*")
         self.assertRaises(RefusedError, shard.commit, 2)

@@ -196,6 +196,24 @@ async fn first_owner(client: &Client) -> Result<(Worker, OwnedShard)> {
     Ok((worker, shard))
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_owner_stores_offsets_under_its_fence() -> Result<()> {
+    let server = Server::center()?;
+    let client = client([server.url()])?;
+    let (worker, shard) = first_owner(&client).await?;
+    let by_broker = worker.broker.consumer_offsets("billing");
+    by_broker.store([(GROUP, 0, 9)]).await?;
+    let by_owner = shard.writer().consumer_offsets("billing");
+    by_owner.store([(GROUP, 0, 5)]).await?;
+    let earlier = worker.broker.shard_writer(GROUP, 0, 0);
+    let deposed = earlier.consumer_offsets("billing");
+    assert_eq!(deposed.store([(GROUP, 0, 7)]).await, Err(Error::Deposed));
+    let stored = client.consumer_offsets(name(), "billing").all().await?;
+    assert_eq!(stored[GROUP][&0], 5);
+    assert_eq!(deposed.get([GROUP]).await?, stored);
+    Ok(())
+}
+
 /// Before each check, the owner is deposed by a transfer or by a pause beyond its lease. Some transfers follow an
 /// election in the center.
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,6 @@
 //! Writes that apply only while the broker leads a shard.
 
-use super::Broker;
+use super::{Broker, ConsumerOffsets};
 use crate::{Client, Error, Operation, OperationResult, Txn, TxnResult};
 use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -26,6 +26,7 @@ pub struct ShardWriter {
 #[derive(Debug)]
 pub(super) struct Origin {
     client: Client,
+    cluster: v1::ClusterName,
     session: String,
 }
 
@@ -36,7 +37,16 @@ impl Origin {
             "{}/{}/{}/{}",
             cluster.kind, cluster.name, session.node, session.epoch
         );
-        Arc::new(Origin { client, session })
+        Arc::new(Origin {
+            client,
+            cluster,
+            session,
+        })
+    }
+
+    fn consumer_offsets(&self, name: &str) -> ConsumerOffsets {
+        let offsets = self.client.consumer_offsets(self.cluster.clone(), name);
+        offsets.fenced(SESSION_METADATA, &self.session)
     }
 
     pub(super) fn writer(
@@ -62,6 +72,12 @@ impl Broker {
     /// A writer for a shard that this broker leads. Take a new one whenever the shard's leader epoch changes.
     pub fn shard_writer(&self, group: &str, number: u32, leader_epoch: u64) -> ShardWriter {
         self.origin.writer(group, number, leader_epoch)
+    }
+
+    /// Like [`Client::consumer_offsets`] in this broker's cluster, but a store applies only while this registration
+    /// serves. The registration outlasts a transfer, so prefer [`ShardWriter::consumer_offsets`].
+    pub fn consumer_offsets(&self, name: &str) -> ConsumerOffsets {
+        self.origin.consumer_offsets(name)
     }
 }
 
@@ -93,6 +109,12 @@ impl ShardWriter {
         let writes = !txn.only_reads();
         let client = &self.origin.client;
         client.fenced_txn(txn, writes.then_some(self)).await
+    }
+
+    /// Like [`Client::consumer_offsets`] in the broker's cluster, but a store applies only while it leads this shard.
+    pub fn consumer_offsets(&self, name: &str) -> ConsumerOffsets {
+        let offsets = self.origin.consumer_offsets(name);
+        offsets.fenced(SHARD_METADATA, &self.shard)
     }
 
     /// Adds the fence to a request.

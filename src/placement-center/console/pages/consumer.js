@@ -17,7 +17,8 @@ import { count, span } from '../words.js';
  * @typedef {Record<'offset' | 'end' | 'member', number | null>} Position
  * @typedef {Lag & Position & { number: number, start?: number, stuck?: boolean }} Shard
  * @typedef {{ warning: string | null, warnings?: string[], expired_records?: number }} Trouble
- * @typedef {Lag & Trouble & { id: number, group: string, name: string, members: Member[] }} Consumer
+ * @typedef {{ members: Member[], external?: boolean }} Readers
+ * @typedef {Lag & Trouble & Readers & { id: number, group: string, name: string }} Consumer
  * @typedef {{ poll_limit_ms: number, expiry_ms: number | null }} Settings
  * @typedef {Consumer & Settings & { shards?: Shard[], lag_history?: (number | null)[], error?: Error }} Details
  */
@@ -93,7 +94,7 @@ export function offsetSection(topic, consumer) {
         null,
         facts([
             ['Poll limit', span(limit)],
-            ['Expires', expiry ? `after ${span(expiry)} without members` : 'never'],
+            ['Expires', expiry ? `after ${span(expiry)} without members or stores` : 'never'],
         ]),
         shardTable(consumer),
         shards.length > SHARDS_SHOWN && h('p', { class: 'more' }, more),

@@ -12,6 +12,7 @@ import { table } from '../table.js';
 import { to } from '../visit.js';
 import { listed, plural } from '../words.js';
 import { consumerUrl, lagOf } from './consumer.js';
+import { importButton } from './import.js';
 import { loadSubscription, programsOf, subscriptionPage } from './subscription.js';
 import { headline, warningMarks, warningsOf } from './warnings.js';
 
@@ -30,6 +31,7 @@ const TOPICS_NAMED = 3;
 const FULL_BAR_MIN = 1_000;
 /** The lag by shard takes one request for each consumer group. */
 const DETAILED_MAX = 10;
+const EXTERNAL = 'Its offsets are stored without a membership';
 
 export default {
     title: 'Consumer groups',
@@ -56,7 +58,7 @@ export default {
         const shown = [name, { name: 'Topics', cell: topicsOf }, ...others];
         return [
             remedies(all),
-            filter(searchField(visit, 'name, topic or member')),
+            filter(searchField(visit, 'name, topic or member'), importButton(visit)),
             listing(visit, {
                 label: 'Consumer groups',
                 rows,
@@ -169,7 +171,8 @@ function columns(rows, topic) {
     const known = (/** @type {Row} */ { topics }) => sumOf(topics.map(({ lag }) => lag));
     const worst = rows.reduce((most, row) => Math.max(most, known(row).value ?? 0), FULL_BAR_MIN);
     const readers = (/** @type {Row} */ { topics }) =>
-        listed(programsOf(topics).map(({ name }) => name)) || mark('no members', 'warn');
+        listed(programsOf(topics).map(({ name }) => name)) ||
+        (topics.some(({ external }) => external) ? mark('external', '', EXTERNAL) : mark('no members', 'warn'));
     const behind = (/** @type {Row} */ row) => {
         const sum = known(row);
         return [h('p', null, lagOf(...row.topics)), sum.known === sum.all && bar((sum.value ?? 0) / worst)];

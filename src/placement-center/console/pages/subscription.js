@@ -74,6 +74,7 @@ export function subscriptionPage({ name, topics, chosen, details }, visit) {
     const charted = [...details.values()];
     const line = charted.length > 1 ? `records in ${plural(charted.length, 'topic')}` : `records in ${chosen}`;
     const offsets = details.get(chosen ?? '');
+    const isExternal = topics.some(({ external }) => external);
     return [
         panel(
             name,
@@ -92,7 +93,7 @@ export function subscriptionPage({ name, topics, chosen, details }, visit) {
         ),
         chosen && offsets && offsetSection(chosen, offsets),
         chosen && !offsets && notice('warn', `${name} does not read ${chosen}.`),
-        programSection(programs, visit),
+        programSection(programs, isExternal, visit),
         topicSection(topics, chosen, visit),
     ];
 }
@@ -136,10 +137,11 @@ function topicSection(topics, chosen, visit) {
 
 /**
  * @param {Program[]} programs
+ * @param {boolean} isExternal Whether its offsets are stored without a membership.
  * @param {Visit} visit
  * @returns {HTMLElement}
  */
-function programSection(programs, visit) {
+function programSection(programs, isExternal, visit) {
     const topics = (/** @type {Program} */ { memberships }) => {
         const names = [...new Set(memberships.map(({ consumer }) => consumer.group))];
         return names.length > 3 ? plural(names.length, 'topic') : listed(names);
@@ -157,7 +159,7 @@ function programSection(programs, visit) {
         { name: '', align: 'tools', cell: action },
     ];
     const key = (/** @type {Program} */ program) => program.key;
-    const none = 'It has no members.';
+    const none = isExternal ? 'Its offsets are stored without a membership.' : 'It has no members.';
     const list = table({ label: 'Members', rows: programs, small: false, chosen: null, key, none, columns });
     return section('Members', null, list);
 }

@@ -38,8 +38,9 @@ pub(super) struct Consumers {
     /// stands in for the poll age of a member that reports no polls.
     awaited: BTreeMap<(BrokerId, u64), Millis>,
     evictions: BTreeMap<ShardId, Evictions>,
-    /// Since when this Raft leader has seen each consumer group that can expire without a member.
-    empty_since: BTreeMap<GroupId, Millis>,
+    /// Since when this Raft leader has seen each consumer group that can expire without a member, by its id and its
+    /// [`Consumption::stored`]. So a store starts the time over.
+    empty_since: BTreeMap<(GroupId, Option<Millis>), Millis>,
     /// The placement revision at which a check last found nothing to balance. Balancing is skipped until that changes.
     balanced_revision: u64,
     /// The members whose last shard was taken by balancing.
@@ -111,9 +112,10 @@ impl Consumers {
                         .push(group.id);
                 }
             } else if let Some(expiry) = group.consumption.expiry {
-                let since = empty_since.get(&group.id).copied().unwrap_or(now);
-                self.empty_since.insert(group.id, since);
-                if log_time >= group.consumption.used.saturating_add(expiry)
+                let key = (group.id, group.consumption.stored);
+                let since = empty_since.get(&key).copied().unwrap_or(now);
+                self.empty_since.insert(key, since);
+                if log_time >= group.consumption.idle_since().saturating_add(expiry)
                     && now >= since + expiry.min(OBSERVED_EMPTY_MS)
                 {
                     commands.push(Command::DeleteGroup { group: group.id });

@@ -4,7 +4,7 @@
 mod consumers;
 mod group;
 
-pub use consumers::{ConsumptionChange, NewConsumer, OffsetCommit};
+pub use consumers::{ConsumptionChange, NewConsumer, OffsetBatch, OffsetCommit};
 pub use group::{GroupChange, NewGroup, Origin, SealReport};
 
 use std::collections::BTreeMap;
@@ -218,6 +218,9 @@ pub enum Command {
     SetConsumption(GroupId, ConsumptionChange),
     /// Sets or clears offsets of a consumer group, by shard number. Their holders start over.
     ResetOffsets(GroupId, BTreeMap<u32, Option<u64>>),
+    /// Sets all offsets of a batch or none, in consumer groups without members, which it creates if need be. Like a
+    /// commit, it does not usually advance the revision.
+    StoreOffsets(OffsetBatch),
     /// Begins to seal shards of an elastic group. A broker must lead them, in this leader epoch.
     Reshard(GroupId, Reshard, Option<(Session, u64)>),
     /// Records the end of a shard. The last parent's report seals them all, and creates the children.

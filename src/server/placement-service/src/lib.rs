@@ -92,6 +92,7 @@ services! {
     readiness: shards::readiness::ShardReports { store, leader }
     consumers: consumers::service::Consumers { store, leader }
     consumer_groups: consumers::groups::ConsumerGroups { store, leader }
+    offsets: consumers::offsets::Offsets { store }
     elastic: shards::elastic::Elastic { store, leader }
     lookup: lookup::service::Lookup { store }
     recovery: shards::recovery::Recovery { store, leader }

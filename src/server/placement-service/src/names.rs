@@ -46,13 +46,30 @@ impl ClusterName {
         found
     }
 
+    /// Like [`ClusterName::find`], but a grant on the consumer group `consumer` is enough for a consumer's request.
+    pub(crate) fn find_for_consumer<'a>(
+        &self,
+        state: &'a State,
+        consumer: &str,
+    ) -> Result<&'a Cluster> {
+        if let Some((kind, name)) = self.parts()
+            && Caller::has_consumer_grant(kind, name, consumer)
+        {
+            return find_cluster(state, kind, name);
+        }
+        self.find(state).map_err(|error| match (error, self) {
+            // Only consumers give a cluster's full name. A grant on their consumer group would have been enough.
+            (ServiceError::Denied(reason), ClusterName::Full { .. }) => {
+                ServiceError::Denied(format!("{reason}, and to its consumer group {consumer:?}"))
+            }
+            (other, _) => other,
+        })
+    }
+
     fn resolve<'a>(&self, state: &'a State) -> Result<&'a Cluster> {
         let text = match self {
             ClusterName::Text(text) => text,
-            ClusterName::Full { kind, name } => {
-                let found = state.cluster_named(kind, name);
-                return found.ok_or_else(|| missing(format_args!("cluster {kind}/{name}")));
-            }
+            ClusterName::Full { kind, name } => return find_cluster(state, kind, name),
         };
         let with_kind = text.split_once(':');
         if let Some(cluster) = with_kind.and_then(|(kind, name)| state.cluster_named(kind, name)) {
@@ -120,25 +137,8 @@ pub struct ConsumerGroupName {
 
 impl ConsumerGroupName {
     pub(crate) fn topic<'a>(&self, state: &'a State) -> Result<&'a Group> {
-        let cluster = match &self.cluster {
-            ClusterName::Full { kind, name }
-                if Caller::has_consumer_grant(kind, name, &self.name) =>
-            {
-                self.cluster.resolve(state)
-            }
-            // Only consumers give a cluster's full name. A grant on their consumer group would have been enough.
-            cluster @ ClusterName::Full { .. } => {
-                cluster.find(state).map_err(|error| match error {
-                    ServiceError::Denied(reason) => ServiceError::Denied(format!(
-                        "{reason}, and to its consumer group {:?}",
-                        self.name
-                    )),
-                    other => other,
-                })
-            }
-            cluster @ ClusterName::Text(_) => cluster.find(state),
-        };
-        find_group(state, cluster?.id, &self.group)
+        let cluster = self.cluster.find_for_consumer(state, &self.name)?;
+        find_group(state, cluster.id, &self.group)
     }
 
     pub(crate) fn find<'a>(&self, state: &'a State) -> Result<ConsumerGroup<'a>> {
@@ -156,6 +156,11 @@ impl fmt::Display for ConsumerGroupName {
             self.name, self.group, self.cluster
         )
     }
+}
+
+fn find_cluster<'a>(state: &'a State, kind: &str, name: &str) -> Result<&'a Cluster> {
+    let cluster = state.cluster_named(kind, name);
+    cluster.ok_or_else(|| missing(format_args!("cluster {kind}/{name}")))
 }
 
 pub(crate) fn find_group<'a>(

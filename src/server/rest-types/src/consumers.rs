@@ -12,6 +12,9 @@ pub struct ConsumerGroupView {
     pub group: String,
     pub name: String,
     pub members: Vec<ConsumerView>,
+    /// A broker has stored its offsets without a membership, within the poll limit. Absent otherwise.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub external: bool,
     /// The records that it has yet to read; null unless the leaders of all shards report their ends.
     pub lag: Option<u64>,
     /// The first of `warnings`.
@@ -26,7 +29,7 @@ pub struct ConsumerGroupView {
     pub expired_records: Option<u64>,
     /// A member that does not poll for this long is evicted, if another can take over.
     pub poll_limit_ms: Option<u64>,
-    /// It is deleted after this long without members; null means never.
+    /// It is deleted after this long without members and without a store of offsets; null means never.
     pub expiry_ms: Option<u64>,
     /// The lag every five seconds, oldest first, for up to 15 minutes under one leader of the center. Absent in lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -70,7 +73,7 @@ pub enum LagWarning {
     /// The consumer group is more than 30 seconds behind, and the lag has grown for a minute, or from one burst of
     /// writes to the next.
     Growing,
-    /// It has lag and no members.
+    /// It has lag and no members, and no broker has lately stored its offsets.
     Abandoned,
     /// A member with lag has exceeded the poll limit, and is not evicted.
     Stalled,
@@ -182,4 +185,31 @@ pub enum ResetTarget {
     TimeMs(u64),
     /// Skips this many unread records, or all if there are fewer.
     Skip(u64),
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CommittedOffset {
+    /// The group that the consumer group reads.
+    pub group: String,
+    /// The number of the shard in that group.
+    pub shard: u32,
+    /// Of the next record to read.
+    pub offset: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct CommittedOffsets {
+    /// By group and shard. A shard without a committed offset is left out.
+    pub offsets: Vec<CommittedOffset>,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct OffsetStore {
+    /// 1 to 10,000, in up to 1,000 groups, with each shard once. Other shards keep their offsets.
+    pub offsets: Vec<CommittedOffset>,
+    /// Has the consumer group deleted in these groups after this long without a store or a member. 0 means never.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expiry_ms: Option<u64>,
 }

@@ -24,6 +24,7 @@ use ureq::{Agent, Body};
 
 use super::Error;
 use super::endpoint::{Endpoint, Endpoints};
+use super::fence::{self, Fence};
 use super::login;
 use super::session::connect_time;
 use failover::Failure;
@@ -52,6 +53,7 @@ pub struct Client {
     /// The position of the endpoint to try first, once one was chosen.
     preferred: Arc<OnceLock<AtomicUsize>>,
     login: Option<Login>,
+    fence: Fence,
 }
 
 impl Client {
@@ -79,7 +81,14 @@ impl Client {
             bases,
             preferred: Arc::default(),
             login,
+            fence: Fence::new(),
         })
+    }
+
+    /// Fences all writes with the values that the agent gives to a program.
+    pub fn fenced(mut self) -> Result<Client, Error> {
+        self.fence = fence::from_environment()?;
+        Ok(self)
     }
 
     /// Applies one timeout to all of the client's requests together.
@@ -197,6 +206,9 @@ impl Client {
             .uri(format!("{base}{path}"));
         if let Some(login) = &self.login {
             request = request.header("authorization", login::header(login));
+        }
+        for (name, value) in &self.fence {
+            request = request.header(*name, value.as_encoded_bytes());
         }
         let response = match body {
             Some(body) => request

@@ -16,6 +16,7 @@ mod doctor;
 mod endpoint;
 mod error;
 mod events;
+mod fence;
 mod flags;
 mod http;
 mod import;

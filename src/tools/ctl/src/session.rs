@@ -192,19 +192,8 @@ impl Session {
 
     /// Fences all further writes with the values that the agent gives to a program.
     pub fn fence(&mut self) -> Result<(), Error> {
-        for (name, variable) in [
-            ("placement-session", "PLACEMENT_SESSION"),
-            ("placement-shard", "PLACEMENT_SHARD_FENCE"),
-        ] {
-            let value = std::env::var(variable)
-                .ok()
-                .and_then(|text| MetadataValue::try_from(text.as_bytes()).ok());
-            let missing = || {
-                Error::Center(format!(
-                    "--fenced needs {variable}, as placement-agent sets it"
-                ))
-            };
-            self.metadata.insert(name, value.ok_or_else(missing)?);
+        for (name, value) in crate::fence::from_environment()? {
+            self.metadata.insert(name, value);
         }
         Ok(())
     }

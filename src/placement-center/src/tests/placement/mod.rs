@@ -3,4 +3,5 @@
 pub(crate) mod grpc;
 pub(crate) mod http;
 mod moves;
+mod offsets;
 mod status;

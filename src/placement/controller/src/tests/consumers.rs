@@ -4,7 +4,8 @@ use super::fleet::{CLUSTER, Fleet};
 use placement_model::entity::*;
 use placement_model::unlogged::liveness::Heartbeat;
 use placement_model::{
-    Command, ConsumptionChange, GroupChange, NewConsumer, OffsetCommit, Reply, Session, State,
+    Command, ConsumptionChange, GroupChange, NewConsumer, OffsetBatch, OffsetCommit, Reply,
+    Session, State,
 };
 use std::assert_matches;
 use std::collections::BTreeMap;
@@ -317,6 +318,25 @@ fn abandoned_group_expires_only_if_asked_and_once_this_leader_has_seen_it_empty(
     rig.fleet.elect_new_center_leader();
     rig.fleet.run(15);
     assert!(rig.fleet.state.group(rig.group).is_some());
+    rig.fleet.run(10);
+    assert!(rig.fleet.state.group(rig.group).is_none());
+}
+
+#[test]
+fn stores_without_a_membership_put_off_the_expiry() {
+    let mut rig = Rig::new(0);
+    rig.fleet.run(60);
+    let batch = OffsetBatch {
+        name: "billing".to_owned(),
+        offsets: [(rig.topic, [(0, 7)].into())].into(),
+        expiry_ms: Some(20_000),
+    };
+    for _ in 0..4 {
+        let reply = rig.fleet.apply(Command::StoreOffsets(batch.clone()));
+        assert_eq!(reply, Reply::Done);
+        rig.fleet.run(15);
+        assert!(rig.fleet.state.group(rig.group).is_some());
+    }
     rig.fleet.run(10);
     assert!(rig.fleet.state.group(rig.group).is_none());
 }

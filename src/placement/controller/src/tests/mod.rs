@@ -25,6 +25,7 @@ mod fleet;
 mod invariants;
 mod jobs;
 mod load;
+mod offsets;
 mod outages;
 mod pool;
 mod pool_load;

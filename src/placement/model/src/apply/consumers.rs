@@ -21,6 +21,15 @@ const MEMBERS_MAX: usize = 1_000;
 const GROUPS_MAX: usize = 10_000;
 pub(crate) const CONSUMED_SHARDS_MAX: usize = 1_000_000;
 
+pub(super) fn check_consumer_group_name(name: &str) -> Result<(), Rejection> {
+    if name.len() > NAME_BYTES_MAX || check_name(name).is_err() {
+        return Err(Rejection::Invalid(format!(
+            "a consumer group's name must be 1 to {NAME_BYTES_MAX} bytes without control characters"
+        )));
+    }
+    Ok(())
+}
+
 impl Edit<'_> {
     pub(super) fn join_consumers(&mut self, consumer: NewConsumer) -> ApplyResult {
         let NewConsumer {
@@ -30,11 +39,7 @@ impl Edit<'_> {
             alias,
             offsets,
         } = consumer;
-        if name.len() > NAME_BYTES_MAX || check_name(&name).is_err() {
-            return Err(Rejection::Invalid(format!(
-                "a consumer group's name must be 1 to {NAME_BYTES_MAX} bytes without control characters"
-            )));
-        }
+        check_consumer_group_name(&name)?;
         if !alias.is_empty() {
             check_name(&alias)?;
         }
@@ -83,11 +88,16 @@ impl Edit<'_> {
             },
         );
         self.touched.push(Key::Broker(key));
+        if let Some(old) = self.consumption(group).filter(|old| old.stored.is_some()) {
+            let stored = None;
+            self.put_consumption(group, Consumption { stored, ..old });
+        }
         self.reassign(group);
         Ok(Reply::Done)
     }
 
-    fn create_consumer_group(&mut self, topic: GroupId, name: &str) -> Result<GroupId, Rejection> {
+    /// Checks that a topic can have one more consumer group.
+    pub(super) fn check_room_for_reader(&self, topic: GroupId) -> Result<(), Rejection> {
         self.group(topic)?;
         let count = self.state.reader_count(topic);
         if count >= GROUPS_MAX.min(CONSUMED_SHARDS_MAX / self.state.shards(topic).len().max(1)) {
@@ -95,6 +105,15 @@ impl Edit<'_> {
                 "{count} consumer groups for a group of this size"
             )));
         }
+        Ok(())
+    }
+
+    pub(super) fn create_consumer_group(
+        &mut self,
+        topic: GroupId,
+        name: &str,
+    ) -> Result<GroupId, Rejection> {
+        self.check_room_for_reader(topic)?;
         let id = self.next_group()?;
         if self.state.cluster(POOL).is_none() {
             self.insert_cluster(POOL, String::new(), String::new());
@@ -141,8 +160,16 @@ impl Edit<'_> {
         )
     }
 
-    fn consumption(&self, group: GroupId) -> Option<Consumption> {
+    pub(super) fn consumption(&self, group: GroupId) -> Option<Consumption> {
         self.state.group(group)?.consumption
+    }
+
+    pub(super) fn put_consumption(&mut self, group: GroupId, new: Consumption) {
+        self.state
+            .groups
+            .entry(group)
+            .and_modify(|entry| entry.group.consumption = Some(new));
+        self.touched.push(Key::Group(group));
     }
 
     pub(super) fn set_consumption(
@@ -158,11 +185,7 @@ impl Edit<'_> {
             used: self.now,
             ..old
         };
-        self.state
-            .groups
-            .entry(group)
-            .and_modify(|entry| entry.group.consumption = Some(new));
-        self.touched.push(Key::Group(group));
+        self.put_consumption(group, new);
         Ok(Reply::Done)
     }
 

@@ -10,6 +10,7 @@ mod elastic;
 pub(crate) mod election;
 pub(crate) mod group;
 mod identity;
+mod offsets;
 mod operator;
 mod plan;
 mod pool;
@@ -151,6 +152,7 @@ impl Edit<'_> {
             Command::SeekOffset(commit) => self.seek_offset(&commit),
             Command::SetConsumption(group, change) => self.set_consumption(group, change),
             Command::ResetOffsets(group, offsets) => self.reset_offsets(group, offsets),
+            Command::StoreOffsets(batch) => self.store_offsets(batch),
             Command::Reshard(group, change, broker) => self.reshard(group, change, broker),
             Command::Seal(report) => self.seal(&report),
             Command::Reopen(shard, since) => self.reopen(shard, since),
@@ -164,7 +166,8 @@ impl Edit<'_> {
     /// Returns the changed keys, and advances the revision if there are any.
     fn finish(mut self) -> Vec<Key> {
         // Commits are frequent, and a revision would wake the controller and every watcher.
-        if matches!(self.touched[..], [] | [Key::Offset(_)]) {
+        if self.touched.iter().all(|key| matches!(key, Key::Offset(_))) {
+            self.touched.sort_unstable();
             return self.touched;
         }
         self.state.counters.revision = self.revision;

@@ -68,3 +68,14 @@ pub struct OffsetCommit {
     /// The offset of the next record to read.
     pub offset: u64,
 }
+
+/// Offsets of the consumer groups of one name, from a broker that runs its own group protocol.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OffsetBatch {
+    /// The name of the consumer groups.
+    pub name: String,
+    /// The offset of the next record to read, by topic and shard number.
+    pub offsets: BTreeMap<GroupId, BTreeMap<u32, u64>>,
+    /// See [`ConsumptionChange::expiry_ms`].
+    pub expiry_ms: Option<u64>,
+}

@@ -16,7 +16,7 @@ static SHARD: HeaderName = HeaderName::from_static(SHARD_METADATA);
 
 /// The error for a request that cannot honor a fence on a shard.
 pub const NOT_FOR_ADMINISTRATION: ServiceError = ServiceError::Invalid(
-    "placement-shard fences only writes of keys, leases and registry entries",
+    "placement-shard fences only writes of keys, leases and registry entries, and stores of offsets",
 );
 
 /// Whether a request has a header of a fence, valid or not.

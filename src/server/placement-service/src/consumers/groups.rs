@@ -248,7 +248,10 @@ impl ConsumerGroups<'_> {
 
     /// Empty if no leader responds.
     async fn observed(self, groups: Vec<GroupId>) -> Result<Observed> {
-        let mut observed = Observed::default();
+        let mut observed = Observed {
+            log_time: self.store.raft.handle.time_ms(),
+            ..Observed::default()
+        };
         let (activity, lag_statuses) = (
             calls::consumer_activity(groups.clone()),
             calls::lag_statuses(groups.clone()),

@@ -11,6 +11,7 @@ use futures::future::join_all;
 use placement_model::entity;
 use placement_model::unlogged::offsets::{Extent, LATEST, Offsets};
 use protocol::placement::v1::*;
+use rest_types::consumers as rest;
 use tonic::Code;
 
 const PARTS_MAX: usize = 1_000;
@@ -291,6 +292,44 @@ pub(crate) async fn seek_offset(
         )
         .await?;
     Ok(SeekOffsetResponse { offset })
+}
+
+pub(crate) async fn store_offsets(
+    services: Services<'_>,
+    request: StoreOffsetsRequest,
+) -> Result<StoreOffsetsResponse> {
+    let cluster = cluster_from(request.cluster)?;
+    let convert = |entry: CommittedOffset| rest::CommittedOffset {
+        group: entry.group,
+        shard: entry.number,
+        offset: entry.offset,
+    };
+    let store = rest::OffsetStore {
+        offsets: request.offsets.into_iter().map(convert).collect(),
+        expiry_ms: request.expiry_ms,
+    };
+    let offsets = services.offsets();
+    offsets.store(&cluster, &request.name, store).await?;
+    Ok(StoreOffsetsResponse {})
+}
+
+pub(crate) async fn get_offsets(
+    services: Services<'_>,
+    request: GetOffsetsRequest,
+) -> Result<GetOffsetsResponse> {
+    let cluster = cluster_from(request.cluster)?;
+    let offsets = services.offsets();
+    let found = offsets
+        .get(&cluster, &request.name, &request.groups)
+        .await?;
+    let convert = |entry: rest::CommittedOffset| CommittedOffset {
+        group: entry.group,
+        number: entry.shard,
+        offset: entry.offset,
+    };
+    Ok(GetOffsetsResponse {
+        offsets: found.into_iter().map(convert).collect(),
+    })
 }
 
 pub(crate) async fn leave_consumer_groups(

@@ -1,11 +1,12 @@
 //! Routes for consumer groups.
 
-use crate::http::names::{Named, cluster, named};
+use crate::http::names::{Named, cluster, in_cluster, named};
 use crate::http::pages::{AFTER, next_of};
 use crate::http::shared::Shared;
 use crate::names::{ClusterName, ConsumerGroupName};
 use axum::Json;
 use axum::extract::{Request, State};
+use frontend::kv::http::{SESSION, SHARD};
 use frontend::server::http::ApiError;
 use frontend::server::http::decode::{LIMIT, Query};
 use frontend::server::http::reference::{Api, Parameter, Values, about};
@@ -13,12 +14,16 @@ use frontend::server::http::shared::Changed;
 use http::Uri;
 use placement_model::ConsumptionChange;
 use rest_types::consumers::{
-    ConsumerGroupView, ConsumerGroups, Eviction, MovedOffsets, OffsetReset,
+    CommittedOffsets, ConsumerGroupView, ConsumerGroups, Eviction, MovedOffsets, OffsetReset,
+    OffsetStore,
 };
 
 const HINT_RESET: &str = "send {\"to\": {\"offset\": 7}, \"shard\": 0}; `to` can also be \"earliest\", \"latest\" or hold time_ms or skip";
 const HINT_EVICT: &str = "send {\"member\": 7}";
 const HINT_SETTINGS: &str = "send {\"poll_limit_ms\": 600000, \"expiry_ms\": 0}";
+const HINT_STORE: &str =
+    "send {\"offsets\": [{\"group\": \"orders\", \"shard\": 0, \"offset\": 7}]}";
+const IN_GROUP: Parameter = Parameter::new("group", Values::Text, "Only those in this group.");
 const GROUP: Parameter = Parameter::new("group", Values::Text, "Only those that read this group.");
 const NAME: Parameter = Parameter::new("name", Values::Text, "Only those of this name.");
 
@@ -26,6 +31,7 @@ type Names = Named<(String, String, String)>;
 
 pub(crate) fn routes() -> Api<Shared> {
     let path = "/v1/clusters/{cluster}/groups/{group}/consumers/{consumer}";
+    let offsets = "/v1/clusters/{cluster}/consumers/{consumer}/offsets";
     Api::section("shards")
         .get(
             "/v1/clusters/{cluster}/consumers",
@@ -83,6 +89,28 @@ pub(crate) fn routes() -> Api<Shared> {
                 "delete_consumer_group",
                 "Deletes a consumer group that has no members.",
             )
+            .returns::<Changed>(200),
+        )
+        .get(
+            offsets,
+            get_offsets,
+            about(
+                "get_offsets",
+                "Reads the committed offsets of a consumer group in all groups.",
+            )
+            .query(&[IN_GROUP])
+            .returns::<CommittedOffsets>(200),
+        )
+        .post(
+            offsets,
+            store_offsets,
+            about(
+                "store_offsets",
+                "Stores or imports offsets without a membership, all or none. It creates the consumer group, and is \
+                 refused while that has members in one of the groups.",
+            )
+            .headers(&[SESSION, SHARD])
+            .takes::<OffsetStore>(HINT_STORE)
             .returns::<Changed>(200),
         )
 }
@@ -165,4 +193,27 @@ async fn delete(State(shared): State<Shared>, names: Names) -> Result<Json<Chang
     Ok(Changed::at(
         shared.services().consumer_groups().delete(&name).await?,
     ))
+}
+
+async fn get_offsets(
+    State(shared): State<Shared>,
+    names: Named<(String, String)>,
+    query: Query,
+) -> Result<Json<CommittedOffsets>, ApiError> {
+    let (cluster, name) = in_cluster(names)?;
+    let topic = query.text(IN_GROUP);
+    let service = shared.services().offsets();
+    let offsets = service.get(&cluster, &name, topic.as_slice()).await?;
+    Ok(Json(CommittedOffsets { offsets }))
+}
+
+async fn store_offsets(
+    State(shared): State<Shared>,
+    names: Named<(String, String)>,
+    request: Request,
+) -> Result<Json<Changed>, ApiError> {
+    let (cluster, name) = in_cluster(names)?;
+    let store = shared.body(request, HINT_STORE).await?;
+    let offsets = shared.services().offsets();
+    Ok(Changed::at(offsets.store(&cluster, &name, store).await?))
 }

@@ -3,4 +3,5 @@
 pub mod groups;
 pub(crate) mod grpc;
 pub(crate) mod http;
+pub mod offsets;
 pub mod service;

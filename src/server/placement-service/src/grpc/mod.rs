@@ -199,6 +199,8 @@ native_service! {
         CommitOffsets: consumers::commit_offsets(CommitOffsetsRequest) -> ConsumerFailures;
         LeaveConsumerGroups: consumers::leave_consumer_groups(LeaveConsumerGroupsRequest) -> ConsumerFailures;
         SeekOffset: consumers::seek_offset(SeekOffsetRequest) -> SeekOffsetResponse;
+        StoreOffsets: consumers::store_offsets(StoreOffsetsRequest) -> StoreOffsetsResponse;
+        GetOffsets: consumers::get_offsets(GetOffsetsRequest) -> GetOffsetsResponse;
         ReportExtents: consumers::report_extents(ReportExtentsRequest) -> ReportExtentsResponse;
     }
 }

@@ -3,6 +3,7 @@
 use super::labels;
 use crate::consumers::groups::views::{Observed, views};
 use crate::controller::Controller;
+use controller::Host;
 use frontend::metrics::text::{Kind, Page};
 use placement_model::entity::Cluster;
 use rest_types::consumers::ConsumerGroupView;
@@ -27,6 +28,7 @@ pub(super) fn write(
         activity: core.consumer_activity(&groups).unwrap_or_default(),
         lag_statuses: core.lag_statuses(&groups).unwrap_or_default(),
         setbacks: core.setbacks(&groups).unwrap_or_default(),
+        log_time: core.host.log_time_ms(),
     };
     let mut all = placement.read(|state| {
         let homes = state.consumer_groups().map(|group| {

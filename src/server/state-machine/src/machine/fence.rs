@@ -19,6 +19,7 @@ const TXN: u32 = 3;
 const COMPACT: u32 = 4;
 const LEASE_GRANT: u32 = 6;
 pub(super) const LEASE_REVOKE: u32 = 7;
+const PLACEMENT: u32 = 30;
 const REGISTRY: u32 = 31;
 
 /// What a command changes, as far as a fence is concerned.
@@ -26,11 +27,11 @@ const REGISTRY: u32 = 31;
 pub enum Subject {
     /// A put, delete or transaction, which every release can fence.
     Keys,
-    /// A lease with its keys, the history, or the registry.
+    /// A lease with its keys, the history, the registry, or offsets that are stored without a membership.
     OtherData,
     /// A new lease, which takes nothing from a successor.
     NewLease,
-    /// Placement, users or members.
+    /// The rest of placement, users or members.
     Administration,
 }
 
@@ -38,9 +39,14 @@ impl Subject {
     /// Classifies an encoded command.
     pub fn of(command: &[u8]) -> Subject {
         let kind = priority::kind(command).filter(|_| !bump::moves_revisions(command));
+        let stores_offsets = || {
+            priority::first_field(command)
+                .is_some_and(|(_, body)| crate::placement::stores_offsets(body))
+        };
         match kind.map(|(field, _)| field) {
             Some(PUT | DELETE_RANGE | TXN) => Subject::Keys,
             Some(COMPACT | LEASE_REVOKE | REGISTRY) => Subject::OtherData,
+            Some(PLACEMENT) if stores_offsets() => Subject::OtherData,
             Some(LEASE_GRANT) => Subject::NewLease,
             _ => Subject::Administration,
         }

@@ -17,17 +17,24 @@ const PAGE: u8 = 2;
 pub(super) const OPTIONS_TABLE: u8 = 12;
 /// Generous estimate of the encoded size of a shard with three replicas.
 const SHARD_BYTES: usize = 40;
+/// The index of [`Command::StoreOffsets`] in the layout.
+const STORE_OFFSETS: u8 = 69;
 
 /// Encodes a command for the log.
 pub fn encode_command(command: &Command) -> Bytes {
     released::encode_command(command).into()
 }
 
-/// Whether an encoded command is a consumer's join or commit, of which clients can send many.
+/// Whether an encoded command is a consumer's join or commit, or a store of offsets, of which clients can send many.
 pub(crate) fn is_from_consumer(command: &[u8]) -> bool {
     /// Their indexes in the layout.
-    const INDEXES: [u8; 2] = [59, 60];
+    const INDEXES: [u8; 3] = [59, 60, STORE_OFFSETS];
     command.get(1).is_some_and(|index| INDEXES.contains(index))
+}
+
+/// Whether an encoded command stores offsets without a membership. It is the only one that a fence covers.
+pub(crate) fn stores_offsets(command: &[u8]) -> bool {
+    command.get(1) == Some(&STORE_OFFSETS)
 }
 
 /// The data format that a value needs for its added fields and variants; `None` if it uses none.

@@ -14,11 +14,11 @@ mod rows;
 mod scan;
 mod store;
 
-pub(crate) use codec::is_from_consumer;
 pub use codec::{
     added_format, decode_peer_message, decode_placed, encode_command, encode_peer_message,
     encode_placed,
 };
+pub(crate) use codec::{is_from_consumer, stores_offsets};
 pub use encoding::{Encodable, TAGGED_FORMAT};
 pub use journal::{Entry, Page};
 pub use raise::{raise_revision, skip_ids};

@@ -50,7 +50,7 @@ pub enum PlacementCommand {
         after_help = "Example:\n  placement-ctl shard explain orders/17"
     )]
     Shard(Shard),
-    /// Inspect, reset and delete consumer groups
+    /// Inspect, reset, import and delete consumer groups
     #[command(after_help = "Example:\n  placement-ctl consumer show orders billing")]
     Consumer {
         /// Subcommand

@@ -1,6 +1,7 @@
 //! `placement-ctl consumer`
 
 mod arguments;
+mod offsets;
 mod tables;
 
 pub use arguments::ConsumerCommand;
@@ -44,6 +45,10 @@ impl ConsumerCommand {
                     "Make consumer group {name} skip or repeat records of {topics}?"
                 ))
             }
+            ConsumerCommand::Import(import) => Some(format!(
+                "Replace offsets of consumer group {}, so that it may skip or repeat records?",
+                import.name
+            )),
             ConsumerCommand::Delete(name) => {
                 let (name, topics) = parts(name);
                 Some(format!(
@@ -80,6 +85,8 @@ impl ConsumerCommand {
                 let to = to.or(skip).expect("the parser requires one of them");
                 reset(api, name.scope(), OffsetReset { to, shard, dry_run })
             }
+            ConsumerCommand::Import(import) => offsets::import(api, import),
+            ConsumerCommand::Export { name, group } => offsets::export(api, name, group.as_deref()),
             ConsumerCommand::Evict { name, member } => match name.evicted(*member)? {
                 (Scope::Topic { group, name }, member) => {
                     let response = evict(api, &path(group, name), member)?;

@@ -1,18 +1,19 @@
 //! Describes consumer groups, with their lag and their warnings.
 
-use placement_model::entity::ShardId;
+use placement_model::entity::{Millis, ShardId};
 use placement_model::unlogged::consumers::{ConsumerActivity, LagStatuses, Setback, Setbacks};
 use placement_model::unlogged::offsets::Extents;
 use placement_model::{ConsumerGroup, Session, State};
 use rest_types::Open;
 use rest_types::consumers::{ConsumedShardView, ConsumerGroupView, ConsumerView, LagWarning};
 
-/// What only the Raft leader knows about consumer groups.
+/// What only the Raft leader knows about consumer groups, and the log time at which it was asked.
 #[derive(Default)]
 pub struct Observed {
     pub activity: ConsumerActivity,
     pub lag_statuses: LagStatuses,
     pub setbacks: Setbacks,
+    pub log_time: Millis,
 }
 
 /// Describes consumer groups, without their shards.
@@ -24,6 +25,7 @@ pub fn views<'a>(
         activity,
         lag_statuses,
         setbacks,
+        log_time,
     }: &Observed,
 ) -> Vec<ConsumerGroupView> {
     let views = groups.into_iter().map(|group| {
@@ -73,6 +75,8 @@ pub fn views<'a>(
                     .get(&group.id)
                     .is_some_and(|all| all.contains(&setback))
         };
+        let external = group.consumption.has_recent_store(*log_time);
+        let is_read = external || !members.is_empty();
         // The order is fixed, because a program may read only the first warning.
         let warnings = [
             // After a burst, a consumer is ahead of the reports for a moment.
@@ -80,13 +84,13 @@ pub fn views<'a>(
                 LagWarning::BeyondEnd,
                 is_ahead && history.ends_with(&[None, None]),
             ),
-            (LagWarning::Abandoned, is_behind && members.is_empty()),
+            (LagWarning::Abandoned, is_behind && !is_read),
             (LagWarning::Stalled, members.iter().any(is_stalled)),
             // The last sample is up to five seconds old, and a consumer group without lag is neither behind nor stuck.
-            // Without members, `abandoned` names the cause of the growth.
+            // Without a reader, `abandoned` names the cause of the growth.
             (
                 LagWarning::Growing,
-                is_behind && !members.is_empty() && has(Setback::Growing),
+                is_behind && is_read && has(Setback::Growing),
             ),
             (LagWarning::Expired, has_expired),
             (LagWarning::Stuck, is_behind && has(Setback::Stuck)),
@@ -99,6 +103,7 @@ pub fn views<'a>(
             group: group.topic.name.clone(),
             name: group.name.to_owned(),
             members,
+            external,
             lag,
             warning: warnings.first().cloned(),
             warnings,

@@ -43,7 +43,7 @@ structs! {
     IdentityClaim { directory, cluster_uuid, last_epoch, has_replicas, durable, adopt, user };
     Group { id, cluster, name, policy } since 3 { 1: options } since 4 { 2: settings, 3: lost_numbers }
         since 5 { 4: consumption };
-    Consumption { poll_limit, expiry, used, missed };
+    Consumption { poll_limit, expiry, used, missed } since 6 { 1: stored };
     Policy { replicas, min_isr, spread, strictness, unclean, priority };
     GroupOptions { mode, rules } since 4 { 1: is_elastic };
     Rules { require, forbid, leader_zones };
@@ -119,6 +119,7 @@ structs! {
     NewConsumer { topic, name, incarnation, alias } since 5 { 1: offsets };
     ConsumptionChange { poll_limit_ms, expiry_ms };
     OffsetCommit { shard, incarnation, epoch, offset };
+    OffsetBatch { name, offsets, expiry_ms };
     SealReport { leader, shard, leader_epoch, shard_epoch, end };
     NewAddress { shard, leader_epoch, address };
     LeaderChoice { shard, expected, to, ends_handover };
@@ -208,6 +209,7 @@ enums! {
         66 @ 4 NoteObstacle(shard, obstacle),
         67 @ 5 SeekOffset(commit),
         68 @ 5 SetConsumption(group, change),
+        69 @ 6 StoreOffsets(batch),
     }
     Reply {
         0 Refused(rejection), 1 Done, 2 Cluster(cluster), 3 Registered { epoch, liveness },

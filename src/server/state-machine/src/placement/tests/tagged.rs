@@ -207,6 +207,35 @@ fn a_commit_needs_format_4_and_does_not_compete_with_failovers() {
 }
 
 #[test]
+fn a_store_of_offsets_needs_format_6_and_is_fenced_like_data() {
+    use crate::machine::fence::Subject;
+    let store = Command::StoreOffsets(placement_model::OffsetBatch {
+        name: "b".to_owned(),
+        offsets: [(GroupId(1), [(2, 5), (3, 7)].into())].into(),
+        expiry_ms: None,
+    });
+    let golden = [6, 69, 1, b'b', 1, 1, 2, 2, 5, 3, 7, 0, 0];
+    assert_eq!(encode_command(&store)[..], golden);
+    let encoded = encode_placement(&store);
+    assert_eq!(Machine::data_format(&encoded), 6);
+    assert_eq!(Subject::of(&encoded), Subject::OtherData);
+    assert_eq!(
+        crate::machine::priority(&encoded),
+        consensus::Priority::Ordinary
+    );
+    let other = encode_placement(&Command::DeleteGroup { group: GroupId(1) });
+    assert_eq!(Subject::of(&other), Subject::Administration);
+
+    let mut rig = Rig::populated();
+    assert_eq!(rig.apply(&store).reply, Reply::Done);
+    let state = rig.stored();
+    assert_eq!(state, rig.state());
+    let group = state.consumer_group(GroupId(1), "b").unwrap();
+    assert_eq!(added_format(&group.consumption), Some(6));
+    assert_eq!(added_format(&Consumption::default()), None);
+}
+
+#[test]
 fn requests_for_readiness_have_their_released_bytes() {
     use crate::placement::messages::{BrokerRequest, ReadinessQuery};
     let query = ReadinessQuery {

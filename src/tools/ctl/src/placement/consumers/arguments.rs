@@ -1,5 +1,6 @@
 //! The arguments of `placement-ctl consumer`.
 
+use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::{ArgGroup, Args, Subcommand};
@@ -51,6 +52,21 @@ pub enum ConsumerCommand {
         #[arg(long)]
         dry_run: bool,
     },
+    /// Store offsets in a consumer group that has no members, all or none; creates it if need be
+    #[command(
+        after_help = "Examples:\n  placement-ctl consumer import billing offsets.csv\n  \
+                            echo orders,0,42 | placement-ctl consumer import billing - --expiry 7d"
+    )]
+    Import(Import),
+    /// Print the offsets of a consumer group as lines of GROUP,SHARD,OFFSET, which `import` reads
+    #[command(after_help = "Example:\n  placement-ctl consumer export billing > offsets.csv")]
+    Export {
+        /// The consumer group
+        name: String,
+        /// Only those in this group
+        #[arg(long, visible_alias = "topic")]
+        group: Option<String>,
+    },
     /// Give a member's shards to the others; it joins again when it polls
     #[command(after_help = "Example:\n  placement-ctl consumer evict orders billing 7")]
     #[command(
@@ -90,6 +106,20 @@ pub enum ConsumerCommand {
                                 placement-ctl consumer delete [OPTIONS] --all-topics <NAME>"
     )]
     Delete(Name),
+}
+
+#[derive(Debug, Args)]
+pub struct Import {
+    /// The consumer group
+    pub(super) name: String,
+    /// Up to 10,000 lines of GROUP,SHARD,OFFSET, as `kafka-consumer-groups --export` prints them; `-` is standard input
+    pub(super) file: PathBuf,
+    /// Delete the consumer group in these groups after this long without a store or a member, or `never`
+    #[arg(long, value_name = "TIME", value_parser = parse_expiry)]
+    pub(super) expiry: Option<u64>,
+    /// Store only while the broker of $PLACEMENT_SESSION leads the shard of $PLACEMENT_SHARD_FENCE
+    #[arg(long)]
+    pub(super) fenced: bool,
 }
 
 #[derive(Debug, Args)]

@@ -69,6 +69,9 @@ pub(super) fn details(view: &ConsumerGroupView) -> String {
     if view.warning.is_some() {
         settings += &format!("\nwarning: {}", cell(&view.all_warnings()));
     }
+    if view.external {
+        return format!("{shards}\n\nits offsets are stored without a membership{settings}");
+    }
     if view.members.is_empty() {
         return format!("{shards}\n\nit has no members{settings}");
     }
